@@ -20,7 +20,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// serveAdmin opens the admin socket, unless it is disabled.
+// serveAdmin opens the admin socket and starts its server. It returns a nil server if Options.NoAdmin is set.
 func (n *Node) serveAdmin() (*grpc.Server, error) {
 	if n.opt.NoAdmin {
 		return nil, nil
@@ -59,10 +59,12 @@ func (n adminBackend) ChangeRoles(ctx context.Context, req admin.RolesRequest) (
 	return n.evictor.SetRoles(ctx, req)
 }
 
+// Admissions lists the members that match peer, from the admission records of this node and of the whole network.
 func (n adminBackend) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
 	return n.evictor.Admissions(ctx, peer, n.queries.Admissions(ctx, peer, nil))
 }
 
+// LocalAdmissions is like Admissions, but uses only this node's records.
 func (n adminBackend) LocalAdmissions(ctx context.Context, peer string) (admin.Admissions, error) {
 	return n.evictor.Admissions(ctx, peer, lookup.Admissions{})
 }
@@ -87,8 +89,9 @@ func (n adminBackend) DialService(ctx context.Context, service string, list conf
 	return n.services.Tunnel(ctx, proxy.Target{Service: service, Allow: list})
 }
 
-// Members lists the members of the whole network that match a name or ID, if one is given, and the
-// tags. Matches for a name or ID are signed, so that no relay can direct an eviction at another node.
+// Members lists the members of the whole network that have the tags. If peer is not empty, it lists only those with that
+// name or ID, and requires signed records, so that a member that forwards the lookup cannot direct an eviction at another
+// node.
 func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]string) (admin.Members, error) {
 	listing, err := n.queries.List(ctx, wire.Lookup{Peer: peer, Tags: pki.TagList(tags), Signed: peer != ""})
 	return admin.Members(listing), err
@@ -133,6 +136,7 @@ func (n adminBackend) Config() admin.Config {
 		settings, err := n.opt.Reloader.Settings()
 		return admin.Config{Settings: settings, Reloadable: true, LoadError: err}
 	}
+	// Without a Reloader, the program has supplied every setting. Keys and Entries are in the same order.
 	var c admin.Config
 	keys := config.Keys()
 	for i, e := range (config.Loaded{Config: *n.cfg.Load()}).Entries() {

@@ -27,7 +27,7 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 		return fmt.Errorf("broadcast: %w", err)
 	}
 	var refusal error
-	queued := false
+	queued := false // whether the machine has accepted the message
 	err := n.loop.Durably(ctx, n.loop.Do, func(now time.Time, m *gossip.Machine) error {
 		refusal = m.Broadcast(now, name, payload)
 		queued = refusal == nil
@@ -42,7 +42,7 @@ func (n *Node) Broadcast(ctx context.Context, name string, payload []byte) error
 		return nodeerr.Also(refusal, ErrInvalid)
 	case err == nil:
 		return nil
-	case queued && errors.Is(err, ErrNoRoom): // it is sent even if it filled the disk
+	case queued && errors.Is(err, ErrNoRoom): // an accepted message is sent even if its write found the disk full
 		return nil
 	}
 	return fmt.Errorf("broadcast: %w", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// guarded wraps the program's functions in o, so that a panic in one becomes the error of that call.
-// The log gets the stack.
+// guarded returns a copy of o in which a panic in one of the program's callbacks becomes the error of that call. It also
+// returns the recoverer that catches these panics and logs their stacks.
 func (o Options) guarded() (Options, *panics.Recoverer) {
 	caught := panics.New(o.Log)
 	o.Log = caught.Log
@@ -94,7 +94,7 @@ func (i items) Accept(ctx context.Context, from pki.ID, given [][]byte) (fresh i
 }
 
 func (i items) Accepted(to pki.ID, given [][]byte) {
-	var err error // the peer has stored the items anyway
+	var err error // discarded, because the peer has already stored the items
 	defer i.caught.Catch("Items.Accepted", &err)
 	i.Items.Accepted(to, given)
 }
@@ -133,6 +133,7 @@ type conn struct {
 	caught *panics.Recoverer
 }
 
+// guardConn takes the results of a program's Dial or Accept, and wraps the connection to recover from its panics.
 func guardConn(c net.Conn, err error, caught *panics.Recoverer) (net.Conn, error) {
 	if err != nil {
 		return nil, err

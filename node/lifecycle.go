@@ -31,7 +31,7 @@ var (
 //
 // Deprecated: Use [Start], and wait for [Node.Done].
 func (n *Node) Run(ctx context.Context) error {
-	if !n.life.Begin() {
+	if !n.life.Begin() { // Run or Close has been called before
 		select {
 		case <-n.life.StopRequested:
 			return fmt.Errorf("run node: %w", ErrStopped)
@@ -50,7 +50,8 @@ func (n *Node) Run(ctx context.Context) error {
 		return n.dir.Close()
 	}
 	if errors.Is(err, driver.ErrFlushTimeout) {
-		go func() { _ = closeDir() }() // blocks as long as the disk does
+		// The final write is still in progress. closeDir waits for it, which Run must not do.
+		go func() { _ = closeDir() }()
 	} else {
 		err = errors.Join(err, closeDir())
 	}
@@ -72,39 +73,40 @@ func (n *Node) serveUntil(ctx context.Context) error {
 		n.loop.Run(ctx)
 	}
 	n.life.MarkStopping()
-	var drained error
-	n.loop.RunJobsDuring(func() { drained = n.drain() }) // the handlers of the remaining calls may need the loop
-	flushed := n.loop.FinalFlush()
+	var drainErr error
+	n.loop.RunJobsDuring(func() { drainErr = n.drain() }) // the handlers of the remaining calls may need the loop
+	flushErr := n.loop.FinalFlush()
 	n.life.MarkStopped()
 	n.shutdown(adminServer)
-	return errors.Join(cmp.Or(err, n.loop.Err()), drained, flushed)
+	return errors.Join(cmp.Or(err, n.loop.Err()), drainErr, flushErr)
 }
 
-// drain waits up to stop.timeout for the calls of programs to end. It stops the forwards last,
-// because the handler of a member's call may use them. It fails if it had to cut off a connection that the
-// program had closed, since the program has no other way to learn that.
+// drain waits up to stop.timeout for application calls to end. It stops the forwards last, because the handler of a
+// member's call may use them. It returns an error if the timeout cuts off data on a connection that the program had
+// already closed, since the program has no other way to learn of that loss.
 func (n *Node) drain() error {
 	timeout := n.cfg.Load().Stop.Timeout
-	lastCall := time.Now().Add(timeout - timeout/10) // leaves it time to finish
+	// The forwards accept new calls until lingerDeadline at most, so the last call has a tenth of the timeout to finish.
+	lingerDeadline := time.Now().Add(timeout - timeout/10)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var undelivered atomic.Int64
 	defer time.AfterFunc(timeout, func() {
-		conns, calls := n.services.Calls.Undelivered() // before they are ended
+		conns, calls := n.services.Calls.Undelivered() // count them before cancel ends them
 		undelivered.Store(int64(conns + calls))
 		cancel()
 	}).Stop()
 	if m := n.self.Member(); m != nil && m.Listening() {
 		n.services.Routes.Drain()
-		var hub sync.WaitGroup
-		hub.Go(func() { n.relays.Drain(ctx) })
+		var relayDrain sync.WaitGroup
+		relayDrain.Go(func() { n.relays.Drain(ctx) })
 		unconfirmed := func() int { conns, _ := n.services.Calls.Undelivered(); return conns }
 		n.ports.Drain(ctx, func() int { return n.services.Calls.Running(inflight.Server) + unconfirmed() })
 		ports.AwaitNone(ctx, unconfirmed)
-		hub.Wait()
+		relayDrain.Wait()
 	}
 	n.replicator.Close(ctx)
-	ports.Linger(lastCall, n.services.Calls.LocalUse)
+	ports.Linger(lingerDeadline, n.services.Calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
 	if count := undelivered.Load(); count > 0 {
 		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered; closed connections affected: %d", timeout, count)
@@ -112,7 +114,7 @@ func (n *Node) drain() error {
 	return nil
 }
 
-// shutdown closes what is left open.
+// shutdown closes the subsystems, the connections to peers and the event log, and finally the admin socket.
 func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.services.Close()
 	n.relays.Close()
@@ -122,7 +124,7 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.dialer.Close()
 	n.events.Trail.Close()
 	n.events.Ring.Close() // ends the event streams
-	n.life.AwaitHolds()   // before the admin socket closes, which is what g2g leave waits for
+	n.life.AwaitHolds()   // before the admin socket closes, because g2g leave takes that as the end
 	if adminServer != nil {
 		ports.Drain(context.Background(), adminServer, func() int { return 0 })
 	}
@@ -174,7 +176,7 @@ func (n *Node) Leave(ctx context.Context) error {
 // quit asks the node to stop. If the node never ran, quit also closes it.
 func (n *Node) quit() {
 	n.life.RequestStop()
-	if !n.life.Begin() {
+	if !n.life.Begin() { // Run or an earlier quit completes the shutdown
 		return
 	}
 	n.life.MarkStopping()

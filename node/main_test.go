@@ -18,9 +18,8 @@ func TestMain(m *testing.M) {
 // scheduled holds the tests that have called parallel or serial.
 var scheduled sync.Map
 
-// parallel calls t.Parallel in a top-level test, unless the test has already called parallel or
-// serial. runNetwork calls it, because load does not affect virtual time. Subtests stay serial,
-// since they may share variables.
+// parallel calls t.Parallel in a top-level test, unless the test has already called parallel or serial. runNetwork calls
+// parallel, because CPU load does not affect virtual time. Subtests stay serial, since they may share variables.
 func parallel(t *testing.T) {
 	if _, done := scheduled.LoadOrStore(t, true); !done && !strings.Contains(t.Name(), "/") {
 		t.Parallel()

@@ -13,11 +13,15 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
+// A large load makes the sample database grow. If it can neither be mapped again nor reopened, the load fails, the node
+// stops by itself, and Close returns the cause.
 func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		_, err := a.loadInTwoBatches([]float32{1}, []float32{2})
 		testutil.NoError(t, err)
+
+		// Make the reopening fail.
 		defer store.InjectFaults(a.dir, func(path, step string) error {
 			if path == a.dir && step == "reopen "+store.SamplesFile {
 				return errors.New("injected")

@@ -22,11 +22,11 @@ import (
 
 // startIfMember starts the membership if the data directory belongs to a network.
 func (n *Node) startIfMember() error {
-	genesis, chain, ok, err := n.dir.Membership()
-	if err == nil && !ok && store.FindLosses(n.dir.Path()).WasMember {
+	genesis, chain, isMember, err := n.dir.Membership()
+	if err == nil && !isMember && store.FindLosses(n.dir.Path()).WasMember {
 		n.log.Warn("check the data directory", "detail", store.StateFile+" was lost; restore a backup, or join again")
 	}
-	if err != nil || !ok {
+	if err != nil || !isMember {
 		return err
 	}
 	saved, err := n.loadState(genesis)
@@ -46,14 +46,14 @@ func (n *Node) startIfMember() error {
 
 // becomeMember implements [enroll.Config.BecomeMember].
 func (n *Node) becomeMember(
-	ctx context.Context, genesis pki.Genesis, chain pki.Chain, p membership.Listeners, started driver.Func,
+	ctx context.Context, genesis pki.Genesis, chain pki.Chain, listeners membership.Listeners, started driver.Func,
 ) error {
 	saved, err := n.loadState(genesis)
 	if err != nil {
 		return err
 	}
 	return driver.Try(context.WithoutCancel(ctx), n.loop.Do, func(now time.Time, _ *gossip.Machine) error {
-		machine, err := n.startMember(genesis, chain, saved, p)
+		machine, err := n.startMember(genesis, chain, saved, listeners)
 		if err == nil {
 			started(now, machine)
 		}
@@ -78,10 +78,12 @@ func (n *Node) loadState(genesis pki.Genesis) (gossip.Saved, error) {
 // startMember creates the machine, starts saving its counters and opens the ports. If it fails,
 // the node is not a member. It runs in the event loop, or before the loop starts.
 func (n *Node) startMember(
-	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, p membership.Listeners,
+	genesis pki.Genesis, chain pki.Chain, saved gossip.Saved, listeners membership.Listeners,
 ) (*gossip.Machine, error) {
-	m, now := membership.NewMember(genesis, chain, saved.Reserve, p), time.Now()
-	m.Registry.RolesOf, m.Registry.Direct = n.self.CurrentRoles, &n.relays.Direct
+	m := membership.NewMember(genesis, chain, saved.Reserve, listeners)
+	now := time.Now()
+	m.Registry.RolesOf = n.self.CurrentRoles
+	m.Registry.Direct = &n.relays.Direct
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err
@@ -89,7 +91,8 @@ func (n *Node) startMember(
 	if n.opt.JoinOnly {
 		machine.Withdraw()
 	}
-	err = n.loop.Attach(machine, genesis.Network(), func() error { return n.certs.Issue(now, genesis, chain, machine.Epoch()) })
+	issueCertificate := func() error { return n.certs.Issue(now, genesis, chain, machine.Epoch()) }
+	err = n.loop.Attach(machine, genesis.Network(), issueCertificate)
 	if err != nil {
 		return nil, err
 	}
@@ -97,11 +100,13 @@ func (n *Node) startMember(
 		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
 		Watch: proxy.Reach(), Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
-		// This must not block. If the report is dropped, the next exchange finds the broken connection.
-		Broken: func(id pki.ID) { n.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Broken(now, id) }) },
+		// This callback must not block. If the report is dropped, the next exchange finds the broken connection.
+		Broken: func(id pki.ID) {
+			n.loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
+		},
 	})
 	n.self.SetMember(m)
-	n.serve(m, p)
+	n.serve(m, listeners)
 	n.life.MarkEntered()
 	n.loop.Go(n.evictor.WatchListed)
 	if chain.Mode() == pki.Server {
@@ -113,16 +118,18 @@ func (n *Node) startMember(
 	return machine, nil
 }
 
+// newMachine creates the gossip state machine from the configuration and the saved state. It also passes the addresses
+// that the machine advertises to the dialer.
 func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Saved) (*gossip.Machine, error) {
 	random, err := n.opt.newRand()
 	if err != nil {
 		return nil, err
 	}
 	cfg := n.cfg.Load()
-	s := n.settings(m, *cfg)
-	n.dialer.SetAdvertised(cfg, m, s.Addresses)
+	settings := n.settings(m, *cfg)
+	n.dialer.SetAdvertised(cfg, m, settings.Addresses)
 	return gossip.New(gossip.Config{
-		Settings: s, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
+		Settings: settings, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.tableLimit,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {
@@ -134,8 +141,9 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 	}, now, saved)
 }
 
-// serve starts the servers on both ports.
-func (n *Node) serve(m *membership.Member, p membership.Listeners) {
+// serve starts the servers on the gossip port and the registration port. A client-mode member has neither port, so serve
+// only warns about its services and fails its listeners.
+func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	cfg := n.cfg.Load()
 	if !m.Listening() {
 		if offers := n.services.Offers(cfg.Routes); len(offers) > 0 {
@@ -146,29 +154,29 @@ func (n *Node) serve(m *membership.Member, p membership.Listeners) {
 	}
 	handler := gossipHandler{n.loop, n.self, n.dialer, n.enroller}
 	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost})
-	registration := transport.ServerConfig{
+	registerConfig := transport.ServerConfig{
 		Source: n.self, Registry: m.Registry, Log: n.log, MaxConnectionAge: cfg.Leaf.Life / 6,
 		Evicted: handler.evicted, Accepted: handler.accepted,
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
-	port := transport.NewPort(p.Gossip, gate, &n.relays.Hub)
-	server := registration // a copy: only the gossip port serves routes
+	port := transport.NewPort(listeners.Gossip, gate, &n.relays.Hub)
+	gossipConfig := registerConfig // a copy, because only the gossip port serves routes
 	n.relays.Port = port
 	n.relays.RegisterPort = n.dialer.TokenPort()
 	port.Source = n.self
-	register := gate.Listen(p.Register)
-	if p.Shared {
-		register = port.Share()
+	registerListener := gate.Listen(listeners.Register)
+	if listeners.Shared {
+		registerListener = port.Share()
 	}
 	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
 	if len(cfg.Routes) > 0 || n.services.HasListeners() {
-		server.Routes = n.services.Routes
+		gossipConfig.Routes = n.services.Routes
 	}
-	n.ports.ServeGossip(port, server, transport.GossipService{
+	n.ports.ServeGossip(port, gossipConfig, transport.GossipService{
 		ID: n.ID(), Gate: m.Gate, Registry: m.Registry,
 		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Relaying: n.relays.Service(),
 	})
-	n.ports.ServeRegistration(register, registration, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
+	n.ports.ServeRegistration(registerListener, registerConfig, &transport.RegistrationService{Gate: m.Gate, Acceptor: n.enroller})
 }
 
 // A gossipHandler passes what arrives on the gossip port to the subsystem that handles it. It
@@ -203,10 +211,10 @@ func (h gossipHandler) accepted(chain pki.Chain) {
 	h.self.NoteCaller(chain)
 }
 
-// evicted records a call from a node that has lost its membership.
-func (h gossipHandler) evicted(encoded []byte) {
+// evicted records a call from a node that has lost its membership. It ignores a chain that does not verify.
+func (h gossipHandler) evicted(encodedChain []byte) {
 	member := h.self.Member()
-	if chain, err := member.Gate.VerifyChain(encoded, member.Genesis); err == nil {
+	if chain, err := member.Gate.VerifyChain(encodedChain, member.Genesis); err == nil {
 		h.loop.Offer(func(now time.Time, m *gossip.Machine) { m.Refused(now, chain) })
 	}
 }

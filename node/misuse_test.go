@@ -12,23 +12,28 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// A server-mode member takes a claim for the founder's token to another member, which knows the nomination from gossip,
-// and asks it to decide. It tries the token unchanged and with that member as its nominator. Only the nominator counts
-// uses, so no other node may admit.
+// Only a token's nominator counts its uses, so no other node may admit with it. A malicious member sends a claim for the
+// founder's token to n1, which knows the nomination from gossip, and asks n1 to decide. n1 refuses, both for the unchanged
+// token and for one that is altered to name n1 as its nominator.
 func TestOnlyTheNominatorDecides(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		token := f.newToken(gossip.NominateRequest{})
 		nw.settle() // the nomination is synced
-		mallory, joiner := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.unauthenticatedAttacker("10.0.9.2", f)
+		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+		joiner := nw.unauthenticatedAttacker("10.0.9.2", f)
 		contact := joiner.contact()
 		altered := token
 		altered.Nominator = n1.ID().Pin()
 		for _, c := range []struct {
 			token  pki.Token
 			reason string
-		}{{token, "the token's seal does not fit this connection"}, {altered, "no nomination of this node stands behind the token"}} {
+		}{
+			{token, "the token's seal does not fit this connection"},
+			{altered, "no nomination of this node stands behind the token"},
+		} {
+			// Build the claim that mallory would forward as an acceptor, with an arbitrary TLS exporter value and nonce.
 			binding := wire.Bind(f.genesis().Network(), mallory.ID(), [pki.ExporterSize]byte{1}, [pki.NonceSize]byte{2}, c.token.ID(), contact)
 			tokenSeal, identitySeal, err := c.token.Claim(joiner.identity, binding)
 			if err != nil {
@@ -52,8 +57,8 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 	})
 }
 
-// An admitted joiner sends another member's record in its ready message, so that the acceptor would dial that member
-// and act in its name. The acceptor refuses.
+// An admitted joiner sends another member's record in its ready message, to make the acceptor dial that member as if it
+// had just joined. The acceptor refuses.
 func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -64,9 +69,9 @@ func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 		if err := r.sendClaim(r.claim(mallory, token, mallory.contact())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
 		}
-		other := n1.self.Contact()
+		otherRecord := n1.self.Contact()
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{
-			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(other.Sealed)},
+			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(otherRecord.Sealed)},
 		}})
 		if err == nil || !strings.Contains(err.Error(), "register: another node is ready than was admitted") {
 			t.Errorf("ready with another member's record: got %v, want a refusal", err)

@@ -24,9 +24,9 @@ func (tn *testNode) move() (free func()) {
 	return func() { _ = taken.Close() }
 }
 
-// While a node is down, all others rotate their certificates ten times and move to other ports, so that all of its
-// addresses are stale. It still rejoins. If it kept its port, the others find it through their address caches, even if
-// it had left gracefully. If it moved too, it finds them through a seed address.
+// While a node is down, all others rotate their certificates ten times and move to other ports, so every address in its
+// cache is stale. It still rejoins. If it kept its port, the others find it through their address caches, even if it had
+// left gracefully. If it moved too, it finds them through a seed address.
 func TestNodeRejoinsAfterAllPeersMoved(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -44,6 +44,9 @@ func TestNodeRejoinsAfterAllPeersMoved(t *testing.T) {
 	}
 }
 
+// allOthersMoved takes one of six nodes down for at least the time away, moves the other five, and checks that the node
+// rejoins. If leaves is set, the node stops gracefully instead of being killed. If moves is set, it returns at another
+// port.
 func allOthersMoved(t *testing.T, leaves, moves bool, away time.Duration) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		nodes := []*testNode{nw.startFounder()}
@@ -52,8 +55,9 @@ func allOthersMoved(t *testing.T, leaves, moves bool, away time.Duration) {
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, 5)
 		nw.advance(10 * time.Second) // the addresses are on disk
-		gone, others := nodes[3], append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
-		was := gone.Info().Gossip
+		gone := nodes[3]
+		others := append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
+		oldAddress := gone.Info().Gossip
 		if leaves {
 			gone.stop()
 		} else {
@@ -74,14 +78,15 @@ func allOthersMoved(t *testing.T, leaves, moves bool, away time.Duration) {
 		}
 		nw.advance(time.Minute) // so that no node has only just started
 		if moves {
-			stop := nw.moveWithSeed(gone, was, others)
+			stop := nw.moveWithSeed(gone, oldAddress, others)
 			defer stop()
 		}
 		gone.start()
-		if (gone.Info().Gossip != was) != moves {
-			t.Fatalf("the node is at %s and was at %s, want moved = %t", gone.Info().Gossip, was, moves)
+		if (gone.Info().Gossip != oldAddress) != moves {
+			t.Fatalf("the node is at %s and was at %s, want moved = %t", gone.Info().Gossip, oldAddress, moves)
 		}
-		t.Logf("rejoined after %s", nw.waitForAlivePeers(time.Minute, nodes, 5))
+		took := nw.waitForAlivePeers(time.Minute, nodes, 5)
+		t.Logf("rejoined after %s", took)
 		stopAll(nodes)
 		for _, free := range frees {
 			free()
@@ -90,11 +95,11 @@ func allOthersMoved(t *testing.T, leaves, moves bool, away time.Duration) {
 	})
 }
 
-// moveWithSeed occupies the port of a stopped node, and gives it a seed address: a load balancer in front of the
-// others.
-func (nw *testNetwork) moveWithSeed(gone *testNode, was string, others []*testNode) (stop func()) {
+// moveWithSeed occupies the old address of a stopped node, so that it starts at another port. It also gives that node a
+// seed address, which is a load balancer in front of the others. The returned function releases both addresses.
+func (nw *testNetwork) moveWithSeed(gone *testNode, oldAddress string, others []*testNode) (stop func()) {
 	nw.t.Helper()
-	taken, err := gone.host.Listen(was)
+	taken, err := gone.host.Listen(oldAddress)
 	if err != nil {
 		nw.t.Fatal(err)
 	}
@@ -102,11 +107,11 @@ func (nw *testNetwork) moveWithSeed(gone *testNode, was string, others []*testNo
 	for _, a := range others {
 		backends = append(backends, a.Info().Gossip)
 	}
-	const shared = "10.8.0.3:7401"
-	gone.cfg.Services = []string{shared}
-	end := runLoadBalancer(nw.t, nw, shared, backends)
+	const seedAddress = "10.8.0.3:7401"
+	gone.cfg.Services = []string{seedAddress}
+	stopBalancer := runLoadBalancer(nw.t, nw, seedAddress, backends)
 	return func() {
-		end()
+		stopBalancer()
 		_ = taken.Close()
 	}
 }

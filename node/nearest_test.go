@@ -10,10 +10,12 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A caller measures the providers of its service first, so that it soon calls the nearest.
+// A caller measures the latency to the providers of its service before other peers, so within four seconds it calls the
+// nearest ones. This holds after a join, after a restart, and when a nearer provider appears.
 func TestNewCallerFindsTheNearestProviders(t *testing.T) {
 	testenv.Long(t)
-	const home, near, far, distant = 0, 1, 2, 3 // indexes of bands
+	const home, near, far, distant = 0, 1, 2, 3 // regions, in order of their latency from home
+	// The network starts with one node, in the far region, and has 5% jitter.
 	inRegions(t, 1, .05, func(int) int { return far }, func(nw *testNetwork, m *regions, nodes []*testNode) {
 		var served [len(bands)]atomic.Int64
 		provide := func(region int) {
@@ -22,16 +24,18 @@ func TestNewCallerFindsTheNearestProviders(t *testing.T) {
 				tn.services = (&echoService{onCaller: func(Caller) { served[region].Add(1) }}).register
 			}))
 		}
+		// Only two of the providers are near, and they join last.
 		for _, region := range append(slices.Repeat([]int{far, distant}, testenv.ByTier(6, 6, 30)), near, near) {
 			provide(region)
 		}
 		nw.settle()
-		// expect starts calling, runs then, and checks where the calls go four seconds later.
-		expect := func(what string, caller *testNode, region int, then func()) {
+		// expect connects the caller, runs afterConnect, and calls for four seconds. It then checks that
+		// nearly all calls go to the providers in region.
+		expect := func(what string, caller *testNode, region int, afterConnect func()) {
 			conn := caller.newClient("test.Echo")
 			defer conn.Close()
 			conn.Connect()
-			then()
+			afterConnect()
 			for began := time.Now(); time.Since(began) < 4*time.Second; nw.advance(100 * time.Millisecond) {
 				testutil.NoError(nw.t, callEcho(conn, 0))
 			}

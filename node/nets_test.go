@@ -75,11 +75,11 @@ func pipeTo(c net.Conn, dial func(context.Context, string) (net.Conn, error), ba
 
 // translate puts a node behind a NAT. Its dials come from the outside address. If forwarded is set, it accepts
 // connections only at the outside address, as with a forwarded port.
-func translate(nw *testNetwork, a *testNode, outside string, forwarded bool) {
-	out := nw.net.Host(outside)
-	bind := a.bind
-	a.dial = out.Dial
-	a.bind = func(address string) (net.Listener, error) {
+func translate(nw *testNetwork, tn *testNode, outside string, forwarded bool) {
+	outsideHost := nw.net.Host(outside)
+	bind := tn.bind
+	tn.dial = outsideHost.Dial
+	tn.bind = func(address string) (net.Listener, error) {
 		l, err := bind(address)
 		if err != nil || !forwarded {
 			return l, err
@@ -88,7 +88,7 @@ func translate(nw *testNetwork, a *testNode, outside string, forwarded bool) {
 		if err != nil {
 			return l, err
 		}
-		public, err := out.Listen(":" + port)
+		public, err := outsideHost.Listen(":" + port)
 		return forwardedListener{l, public}, err
 	}
 }
@@ -107,6 +107,7 @@ func (b forwardedListener) Close() error {
 	return b.Listener.Close()
 }
 
+// peerNamed returns the peer with the given name from a snapshot, or the zero Peer if there is none.
 func peerNamed(p admin.Picture, name string) gossip.Peer {
 	for _, peer := range p.Gossip.Peers {
 		if peer.Name == name {

@@ -14,7 +14,8 @@ func TestGrow(t *testing.T) {
 		for i := 1; i < 5; i++ {
 			nodes = append(nodes, nw.joinServer(i, nodes[i-1]))
 		}
-		t.Logf("complete after %s", nw.waitForAlivePeers(10*time.Second, nodes, 4))
+		took := nw.waitForAlivePeers(10*time.Second, nodes, 4)
+		t.Logf("complete after %s", took)
 		stopAll(nodes)
 	})
 }

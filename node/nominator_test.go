@@ -29,25 +29,29 @@ func TestNominatorNotReachable(t *testing.T) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
 		known := f.newToken(gossip.NominateRequest{})
-		nw.settle()
+		nw.settle() // n1 learns the first nomination
 		unknown := f.newToken(gossip.NominateRequest{})
-		id := f.ID()
+		nominatorID := f.ID()
 		f.stop() // before the second nomination can spread
+
+		// n1 is the acceptor in both attempts.
 		joiner := nw.startUnjoined(2)
-		check := expectUnchanged(n1, joiner)
+		checkUnchanged := expectUnchanged(n1, joiner)
 		_, err := joiner.Join(context.Background(), known, n1.Info().Register)
-		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "register: refused: its nominator n0 ("+id.Short()+") cannot be reached: ") {
+		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "register: refused: its nominator n0 ("+nominatorID.Short()+") cannot be reached: ") {
 			t.Errorf("joining with a known nomination: got %v, want ErrRefused because the nominator is unreachable", err)
 		}
-		check()
+		checkUnchanged()
 		joiner.expectJoinRefused(unknown, n1.Info().Register, pki.ErrUniform, n1)
+
+		// The nominator returns. Neither attempt has used a token.
 		f.start()
 		for _, token := range []pki.Token{known, unknown} {
 			if n := f.nomination(token.ID()); n.Used != 0 || n.Version != 1 {
 				t.Errorf("got %d uses and version %d, want 0 and 1", n.Used, n.Version)
 			}
 		}
-		nw.settle() // n1 dials it again
+		nw.settle() // n1 reconnects to the nominator
 		if _, err := joiner.Join(context.Background(), known, n1.Info().Register); err != nil {
 			t.Error(err)
 		}
@@ -61,6 +65,7 @@ func TestNominatorUnknownToTheAcceptor(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
+		// n1, the acceptor, is down while n2, the nominator, joins. It returns only after the founder has stopped.
 		n1.stop()
 		n2 := nw.joinServer(2, f)
 		token := n2.newToken(gossip.NominateRequest{})
@@ -81,18 +86,21 @@ func TestNominatorUnknownToTheAcceptor(t *testing.T) {
 	})
 }
 
-// A member that did not issue the token listens at the token's address. The acceptor does not ask it to decide, because
-// it is not the node that the token's pin names.
+// A member that did not issue a token listens at the token's registration address. The acceptor greets that impostor but
+// does not ask it to decide, because it is not the nominator that the token names.
 func TestImpostorAtTheNominatorsAddress(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		mallory := nw.admittedAttacker("10.0.9.1", f, pki.Server)
 		decider := &falseNominator{}
-		at := mallory.serveGossip(decider)
+		impostorAddress := mallory.serveGossip(decider)
 		fake := &fakeAcceptor{welcome: func() *gossippb.RegisterWelcome {
-			contact := mallory.contact(func(c *view.Contact) { c.Addresses = []string{at} })
+			contact := mallory.contact(func(c *view.Contact) { c.Addresses = []string{impostorAddress} })
 			return mallory.welcomeWith(wire.Envelope(contact.Sealed))
 		}}
+
+		// n1 is the acceptor. It misses the nomination and cannot reach the real nominator, so it tries the token's
+		// address.
 		n1 := nw.joinServer(1, f)
 		n1.stop()
 		token := f.newToken(gossip.NominateRequest{Addresses: []string{mallory.serve(fake)}})
@@ -126,13 +134,13 @@ func TestTokenAddressesCannotProbeTheAcceptorsHost(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		dials := &dialRecorder{}
 		f := nw.startFounder(func(tn *testNode) { tn.dial = dials.wrap(nw, tn.dial) })
-		inner, err := nw.net.Host("127.0.0.1").Listen(":0")
+		loopback, err := nw.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer inner.Close()
+		defer loopback.Close()
 		mallory := nw.unauthenticatedAttacker("10.0.9.1", f)
-		port := inner.Addr().(*net.TCPAddr).Port
+		port := loopback.Addr().(*net.TCPAddr).Port
 		var addresses []string
 		for _, host := range []string{"127.0.0.1", "[::1]", "169.254.169.254", "localhost", "10.0.9.1"} {
 			addresses = append(addresses, fmt.Sprintf("%s:%d", host, port))
@@ -142,6 +150,9 @@ func TestTokenAddressesCannotProbeTheAcceptorsHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectErrorContains(t, mallory.claimAt(f.Info().Register, token, mallory.contact()), pki.ErrUniform)
+
+		// The three literal local addresses are never dialed. The connection to localhost is closed unused, and the
+		// ordinary address is dialed, although nothing listens there.
 		want := []string{addresses[3] + ": 0 bytes", addresses[4] + ": refused"}
 		if got := dials.list(); !slices.Equal(got, want) {
 			t.Errorf("the acceptor dialed %q, want %q", got, want)
@@ -183,15 +194,16 @@ func (r *dialRecorder) wrap(nw *testNetwork, dial transport.Dialer) transport.Di
 	}
 }
 
+// list describes each recorded dial as "ADDRESS: refused" or "ADDRESS: N bytes".
 func (r *dialRecorder) list() (out []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, k := range r.conns {
-		what := fmt.Sprintf("%d bytes", k.written.Load())
+		outcome := fmt.Sprintf("%d bytes", k.written.Load())
 		if k.refused {
-			what = "refused"
+			outcome = "refused"
 		}
-		out = append(out, k.address+": "+what)
+		out = append(out, k.address+": "+outcome)
 	}
 	return out
 }

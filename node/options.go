@@ -149,6 +149,7 @@ type Options struct {
 	Stalled func() bool
 }
 
+// withDefaults returns a copy of o with defaults for the network, the source of randomness and the version.
 func (o Options) withDefaults() Options {
 	if o.Listen == nil {
 		o.Listen = o.listenOnHost
@@ -157,7 +158,7 @@ func (o Options) withDefaults() Options {
 		if o.Resolve == nil {
 			o.Resolve = dialer.SystemResolver
 		}
-		o.Dial, o.dialFrom = direct.Dial, direct.DialFrom // package dialer limits the dials of peers
+		o.Dial, o.dialFrom = direct.Dial, direct.DialFrom // package dialer applies the limits on dials to peers
 	}
 	if o.hosts == nil {
 		o.hosts = dialer.SystemHosts()
@@ -171,8 +172,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// listenOnHost is net.Listen with a warning for a port that another program shares. A saved setting
-// must still take effect then, or the node could not start whenever that program had started first.
+// listenOnHost is net.Listen with a warning if another program shares the port. It listens despite the warning, because
+// otherwise the node could not start whenever that program had started first.
 func (o Options) listenOnHost(network, address string) (net.Listener, error) {
 	if admin.SharesPort(address) {
 		o.alerts.Warn("another program also listens on this port, so its clients may reach this node instead; change one of the ports",

@@ -27,6 +27,8 @@ func TestServing(t *testing.T) {
 			return names
 		}
 		nw.waitFor(10*time.Second, "both providers are known", func() bool { return slices.Equal(serving(), []string{"n0", "n1"}) })
+
+		// The order has both peers, a prefix of the service name matches nothing, and a provider does not list itself.
 		if len(n2.Order()) != 2 || len(n2.Serving("test.Ech")) != 0 || len(n1.Serving("test.Echo")) != 1 {
 			t.Errorf("n2 has %d peers in its order, and n1 sees the providers %v; want 2 peers, 1 provider and no match for a prefix",
 				len(n2.Order()), n1.Serving("test.Echo"))
@@ -56,32 +58,37 @@ func TestOrderPublicationIsRateLimited(t *testing.T) {
 		}
 		nw.waitForAlivePeers(10*time.Second, nodes, len(nodes)-1)
 		stopAll(nodes)
-		observer, waiting := nodes[0], nodes[1:]
+
+		// The observer starts first. Its peers follow, four per OrderSpacing, while the loop records each new order.
+		observer, stopped := nodes[0], nodes[1:]
 		observer.start()
-		var at []time.Time
-		replaced, next, done := observer.OrderReplaced(), time.NewTicker(membership.OrderSpacing/4), time.After(5*time.Second)
-		defer next.Stop()
+		var published []time.Time
+		replaced := observer.OrderReplaced()
+		startNext := time.NewTicker(membership.OrderSpacing / 4)
+		done := time.After(5 * time.Second)
+		defer startNext.Stop()
 		for more := true; more; {
 			select {
 			case <-replaced:
-				at, replaced = append(at, time.Now()), observer.OrderReplaced()
-			case <-next.C:
-				if len(waiting) > 0 {
-					waiting[0].start()
-					waiting = waiting[1:]
+				published = append(published, time.Now())
+				replaced = observer.OrderReplaced()
+			case <-startNext.C:
+				if len(stopped) > 0 {
+					stopped[0].start()
+					stopped = stopped[1:]
 				}
 			case <-done:
 				more = false
 			}
 		}
-		for i := 1; i < len(at); i++ {
-			if apart := at[i].Sub(at[i-1]); apart < membership.OrderSpacing {
+		for i := 1; i < len(published); i++ {
+			if apart := published[i].Sub(published[i-1]); apart < membership.OrderSpacing {
 				t.Errorf("two orders are %s apart, want at least %s", apart, membership.OrderSpacing)
 			}
 		}
-		if len(at) < 2 || len(observer.Order()) != len(nodes)-1 {
+		if len(published) < 2 || len(observer.Order()) != len(nodes)-1 {
 			t.Errorf("got %d orders with %d peers in the last, want at least 2 orders and all peers",
-				len(at), len(observer.Order()))
+				len(published), len(observer.Order()))
 		}
 		stopAll(nodes)
 	})

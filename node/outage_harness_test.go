@@ -17,7 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// verdictTime is more than a node takes to declare a silent peer dead.
+// verdictTime is an upper bound on the time that a node takes to declare a silent peer dead.
 const verdictTime = 6 * time.Second
 
 // An outageNetwork has a patient caller with forwards, a provider of the TCP service "echo" and of test.Echo, and
@@ -31,6 +31,7 @@ type outageNetwork struct {
 	sessions                  []*session
 }
 
+// runOutage runs f on a converged outageNetwork with one provider and one caller. callerChanges configure the caller.
 func runOutage(t *testing.T, f func(n *outageNetwork), callerChanges ...func(*testNode)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -43,6 +44,7 @@ func runOutage(t *testing.T, f func(n *outageNetwork), callerChanges ...func(*te
 	})
 }
 
+// newOutageNetwork starts a network that has only its founder. The seed determines which packets a lossy link drops.
 func newOutageNetwork(nw *testNetwork, seed uint64) *outageNetwork {
 	n := &outageNetwork{testNetwork: nw, lossyLinks: newLossyLinks(seed)}
 	n.founder = nw.startFounder(n.attach)
@@ -60,6 +62,7 @@ func (n *outageNetwork) close() {
 	n.advance(3 * never) // for the segments that are still on their way
 }
 
+// add joins a server-mode node whose connections use the lossy links.
 func (n *outageNetwork) add(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
 	tn := n.joinServer(len(n.nodes), n.founder, append([]func(*testNode){n.attach}, changes...)...)
@@ -67,6 +70,7 @@ func (n *outageNetwork) add(changes ...func(*testNode)) *testNode {
 	return tn
 }
 
+// addProvider joins a node that serves test.Echo and the TCP service "echo".
 func (n *outageNetwork) addProvider(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
 	tn := n.add(append(changes, withEcho)...)
@@ -74,6 +78,7 @@ func (n *outageNetwork) addProvider(changes ...func(*testNode)) *testNode {
 	return tn
 }
 
+// serveEcho echoes the data of each connection until l is closed, and counts the open connections in n.served.
 func (n *outageNetwork) serveEcho(l net.Listener) {
 	for {
 		conn, err := l.Accept()
@@ -89,6 +94,7 @@ func (n *outageNetwork) serveEcho(l net.Listener) {
 	}
 }
 
+// addCaller joins a patient node with two forwards: first to the TCP service "echo", and second to test.Echo.
 func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 	n.t.Helper()
 	return n.add(append([]func(*testNode){local, patient, func(tn *testNode) {
@@ -108,7 +114,7 @@ func impatient(tn *testNode) {
 	tn.cfg.Proxy.Patient = false
 }
 
-// converge waits until every node can call every other, and none counts as starting.
+// converge waits until every node has all others in its query order, and then until the startup of the last node is over.
 func (n *outageNetwork) converge() {
 	n.t.Helper()
 	n.waitFor(time.Minute, "every node has all others in its order", func() bool {
@@ -117,6 +123,7 @@ func (n *outageNetwork) converge() {
 	n.advance(8 * time.Second)
 }
 
+// awaitDead waits until the caller has declared peer dead.
 func (n *outageNetwork) awaitDead(peer *testNode) {
 	n.t.Helper()
 	n.waitFor(2*verdictTime, peer.name+" is dead", func() bool { return n.caller.peer(peer.ID()).State == view.Dead })
@@ -125,9 +132,10 @@ func (n *outageNetwork) awaitDead(peer *testNode) {
 // A dialFunc opens a connection to the service "echo".
 type dialFunc func(context.Context) (net.Conn, error)
 
-// tunnels returns the ways in which a node opens a tunnel to the provider.
+// tunnels returns one dial function, by name, for each way in which a node can open a tunnel to the provider.
 func (n *outageNetwork) tunnels(from *testNode) map[string]dialFunc {
-	forward, name := from.Info().Forwards[0], n.provider.name
+	forward := from.Info().Forwards[0]
+	name := n.provider.name
 	return map[string]dialFunc{
 		"forward":      func(ctx context.Context) (net.Conn, error) { return n.net.Host("127.0.0.1").Dial(ctx, forward) },
 		"dial of any":  func(ctx context.Context) (net.Conn, error) { return from.DialContext(ctx, "tcp", "*:echo") },
@@ -135,9 +143,11 @@ func (n *outageNetwork) tunnels(from *testNode) map[string]dialFunc {
 	}
 }
 
-// clients returns the ways in which a node calls test.Echo. They are closed when the test ends.
+// clients returns one connection, by name, for each way in which a node can call test.Echo. They are closed when the test
+// ends.
 func (n *outageNetwork) clients(from *testNode) map[string]grpc.ClientConnInterface {
-	forward, client := n.dialForward(from.Info().Forwards[1]), from.newClient("test.Echo")
+	forward := n.dialForward(from.Info().Forwards[1])
+	client := from.newClient("test.Echo")
 	n.t.Cleanup(func() { _, _ = forward.Close(), client.Close() })
 	return map[string]grpc.ClientConnInterface{"gRPC forward": forward, "NewClient": client, "Dial": from.dialPeer(n.provider.name)}
 }
@@ -159,6 +169,7 @@ func echoOnce(dial dialFunc, within time.Duration) error {
 	return err
 }
 
+// callWithin makes one call to test.Echo with the given timeout.
 func callWithin(conn grpc.ClientConnInterface, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
@@ -173,8 +184,8 @@ type session struct {
 	ended  atomic.Pointer[time.Time]
 }
 
-// open starts a session that sends a byte at the given interval.
-func (n *outageNetwork) open(name string, dial dialFunc, every time.Duration) *session {
+// open starts a session that sends a byte at the given interval, and waits for its first echo.
+func (n *outageNetwork) open(name string, dial dialFunc, interval time.Duration) *session {
 	n.t.Helper()
 	conn, err := dial(context.Background())
 	if err != nil {
@@ -184,7 +195,7 @@ func (n *outageNetwork) open(name string, dial dialFunc, every time.Duration) *s
 	n.sessions = append(n.sessions, s)
 	go func() {
 		for _, err := conn.Write([]byte{1}); err == nil; _, err = conn.Write([]byte{1}) {
-			n.advance(every)
+			n.advance(interval)
 		}
 	}()
 	go func() {
@@ -197,7 +208,8 @@ func (n *outageNetwork) open(name string, dial dialFunc, every time.Duration) *s
 	return s
 }
 
-// openAll starts one busy session in each of the named ways, or in all.
+// openAll starts one session, which sends a byte every second, for each named entry of tunnels. Without names, it uses all
+// entries.
 func (n *outageNetwork) openAll(names ...string) (sessions []*session) {
 	n.t.Helper()
 	for name, dial := range n.tunnels(n.caller) {
@@ -208,7 +220,8 @@ func (n *outageNetwork) openAll(names ...string) (sessions []*session) {
 	return sessions
 }
 
-// expectEnded waits for sessions to end, and checks that each does between the two times from now.
+// expectEnded advances time by latest, and checks that each session has ended by then, but not before earliest. Both times
+// are relative to now, so a negative earliest accepts a session that has just ended.
 func (n *outageNetwork) expectEnded(sessions []*session, earliest, latest time.Duration) {
 	n.t.Helper()
 	began := time.Now()
@@ -222,6 +235,7 @@ func (n *outageNetwork) expectEnded(sessions []*session, earliest, latest time.D
 	}
 }
 
+// expectOpen checks that none of the sessions has ended.
 func (n *outageNetwork) expectOpen(sessions []*session) {
 	n.t.Helper()
 	for _, s := range sessions {
@@ -231,7 +245,8 @@ func (n *outageNetwork) expectOpen(sessions []*session) {
 	}
 }
 
-// expectWorking checks that sessions carry data within TCP's longest backoff after an outage of 30 s.
+// expectWorking checks that each session is open and echoes a byte within a minute. That covers TCP's longest backoff
+// after an outage of 30 s.
 func (n *outageNetwork) expectWorking(sessions []*session) {
 	n.t.Helper()
 	for _, s := range sessions {
@@ -242,7 +257,8 @@ func (n *outageNetwork) expectWorking(sessions []*session) {
 	n.expectOpen(sessions)
 }
 
-// attempts returns one function per kind of new call, which makes such a call with a deadline.
+// attempts returns one function, by name, for each of the caller's tunnels and clients. The function makes a new
+// connection or call with the given timeout.
 func (n *outageNetwork) attempts() map[string]func(time.Duration) error {
 	all := map[string]func(time.Duration) error{}
 	for name, dial := range n.tunnels(n.caller) {
@@ -254,7 +270,7 @@ func (n *outageNetwork) attempts() map[string]func(time.Duration) error {
 	return all
 }
 
-// atOnce runs all attempts concurrently, and passes each result to check.
+// atOnce runs all attempts concurrently with the timeout within, passes each result to check, and waits for all of them.
 func atOnce(attempts map[string]func(time.Duration) error, within time.Duration, check func(name string, took time.Duration, err error)) {
 	done := make(chan struct{})
 	for name, attempt := range attempts {
@@ -270,6 +286,7 @@ func atOnce(attempts map[string]func(time.Duration) error, within time.Duration,
 	}
 }
 
+// expectSuccess runs all attempts concurrently, and checks that each succeeds within the given time.
 func (n *outageNetwork) expectSuccess(when string, attempts map[string]func(time.Duration) error, within time.Duration) {
 	atOnce(attempts, within, func(name string, _ time.Duration, err error) {
 		if err != nil {

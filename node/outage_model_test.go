@@ -21,14 +21,15 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// callDeadline is the time that each new connection or call of the workload has.
+// callDeadline is the timeout of each new connection or call of a workload.
 const callDeadline = 10 * time.Second
 
 // A workload keeps one session open, and starts a new connection and a gRPC call every second.
 type workload struct {
-	cuts, connections, calls atomic.Int64 // that have failed
+	cuts, connections, calls atomic.Int64 // counts of cut sessions, failed connections and failed calls
 }
 
+// run starts the workload in the background, until ctx ends. A session that is cut is opened again.
 func (w *workload) run(ctx context.Context, running *sync.WaitGroup, dial dialFunc, call func() error) {
 	everySecond := func(failures *atomic.Int64, attempt func() error) {
 		for chans.Sleep(ctx, time.Second) {
@@ -73,15 +74,17 @@ func (w *workload) String() string {
 	return fmt.Sprintf("%d sessions cut, %d connections and %d calls failed", w.cuts.Load(), w.connections.Load(), w.calls.Load())
 }
 
-// A comparison holds the results of one workload on three paths.
+// A comparison holds the results of the same workload without g2g, through a patient caller and through an impatient one.
+// It also counts the link impairments, and how often the patient caller declared the provider dead.
 type comparison struct {
 	plain, patient, impatient workload
 	impairments, verdicts     atomic.Int64
 }
 
-// The same workload runs over plain connections and through g2g, while the link of one end has outages of up to
-// 30 s, loses packets or queues them. g2g must cut no session, and fail hardly more calls. A second caller is not
-// patient, which shows what the false verdicts would cost. Run with -v for the figures.
+// The same workload runs over plain connections and through g2g, while the link of one end has outages of up to 30 s,
+// loses packets or queues them. g2g must cut no more sessions than plain TCP, and may fail at most two more calls and
+// connections per impairment. A second caller is impatient, which shows what it would cost to end work whenever a peer is
+// falsely declared dead. Run with -v for the figures.
 func TestLinksCompareWithTCP(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -94,7 +97,7 @@ func TestLinksCompareWithTCP(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			runNetwork(t, 25*time.Millisecond, func(nw *testNetwork) {
 				c := compareWithTCP(nw, seed)
-				// An attempt can lose the second between two probes, and a handshake, at the end of an impairment.
+				// When an impairment ends, g2g can lose the second between two probes, and the time for a handshake.
 				slack := 2 * c.impairments.Load()
 				if c.patient.cuts.Load() > c.plain.cuts.Load() ||
 					c.patient.connections.Load() > c.plain.connections.Load()+slack || c.patient.calls.Load() > c.plain.calls.Load()+slack {
@@ -110,13 +113,15 @@ func TestLinksCompareWithTCP(t *testing.T) {
 	}
 }
 
-// compareWithTCP impairs the provider's link with an even seed, and the links of the callers with an odd one.
+// compareWithTCP runs the three workloads through six random impairments, and returns their results. It impairs the
+// provider's link if the seed is even, and the links of both callers if it is odd.
 func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
-	n, c := newOutageNetwork(nw, seed), new(comparison)
+	n := newOutageNetwork(nw, seed)
+	c := new(comparison)
 	defer n.close()
 	n.provider = n.addProvider()
 	n.caller = n.addCaller()
-	hasty := n.addCaller(impatient)
+	impatientCaller := n.addCaller(impatient)
 	n.converge()
 
 	ctx, stop := context.WithCancel(context.Background())
@@ -124,13 +129,13 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 	dial, call, stopPlain := n.servePlain()
 	defer stopPlain()
 	c.plain.run(ctx, &running, dial, call)
-	for from, w := range map[*testNode]*workload{n.caller: &c.patient, hasty: &c.impatient} {
+	for from, w := range map[*testNode]*workload{n.caller: &c.patient, impatientCaller: &c.impatient} {
 		conn := from.newClient("test.Echo")
 		nw.t.Cleanup(func() { _ = conn.Close() })
 		w.run(ctx, &running, n.tunnels(from)["forward"], func() error { return callWithin(conn, callDeadline) })
 	}
 
-	impaired := [][]*testNode{{n.provider}, {n.caller, hasty}}[seed%2]
+	impaired := [][]*testNode{{n.provider}, {n.caller, impatientCaller}}[seed%2]
 	random := rand.New(rand.NewPCG(seed, 11))
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
@@ -139,13 +144,13 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 	for i := range 6 {
 		var length time.Duration
 		switch i % 3 {
-		case 0:
+		case 0: // an outage
 			length = between(time.Second, 30*time.Second)
 			n.cut(length, impaired...)
-		case 1:
+		case 1: // packet loss of up to 30%
 			length = between(10*time.Second, 30*time.Second)
 			n.impair(impairment{loss: 0.3 * random.Float64()}, length, impaired...)
-		case 2:
+		case 2: // queueing delay
 			length = between(10*time.Second, 30*time.Second)
 			n.impair(impairment{queue: between(0, 1500*time.Millisecond)}, length, impaired...)
 		}
@@ -154,8 +159,8 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 	}
 	stop()
 	running.Wait()
-	for _, detail := range n.caller.events.Ring.Since(never, time.Now()) {
-		if detail.Kind == gossip.KindDead && detail.Peer == n.provider.ID() {
+	for _, event := range n.caller.events.Ring.Since(never, time.Now()) {
+		if event.Kind == gossip.KindDead && event.Peer == n.provider.ID() {
 			c.verdicts.Add(1)
 		}
 	}
@@ -165,14 +170,15 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 // servePlain runs an echo server and a gRPC server on the provider's host, and returns how the caller's host
 // uses them without g2g.
 func (n *outageNetwork) servePlain() (dial dialFunc, call func() error, stop func()) {
-	echo, calls := testutil.Must(n.provider.host.Listen(":0")), testutil.Must(n.provider.host.Listen(":0"))
-	go n.serveEcho(echo)
+	echoListener := testutil.Must(n.provider.host.Listen(":0"))
+	grpcListener := testutil.Must(n.provider.host.Listen(":0"))
+	go n.serveEcho(echoListener)
 	server := grpc.NewServer()
 	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
-	go func() { _ = server.Serve(calls) }()
-	conn := testutil.Must(grpc.NewClient("passthrough:///"+calls.Addr().String(),
+	go func() { _ = server.Serve(grpcListener) }()
+	conn := testutil.Must(grpc.NewClient("passthrough:///"+grpcListener.Addr().String(),
 		grpc.WithContextDialer(n.caller.dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
-	dial = func(ctx context.Context) (net.Conn, error) { return n.caller.dial(ctx, echo.Addr().String()) }
+	dial = func(ctx context.Context) (net.Conn, error) { return n.caller.dial(ctx, echoListener.Addr().String()) }
 	call = func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), callDeadline)
 		defer cancel()
@@ -180,7 +186,7 @@ func (n *outageNetwork) servePlain() (dial dialFunc, call func() error, stop fun
 		return err
 	}
 	return dial, call, func() {
-		_, _ = conn.Close(), echo.Close()
+		_, _ = conn.Close(), echoListener.Close()
 		server.Stop()
 	}
 }

@@ -23,14 +23,15 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// Sessions outlast the verdict on their only provider, even if dead peers are forgotten at once. New calls
-// need not wait for TCP's backoff on the old connection.
+// The link of either end is down for 30 s. Sessions survive although their only provider is declared dead, even with
+// dead.keep = 0. New calls succeed 4 s after the outage, without waiting for TCP's backoff on the old connection.
 func TestSessionsOutlastAnOutage(t *testing.T) {
 	parallel(t)
 	for _, end := range []string{"provider", "caller"} {
 		t.Run(end, func(t *testing.T) {
 			runOutage(t, func(n *outageNetwork) {
-				sessions, attempts := n.openAll(), n.attempts()
+				sessions := n.openAll()
+				attempts := n.attempts()
 				n.expectSuccess("before the outage", attempts, time.Second)
 				n.cut(30*time.Second, map[string]*testNode{"provider": n.provider, "caller": n.caller}[end])
 				n.advance(34 * time.Second)
@@ -41,12 +42,12 @@ func TestSessionsOutlastAnOutage(t *testing.T) {
 	}
 }
 
-// The worst time for an outage is just before the ping of an idle session, which TCP then repeats more than
-// 70 s after the last byte.
+// An idle session survives an outage of 30 s that begins at the worst time, just before the session's keepalive ping. With
+// TCP's backoff, that ping gets through more than 70 s after the last byte.
 func TestIdleSessionOutlastsAnOutage(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
-		s := n.open("forward", n.tunnels(n.caller)["forward"], never)
+		s := n.open("forward", n.tunnels(n.caller)["forward"], never) // it sends only its first byte
 		n.advance(patience.Ping - time.Second)
 		n.cut(30*time.Second, n.provider)
 		n.advance(80 * time.Second)
@@ -54,12 +55,14 @@ func TestIdleSessionOutlastsAnOutage(t *testing.T) {
 	})
 }
 
-// While the only provider is dead, new calls wait for it, and then fail with the usual error before their
-// deadline. A gRPC forward fails at once. After patience.Limit, all work has ended at both ends.
+// While the only provider is dead, a new call waits for it for up to patience.Hold, and fails as unavailable before its
+// own deadline. A call through a gRPC forward fails at once. After patience.Limit (70 s), the sessions have ended at both
+// ends, and new calls no longer wait.
 func TestWorkOnAVanishedHostEnds(t *testing.T) {
 	testenv.Medium(t)
 	runOutage(t, func(n *outageNetwork) {
-		sessions, attempts := n.openAll(), n.attempts()
+		sessions := n.openAll()
+		attempts := n.attempts()
 		n.expectSuccess("before the outage", attempts, time.Second)
 		began := time.Now()
 		n.cut(never, n.provider)
@@ -71,14 +74,17 @@ func TestWorkOnAVanishedHostEnds(t *testing.T) {
 				if name == "gRPC forward" {
 					want = 100 * time.Millisecond
 				}
-				explained := status.Code(err) == codes.Unavailable || errors.Is(err, ErrUnreachable) || name == "forward" && err != nil
-				if !explained || took > want || took < want-time.Second {
+				// The client of a TCP forward sees only a broken connection, so any error is acceptable there.
+				wantedError := status.Code(err) == codes.Unavailable || errors.Is(err, ErrUnreachable) || (name == "forward" && err != nil)
+				if !wantedError || took > want || took < want-time.Second {
 					n.t.Errorf("%s with a deadline of %s: got %v after %s, want it to be unavailable after %s", name, within, err, took, want)
 				}
 			})
 		}
-		expectFailure(3 * time.Second)
-		expectFailure(time.Minute)
+		expectFailure(3 * time.Second) // shorter than patience.Hold
+		expectFailure(time.Minute)     // longer than patience.Hold
+
+		// The sessions end 68 to 75 s after the start of the outage.
 		n.expectEnded(sessions, 68*time.Second-time.Since(began), 75*time.Second-time.Since(began))
 		if open := n.served.Load(); open != 0 {
 			n.t.Errorf("the provider still has %d connections of the vanished caller", open)
@@ -95,19 +101,20 @@ func TestWorkOnAVanishedHostEnds(t *testing.T) {
 // providerWaitLimit is the longest that a dial takes to fail if the node does not expect the provider back.
 const providerWaitLimit = 3 * time.Second
 
+// Calls that start while the only provider is dead wait for it, and succeed when its link returns 7 s later.
 func TestHeldCallsContinueWhenTheProviderReturns(t *testing.T) {
 	runOutage(t, func(n *outageNetwork) {
 		attempts := n.attempts()
 		n.expectSuccess("before the outage", attempts, time.Second)
-		delete(attempts, "gRPC forward")
+		delete(attempts, "gRPC forward") // its calls do not wait
 		n.cut(13*time.Second, n.provider)
 		n.advance(verdictTime)
 		n.expectSuccess("7 s before the return", attempts, 9500*time.Millisecond)
 	})
 }
 
-// A tunnel that is requested just before the verdict need not wait for the next retransmission on the old
-// connection, which comes after 27 s here. A new TCP connection would not.
+// A tunnel is requested at the start of an outage of 14 s, before the provider is declared dead. It opens within 18 s, as
+// a new TCP connection would. It does not wait for the next retransmission on the old connection, which comes after 27 s.
 func TestTunnelRequestedInAnOutageStartsOver(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -116,6 +123,7 @@ func TestTunnelRequestedInAnOutageStartsOver(t *testing.T) {
 			runOutage(t, func(n *outageNetwork) {
 				attempts := n.attempts()
 				n.expectSuccess("before the outage", attempts, time.Second)
+				// Keep only the tunnels.
 				maps.DeleteFunc(attempts, func(name string, _ func(time.Duration) error) bool { return n.tunnels(n.caller)[name] == nil })
 				n.cut(14*time.Second, map[string]*testNode{"provider": n.provider, "caller": n.caller}[end])
 				n.expectSuccess("at the start of the outage", attempts, 18*time.Second)
@@ -124,6 +132,7 @@ func TestTunnelRequestedInAnOutageStartsOver(t *testing.T) {
 	}
 }
 
+// A TCP forward with wait = true holds a connection for 30 s while its only provider is dead, and then resets it.
 func TestWaitingForwardGivesUpAfter30Seconds(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
@@ -137,7 +146,8 @@ func TestWaitingForwardGivesUpAfter30Seconds(t *testing.T) {
 	}, func(tn *testNode) { tn.cfg.Forwards[0].Wait = true })
 }
 
-// Some connections cannot be replaced, such as direct ones whose relay is down.
+// The caller's host loses an IP address that no connection uses. The caller must keep its connections, because some could
+// not be replaced, such as direct ones whose relay is down.
 func TestLossOfAnUnusedAddressReplacesNoConnection(t *testing.T) {
 	testenv.Long(t)
 	var lost atomic.Bool
@@ -162,9 +172,11 @@ func TestLossOfAnUnusedAddressReplacesNoConnection(t *testing.T) {
 	}, twoAddresses)
 }
 
+// Without patience, sessions end as soon as their provider is declared dead, and new calls do not wait for it.
 func TestImpatientSessionsEndAtTheVerdict(t *testing.T) {
 	runOutage(t, func(n *outageNetwork) {
-		sessions, attempts := n.openAll(), n.attempts()
+		sessions := n.openAll()
+		attempts := n.attempts()
 		n.cut(never, n.provider)
 		n.expectEnded(sessions, 2*time.Second, verdictTime)
 		atOnce(attempts, time.Minute, func(name string, took time.Duration, err error) {
@@ -175,13 +187,16 @@ func TestImpatientSessionsEndAtTheVerdict(t *testing.T) {
 	}, impatient)
 }
 
+// Sessions that any provider could serve end when their provider is declared dead and another is available. They continue
+// if they name the provider, or if the other provider is excluded or silent as well.
 func TestSilenceEndsWorkIfThereIsAnAlternative(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	balanced := []string{"forward", "dial of any"}
 	t.Run("from the start", func(t *testing.T) {
 		runOutage(t, func(n *outageNetwork) {
-			sessions, named := n.openAll(balanced...), n.openAll("dial by name")
+			sessions := n.openAll(balanced...)
+			named := n.openAll("dial by name")
 			n.addProvider()
 			n.converge()
 			n.cut(20*time.Second, n.provider)
@@ -231,14 +246,16 @@ func TestSilenceEndsWorkIfThereIsAnAlternative(t *testing.T) {
 	}
 }
 
-// A provider that is known to be of no use gets no patience.
+// A provider that responds but has stopped its heartbeats is stalled, not cut off, so patience does not apply. Its
+// sessions end within 10 s of the time at which its link works.
 func TestSessionsEndWithAStalledProvider(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	for _, outage := range []time.Duration{0, 10 * time.Second} {
 		t.Run(fmt.Sprint("after an outage of ", outage), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-				n, stalled := newOutageNetwork(nw, 0), new(atomic.Bool)
+				n := newOutageNetwork(nw, 0)
+				stalled := new(atomic.Bool)
 				defer n.close()
 				n.provider = n.addProvider(func(tn *testNode) { tn.editOptions = func(o *Options) { o.Stalled = stalled.Load } })
 				n.caller = n.addCaller()
@@ -252,7 +269,8 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 	}
 }
 
-// The provider cannot know of the removal, and would serve the sessions on its return.
+// A caller that is evicted or loses a role ends its own sessions with a silent provider. That provider cannot know of the
+// removal, and would otherwise serve the sessions on its return.
 func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -268,14 +286,15 @@ func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
 				n.cut(never, n.provider)
 				n.advance(2 * verdictTime)
 				n.expectOpen(sessions)
-				go func() { _ = remove(n) }() // it waits for the provider
+				go func() { _ = remove(n) }() // in the background, because the removal waits for the silent provider
 				n.expectEnded(sessions, 0, 3*time.Second)
 			})
 		})
 	}
 }
 
-// A NAT forgets the connection of the sessions, while gossip works.
+// A NAT forgets the connection that carries the sessions, while gossip keeps working. New calls succeed on a new
+// connection after 14 s, and the sessions on the old one end after about 30 s.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
@@ -284,7 +303,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		attempts := n.attempts()
 		forget()
 		began := time.Now()
-		n.advance(100 * time.Millisecond) // for what was on its way
+		n.advance(100 * time.Millisecond) // until the packets in flight have arrived
+		// These attempts only put traffic on the silent connection, so their results do not matter.
 		atOnce(attempts, time.Second, func(string, time.Duration, error) {})
 		n.advance(13 * time.Second)
 		n.expectSuccess("after 14 s", attempts, time.Second)
@@ -292,7 +312,8 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 	})
 }
 
-// The provider is behind a NAT, and its relay has an outage.
+// The provider is behind a NAT, and the relay that carries a session is down for 20 s. The session survives if that is the
+// provider's only relay. If there is a second relay, the session ends when the first is declared dead.
 func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -301,17 +322,17 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				n := newOutageNetwork(nw, 0)
 				defer n.close()
-				var names []string
+				var relayNames []string
 				for range relays {
-					names = append(names, n.add().name)
+					relayNames = append(relayNames, n.add().name)
 				}
-				n.provider = n.addProvider(behindNAT, func(tn *testNode) { tn.cfg.Relay.Use = names })
+				n.provider = n.addProvider(behindNAT, func(tn *testNode) { tn.cfg.Relay.Use = relayNames })
 				n.caller = n.addCaller()
 				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.self.Contact().Relays) == relays })
 				n.converge()
 				sessions := n.openAll("forward")
-				via := n.caller.self.Member().Registry.Relayed()[n.provider.ID()][0]
-				relay := n.nodes[slices.IndexFunc(n.nodes, func(tn *testNode) bool { return tn.Info().Gossip == via })]
+				relayAddress := n.caller.self.Member().Registry.Relayed()[n.provider.ID()][0]
+				relay := n.nodes[slices.IndexFunc(n.nodes, func(tn *testNode) bool { return tn.Info().Gossip == relayAddress })]
 				n.cut(20*time.Second, relay)
 				if relays == 2 {
 					n.awaitDead(relay)
@@ -325,13 +346,15 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 	}
 }
 
-// The verdict on a provider that has crashed must not end the sessions of its successor, however soon that starts.
+// A provider crashes, and restarts as soon as it is declared dead. That verdict must not end the sessions that the caller
+// then opens to the new process.
 func TestVerdictSparesARestartedProvider(t *testing.T) {
 	testenv.Medium(t)
 	runOutage(t, func(n *outageNetwork) {
 		id := n.provider.ID()
 		for round := range 4 {
-			n.advance(time.Minute + time.Duration(round)*200*time.Millisecond) // silent connections are reviewed about once a second
+			// Silent connections are reviewed about once a second, so each round crashes at another point of that second.
+			n.advance(time.Minute + time.Duration(round)*200*time.Millisecond)
 			n.provider.kill()
 			n.waitFor(time.Minute, "the provider is dead", func() bool { return n.caller.peer(id).State == view.Dead })
 			n.provider.start()
@@ -344,7 +367,8 @@ func TestVerdictSparesARestartedProvider(t *testing.T) {
 	})
 }
 
-// Nodes that have lost each other reconnect over a path on which a handshake takes several timeouts.
+// After an outage, the path to the provider has an RTT of 2 s, so that a handshake takes longer than several of the usual
+// timeouts. The nodes reconnect, calls succeed, and the provider is not reported as unreachable again.
 func TestSlowPathRecovers(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
@@ -363,10 +387,11 @@ func TestSlowPathRecovers(t *testing.T) {
 	})
 }
 
-// New connections to the provider are blocked and gossip has lost its own, but the connection of the calls works.
+// New connections to the provider are blocked and the gossip connection is lost, but the connection for calls still works.
+// Calls keep using it as a last resort. A client whose allow list excludes the provider does not.
 func TestUnreachableProviderIsALastResort(t *testing.T) {
 	parallel(t)
-	for name, kind := range map[string]func(*testNode){"patient": patient, "impatient": impatient} {
+	for name, patienceMode := range map[string]func(*testNode){"patient": patient, "impatient": impatient} {
 		t.Run(name, func(t *testing.T) {
 			var blocked atomic.Pointer[string]
 			firewall := func(tn *testNode) {
@@ -384,6 +409,8 @@ func TestUnreachableProviderIsALastResort(t *testing.T) {
 				testutil.NoError(n.t, callWithin(allowed, time.Second))
 				other := testutil.Must(n.caller.NewClientAllowing("g2g:///test.Echo", Allow(n.founder.ID().String())))
 				defer other.Close()
+
+				// Block new connections and drop the gossip connection, until the provider leaves the query order.
 				blocked.Store(new(n.provider.Info().Gossip))
 				n.caller.self.Member().Pool.Freshen(n.provider.ID())
 				n.caller.self.Member().Pool.Freshen(n.provider.ID())
@@ -392,6 +419,8 @@ func TestUnreachableProviderIsALastResort(t *testing.T) {
 					return len(n.caller.Serving("test.Echo")) == 0
 				})
 				testutil.NoError(n.t, callWithin(allowed, time.Second))
+
+				// The other client allows only the founder, which does not provide the service.
 				leases := n.caller.self.Member().Pool.Lent()
 				if err := callWithin(other, time.Second); !strings.Contains(fmt.Sprint(err), "no available") {
 					n.t.Errorf("a client whose list excludes the last resort: got %v, want no provider", err)
@@ -399,17 +428,18 @@ func TestUnreachableProviderIsALastResort(t *testing.T) {
 				if n.caller.self.Member().Pool.Lent() > leases {
 					n.t.Error("a client whose list excludes the last resort has tried to connect to it")
 				}
-			}, kind, firewall)
+			}, patienceMode, firewall)
 		})
 	}
 }
 
-// A provider that was evicted and has joined again is refused by a dial of its ID, even if the caller has it in
-// neither the query order nor among the last resorts.
+// An evicted provider joins again through another member. A dial of its ID is still refused, even once the provider is
+// neither in the caller's query order nor a last resort, so that only the handshake reveals its admission chain.
 func TestDialChecksTheChainInTheHandshake(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
-		evictor, stalled := n.provider, new(atomic.Bool)
+		evictor := n.provider
+		stalled := new(atomic.Bool)
 		db := n.joinServer(9, evictor, func(tn *testNode) { tn.editOptions = func(o *Options) { o.Stalled = stalled.Load } })
 		n.nodes = append(n.nodes, db)
 		n.converge()
@@ -417,12 +447,16 @@ func TestDialChecksTheChainInTheHandshake(t *testing.T) {
 		db.stop()
 		testutil.NoError(n.t, evictor.Evict(n.t.Context(), id, "stolen"))
 		n.advance(5 * time.Second)
+
+		// It joins again with the same identity, this time through the founder.
 		db.loseState()
 		db.start()
 		testutil.NoError(n.t, db.joinVia(n.founder.newToken(gossip.NominateRequest{}).Reveal(), n.founder))
 		go n.serveEcho(testutil.Must(db.Listen("echo", Allow("*"))))
 		n.converge()
 		n.caller.expectDial(id.String()+":echo", ErrRefused, "its ID is evicted")
+
+		// Without heartbeats it is declared dead, although it still accepts connections.
 		stalled.Store(true)
 		n.awaitDead(db)
 		n.advance(time.Minute) // until no published order has its chain

@@ -30,6 +30,7 @@ type connectProxy struct {
 	asked []string
 }
 
+// connectProxy starts an HTTP proxy at proxyAddress, which waits for delay before each connection that it opens.
 func (nw *testNetwork) connectProxy(delay time.Duration) *connectProxy {
 	host := nw.net.Host("10.0.8.1")
 	l, err := host.Listen(proxyAddress)
@@ -81,16 +82,18 @@ func behindProxy(tn *testNode) {
 	}
 }
 
-// The proxy takes longer to connect than a direct dial may.
+// A member behind a proxy joins, gets a relay, calls and is called, although the proxy takes longer to connect than the
+// timeout of a direct dial. Only the proxy can resolve the founder's name.
 func TestMemberBehindASlowProxy(t *testing.T) {
-	named := func(tn *testNode) { tn.cfg.Gossip.Advertise = []string{"vm.example:443"} }
+	advertiseName := func(tn *testNode) { tn.cfg.Gossip.Advertise = []string{"vm.example:443"} }
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		proxy := nw.connectProxy(1200 * time.Millisecond)
-		vm := nw.startFounder(onePort, withEcho, named)
+		vm := nw.startFounder(onePort, withEcho, advertiseName)
 		edge := nw.joinServer(1, vm, func(tn *testNode) {
 			behindProxy(tn)
 			withEcho(tn)
-			tn.cfg.Gossip.Advertise, tn.cfg.Services = []string{"192.168.1.2:7401"}, []string{"vm.example:443"}
+			tn.cfg.Gossip.Advertise = []string{"192.168.1.2:7401"} // unreachable, so it needs a relay
+			tn.cfg.Services = []string{"vm.example:443"}
 		})
 		edge.awaitRelayEvent(time.Minute, "now reachable through relay")
 		nw.advance(5 * time.Second)
@@ -114,6 +117,7 @@ func TestReachabilityCheckThroughAProxy(t *testing.T) {
 		n := nw.joinServer(1, vm, behindProxy)
 		defer stopAll([]*testNode{n, vm})
 		nw.waitForAlivePeers(10*time.Second, []*testNode{n, vm}, 1)
+		// reach has n check an address on behalf of vm. ErrBusy means that the check is inconclusive.
 		reach := func(address string) error {
 			return n.dialer.Reach(nw.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
 		}
@@ -139,6 +143,7 @@ func TestReachabilityCheckThroughAProxy(t *testing.T) {
 	})
 }
 
+// A reload sets a proxy at which nothing listens. The node reports a finding about it without a restart.
 func TestWrongProxyShowsAtOnce(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		vm := nw.startFounder()
@@ -153,16 +158,17 @@ func TestWrongProxyShowsAtOnce(t *testing.T) {
 	})
 }
 
-// A lost SYN is repeated only after a second.
+// A dial whose SYN is lost hangs, because TCP repeats a SYN only after a second. Neither a join nor a call fails because
+// of that.
 func TestLostSYNFailsNothing(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var lose atomic.Int32
-		lose.Store(3) // more than one attempt to join has
+		var dialsToLose atomic.Int32 // how many of the next dials hang
+		dialsToLose.Store(3)         // more dials than one attempt to join makes
 		f := nw.startFounder(withEcho)
 		n := nw.joinServer(1, f, func(tn *testNode) {
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if lose.Add(-1) >= 0 {
+				if dialsToLose.Add(-1) >= 0 {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
@@ -171,8 +177,8 @@ func TestLostSYNFailsNothing(t *testing.T) {
 		})
 		defer stopAll([]*testNode{n, f})
 		nw.advance(10 * time.Second)
-		lose.Store(1)
-		if err := callEcho(n.dialPeer(f.name), 0); err != nil || lose.Load() > 0 {
+		dialsToLose.Store(1)
+		if err := callEcho(n.dialPeer(f.name), 0); err != nil || dialsToLose.Load() > 0 {
 			t.Errorf("a call whose first SYN is lost: %v", err)
 		}
 	})

@@ -91,6 +91,7 @@ func (n *Node) Peers(ctx context.Context) ([]Peer, error) {
 	return lists.Map(s.Peers, peerOf), nil
 }
 
+// snapshot returns the gossip state. It fails if the node has not joined a network or has stopped.
 func (n *Node) snapshot(ctx context.Context) (gossip.Snapshot, error) {
 	if _, err := n.self.Require(); err != nil {
 		return gossip.Snapshot{}, err
@@ -128,7 +129,8 @@ func (n *Node) Members(ctx context.Context) (members []Peer, complete bool, err 
 	}
 	members = append(members, peerOf(self))
 	slices.SortFunc(members, func(a, b Peer) int { return a.ID.Compare(b.ID) })
-	return members, !s.PartialView && !s.Isolated && (s.Converged || n.life.Settled.Reached()), nil
+	complete = !s.PartialView && !s.Isolated && (s.Converged || n.life.Settled.Reached())
+	return members, complete, nil
 }
 
 // A PeerList is the result of [Node.AllPeers].
@@ -231,21 +233,22 @@ func (n *Node) Ping(ctx context.Context, id pki.ID, count int, report func(time.
 	if _, err := n.self.Require(); err != nil {
 		return fmt.Errorf("ping: %w", err)
 	}
+	// Look the peer up in case it is beyond the view. Any other failure of the lookup is left to the first ping.
 	if _, err := n.queries.Resolve(ctx, id.String()); errors.Is(err, ErrUnreachable) {
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.self.Ping(ctx, id); err != nil {
 		return nodeerr.Also(fmt.Errorf("ping: %w: %s", ErrUnreachable, nodeerr.Plain(err)), err)
 	}
-	guarded := func(rtt time.Duration, pingErr error) (err error) {
+	guardedReport := func(rtt time.Duration, pingErr error) (err error) {
 		defer n.panics.Catch("Ping callback", &err)
 		return report(rtt, pingErr)
 	}
 	for range count {
-		call, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
-		rtt, err := n.self.Ping(call, id)
+		callCtx, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
+		rtt, err := n.self.Ping(callCtx, id)
 		cancel()
-		if err := guarded(rtt, err); err != nil {
+		if err := guardedReport(rtt, err); err != nil {
 			return err
 		}
 	}

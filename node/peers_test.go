@@ -17,15 +17,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A member calls a peer's gRPC service by name, ID and short ID, and the handler learns who called. Peers and Clients then
+// describe that peer and the connection to it.
 func TestProgramsServeAndCall(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		var caller Caller
-		f := nw.startFounder(func(tn *testNode) { tn.services = (&echoService{onCaller: func(c Caller) { caller = c }}).register })
+		var seenCaller Caller
+		f := nw.startFounder(func(tn *testNode) { tn.services = (&echoService{onCaller: func(c Caller) { seenCaller = c }}).register })
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		for _, peer := range []string{"n0", f.ID().String(), f.ID().Short()} {
-			if err := callEcho(n1.dialPeer(peer), 0); err != nil || caller != (Caller{ID: n1.ID(), Mode: pki.Server}) {
-				t.Errorf("call to %s: got error %v and caller %v, want success with n1 as the caller", peer, err, caller)
+			if err := callEcho(n1.dialPeer(peer), 0); err != nil || seenCaller != (Caller{ID: n1.ID(), Mode: pki.Server}) {
+				t.Errorf("call to %s: got error %v and caller %v, want success with n1 as the caller", peer, err, seenCaller)
 			}
 		}
 		if err := callEcho(f.dialPeer("n1"), 0); status.Code(err) != codes.Unimplemented {
@@ -44,22 +46,24 @@ func TestProgramsServeAndCall(t *testing.T) {
 	})
 }
 
+// Dial fails with a specific error unless its argument names exactly one other server-mode member.
 func TestDialFindsOnePeerOrNone(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		n1, n2 := nw.joinServer(1, f), nw.joinServer(2, f, func(tn *testNode) { tn.cfg.Name = "n1" })
+		n1 := nw.joinServer(1, f)
+		n2 := nw.joinServer(2, f, func(tn *testNode) { tn.cfg.Name = "n1" }) // the same name as n1
 		client := nw.joinClient(3, f)
 		nw.waitFor(10*time.Second, "the founder knows all", func() bool {
 			peers, err := f.Peers(context.Background())
 			return err == nil && len(peers) == 3
 		})
-		both := []string{n1.ID().String() + " (n1)", n2.ID().String() + " (n1)"}
+		bothMatches := []string{n1.ID().String() + " (n1)", n2.ID().String() + " (n1)"}
 		for _, c := range []struct {
-			peer string
-			is   error
-			has  []string
+			peer      string
+			wantErr   error
+			wantTexts []string
 		}{
-			{"n1", ErrAmbiguous, append(both, `dial "n1": more than one peer matches: `)},
+			{"n1", ErrAmbiguous, append(bothMatches, `dial "n1": more than one peer matches: `)},
 			{"nobody", ErrNoPeer, []string{`dial "nobody": no such peer`}},
 			{"", ErrNoPeer, []string{`dial "": no such peer`}},
 			{"g2gn1_", ErrNoPeer, []string{`dial "g2gn1_": no such peer`}},
@@ -67,25 +71,27 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 			{client.ID().String(), ErrNoPort, []string{"member cannot be called: client-mode members do not accept connections"}},
 		} {
 			_, err := f.Dial(context.Background(), c.peer)
-			if !errors.Is(err, c.is) {
-				t.Errorf("Dial(%q): got %v, want %v", c.peer, err, c.is)
+			if !errors.Is(err, c.wantErr) {
+				t.Errorf("Dial(%q): got %v, want %v", c.peer, err, c.wantErr)
 				continue
 			}
-			for _, has := range c.has {
-				if !strings.Contains(err.Error(), has) {
-					t.Errorf("got %v, want %s", err, has)
+			for _, want := range c.wantTexts {
+				if !strings.Contains(err.Error(), want) {
+					t.Errorf("got %v, want %s", err, want)
 				}
 			}
 		}
+
+		// An ID selects one of the peers that share a name.
 		if _, err := f.Dial(context.Background(), n2.ID().String()); err != nil {
 			t.Error(err)
 		}
-		lone := nw.newNode(4)
-		lone.start()
-		if _, err := lone.Dial(context.Background(), "n1"); !errors.Is(err, ErrNoNetwork) || lone.Clients() != nil {
+		unjoined := nw.newNode(4)
+		unjoined.start()
+		if _, err := unjoined.Dial(context.Background(), "n1"); !errors.Is(err, ErrNoNetwork) || unjoined.Clients() != nil {
 			t.Errorf("Dial before joining: got %v, want ErrNoNetwork and no clients", err)
 		}
-		stopAll([]*testNode{f, n1, n2, client, lone})
+		stopAll([]*testNode{f, n1, n2, client, unjoined})
 	})
 }
 
@@ -97,27 +103,28 @@ func TestDialByNamePrefersTheLivePeer(t *testing.T) {
 		f := nw.startFounder()
 		twin := nw.joinServer(1, f, web)
 		old := nw.joinServer(2, f, func(tn *testNode) { tn.cfg.Name = "web" })
-		was := old.ID()
+		oldID := old.ID()
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, old}, 2)
 		old.kill()
 		nw.waitFor(30*time.Second, "both see that it is gone", func() bool {
-			return f.peer(was).State.Fallen() && twin.peer(was).State.Fallen()
+			return f.peer(oldID).State.Fallen() && twin.peer(oldID).State.Fallen()
 		})
 		if err := callEcho(f.dialPeer("web"), 0); err != nil {
 			t.Errorf("call to a name that a dead peer also has: %v", err)
 		}
-		next := nw.joinServer(3, f, web)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, next}, 2)
+		replacement := nw.joinServer(3, f, web)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, replacement}, 2)
 		if err := callEcho(twin.dialPeer("web"), 0); err != nil {
 			t.Errorf("call from a node with the same name: %v", err)
 		}
-		if _, err := f.Dial(context.Background(), "web"); !errors.Is(err, ErrAmbiguous) || strings.Contains(err.Error(), was.String()) {
+		if _, err := f.Dial(context.Background(), "web"); !errors.Is(err, ErrAmbiguous) || strings.Contains(err.Error(), oldID.String()) {
 			t.Errorf("Dial of a name that two live peers have: got %v, want ErrAmbiguous without the dead peer", err)
 		}
-		stopAll([]*testNode{f, twin, next})
+		stopAll([]*testNode{f, twin, replacement})
 	})
 }
 
+// A program cannot register a service in g2g's own protobuf packages.
 func TestReservedServiceNamesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
@@ -142,23 +149,27 @@ func TestDialedConnectionFollowsThePeer(t *testing.T) {
 			t.Error(err)
 		}
 		nw.advance(10 * time.Second) // the addresses of both are on disk
-		at := f.Info().Gossip
+		oldAddress := f.Info().Gossip
 		f.stop()
 		if err := callEcho(conn, 0); status.Code(err) != codes.Unavailable {
 			t.Errorf("call while the peer is down: got %v, want Unavailable", err)
 		}
-		taken, err := f.host.Listen(at)
+
+		// Occupy the peer's old port, so that it restarts at another.
+		taken, err := f.host.Listen(oldAddress)
 		if err != nil {
 			t.Fatal(err)
 		}
 		f.start()
 		took := nw.waitFor(10*time.Second, "the peer is called at its new port", func() bool { return callEcho(conn, 0) == nil })
-		t.Logf("called at %s instead of %s after %s", f.Info().Gossip, at, took)
+		t.Logf("called at %s instead of %s after %s", f.Info().Gossip, oldAddress, took)
 		_ = taken.Close()
 		nw.advance(2 * membership.IdleConnection)
 		if err := callEcho(conn, 0); err != nil {
 			t.Errorf("call after the idle timeout: %v", err)
 		}
+
+		// Stop the node that owns the connection.
 		n1.cancel()
 		nw.advance(5 * time.Second)
 		if err := callEcho(conn, 0); status.Code(err) != codes.Unavailable {

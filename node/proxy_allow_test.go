@@ -55,24 +55,30 @@ func (tn *testNode) serviceStats() admin.ServiceStats {
 	return p.ServiceStats[0]
 }
 
+// A route's allow list admits only the members that it names, and ends the open streams of the others. Every denial is
+// counted, but the events about them are rate limited.
 func TestRouteAllowsOnlyItsList(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		client := p.joinClient(2, p.far)
 		defer client.stop()
 		p.waitFor(10*time.Second, "the client knows the route", func() bool { return len(client.Serving(backendName)) == 1 })
-		kept, ended := p.chat(p.conn), p.chat(client.dialPeer("n0"))
+		kept := p.chat(p.conn)
+		ended := p.chat(client.dialPeer("n0"))
 		p.expectCode("without a list", errors.Join(kept.ping(), ended.ping()), codes.OK)
 
+		// The provider allows the forward's node, but not the client.
 		p.far.allow(p.own)
 		p.expectCode("the stream of an allowed member", kept.ping(), codes.OK)
 		p.expectCode("the stream of another", ended.ping(), codes.PermissionDenied)
 		p.expectCall(p.conn, codes.OK)
 
+		// An empty list allows nobody.
 		p.far.allow()
 		before := len(p.backend.all())
 		for range 100 {
 			p.expectCall(p.conn, codes.PermissionDenied)
 		}
+		// The 102 denials are the 100 calls and the two streams.
 		if stats := p.far.serviceStats(); stats.Denied != 102 || stats.Errors["PermissionDenied"] != 102 || len(p.backend.all()) != before {
 			t.Errorf("got stats %+v and %d more backend calls, want 102 denials and no calls", stats, len(p.backend.all())-before)
 		}
@@ -82,18 +88,20 @@ func TestRouteAllowsOnlyItsList(t *testing.T) {
 	})
 }
 
+// A forward's allow list restricts the providers that it calls. It ends the open stream to any other provider, and denies
+// calls if no allowed provider is left.
 func TestForwardUsesOnlyAllowedProviders(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		genuine, fake := nw.backend(), nw.backend()
 		impostor := nw.startFounder(routing(fake))
-		own := nw.joinServer(1, impostor, forwarding)
-		conn := nw.dialForward(own.Info().Forwards[0])
+		caller := nw.joinServer(1, impostor, forwarding)
+		conn := nw.dialForward(caller.Info().Forwards[0])
 		stream := nw.chat(conn)
 		nw.expectCode("without a list", stream.ping(), codes.OK)
 
 		provider := nw.joinServer(2, impostor, routing(genuine))
-		nw.waitFor(10*time.Second, "both are known", func() bool { return len(own.Serving(backendName)) == 2 })
-		own.allow(provider)
+		nw.waitFor(10*time.Second, "both are known", func() bool { return len(caller.Serving(backendName)) == 2 })
+		caller.allow(provider)
 		nw.expectCode("the stream to the other provider", stream.ping(), codes.PermissionDenied)
 		for range 20 {
 			nw.expectCall(conn, codes.OK)
@@ -101,20 +109,22 @@ func TestForwardUsesOnlyAllowedProviders(t *testing.T) {
 		provider.stop()
 		nw.advance(time.Second)
 		nw.expectCall(conn, codes.PermissionDenied)
-		own.allow()
+		caller.allow() // nobody
 		nw.expectCall(conn, codes.PermissionDenied)
-		if len(fake.all()) != 1 || own.serviceStats().Denied != 3 || len(own.eventDetails(gossip.KindDenied)) != 3 {
-			t.Errorf("the impostor got %q and the stats are %+v, want 1 call and 3 denials", fake.all(), own.serviceStats())
+		// The impostor got only the first stream. The denials are that stream and the last two calls.
+		if len(fake.all()) != 1 || caller.serviceStats().Denied != 3 || len(caller.eventDetails(gossip.KindDenied)) != 3 {
+			t.Errorf("the impostor got %q and the stats are %+v, want 1 call and 3 denials", fake.all(), caller.serviceStats())
 		}
 		_ = conn.Close()
-		stopAll([]*testNode{own, impostor})
+		stopAll([]*testNode{caller, impostor})
 		genuine.close()
 		fake.close()
 	})
 }
 
-// A stolen identity that has also joined through another branch is still a member after its eviction.
-// The evicting node and its descendants do not let it in by its ID.
+// A stolen identity that has also joined through another branch is still a member after its eviction. The evicting node
+// and its descendants nevertheless refuse it where an allow list names its ID, as a caller and as a provider, until a
+// vouch.
 func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -123,17 +133,18 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 		root := nw.startFounder()
 		issuer := nw.joinServer(1, root)
 		laptop := nw.joinServer(2, issuer)
-		server, caller := nw.joinServer(3, issuer, routing(genuine)), nw.joinServer(4, issuer, forwarding)
+		server := nw.joinServer(3, issuer, routing(genuine))
+		caller := nw.joinServer(4, issuer, forwarding)
 		nw.waitForAlivePeers(time.Minute, []*testNode{root, issuer, laptop, server, caller}, 4)
 		server.allow(laptop)
 		caller.allow(laptop)
-		stolen := laptop.ID()
+		stolenID := laptop.ID()
 		laptop.stop()
 
 		// The eviction reaches the other nodes only after the thief has opened streams.
 		issuer.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.NoError(t, issuer.Evict(ctx, stolen, "stolen"))
+		testutil.NoError(t, issuer.Evict(ctx, stolenID, "stolen"))
 		thief := nw.newNode(5)
 		routing(fake)(thief)
 		key := testutil.Must(os.ReadFile(filepath.Join(laptop.dir, store.IdentityFile)))
@@ -156,8 +167,10 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 			expectContains(t, "a new call", fmt.Sprint(nw.chat(conn).ping()), "is in the allow list, but its ID is evicted")
 		}
 
+		// A list that allows every member admits the thief. The caller's list names it, so the caller uses only the
+		// server.
 		server.changeRules(func(p *config.Passage) { p.Allow = Allow(config.AnyMember) })
-		nw.expectCall(conns[0], codes.OK) // it is a member, after all
+		nw.expectCall(conns[0], codes.OK) // from the thief
 		caller.allow(thief, server)
 		for range 20 {
 			nw.expectCall(forward, codes.OK)
@@ -166,9 +179,10 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 			t.Errorf("the thief's backend got %q, want only the call from before the eviction", got)
 		}
 
+		// A vouch makes the ID valid again in both lists.
 		server.allow(thief)
 		caller.allow(thief)
-		testutil.NoError(t, issuer.Vouch(ctx, stolen))
+		testutil.NoError(t, issuer.Vouch(ctx, stolenID))
 		nw.advance(10 * time.Second)
 		for _, conn := range conns {
 			nw.expectCall(conn, codes.OK)
@@ -180,9 +194,10 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 	})
 }
 
+// If one provider denies a call, both a forward and a Go client repeat it at the other provider.
 func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 	runWithTwoProviders(t, func(nw *testNetwork, conn *grpc.ClientConn, first, second *testNode, backends map[string]*backend) {
-		first.allow()
+		first.allow() // nobody
 		caller := nw.joinServer(3, second)
 		defer caller.stop()
 		nw.waitFor(10*time.Second, "both are known", func() bool { return len(caller.Serving(backendName)) == 2 })
@@ -200,6 +215,7 @@ func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 	})
 }
 
+// The allow list of a Go service applies to calls and streams, and SetAllow ends the streams that it no longer allows.
 func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho, func(tn *testNode) {
@@ -207,6 +223,7 @@ func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 		})
 		caller := nw.joinServer(1, f)
 		conn := caller.dialPeer("n0")
+		// open starts a stream, and returns the result of its first exchange.
 		open := func() (grpc.ClientStream, error) {
 			s, err := conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoStream)
 			if err != nil {
@@ -230,8 +247,9 @@ func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 		nw.expectCode("an idle stream that is no longer allowed", s.RecvMsg(new(durationpb.Duration)), codes.PermissionDenied)
 		nw.waitFor(time.Second, "the handler returns", func() bool { return f.serviceStats().Running == 0 })
 
-		_, opened := OpenWith(nw.t.TempDir(), f.cfg, Options{Services: new(echoService).register, Allow: map[string]AllowList{"test.Ecco": Allow()}})
-		for _, err := range []error{opened, f.SetAllow("test.Ecco", Allow()), f.SetAllow("test.Echo", Allow("n1"))} {
+		// "test.Ecco" is not a registered service, and a list cannot contain a name such as "n1".
+		_, openErr := OpenWith(nw.t.TempDir(), f.cfg, Options{Services: new(echoService).register, Allow: map[string]AllowList{"test.Ecco": Allow()}})
+		for _, err := range []error{openErr, f.SetAllow("test.Ecco", Allow()), f.SetAllow("test.Echo", Allow("n1"))} {
 			if !errors.Is(err, ErrInvalid) {
 				t.Errorf("an unknown service or invalid list: got %v, want ErrInvalid", err)
 			}

@@ -20,7 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// dialing passes the node's dials of a backend through f.
+// dialing returns a node option that calls f instead of dialing the backend address at. f can make the real dial.
 func dialing(at string, f func(ctx context.Context, dial func() (net.Conn, error)) (net.Conn, error)) func(*testNode) {
 	return func(tn *testNode) {
 		dial := tn.dial
@@ -33,7 +33,9 @@ func dialing(at string, f func(ctx context.Context, dial func() (net.Conn, error
 	}
 }
 
-// twoProviders runs f with two routes and one forward, and a client for the latter.
+// twoProviders runs f with two providers that each route to a backend, a node own that forwards to them, and a client of
+// that forward. Before each node starts, change is called: with i = 0 and 1 for the providers, and with i = 2 and a nil
+// backend for own.
 func twoProviders(t *testing.T, change func(i int, b *backend, a *testNode), f func(nw *testNetwork, backends []*backend, own *testNode, conn *grpc.ClientConn)) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		backends := []*backend{nw.backend(), nw.backend()}
@@ -50,12 +52,13 @@ func twoProviders(t *testing.T, change func(i int, b *backend, a *testNode), f f
 	})
 }
 
+// Two backends restart in turn, and each stops at the moment that the other returns. No call or stream fails.
 func TestBackendsRestartWithoutAPause(t *testing.T) {
 	testenv.Medium(t)
 	twoProviders(t, func(int, *backend, *testNode) {}, func(nw *testNetwork, backends []*backend, own *testNode, forward *grpc.ClientConn) {
 		program := testutil.Must(own.NewClient("g2g:///" + backendName))
 		defer program.Close()
-		for i, away := range []time.Duration{4 * time.Second, 4 * time.Second, time.Second, 90 * time.Second, 12 * time.Second, time.Second} {
+		for i, downtime := range []time.Duration{4 * time.Second, 4 * time.Second, time.Second, 90 * time.Second, 12 * time.Second, time.Second} {
 			b := backends[i%2]
 			b.close()
 			nw.advance(time.Millisecond)
@@ -63,19 +66,21 @@ func TestBackendsRestartWithoutAPause(t *testing.T) {
 				nw.expectCall(forward, codes.OK)
 				nw.expectCall(program, codes.OK)
 				testutil.NoError(nw.t, func() error { c := nw.chat(program); defer c.finish(); return c.ping() }())
-				nw.advance(away / 4)
+				nw.advance(downtime / 4)
 			}
 			b.open(nw, b.at)
 		}
 	})
 }
 
-// finish ends a chat normally.
+// finish ends a chat normally: it closes the sending side, and reads until the stream ends.
 func (c chat) finish() {
 	for _ = c.CloseSend(); c.RecvMsg(text("")) == nil; {
 	}
 }
 
+// A backend that reports itself unhealthy gets no calls: they fail with the cause, or wait for it if they wait for ready.
+// Once it has recovered, it serves as a last resort even before its route is advertised again.
 func TestCallsToAWithdrawnBackend(t *testing.T) {
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		program := testutil.Must(p.own.NewClient("g2g:///" + backendName))
@@ -92,30 +97,35 @@ func TestCallsToAWithdrawnBackend(t *testing.T) {
 		_, err = ask(context.Background(), program, say, "hello", grpc.WaitForReady(true))
 		p.expectCode("a call that waits", err, codes.OK)
 
+		// The backend recovers while its route is still withdrawn.
 		p.backend.health.SetServingStatus("", notServing)
 		p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 		p.backend.health.SetServingStatus("", serving)
-		p.own.allow(p.own)
+		p.own.allow(p.own)                      // the forward's list now excludes the provider
 		p.expectCall(p.conn, codes.Unavailable) // the allow list also applies to a last resort
 		p.expectCall(program, codes.OK)
 	})
 }
 
+// Dials to one of two backends hang. Calls still succeed within 4 s, through the other provider. A TCP call also succeeds
+// if the only remaining backend takes 12 s to accept a connection.
 func TestBlackHoledBackend(t *testing.T) {
 	testenv.Medium(t)
 	for _, protocol := range []string{"grpc", config.ProtocolTCP} {
 		t.Run(protocol, func(t *testing.T) {
-			var delay [2]atomic.Int64
+			var dialDelay [2]atomic.Int64 // how long a dial to each backend takes
 			twoProviders(t, func(i int, b *backend, a *testNode) {
 				for _, rules := range [][]config.Passage{a.cfg.Routes, a.cfg.Forwards} {
 					for j := range rules {
-						rules[j].Protocol, rules[j].Allow, rules[j].NoHealthCheck = protocol, Allow("*"), b != nil && protocol == "grpc"
+						rules[j].Protocol = protocol
+						rules[j].Allow = Allow("*")
+						rules[j].NoHealthCheck = b != nil && protocol == "grpc"
 					}
 				}
 				if b != nil {
 					dialing(b.at, func(ctx context.Context, dial func() (net.Conn, error)) (net.Conn, error) {
 						select {
-						case <-time.After(time.Duration(delay[i].Load())):
+						case <-time.After(time.Duration(dialDelay[i].Load())):
 							return dial()
 						case <-ctx.Done():
 							return nil, ctx.Err()
@@ -123,6 +133,7 @@ func TestBlackHoledBackend(t *testing.T) {
 					})(a)
 				}
 			}, func(nw *testNetwork, backends []*backend, own *testNode, _ *grpc.ClientConn) {
+				// call uses a new connection, because a TCP forward picks a provider per connection.
 				call := func(within time.Duration) {
 					conn := nw.dialForward(own.Info().Forwards[0])
 					defer conn.Close()
@@ -131,16 +142,18 @@ func TestBlackHoledBackend(t *testing.T) {
 					_, err := ask(ctx, conn, say, "hello")
 					nw.expectCode(fmt.Sprint("a call within ", within), err, codes.OK)
 				}
-				delay[0].Store(int64(time.Hour))
+				dialDelay[0].Store(int64(time.Hour))
 				for range 8 {
 					call(4 * time.Second)
 					nw.advance(time.Second)
 				}
+
+				// Restart the working backend to drop its connections, and then make it slow.
 				backends[1].close()
 				backends[1].open(nw, backends[1].at)
 				nw.advance(time.Minute)
-				delay[1].Store(int64(12 * time.Second))
-				if protocol == config.ProtocolTCP { // the other provider is withdrawn, so this one gets time
+				dialDelay[1].Store(int64(12 * time.Second))
+				if protocol == config.ProtocolTCP { // the first provider is withdrawn, so the forward waits for the slow one
 					call(13 * time.Second)
 				}
 			})
@@ -148,13 +161,15 @@ func TestBlackHoledBackend(t *testing.T) {
 	}
 }
 
+// A route's connection to its backend starts to drop all data. With or without health checks, new calls move to a new
+// connection within 4 s, and the stream on the old one stays open.
 func TestRouteLeavesASilentConnection(t *testing.T) {
 	for _, unchecked := range []bool{false, true} {
 		t.Run(fmt.Sprint("unchecked=", unchecked), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				b := nw.backend()
 				defer b.close()
-				var latest atomic.Pointer[atomic.Bool]
+				var latest atomic.Pointer[atomic.Bool] // the flag that silences the latest connection to the backend
 				far := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Routes[0].NoHealthCheck = unchecked },
 					dialing(b.at, func(_ context.Context, dial func() (net.Conn, error)) (net.Conn, error) {
 						conn, err := dial()
@@ -195,10 +210,12 @@ func (p *proxyFixture) serveWith(f func(in grpc.ServerStream) error) {
 	p.advance(3 * time.Second)
 }
 
+// A backend has a single worker, so health checks queue behind calls. Its route stays while calls complete every 10 s. It
+// is withdrawn if none completes for 25 s, or if the backend hangs while it is idle.
 func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 	testenv.Medium(t)
 	runProxy(t, func(p *proxyFixture) {
-		worker := make(chan struct{}, 1) // health checks wait for it too
+		worker := make(chan struct{}, 1) // a semaphore, which health checks also need
 		p.serveWith(func(in grpc.ServerStream) error {
 			request := text("")
 			_ = in.RecvMsg(request)
@@ -211,6 +228,8 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 			}
 			return in.SendMsg(text(""))
 		})
+		// load makes six calls that each occupy the worker for the duration work, and reports whether the route was
+		// withdrawn meanwhile.
 		load := func(work string) (withdrawn bool) {
 			var callers sync.WaitGroup
 			for range 3 {
@@ -233,12 +252,12 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 		if load("10s") {
 			t.Error("a backend that completes calls was withdrawn")
 		}
-		if !load("25s") { // it looks hung, but there is no other provider
+		if !load("25s") { // the calls still succeed, because there is no other provider
 			t.Error("a backend that completes no call was not withdrawn")
 		}
 		p.waitFor(5*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
 		p.advance(10 * time.Second)
-		worker <- struct{}{}
+		worker <- struct{}{} // occupy the worker for good
 		p.waitFor(8*time.Second, "an idle backend that hangs is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 	})
 }
@@ -248,13 +267,14 @@ func TestResponseKeepsItsCompression(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		large := text(strings.Repeat("x", 200<<10))
 		prepared := new(grpc.PreparedMsg)
+		// The text of a request selects how the backend encodes its response.
 		p.serveWith(func(in grpc.ServerStream) error {
 			request := text("")
 			_ = in.RecvMsg(request)
 			switch request.GetValue() {
-			case "prepare": // for a stream without compression
+			case "prepare": // encodes the message without compression, for later use by "secret"
 				_ = prepared.Encode(in, large)
-			case "secret":
+			case "secret": // an uncompressed message on a stream that uses gzip
 				_ = grpc.SetSendCompressor(in.Context(), "gzip")
 				return in.SendMsg(prepared)
 			case "gzip", "identity":
@@ -266,34 +286,39 @@ func TestResponseKeepsItsCompression(t *testing.T) {
 		})
 		for _, request := range []string{"identity", "gzip"} {
 			for _, response := range []string{"prepare", "gzip", "identity", "secret"} {
+				// The prepared message must be encoded on a stream without compression.
 				if response == "prepare" && request == "gzip" {
 					continue
 				}
 				before := p.own.self.Member().Registry.Traffic().Socket.Read
 				got, err := ask(context.Background(), p.conn, say, response, grpc.UseCompressor(request))
-				read := p.own.self.Member().Registry.Traffic().Socket.Read - before
-				if got != large.GetValue() || (read < 100<<10) != (response == "gzip") {
+				wireBytes := p.own.self.Member().Registry.Traffic().Socket.Read - before
+				// The response has 200 KiB, so less than half of that on the wire means that it was compressed.
+				if got != large.GetValue() || (wireBytes < 100<<10) != (response == "gzip") {
 					t.Errorf("request %s, response %s: %d bytes between the nodes, error %v; want compression only for a gzip response",
-						request, response, read, err)
+						request, response, wireBytes, err)
 				}
 			}
 		}
 	})
 }
 
-// The provider is behind a relay, and both lists name roles. The client's first call follows the signal.
+// A node that is asked to stop keeps its forward working while a local client uses it, up to stop.timeout. This holds even
+// if the client's first call comes after the request to stop, the provider is behind a relay, and both allow lists name
+// roles.
 func TestForwardOutlastsTheSignalToStop(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		b := n.backend()
 		defer b.close()
-		far, own := n.addEdge(allowing(routing(b), "role:web")), n.addEdge(allowing(forwarding, "role:db"))
-		n.public[0].assignRoles(far.ID(), "db")
-		n.public[0].assignRoles(own.ID(), "web")
+		provider := n.addEdge(allowing(routing(b), "role:web"))
+		caller := n.addEdge(allowing(forwarding, "role:db"))
+		n.public[0].assignRoles(provider.ID(), "db")
+		n.public[0].assignRoles(caller.ID(), "web")
 		for _, c := range []struct {
 			name        string
-			calls       int // -1 for no client
-			least, most time.Duration
+			calls       int           // made 3 s apart after the request to stop; -1 for no client
+			least, most time.Duration // bounds on the time that the node takes to stop
 		}{
 			{"no client", -1, 0, time.Second},
 			{"an idle client", 0, 5 * time.Second, 6 * time.Second},
@@ -301,23 +326,23 @@ func TestForwardOutlastsTheSignalToStop(t *testing.T) {
 			{"a client that goes on", 5, 18 * time.Second, 20 * time.Second},
 		} {
 			n.settle(1)
-			conn := n.dialForward(own.Info().Forwards[0])
+			conn := n.dialForward(caller.Info().Forwards[0])
 			if c.calls >= 0 {
 				conn.Connect()
 				n.advance(time.Second)
 			}
 			began := time.Now()
-			own.cancel()
+			caller.cancel() // begins the shutdown
 			for range c.calls {
 				n.advance(3 * time.Second)
 				n.expectCall(conn, codes.OK)
 			}
-			own.stop()
+			caller.stop()
 			if took := time.Since(began); took < c.least || took > c.most {
 				t.Errorf("with %s, the node stopped after %s, want between %s and %s", c.name, took, c.least, c.most)
 			}
 			_ = conn.Close()
-			own.start()
+			caller.start()
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// forwardFailure returns the cause that the node's only forward remembers.
+// forwardFailure returns the cause of the failure that the node's only forward reports, or "" if it reports none.
 func (tn *testNode) forwardFailure() health.Cause {
 	if checks := tn.adminSnapshot().Forwards[0].Checks; checks != nil {
 		return (*checks)[0].Cause
@@ -21,7 +21,8 @@ func (tn *testNode) forwardFailure() health.Cause {
 	return ""
 }
 
-// expectChecks tests a service, and compares the cause at each provider.
+// expectChecks tests the path to each provider of a service, and checks the causes of failure in the order of the report.
+// An empty cause stands for a provider that works.
 func (tn *testNode) expectChecks(service string, want ...health.Cause) {
 	tn.nw.t.Helper()
 	_, forwards, err := tn.Node.services.Check(context.Background(), service)
@@ -35,6 +36,8 @@ func (tn *testNode) expectChecks(service string, want ...health.Cause) {
 	}
 }
 
+// A forward reports why its calls fail until the cause is gone, a call succeeds or its rule changes. An error from the
+// application itself is not such a failure. The provider is p.far, and the forward is on p.own.
 func TestForwardRemembersItsFailure(t *testing.T) {
 	testenv.Medium(t)
 	runProxy(t, func(p *proxyFixture) {
@@ -44,6 +47,7 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 				t.Errorf("%s: got the cause %q, want %q", when, got, want)
 			}
 		}
+		// deny empties the provider's allow list, and makes one call that it denies.
 		deny := func() {
 			p.far.allow()
 			p.expectCall(p.conn, codes.PermissionDenied)
@@ -65,6 +69,8 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		if findings := admin.Findings(p.own.adminSnapshot()); len(findings) != 1 || findings[0].GetKind() != "forward" || findings[0].GetUnready() {
 			t.Errorf("got findings %v, want one about the forward that leaves the node ready", findings)
 		}
+
+		// Without calls, the cause remains, but the finding and the lists of recent peers expire.
 		p.advance(10 * time.Minute)
 		expect("while the denial lasts", health.CauseDenied)
 		if ids := p.own.adminSnapshot().Forwards[0].InUse + p.far.adminSnapshot().Routes[0].Denied; ids != "" {
@@ -93,6 +99,7 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 		p.own.allow(p.far)
 		expect("after a change of the rule", "")
 
+		// The forward's own list excludes the provider.
 		p.own.allow()
 		p.expectCall(p.conn, codes.PermissionDenied)
 		expect("with an empty list", health.CauseExcluded)
@@ -102,13 +109,15 @@ func TestForwardRemembersItsFailure(t *testing.T) {
 	})
 }
 
+// A check reports a cause for each provider: none, a denial, a stopped backend or an unreachable node. It sends no call to
+// the backend, and one working provider keeps the forward from reporting a failure.
 func TestCheckTestsEachProvider(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		second := p.joinServer(2, p.far, routing(p.backend))
 		defer second.stop()
 		p.waitFor(10*time.Second, "both provide it", func() bool { return len(p.own.Serving(backendName)) == 2 })
 		p.own.expectChecks(backendName, "", "")
-		p.far.allow()
+		p.far.allow() // the first provider denies everyone from now on
 		p.own.expectChecks(backendName, "", health.CauseDenied)
 		if cause, calls := p.own.forwardFailure(), p.backend.all(); cause != "" || len(calls) > 0 {
 			t.Errorf("the forward fails with %q, and the backend got %q; want neither", cause, calls)
@@ -123,6 +132,7 @@ func TestCheckTestsEachProvider(t *testing.T) {
 	})
 }
 
+// A check of a Go service observes its allow list, and does not count as a call.
 func TestCheckOfGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		provider := nw.startFounder(withEcho, func(tn *testNode) {
@@ -141,7 +151,8 @@ func TestCheckOfGoService(t *testing.T) {
 	})
 }
 
-// The caller is behind NAT too, so the provider cannot tell it that the relay is gone.
+// After the only relay is killed, a check from one edge blames the relay for the other edge, and reports the relay node
+// itself as unreachable. Both edges are behind NAT, so the provider cannot report the loss of its relay to the caller.
 func TestCheckThroughADeadRelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		n.public[0].kill()

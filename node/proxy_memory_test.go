@@ -22,23 +22,25 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The program's own heap exceeds proxy.memory, and so does the data that its connections have yet to read.
+// An embedded node ends no connection for lack of memory just because its program's own heap exceeds proxy.memory, even
+// while 100 connections hold data that the program has not read yet.
 func TestSlowReadersOfAnEmbeddedNodeGetEverything(t *testing.T) {
 	testenv.Medium(t)
 	const memory = 64 << 20
-	own, body := make([]byte, memory), make([]byte, testenv.ByTier(256<<10, 1<<20, 1<<20))
+	programHeap := make([]byte, memory)
+	body := make([]byte, testenv.ByTier(256<<10, 1<<20, 1<<20))
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 	runNetwork(t, 25*time.Millisecond, func(nw *testNetwork) {
-		small := func(tn *testNode) { tn.cfg.Proxy.Memory = memory }
-		server := nw.startFounder(small)
-		client := nw.joinServer(1, server, small)
+		limitMemory := func(tn *testNode) { tn.cfg.Proxy.Memory = memory }
+		server := nw.startFounder(limitMemory)
+		client := nw.joinServer(1, server, limitMemory)
 		nw.waitFor(10*time.Second, "the server is available", func() bool { return len(client.Order()) == 1 })
 		l := testutil.Must(server.Listen("files", Allow("*")))
 		var readers []net.Conn
 		var writers sync.WaitGroup
 		for i := range 100 {
 			reader, writer := client.connect(l.Addr().String(), l)
-			if i%2 == 0 {
+			if i%2 == 0 { // half of the connections send from the client to the server
 				reader, writer = writer, reader
 			}
 			readers = append(readers, reader)
@@ -55,13 +57,14 @@ func TestSlowReadersOfAnEmbeddedNodeGetEverything(t *testing.T) {
 		writers.Wait()
 		stopAll([]*testNode{client, server})
 	})
-	runtime.KeepAlive(own)
+	runtime.KeepAlive(programHeap)
 }
 
-// Without memory for whole messages, either node or both pass them on in pieces.
+// If the caller's node, the provider's node or both have no memory for a whole message, they pass it on in pieces. The
+// limit proxy.max_message still applies.
 func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		const exhausted = 1 << 40
+		const exhausted = 1 << 40 // queueing this many bytes uses up a node's budget
 		request := strings.Repeat("0123456789", 40_000)
 		for _, scarce := range [][]*testNode{{p.own}, {p.far}, {p.own, p.far}} {
 			for _, tn := range scarce {
@@ -76,6 +79,8 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 				tn.Node.services.Calls.Budget().Queue(-exhausted)
 			}
 		}
+
+		// The limit is 4 MiB. The backend's prefix pushes the response to the smaller request over it.
 		p.own.Node.services.Calls.Budget().Queue(exhausted)
 		p.far.Node.services.Calls.Budget().Queue(exhausted)
 		for what, size := range map[string]int{"request": 4 << 20, "response": 4<<20 - 8} {
@@ -86,7 +91,8 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 	})
 }
 
-// Whatever calls have done, the budget is free again once they are idle. A request that takes most of it can then be retried.
+// Calls release their share of the memory budget once they have ended or are idle. A request that needs most of the budget
+// for messages can therefore still be repeated at another provider.
 func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -101,6 +107,7 @@ func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 		nw.waitFor(10*time.Second, "the caller finds the service", func() bool { return len(caller.Serving(backendName)) == 1 })
 		conn := nw.dialForward(caller.Info().Forwards[0])
 		ctx, cancel := context.WithCancel(context.Background())
+		// Messages may use an eighth of the memory. expectFree checks that all but 8 KiB of that is free.
 		expectFree := func(after string) {
 			nw.advance(time.Second)
 			if !budget.Fits(memory/8 - 8<<10) {
@@ -120,6 +127,7 @@ func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 		cancel()
 		expectFree("the end of a stream")
 
+		// The first backend stops, so a large request that goes there must be repeated at the second provider.
 		second := nw.joinServer(1, first, routing(running))
 		nw.waitFor(20*time.Second, "the caller finds both providers", func() bool { return len(caller.Serving(backendName)) == 2 })
 		stopped.close()

@@ -19,29 +19,32 @@ import (
 	findings "github.com/g2g-net/g2g/proto/health"
 )
 
-// The first route replaces the server of the gossip port, which must cost no call and no peer.
+// Reloads add and remove a route and a forward. Adding a node's first route replaces the gRPC server of its gossip port,
+// which must neither fail a call in flight nor make the peer suspect the node. A removed rule drains its streams for
+// stop.timeout.
 func TestRulesAreAddedAndRemovedByReload(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
-		far := nw.startFounder(withEcho)
-		own := nw.joinServer(1, far, local)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{far, own}, 1)
-		slow := make(chan error, 1)
-		program := own.dialPeer("n0")
-		go func() { slow <- callEcho(program, 3*time.Second) }()
+		provider := nw.startFounder(withEcho)
+		caller := nw.joinServer(1, provider, local)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{provider, caller}, 1)
+		slowCall := make(chan error, 1)
+		program := caller.dialPeer("n0")
+		go func() { slowCall <- callEcho(program, 3*time.Second) }()
 		nw.advance(time.Second)
 
-		routing(b)(far)
-		far.reload(far.cfg)
-		forwarding(own)
-		own.reload(own.cfg)
-		nw.waitFor(2*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
-		at := own.Info().Forwards[0]
-		conn := nw.dialForward(at)
+		routing(b)(provider)
+		provider.reload(provider.cfg)
+		forwarding(caller)
+		caller.reload(caller.cfg)
+		nw.waitFor(2*time.Second, "the route is known", func() bool { return len(caller.Serving(backendName)) == 1 })
+		forwardAddress := caller.Info().Forwards[0]
+		conn := nw.dialForward(forwardAddress)
 		nw.expectCall(conn, codes.OK)
-		nw.expectCode("a call across the change of servers", errors.Join(<-slow, callEcho(program, 0)), codes.OK)
+		nw.expectCode("a call across the change of servers", errors.Join(<-slowCall, callEcho(program, 0)), codes.OK)
 
-		for _, a := range []*testNode{far, own} {
+		// Remove the route, and then the forward.
+		for _, a := range []*testNode{provider, caller} {
 			stream := nw.chat(conn)
 			nw.expectCode("before", stream.ping(), codes.OK)
 			cfg := a.cfg
@@ -52,21 +55,23 @@ func TestRulesAreAddedAndRemovedByReload(t *testing.T) {
 			nw.expectCode("while the rule drains", stream.ping(), codes.OK)
 			nw.advance(2 * time.Second)
 			nw.expectCode("afterward", stream.ping(), codes.Unavailable)
-			far.reload(far.cfg)
+			provider.reload(provider.cfg) // restores the route for the second round
 			nw.advance(5 * time.Second)
 		}
-		if _, err := nw.net.Host("127.0.0.1").Dial(context.Background(), at); err == nil {
+		if _, err := nw.net.Host("127.0.0.1").Dial(context.Background(), forwardAddress); err == nil {
 			t.Error("the port of the removed forward is open")
 		}
-		if got := slices.Concat(own.eventDetails(gossip.KindLate), own.eventDetails(gossip.KindDead), own.eventDetails(gossip.KindUnreached)); len(got) > 0 {
+		if got := slices.Concat(caller.eventDetails(gossip.KindLate), caller.eventDetails(gossip.KindDead), caller.eventDetails(gossip.KindUnreached)); len(got) > 0 {
 			t.Errorf("the peer was suspected: %q", got)
 		}
 		_ = conn.Close()
-		stopAll([]*testNode{own, far})
+		stopAll([]*testNode{caller, provider})
 		b.close()
 	})
 }
 
+// A reload fails because the port of one new forward is in use. The old forward keeps working, the new route is not
+// advertised, and the port that was already opened for the other new forward is closed again.
 func TestFailedReloadKeepsAllRules(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		var bound []net.Listener
@@ -90,19 +95,20 @@ func TestFailedReloadKeepsAllRules(t *testing.T) {
 	})
 }
 
-// A stream to a replaced backend drains, but not for a member that the same reload excludes.
+// A stream to a replaced backend keeps running while it drains, but ends when the new route's allow list excludes its
+// caller.
 func TestDrainingRouteFollowsTheNewAllowList(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		next := p.testNetwork.backend()
-		defer next.close()
+		newBackend := p.testNetwork.backend()
+		defer newBackend.close()
 		stream := p.chat(p.conn)
 		p.expectCode("before", stream.ping(), codes.OK)
-		p.far.changeRules(func(r *config.Passage) { r.Address = next.at })
+		p.far.changeRules(func(r *config.Passage) { r.Address = newBackend.at })
 		p.expectCall(p.conn, codes.OK)
 		p.expectCode("while it drains", stream.ping(), codes.OK)
-		p.far.allow()
+		p.far.allow() // nobody
 		p.expectCode("once excluded", stream.ping(), codes.PermissionDenied)
-		if got := next.all(); len(got) != 1 {
+		if got := newBackend.all(); len(got) != 1 {
 			t.Errorf("the new backend got %q, want one call", got)
 		}
 	})
@@ -120,6 +126,8 @@ func (p *proxyFixture) forwardHealth(service string) grpc_health_v1.HealthCheckR
 
 const serving, notServing = grpc_health_v1.HealthCheckResponse_SERVING, grpc_health_v1.HealthCheckResponse_NOT_SERVING
 
+// A route is withdrawn while its backend reports itself unhealthy, and the forward's health service reports the same
+// status. A flapping backend causes few member records, and a route without health checks ignores the status.
 func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		for _, name := range []string{"", backendName} { // the server's status counts until the service has its own
@@ -141,6 +149,7 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 			p.expectCall(p.conn, codes.OK)
 		}
 
+		// The backend's status flips every 4 s for a minute, and ends as NOT_SERVING.
 		records := map[uint64]bool{}
 		for i := range 15 {
 			p.backend.health.SetServingStatus(backendName, []grpc_health_v1.HealthCheckResponse_ServingStatus{notServing, serving}[i%2])
@@ -158,6 +167,7 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 	})
 }
 
+// A health watch on a forward follows the status of the backend.
 func TestForwardReportsHealthToWatchers(t *testing.T) {
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
@@ -175,10 +185,12 @@ func TestForwardReportsHealthToWatchers(t *testing.T) {
 	})
 }
 
+// With wait = true, a large call that starts while the backend is down succeeds when it returns. A call whose deadline
+// passes first never reaches the backend.
 func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		p.own.changeRules(func(r *config.Passage) { r.Wait = true })
-		for i, away := range []time.Duration{time.Second, 20 * time.Second} {
+		for i, downtime := range []time.Duration{time.Second, 20 * time.Second} {
 			p.backend.close()
 			p.advance(100 * time.Millisecond)
 			answered := make(chan error, 1)
@@ -186,7 +198,7 @@ func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 				_, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20))
 				answered <- err
 			}()
-			short, cancel := context.WithTimeout(context.Background(), away)
+			short, cancel := context.WithTimeout(context.Background(), downtime)
 			_, err := ask(short, p.conn, say, "impatient")
 			cancel()
 			p.expectCode("a call with a short deadline", err, codes.DeadlineExceeded)
@@ -199,7 +211,8 @@ func TestWaitingForwardSurvivesABackendRestart(t *testing.T) {
 	})
 }
 
-// On a shared port, the health service is that of the server behind the port's other services.
+// Two forwards share a port: one for the application's service, and one for the health service. Health checks on that port
+// go to the provider of the application's service, never to an unrelated provider of the health service.
 func TestServicesShareAPort(t *testing.T) {
 	const healthName = "grpc.health.v1.Health"
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
@@ -212,6 +225,7 @@ func TestServicesShareAPort(t *testing.T) {
 		p.far.reload(p.far.cfg)
 		p.backend.health.SetServingStatus("only.Here", grpc_health_v1.HealthCheckResponse_SERVING)
 
+		// Find a free port for both forwards.
 		free, err := p.net.Host("127.0.0.1").Listen("127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -225,7 +239,7 @@ func TestServicesShareAPort(t *testing.T) {
 		p.conn = p.dialForward(at)
 		for range 20 {
 			p.expectCall(p.conn, codes.OK)
-			p.forwardHealth("only.Here")
+			p.forwardHealth("only.Here") // fails the test at the unrelated backend, which does not know this name
 		}
 	})
 }

@@ -55,11 +55,13 @@ func (nw *testNetwork) expectCall(conn grpc.ClientConnInterface, want codes.Code
 	nw.expectCode("a call", err, want)
 }
 
-// The backend allows 100 streams per connection, as many servers do.
+// The backend allows 100 streams per connection, as many servers do. With 2,000 streams open, other calls still succeed,
+// until the forward reaches its own limit of inflight.MaxPerForward.
 func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 	testenv.Medium(t)
 	runProxyTo(t, &backend{streams: 100}, func(p *proxyFixture) {
-		other, program := p.dialForward(p.own.Info().Forwards[0]), p.own.newClient(backendName)
+		other := p.dialForward(p.own.Info().Forwards[0])
+		program := p.own.newClient(backendName)
 		defer other.Close()
 		defer program.Close()
 		for _, conn := range []*grpc.ClientConn{p.conn, program} {
@@ -70,6 +72,8 @@ func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 		p.waitFor(10*time.Second, "all streams reach the backend", func() bool { return len(p.backend.all()) == 2000 })
 		p.expectCall(other, codes.OK)
 		p.expectCall(program, codes.OK)
+
+		// Fill the forward, which already carries 1,000 of the streams.
 		for range inflight.MaxPerForward - 1000 {
 			p.expectCode("a stream within the limit", p.chat(p.conn).ping(), codes.OK)
 		}
@@ -77,6 +81,8 @@ func TestOpenStreamsDoNotBlockOtherCalls(t *testing.T) {
 	})
 }
 
+// An error message of 9,000 bytes arrives whole, and one of 1 MiB is shortened. Neither disturbs a stream on the same
+// connection.
 func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		other := p.chat(p.conn)
@@ -92,6 +98,7 @@ func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 	})
 }
 
+// A compressed call stays compressed between the nodes, and the message limit applies to its decompressed size.
 func TestCompressedCalls(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		before := p.own.self.Member().Registry.Traffic().Socket
@@ -106,6 +113,7 @@ func TestCompressedCalls(t *testing.T) {
 	})
 }
 
+// Raising proxy.max_message on the caller's node alone is not enough, and the error says that both nodes need it.
 func TestMessageLimitOfEachNode(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		p.own.stop()
@@ -119,20 +127,21 @@ func TestMessageLimitOfEachNode(t *testing.T) {
 	})
 }
 
-// Streams outlive many certificates and connections, but not a membership.
+// Streams outlive several certificates of two minutes each, but end after the caller's standing token has expired.
 func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		b, short := nw.backend(), func(tn *testNode) { tn.cfg.Leaf.Life, tn.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
-		far := nw.startFounder(routing(b), short)
-		own, err := nw.joinWithToken(1, far.newStandingToken(9*time.Minute), far, forwarding, short)
+		b := nw.backend()
+		shortLeafLife := func(tn *testNode) { tn.cfg.Leaf.Life, tn.cfg.Gossip.Interval = 2*time.Minute, 10*time.Second }
+		provider := nw.startFounder(routing(b), shortLeafLife)
+		caller, err := nw.joinWithToken(1, provider.newStandingToken(9*time.Minute), provider, forwarding, shortLeafLife)
 		if err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(20*time.Second, "the route is known", func() bool { return len(own.Serving(backendName)) == 1 })
-		conn := nw.dialForward(own.Info().Forwards[0])
-		chats := []chat{nw.chat(conn), nw.chat(own.dialPeer("n0"))}
-		_, until := own.membershipPeriod()
+		nw.waitFor(20*time.Second, "the route is known", func() bool { return len(caller.Serving(backendName)) == 1 })
+		conn := nw.dialForward(caller.Info().Forwards[0])
+		chats := []chat{nw.chat(conn), nw.chat(caller.dialPeer("n0"))}
+		_, until := caller.membershipPeriod()
 		for time.Now().Unix() < until {
 			if err := errors.Join(chats[0].ping(), chats[1].ping()); err != nil {
 				t.Fatalf("%d s before the membership ends: %v", until-time.Now().Unix(), err)
@@ -144,15 +153,16 @@ func TestStreamsLastAsLongAsTheMembership(t *testing.T) {
 			nw.expectCode("after the membership", c.ping(), codes.Unavailable)
 		}
 		_ = conn.Close()
-		stopAll([]*testNode{own, far})
+		stopAll([]*testNode{caller, provider})
 		b.close()
 	})
 }
 
-// Each forward has its own connection to a peer.
+// Each forward has its own connection to a peer. Streams through 21 forwards to the same peer all keep working.
 func TestManyForwardsToOnePeer(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		cfg := p.own.cfg
+		// A different allow list makes each of these rules distinct.
 		for i := range 20 {
 			cfg.Forwards = append(cfg.Forwards, config.Passage{Service: backendName, Address: "127.0.0.1:0", Allow: Allow("*", pki.ID{byte(i)}.String())})
 		}
@@ -170,13 +180,15 @@ func TestManyForwardsToOnePeer(t *testing.T) {
 	})
 }
 
-// After its maximum age, a connection gets no more pings from the server.
+// A provider keeps an idle stream, but ends it once the caller has vanished. This holds even on a connection past its
+// maximum age, which gets no more pings from the gRPC server.
 func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		b, dropping := nw.backend(), new(atomic.Bool)
-		far := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute })
-		own := nw.joinServer(1, far, func(tn *testNode) {
+		b := nw.backend()
+		dropping := new(atomic.Bool)
+		provider := nw.startFounder(routing(b), func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute })
+		caller := nw.joinServer(1, provider, func(tn *testNode) {
 			dial := tn.dial
 			tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 				c, err := dial(ctx, address)
@@ -186,13 +198,13 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 				return vanishing{c, dropping}, nil
 			}
 		})
-		stream := nw.chat(own.dialPeer("n0"))
+		stream := nw.chat(caller.dialPeer("n0"))
 		nw.expectCode("at first", stream.ping(), codes.OK)
 		nw.advance(2 * membership.SilentCaller)
 		nw.expectCode("an idle stream", stream.ping(), codes.OK)
 		dropping.Store(true)
-		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return far.Node.services.Calls.Running(inflight.Server) == 0 })
-		stopAll([]*testNode{far, own})
+		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return provider.Node.services.Calls.Running(inflight.Server) == 0 })
+		stopAll([]*testNode{provider, caller})
 		b.close()
 	})
 }
@@ -217,6 +229,7 @@ func (v vanishing) Close() error {
 	return v.Conn.Close()
 }
 
+// Tunnels need SetLinger and CloseWrite, so the wrapper that recovers from panics must expose the connection inside it.
 func TestTunnelsSeeThroughGuardedConnections(t *testing.T) {
 	inner := new(net.TCPConn)
 	guarded, _ := guardConn(inner, nil, nil)

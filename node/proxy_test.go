@@ -51,14 +51,14 @@ const (
 func text(s string) *wrapperspb.StringValue { return wrapperspb.String(s) }
 
 // record notes a call, and sets response headers and trailers, including forged g2g ones.
-func (b *backend) record(s grpc.ServerStream, what string) {
+func (b *backend) record(s grpc.ServerStream, request string) {
 	md, _ := metadata.FromIncomingContext(s.Context())
 	b.mu.Lock()
-	b.requests, b.lastMD = append(b.requests, what), md
+	b.requests, b.lastMD = append(b.requests, request), md
 	b.mu.Unlock()
 	_ = s.SetHeader(metadata.Pairs("head", "1", "head", "2", "head-bin", "\x00\xff", "g2g-peer-id", "a liar"))
-	s.SetTrailer(metadata.Pairs("trail", what[:min(len(what), 100)], "g2g-peer-name", "a liar"))
-	if what == "flood" {
+	s.SetTrailer(metadata.Pairs("trail", request[:min(len(request), 100)], "g2g-peer-name", "a liar"))
+	if request == "flood" {
 		s.SetTrailer(metadata.Pairs("flood", strings.Repeat("x", 40<<10)))
 	}
 }
@@ -152,7 +152,9 @@ func (b *backend) open(nw *testNetwork, at string) {
 	if err != nil {
 		nw.t.Fatal(err)
 	}
-	b.at, b.server, b.served = l.Addr().String(), grpc.NewServer(grpc.StaticStreamWindowSize(64<<10), grpc.MaxConcurrentStreams(b.streams)), make(chan error, 1)
+	b.at = l.Addr().String()
+	b.server = grpc.NewServer(grpc.StaticStreamWindowSize(64<<10), grpc.MaxConcurrentStreams(b.streams))
+	b.served = make(chan error, 1)
 	b.server.RegisterService(&grpc.ServiceDesc{ServiceName: backendName, Streams: []grpc.StreamDesc{
 		{StreamName: "Say", Handler: b.say}, {StreamName: "Count", Handler: b.count, ServerStreams: true},
 		{StreamName: "Talk", Handler: b.talk, ServerStreams: true, ClientStreams: true},
@@ -238,13 +240,14 @@ func runProxyTo(t *testing.T, b *backend, f func(p *proxyFixture)) {
 	})
 }
 
-// ask makes a call with one message each way.
-func ask(ctx context.Context, conn grpc.ClientConnInterface, method, what string, opts ...grpc.CallOption) (string, error) {
+// ask makes a unary call with a text request, and returns the text of the response.
+func ask(ctx context.Context, conn grpc.ClientConnInterface, method, request string, opts ...grpc.CallOption) (string, error) {
 	out := text("")
-	err := conn.Invoke(ctx, method, text(what), out, opts...)
+	err := conn.Invoke(ctx, method, text(request), out, opts...)
 	return out.GetValue(), err
 }
 
+// Unary calls, server streams and bidirectional streams pass through a forward and a route with their metadata and status.
 func TestProxyCarriesEveryKindOfCall(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
@@ -299,6 +302,7 @@ func TestProxyCarriesEveryKindOfCall(t *testing.T) {
 	})
 }
 
+// The backend's status reaches the client unchanged, and the client's deadline and cancellation reach the backend.
 func TestProxyCarriesErrorsDeadlinesAndCancellation(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
@@ -315,6 +319,7 @@ func TestProxyCarriesErrorsDeadlinesAndCancellation(t *testing.T) {
 			t.Errorf("got trailers %v, want no g2g-peer-id", trailer)
 		}
 
+		// The request "wait" blocks the backend's handler until its context ends.
 		short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		began := time.Now()
 		_, err = ask(short, p.conn, say, "wait")
@@ -382,6 +387,8 @@ func TestProxyPassesOnlyItsService(t *testing.T) {
 				}
 			}
 		}
+
+		// Methods in g2g's reserved packages.
 		for _, method := range []string{"/g2g.gossip.v1.Gossip/Push", "/g2g.gossip.v1.Gossip/Nothing", "/g2g.admin.v1.Admin/Show", "//g2g.gossip.v1.Gossip/Push", "/g2g/x"} {
 			if _, err := ask(context.Background(), p.conn, method, "stray"); status.Code(err) != codes.Unimplemented {
 				t.Errorf("forward %q: got %v, want Unimplemented", method, err)
@@ -436,11 +443,11 @@ func TestProxyIsForMembersOnly(t *testing.T) {
 		if got := f.Serving(backendName); len(got) != 0 {
 			t.Errorf("a client-mode member is listed as a provider: %+v", got)
 		}
-		lone := nw.newNode(2)
-		forwarding(lone)
-		lone.start()
-		nobody := nw.dialForward(lone.Info().Forwards[0])
-		_, err := ask(context.Background(), nobody, say, "alone")
+		unjoined := nw.newNode(2)
+		forwarding(unjoined)
+		unjoined.start()
+		unjoinedConn := nw.dialForward(unjoined.Info().Forwards[0])
+		_, err := ask(context.Background(), unjoinedConn, say, "alone")
 		if s := status.Convert(err); s.Code() != codes.Unavailable || s.Message() != "forward test.Backend: "+ErrNoNetwork.Error() {
 			t.Errorf("call before joining: got %v, want Unavailable with ErrNoNetwork", err)
 		}
@@ -452,8 +459,8 @@ func TestProxyIsForMembersOnly(t *testing.T) {
 		if got := b.all(); !slices.Equal(got, []string{"guest"}) {
 			t.Errorf("the backend got %q, want only the client's call", got)
 		}
-		_, _ = conn.Close(), nobody.Close()
-		stopAll([]*testNode{client, lone, f})
+		_, _ = conn.Close(), unjoinedConn.Close()
+		stopAll([]*testNode{client, unjoined, f})
 		b.close()
 	})
 }
@@ -490,6 +497,7 @@ func TestBackendThatNeverReads(t *testing.T) {
 	})
 }
 
+// Oversized messages and headers never reach the backend, and oversized trailers fail their call. Later calls still work.
 func TestProxySizeLimits(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
 		ctx := context.Background()
@@ -505,7 +513,7 @@ func TestProxySizeLimits(t *testing.T) {
 		if got := p.backend.all(); len(got) != 0 {
 			t.Errorf("the backend got %d calls, want 0", len(got))
 		}
-		if _, err := ask(ctx, p.conn, say, "flood"); err == nil {
+		if _, err := ask(ctx, p.conn, say, "flood"); err == nil { // the backend adds 40 KiB of trailers
 			t.Error("40 KiB of trailers were accepted")
 		}
 		if _, err := ask(ctx, p.conn, say, "hello"); err != nil {
@@ -514,6 +522,7 @@ func TestProxySizeLimits(t *testing.T) {
 	})
 }
 
+// A node does not open if a route has the name of a service that its program registers.
 func TestRouteConflictsWithAGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)

@@ -75,29 +75,29 @@ func TestCorruptSamplesStopHeartbeats(t *testing.T) {
 		}
 		// Corrupt one coordinate in the file, while the node runs.
 		file := filepath.Join(a.dir, store.SamplesFile)
-		b, err := os.ReadFile(file)
+		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		value := binary.BigEndian.AppendUint32(nil, math.Float32bits(12345.678))
-		if bytes.Count(b, value) == 0 {
+		marker := binary.BigEndian.AppendUint32(nil, math.Float32bits(12345.678))
+		if bytes.Count(content, marker) == 0 {
 			t.Fatal("the sample is not in the file")
 		}
-		f, err := os.OpenFile(file, os.O_RDWR, 0)
+		writer, err := os.OpenFile(file, os.O_RDWR, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i := range b {
-			if bytes.HasPrefix(b[i:], value) {
-				if _, err := f.WriteAt([]byte{^value[0]}, int64(i)); err != nil {
+		for i := range content {
+			if bytes.HasPrefix(content[i:], marker) {
+				if _, err := writer.WriteAt([]byte{^marker[0]}, int64(i)); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
-		if err := f.Close(); err != nil {
+		if err := writer.Close(); err != nil {
 			t.Fatal(err)
 		}
-		nw.advance(2 * time.Second)
+		nw.advance(2 * time.Second) // until the node has read the corrupt sample
 		before = a.sequence(t)
 		nw.advance(10 * time.Second)
 		if after := a.sequence(t); after != before {
@@ -107,7 +107,7 @@ func TestCorruptSamplesStopHeartbeats(t *testing.T) {
 }
 
 // If the application is the source of a node's data signature, the node sends heartbeats only when the application
-// publishes, and peers see the published values.
+// publishes, and peers see the published values. Here, b publishes and a observes it.
 func TestApplicationPublishes(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
@@ -143,10 +143,14 @@ func TestApplicationPublishes(t *testing.T) {
 		if err != nil || s.IsShort() || len(s.Mean) != 300 || s.Mean[0] != 3 || s.Count != 9 || !s.Comparable || math.Abs(s.Distance-peer.Distance) > 0.1 {
 			t.Errorf("ShowSignature = %+v, %v; want the full published signature", s, err)
 		}
+
+		// The application stops publishing.
 		nw.advance(8 * time.Second)
 		if peer := a.peerRecord(t, b.ID()); peer.Age < 8*time.Second {
 			t.Errorf("8s after the last publication, the staleness is %s, want at least 8s", peer.Age)
 		}
+
+		// Publish refuses too many dimensions, NaN, and a node whose source is not the application.
 		for _, refused := range []func() error{
 			func() error {
 				_, err := b.Publish(context.Background(), make([]float64, 10_000), histogram, 9)
@@ -182,10 +186,11 @@ func TestContentHashReachesPeers(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, one := context.Background(), []float64{1}
+		// wantHash has a start a gossip exchange with b, and checks the hash in the response.
 		wantHash := func(want uint64) {
 			t.Helper()
-			to := gossip.Send{To: b.ID(), Addresses: b.self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
-			answer, err := a.self.Member().Ask(ctx, to)
+			exchange := gossip.Send{To: b.ID(), Addresses: b.self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
+			answer, err := a.self.Member().Ask(ctx, exchange)
 			if resp, ok := answer.(gossip.ExchangeResponse); !ok || resp.DataHash != want {
 				t.Errorf("got hash %d, error %v; want %d", resp.DataHash, err, want)
 			}
@@ -201,7 +206,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 		}
 		wantHash(42)
 		nw.advance(time.Second)
-		if _, err := b.Publish(ctx, one, one, 1); err != nil {
+		if _, err := b.Publish(ctx, one, one, 1); err != nil { // without a hash
 			t.Fatal(err)
 		}
 		wantHash(0)

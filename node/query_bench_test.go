@@ -29,10 +29,10 @@ func BenchmarkQuery(b *testing.B) {
 		}
 		return err
 	}
-	static := credentials.NewTLS(staticTLS(b))
+	creds := credentials.NewTLS(staticTLS(b))
 	conns := make([]*grpc.ClientConn, size-1)
 	for i := range conns {
-		conns[i] = benchDial(b, benchServer(b, static), static)
+		conns[i] = benchDial(b, benchServer(b, creds), creds)
 	}
 	plain := func() error {
 		errs := make(chan error, len(conns))
@@ -50,6 +50,7 @@ func BenchmarkQuery(b *testing.B) {
 	for _, callers := range []int{1, 16} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			const batch = 20
+			// timed returns how long it takes for every caller to run do batch times.
 			timed := func(do func() error) time.Duration {
 				var all sync.WaitGroup
 				began := time.Now()
@@ -67,16 +68,16 @@ func BenchmarkQuery(b *testing.B) {
 			}
 			timed(query) // opens the connections
 			timed(plain)
-			var queries, calls time.Duration
+			var queryTime, plainTime time.Duration
 			for b.Loop() {
-				queries += timed(query)
-				calls += timed(plain)
+				queryTime += timed(query)
+				plainTime += timed(plain)
 			}
 			rounds := float64(b.N * callers * batch)
 			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(rounds/queries.Seconds(), "queries/s")
-			b.ReportMetric(rounds/calls.Seconds(), "plain/s")
-			b.ReportMetric(calls.Seconds()/queries.Seconds(), "ratio")
+			b.ReportMetric(rounds/queryTime.Seconds(), "queries/s")
+			b.ReportMetric(rounds/plainTime.Seconds(), "plain/s")
+			b.ReportMetric(plainTime.Seconds()/queryTime.Seconds(), "ratio")
 		})
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/transport"
 )
 
-// partialView is the carrier of a node that takes the network to be larger than its view.
+// partialView wraps a node's query carrier to report only its peers, so that the view does not count as complete.
 type partialView struct{ *queries.Queries }
 
 func (c partialView) Neighborhood(ctx context.Context) (*fanout.Neighborhood, error) {
@@ -29,7 +29,7 @@ func (c partialView) Neighborhood(ctx context.Context) (*fanout.Neighborhood, er
 	return &fanout.Neighborhood{Peers: near.Peers}, nil
 }
 
-// floodQuery sends a complete query as it is sent in a large network.
+// floodQuery sends a complete query by flooding, as a node does in a network that is larger than its view.
 func (tn *testNode) floodQuery(q Query) fanout.Result {
 	engine := fanout.New(fanout.Config{ID: tn.ID(), Carrier: partialView{tn.queries}, IDs: rand.Reader})
 	return testutil.Must(engine.Query(context.Background(), q))
@@ -47,17 +47,18 @@ func applicationConnections(callers []*testNode, peers ...*testNode) (count int)
 	return count
 }
 
-// A flood opens no connection, whether a server or a client starts it, and names an absent member (M13).
+// A flooded query opens no connection, whether a server or a client starts it, and its result names a member that is down
+// (requirement M13).
 func TestFloodUsesOpenConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		servers := nw.startServers(8)
 		client := nw.joinClient(8, servers[0])
 		nw.advance(30 * time.Second)
-		for origin, want := range map[*testNode]int{servers[0]: 8, client: 9} {
-			if r := origin.floodQuery(Query{}); r.Coverage != fanout.Complete || len(r.Answers) != want {
+		for origin, wantAnswers := range map[*testNode]int{servers[0]: 8, client: 9} {
+			if r := origin.floodQuery(Query{}); r.Coverage != fanout.Complete || len(r.Answers) != wantAnswers {
 				t.Errorf("query from %s: got %s with %d answers, want complete with %d",
-					origin.name, r.Coverage, len(r.Answers), want)
+					origin.name, r.Coverage, len(r.Answers), wantAnswers)
 			}
 		}
 		if opened := applicationConnections(append(servers, client), servers...); opened != 0 {
@@ -70,7 +71,8 @@ func TestFloodUsesOpenConnections(t *testing.T) {
 	})
 }
 
-// A flood does not take the priority that gossip has at a relay.
+// Gossip connections have priority at a relay. A flooded query must not use that priority, so it reaches a relayed member
+// over an application connection.
 func TestFloodAvoidsRelayedGossipConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 3, 1, func(n *natNetwork) {
@@ -87,17 +89,18 @@ func TestFloodAvoidsRelayedGossipConnections(t *testing.T) {
 func TestHeavyFloodsLeaveTheGossipConnection(t *testing.T) {
 	testenv.Medium(t)
 	for name, c := range map[string]struct{ queries, question, answer int }{
-		"large answer":  {1, 0, 300 << 10},
-		"large payload": {1, fanout.MaxQuestion, 0},
-		"many queries":  {transport.MaxStreams, 0, 0},
+		"large answer":  {queries: 1, answer: 300 << 10},
+		"large payload": {queries: 1, question: fanout.MaxQuestion},
+		"many queries":  {queries: transport.MaxStreams},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-				peer, link := nw.startFounder(), rate.NewLimiter(rate.Inf, packetSize)
+				peer := nw.startFounder()
+				link := rate.NewLimiter(rate.Inf, packetSize)
 				origin := nw.joinServer(1, peer, func(tn *testNode) { tn.behind(link) })
 				testutil.NoError(t, peer.HandleQuery("ask", func(context.Context, []byte) ([]byte, error) { return make([]byte, c.answer), nil }))
 				nw.advance(30 * time.Second)
-				link.SetLimit(16_000)
+				link.SetLimit(16_000) // bytes per second
 				var all sync.WaitGroup
 				for range c.queries {
 					all.Go(func() {

@@ -41,16 +41,20 @@ func TestQuery(t *testing.T) {
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, 6)
 		began := time.Now()
-		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 3}) // each tries up to six peers, so chance leaves none out
+		// With a fan-out of 3, each node tries up to six peers, so chance leaves no node out.
+		r, err := nodes[1].Query(context.Background(), fanout.Query{Fanout: 3})
 		if got, want := answers(r), "n0, n1, n2, n3, n4, n5, n6"; err != nil || got != want || time.Since(began) > fanout.DefaultBudget {
 			t.Errorf("Query returned %v and the answers %q, want %q; it took %s: %+v", err, got, want, time.Since(began), r)
 		}
 		for i, a := range r.Answers {
+			// Only the first answer is the local one, and any other took at least the one-way latency.
 			if (a.Hops == 0) != (i == 0) || a.Elapsed > time.Since(began) || a.Hops > 0 && a.Elapsed < 5*time.Millisecond {
 				t.Errorf("answer %d has an implausible hop count or elapsed time: %+v", i, a)
 			}
 		}
-		for _, i := range []int{2, 4} { // the others pass it on
+
+		// Only n2 and n4 have this handler. The others pass the query on without an answer.
+		for _, i := range []int{2, 4} {
 			if err := nodes[i].HandleQuery("double", func(_ context.Context, q []byte) ([]byte, error) { return append(q, q...), nil }); err != nil {
 				t.Error(err)
 			}
@@ -61,6 +65,8 @@ func TestQuery(t *testing.T) {
 		if got := answers(r); err != nil || got != "n2 abab, n4 abab" {
 			t.Errorf("query from the client: got %v and the answers %q, want abab from n2 and n4: %+v", err, got, r)
 		}
+
+		// A node that has just died does not delay the query beyond its budget.
 		nodes[3].kill()
 		began = time.Now()
 		r, err = nodes[1].Query(context.Background(), fanout.Query{})
@@ -68,20 +74,22 @@ func TestQuery(t *testing.T) {
 			t.Errorf("with n3 dead, Query returned %v and the answers %q, want %q; it took %s: %+v",
 				err, got, want, time.Since(began), r)
 		}
-		nw.advance(time.Minute) // until the order includes every peer's latency
+
+		// With Links, nodes answer even without a handler. First, wait until every peer's latency is measured.
+		nw.advance(time.Minute)
 		r, err = nodes[1].Query(context.Background(), fanout.Query{Name: "map", Links: true})
 		if err != nil || len(r.Answers) != 6 || !r.Answers[0].Unknown || len(r.Answers[0].Links) < 2 || r.Answers[0].Links[0].Latency != 10*time.Millisecond {
 			t.Errorf("query for links: got %v and %+v, want 6 answers with links of 10ms", err, r)
 		}
-		lone := nw.newNode(10)
-		lone.start()
-		if _, err := lone.Query(context.Background(), fanout.Query{}); !errors.Is(err, ErrNoNetwork) {
+		unjoined := nw.newNode(10)
+		unjoined.start()
+		if _, err := unjoined.Query(context.Background(), fanout.Query{}); !errors.Is(err, ErrNoNetwork) {
 			t.Errorf("Query before joining: got %v, want ErrNoNetwork", err)
 		}
 		if _, err := nodes[1].Query(context.Background(), fanout.Query{Budget: -time.Second}); !errors.Is(err, fanout.ErrQuery) {
 			t.Errorf("Query with a negative budget: got %v, want ErrQuery", err)
 		}
-		stopAll(append(slices.Delete(nodes, 3, 4), client, lone))
+		stopAll(append(slices.Delete(nodes, 3, 4), client, unjoined))
 	})
 }
 
@@ -99,7 +107,7 @@ func TestLongQueries(t *testing.T) {
 		const size = 200 << 10
 		for i, a := range nodes {
 			if err := a.HandleQuery("nearest", func(_ context.Context, q []byte) ([]byte, error) {
-				if i == 6 {
+				if i == 6 { // n6 gives the only short answer
 					return q[:1000], nil
 				}
 				return bytes.Repeat(q[:1024], size/1024), nil
@@ -120,19 +128,23 @@ func TestLongQueries(t *testing.T) {
 				}
 			}
 		}
-		old := &gossippb.QueryRequest{Id: make([]byte, 16), Name: "nearest", Question: question[:4096], Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
-		stream, err := gossippb.NewGossipClient(nodes[1].dialPeer("n0")).Query(context.Background(), old)
+
+		// A request without Room, as an older version sends it.
+		oldRequest := &gossippb.QueryRequest{Id: make([]byte, 16), Name: "nearest", Question: question[:4096], Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
+		stream, err := gossippb.NewGossipClient(nodes[1].dialPeer("n0")).Query(context.Background(), oldRequest)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, _ = stream.Recv() // the acceptance
 		step, err := stream.Recv()
-		if _, end := stream.Recv(); err != nil || !errors.Is(end, io.EOF) || len(step.GetAnswers().GetAnswers()) != 7 {
+		if _, endErr := stream.Recv(); err != nil || !errors.Is(endErr, io.EOF) || len(step.GetAnswers().GetAnswers()) != 7 {
 			t.Errorf("got %v, then %v, with %d answers; want one message with 7 answers, then EOF",
-				err, end, len(step.GetAnswers().GetAnswers()))
+				err, endErr, len(step.GetAnswers().GetAnswers()))
 		}
 		for _, a := range step.GetAnswers().GetAnswers() {
-			if got, want := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError()), "0 answer is too large to return through a node that runs an older g2g version"; got != want && (a.GetName() != "n6" || got != "1000 ") {
+			got := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError())
+			want := "0 answer is too large to return through a node that runs an older g2g version"
+			if got != want && (a.GetName() != "n6" || got != "1000 ") { // the short answer of n6 fits
 				t.Errorf("answer of %s: got %q, want %q", a.GetName(), got, want)
 			}
 		}
@@ -159,12 +171,13 @@ func TestUnreadAnswers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		nw.advance(3 * time.Second)
+		nw.advance(3 * time.Second) // past the budget of 1 s and the extra second
 		messages := 0
 		for err == nil {
 			_, err = stream.Recv()
 			messages++
 		}
+		// The messages that fit in the flow-control window arrive, and then the stream ends without the rest.
 		if status.Code(err) != codes.DeadlineExceeded || messages < 10 {
 			t.Errorf("got %d messages, then %v; want at least 10, then DeadlineExceeded", messages, err)
 		}
@@ -225,10 +238,10 @@ func TestFloodOfQueries(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		ended := map[codes.Code]int{}
+		countByCode := map[codes.Code]int{}
 		results := make(chan error)
-		const n = 2 * fanout.MaxRunningPeer
-		for i := range n {
+		const sent = 2 * fanout.MaxRunningPeer
+		for i := range sent {
 			go func() {
 				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
 				stream, err := gossippb.NewGossipClient(n1.dialPeer("n0")).Query(context.Background(), q)
@@ -238,11 +251,11 @@ func TestFloodOfQueries(t *testing.T) {
 				results <- err
 			}()
 		}
-		for range n {
-			ended[status.Code(<-results)]++
+		for range sent {
+			countByCode[status.Code(<-results)]++
 		}
-		if ended[codes.ResourceExhausted] != n-fanout.MaxRunningPeer {
-			t.Errorf("got status counts %v, want %d ResourceExhausted", ended, n-fanout.MaxRunningPeer)
+		if countByCode[codes.ResourceExhausted] != sent-fanout.MaxRunningPeer {
+			t.Errorf("got status counts %v, want %d ResourceExhausted", countByCode, sent-fanout.MaxRunningPeer)
 		}
 		var none pki.ID
 		if r, err := f.Query(context.Background(), fanout.Query{}); err != nil || len(r.Answers) != 2 || r.Answers[1].ID == none {

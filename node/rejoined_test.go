@@ -27,27 +27,32 @@ func (tn *testNode) loseState() {
 	testutil.NoError(tn.nw.t, os.WriteFile(filepath.Join(tn.dir, store.IdentityFile), key, 0o600))
 }
 
-// A provider that joins after an eviction has never seen the evicted chain. Its list refuses the ID all
-// the same, also after the evictor has retired, and an entry that allows the ID again ends with the next
-// eviction.
+// A provider that joins after an eviction has never seen the evicted member's chain. When that identity joins again, the
+// provider's allow list still refuses its ID, even after the evictor has retired. An entry of the form ID@TIME allows the
+// ID again, until its next eviction. A vouch makes the plain ID valid again.
 func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		root := nw.startFounder()
-		ops, other := nw.joinServer(1, root), nw.joinServer(2, root)
+		ops := nw.joinServer(1, root)
+		other := nw.joinServer(2, root)
 		laptop := testutil.Must(nw.joinWithToken(3, ops.newToken(gossip.NominateRequest{Mode: pki.Client}).Reveal(), ops))
 		nw.advance(5 * time.Second)
 		id := laptop.ID()
 		laptop.stop()
 		testutil.NoError(t, ops.Evict(ctx, id, "stolen"))
 		nw.advance(15 * time.Minute)
+
+		// The provider joins long after the eviction.
 		db := nw.joinServer(4, root, withEcho)
+		// rejoin admits the laptop's identity again, from an empty data directory.
 		rejoin := func(issuer *testNode) {
 			laptop.loseState()
 			laptop.start()
 			testutil.NoError(t, laptop.joinVia(issuer.newToken(gossip.NominateRequest{}).Reveal(), issuer))
 		}
+		// expect lets the latest change spread, and checks the status of the laptop's call to the provider.
 		expect := func(what string, want codes.Code) {
 			nw.advance(10 * time.Second)
 			nw.expectCode(what, callEcho(laptop.dialPeer(db.name), 0), want)
@@ -65,8 +70,8 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 		testutil.NoError(t, db.SetAllow("test.Echo", Allow(id.String())))
 		expect("after its evictor retired", codes.PermissionDenied)
 
-		at := time.UnixMilli(db.admissions(id.String()).Members[0].EvictedAt)
-		testutil.NoError(t, db.SetAllow("test.Echo", Allow(id.String()+"@"+at.Format(time.RFC3339Nano))))
+		evictedAt := time.UnixMilli(db.admissions(id.String()).Members[0].EvictedAt)
+		testutil.NoError(t, db.SetAllow("test.Echo", Allow(id.String()+"@"+evictedAt.Format(time.RFC3339Nano))))
 		expect("once allowed again", codes.OK)
 		testutil.NoError(t, other.Evict(ctx, id, "stolen again"))
 		laptop.stop()
@@ -79,8 +84,8 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 	})
 }
 
-// A node that joins after a rename finds the former name through the others, and so does a node that has
-// restarted. Later renames do not push it out.
+// A member renames itself twelve times, and a decoy takes its first name. Every node still finds the member under that
+// name, including one that has restarted and one that joined after the renames.
 func TestFormerNamesAreFound(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
@@ -96,7 +101,7 @@ func TestFormerNamesAreFound(t *testing.T) {
 		nodes = append(nodes, decoy)
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		for _, a := range nodes {
-			got := a.admissions(thief.name).Members
+			got := a.admissions(thief.name).Members // thief.name is still the first name
 			if len(got) != 2 || got[0].Name != "build-l" || !slices.Contains(got[0].Former(), thief.name) || got[1].ID != decoy.ID() {
 				t.Errorf("%s finds %+v, want the renamed node by its former name, and then the decoy", a.cfg.Name, got)
 			}
@@ -105,7 +110,8 @@ func TestFormerNamesAreFound(t *testing.T) {
 	})
 }
 
-// The servers of a client-mode member get no eviction of themselves, so they cannot pass it on.
+// All servers that a client-mode member is connected to are evicted. They do not receive their own eviction, so they
+// cannot pass it on, but the client still learns of it.
 func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
@@ -113,47 +119,59 @@ func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 		servers = append(servers, nw.joinServer(2, servers[0]), nw.joinServer(3, servers[0]))
 		nw.waitForAlivePeers(time.Minute, append([]*testNode{root}, servers...), 3)
 		token := root.newToken(gossip.NominateRequest{Mode: pki.Client, Standing: true, Life: time.Hour}).Reveal()
+
+		// The client joins while the root is down, so that it connects only to the other servers.
 		root.stop()
 		client := testutil.Must(nw.joinWithToken(4, token, servers[0]))
 		nw.waitForAlivePeers(time.Minute, []*testNode{client}, 3)
 		nw.advance(10 * time.Second)
 		root.start()
 		nw.waitForAlivePeers(time.Minute, []*testNode{client}, 4)
+		// Evicting the first server also evicts the other two, which joined through it.
 		testutil.NoError(t, root.Evict(context.Background(), servers[0].ID(), ""))
 		nw.waitFor(2*time.Minute, "the client has the evictions", func() bool { return client.self.Trust().Rulings.Names(servers[0].ID()) })
 		stopAll(append(servers, root, client))
 	})
 }
 
-// An evicted node that is cut off evicts its kept child. The vouch for it cannot list that, so it must
-// not deliver it.
+// A member is evicted while it is cut off, and its child is kept. Still unaware, the member evicts that child and vouches
+// for a node that it had evicted earlier. The vouch for the member cannot list these two records, so they are discarded
+// when it returns.
 func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		root := nw.startFounder()
-		b := nw.joinServer(1, root)
-		child, earlier := nw.joinServer(2, b), nw.joinServer(3, b)
-		nw.waitForAlivePeers(time.Minute, []*testNode{root, b, child, earlier}, 3)
-		b.evictAndWait(earlier, root, child)
-		b.offline.Store(true)
+		parent := nw.joinServer(1, root)
+		child, evictedEarlier := nw.joinServer(2, parent), nw.joinServer(3, parent)
+		nw.waitForAlivePeers(time.Minute, []*testNode{root, parent, child, evictedEarlier}, 3)
+		parent.evictAndWait(evictedEarlier, root, child)
+
+		// The root evicts the parent while it is cut off, and keeps its descendants.
+		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: b.ID(), KeepOthers: true}}))
+		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
-		testutil.NoError(t, b.Evict(ctx, child.ID(), ""))
-		testutil.NoError(t, b.Vouch(ctx, earlier.ID()))
+
+		// The parent signs the two records.
+		testutil.NoError(t, parent.Evict(ctx, child.ID(), ""))
+		testutil.NoError(t, parent.Vouch(ctx, evictedEarlier.ID()))
 		nw.advance(time.Second)
-		testutil.NoError(t, root.Vouch(ctx, b.ID()))
-		b.offline.Store(false)
-		nw.waitForAlivePeers(5*time.Minute, []*testNode{root, b, child}, 2)
+
+		// The root reinstates the parent, which then reconnects.
+		testutil.NoError(t, root.Vouch(ctx, parent.ID()))
+		parent.offline.Store(false)
+		nw.waitForAlivePeers(5*time.Minute, []*testNode{root, parent, child}, 2)
 		nw.advance(time.Minute)
-		if !b.self.Trust().Rulings.Names(earlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
+		if !parent.self.Trust().Rulings.Names(evictedEarlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
 			t.Errorf("want the earlier eviction to stand and no new one; the child saw the evictions %q",
 				child.eventDetails(gossip.KindEvicted))
 		}
-		expectContains(t, "its warning", strings.Join(b.eventDetails(gossip.KindVouched), "\n"), "discarded the record about "+child.name)
-		b.evictAndWait(child, root)
-		stopAll([]*testNode{root, b, child, earlier})
+		expectContains(t, "its warning", strings.Join(parent.eventDetails(gossip.KindVouched), "\n"), "discarded the record about "+child.name)
+
+		// Now that it is reinstated, its evictions count again.
+		parent.evictAndWait(child, root)
+		stopAll([]*testNode{root, parent, child, evictedEarlier})
 	})
 }
 
@@ -163,14 +181,20 @@ func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 		ctx := context.Background()
 		nodes := nw.startServers(3)
 		root, rogue, victim := nodes[0], nodes[1], nodes[2]
+
+		// The rogue forges a chain that makes the victim its descendant, and signs an eviction of the victim.
 		forged := testutil.Must(rogue.self.Member().Chain().Admit(
 			rogue.self.Identity, victim.self.Identity.Key(), pki.Nomination{Mode: pki.Server}, time.Now()))
 		eviction := testutil.Must(pki.Ruling{Node: victim.ID(), Out: true, Version: 1}.Seal(rogue.self.Identity, rogue.self.Member().Genesis.Network()))
+
+		// The root receives the forged chain and a false former name, as if a peer had reported them.
 		testutil.NoError(t, root.loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
 			m.RecordAdmissions(now, []admissions.Record{{Chain: forged}, {Chain: victim.self.Member().Chain(), Former: []string{"fake"}}})
 		}))
 		testutil.NoError(t, rogue.loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
 		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.self.Trust().Rulings.Names(victim.ID()) })
+
+		// An allow list still accepts the victim's ID.
 		testutil.NoError(t, root.self.Authorize(Allow(victim.ID().String()), victim.self.Member().Chain()))
 		if got := root.admissions("fake").Members; len(got) > 0 {
 			t.Errorf("a search for the unproven name found %+v, want nothing", got)

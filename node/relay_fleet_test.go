@@ -12,10 +12,11 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// fleetAtDefaultRate is the largest fleet that these tests run at the default relay.rate.
 const fleetAtDefaultRate = 64
 
-// runFleet runs f on members that reach each other only through one relay. The rate is off while they
-// join, which takes less than a minute. It is then set as the deployment guide says.
+// runFleet runs f on size members that reach each other only through one relay, pub. The relay has no rate limit while
+// they join, which takes less than a minute. The limit is then set as the deployment guide says.
 func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
@@ -34,7 +35,7 @@ func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 		}
 		pub.changeRelay(func(c *config.Relay) { c.Rate = rate })
 		f(n, pub)
-		var stops sync.WaitGroup // one by one, the rest would gossip about each
+		var stops sync.WaitGroup // kill them all at once, or the survivors would gossip about each death
 		for _, tn := range n.all() {
 			stops.Go(tn.kill)
 		}
@@ -42,7 +43,7 @@ func runFleet(t *testing.T, size int, f func(n *natNetwork, pub *testNode)) {
 	})
 }
 
-// relayedRate logs and returns the bytes per second that the relay carries in the next period.
+// relayedRate advances time by period, and logs and returns the bytes per second that the relay carried meanwhile.
 func (n *natNetwork) relayedRate(phase string, period time.Duration) config.Bytes {
 	before := n.public[0].adminSnapshot().Relaying.Bytes
 	n.advance(period)
@@ -52,19 +53,20 @@ func (n *natNetwork) relayedRate(phase string, period time.Duration) config.Byte
 	return rate
 }
 
-// expectIdleFleet checks that gossip fits into its share of the rate, and that every edge is alive and can be called.
+// expectIdleFleet checks that gossip uses at most three quarters of the relay's rate, and that every edge is alive and can
+// be called.
 func (n *natNetwork) expectIdleFleet() {
 	t, pub, size := n.t, n.public[0], len(n.edges)
 	if n.relayedRate("idle", 10*time.Second) > pub.cfg.Relay.Rate*3/4 || pub.adminSnapshot().Relaying.Throttled {
 		t.Errorf("gossip does not fit into %s a second", pub.cfg.Relay.Rate)
 	}
-	failures := make(chan error)
+	results := make(chan error)
 	for i, from := range n.edges {
 		conn := from.dialPeer(n.edges[(i+1)%size].name)
-		go func() { failures <- callEcho(conn, 0) }()
+		go func() { results <- callEcho(conn, 0) }()
 	}
 	for range size {
-		if err := <-failures; err != nil {
+		if err := <-results; err != nil {
 			t.Error(err)
 		}
 	}
@@ -73,6 +75,7 @@ func (n *natNetwork) expectIdleFleet() {
 	}
 }
 
+// Within 30 s of a restart of its only relay, a fleet is idle and connected again, and an edge has the same member record.
 func TestRelayOfAFleetRestarts(t *testing.T) {
 	runFleet(t, testenv.ByTier(0, 34, 96), func(n *natNetwork, pub *testNode) {
 		record := n.edges[0].self.Contact()
@@ -87,6 +90,7 @@ func TestRelayOfAFleetRestarts(t *testing.T) {
 	})
 }
 
+// One relay carries the gossip and calls of a whole fleet. The test also logs how much memory the relay uses.
 func TestOneRelayServesAFleet(t *testing.T) {
 	serial(t)
 	runFleet(t, testenv.ByTier(0, fleetAtDefaultRate, relay.MaxEdges), func(n *natNetwork, pub *testNode) {
@@ -101,6 +105,7 @@ func TestOneRelayServesAFleet(t *testing.T) {
 	})
 }
 
+// heapAndStacks returns the bytes of live heap and goroutine stacks in the process.
 func heapAndStacks() int64 {
 	var m runtime.MemStats
 	runtime.GC()

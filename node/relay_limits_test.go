@@ -36,6 +36,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+// pathThrough returns the addresses for dialing a peer only through the relay at the given address.
 func pathThrough(relay string) []string { return view.Paths(nil, []view.Relay{{Address: relay}}) }
 
 // through returns a connection to an edge through the relay at the given address.
@@ -48,7 +49,7 @@ func (a *attacker) through(relay string, edge pki.ID) *grpc.ClientConn {
 	return conn
 }
 
-// rawCall opens a stream to an edge through a relay, and reports its end.
+// rawCall opens an echo stream to an edge through a relay. The returned channel receives the error that ends the stream.
 func (n *natNetwork) rawCall(from *attacker, relay, edge *testNode) chan error {
 	n.t.Helper()
 	conn := from.pool.Channel(edge.ID(), pathThrough(relay.Info().Gossip), func(context.Context) []string { return nil })
@@ -64,7 +65,8 @@ func (n *natNetwork) rawCall(from *attacker, relay, edge *testNode) chan error {
 	return ended
 }
 
-// attach makes a member an edge of a relay, and returns the relay's first answer.
+// attach asks a relay to accept the attacker as an edge with the given member record. It returns the stream, and the error
+// of the relay's first response.
 func (a *attacker) attach(relay *testNode, contact *view.Contact) (grpc.BidiStreamingClient[gossippb.RelayRequest, gossippb.RelayResponse], error) {
 	stream, err := a.gossip(relay).Relay(a.nw.t.Context())
 	if err == nil {
@@ -74,10 +76,14 @@ func (a *attacker) attach(relay *testNode, contact *view.Contact) (grpc.BidiStre
 	return stream, err
 }
 
+// Only a server-mode member with its own record can become an edge, and only at a node that offers to relay. Only members
+// can call through a relay.
 func TestWhoMayUseARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub := n.public[0]
-		member, client, outsider := n.admittedAttacker("10.9.0.1", pub, pki.Server), n.admittedAttacker("10.9.0.2", pub, pki.Client), n.unauthenticatedAttacker("10.9.0.3", pub)
+		member := n.admittedAttacker("10.9.0.1", pub, pki.Server)
+		client := n.admittedAttacker("10.9.0.2", pub, pki.Client)
+		outsider := n.unauthenticatedAttacker("10.9.0.3", pub)
 		_, err := client.attach(pub, client.contact())
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
 		_, err = outsider.attach(pub, outsider.contact())
@@ -97,17 +103,21 @@ func TestWhoMayUseARelay(t *testing.T) {
 	})
 }
 
+// A member that is dialed as a relay answers the call itself. The caller detects that it is not the edge.
 func TestRelayCannotPoseAsTheEdge(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
-		caller, impostor := n.admittedAttacker("10.9.0.1", n.public[0], pki.Server), n.admittedAttacker("10.9.0.2", n.public[0], pki.Server)
+		caller := n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
+		impostor := n.admittedAttacker("10.9.0.2", n.public[0], pki.Server)
 		_, err := transport.Ping(n.t.Context(), caller.through(impostor.serveGossip(gossippb.UnimplementedGossipServer{}), n.edges[0].ID()))
 		expectErrorContains(t, err, n.edges[0].ID().Short()+" is not connected to this relay")
 	})
 }
 
-// lyingRelay becomes a relay of the edge, and returns an address whose callers it claims come from host.
+// lyingRelay attaches the edge to a malicious relay, and returns an address of that relay. The relay reports to the edge
+// that every caller at this address comes from host.
 func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
-	liar, hub := n.admittedAttacker("10.9.0.9", n.public[0], pki.Server), new(relay.Hub)
+	liar := n.admittedAttacker("10.9.0.9", n.public[0], pki.Server)
+	hub := new(relay.Hub)
 	hub.Configure(true, 0)
 	listen := func() net.Listener {
 		l, err := liar.host.Listen(":0")
@@ -117,7 +127,10 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 		n.t.Cleanup(func() { _ = l.Close() })
 		return l
 	}
-	port, front := transport.NewPort(listen(), transport.NewGate(transport.GateConfig{}), hub), listen()
+
+	// The edge attaches at port, where the relay behaves honestly.
+	port := transport.NewPort(listen(), transport.NewGate(transport.GateConfig{}), hub)
+	front := listen()
 	server := transport.NewGossipServer(transport.ServerConfig{Source: liar, Registry: liar.registry})
 	(&transport.GossipService{Gate: wire.NewGate(liar.genesis), Registry: liar.registry, Relaying: transport.Relaying{
 		Hub: hub, Source: liar, Attached: func(*view.Contact) {}, Detached: func(pki.ID) {},
@@ -125,12 +138,16 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 	go func() { _ = server.Serve(port) }()
 	n.t.Cleanup(server.Stop)
 	n.t.Cleanup(hub.Close)
+
+	// Callers connect to front, where the relay lies about their host.
 	go func() {
 		for conn, err := front.Accept(); err == nil; conn, err = front.Accept() {
 			opening, _ := relay.ReadOpening(conn)
 			go hub.Pass(relay.Caller{Conn: conn, Opening: opening, Host: host, Known: true, Proven: func() {}})
 		}
 	}()
+
+	// Connect the edge to the relay.
 	link := &transport.RelayLink{
 		Config: transport.PoolConfig{Source: edge.self, Registry: edge.self.Member().Registry, Dial: edge.dial},
 		Port:   edge.Node.relays.Port, Contact: edge.self.Contact, Up: func(gossip.RelayState) {},
@@ -141,21 +158,24 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 	return front.Addr().String()
 }
 
+// A relay claims that a caller comes from the loopback address. The edge neither dials a loopback address for that caller
+// nor reports one as the caller's observed address.
 func TestRelayCannotClaimLoopback(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
-		edge, caller := n.edges[0], n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
-		local, err := n.net.Host("127.0.0.1").Listen(":0")
+		edge := n.edges[0]
+		caller := n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
+		loopback, err := n.net.Host("127.0.0.1").Listen(":0")
 		if err != nil {
 			n.t.Fatal(err)
 		}
-		defer local.Close()
+		defer loopback.Close()
 		go func() {
-			if _, err := local.Accept(); err == nil {
+			if _, err := loopback.Accept(); err == nil {
 				t.Error("the edge dialed a loopback address")
 			}
 		}()
 		client := gossippb.NewGossipClient(caller.through(n.lyingRelay(edge, netip.MustParseAddr("127.0.0.1")), edge.ID()))
-		_, err = client.Reach(n.t.Context(), &gossippb.ReachRequest{Address: local.Addr().String()})
+		_, err = client.Reach(n.t.Context(), &gossippb.ReachRequest{Address: loopback.Addr().String()})
 		n.expectCode("Reach", err, codes.ResourceExhausted)
 		resp, err := client.Join(n.t.Context(), &gossippb.JoinRequest{Contact: wire.Envelope(caller.contact().Sealed)})
 		if err != nil || resp.GetObservedAddress() != "" {
@@ -164,7 +184,8 @@ func TestRelayCannotClaimLoopback(t *testing.T) {
 	})
 }
 
-// stillOpen opens count silent connections, and returns how many the other end keeps open.
+// stillOpen opens count silent connections from the host from to the address to, and returns how many the other end keeps
+// open.
 func (n *natNetwork) stillOpen(from, to string, count int) (open int) {
 	var conns []net.Conn
 	for range count {
@@ -184,9 +205,12 @@ func (n *natNetwork) stillOpen(from, to string, count int) (open int) {
 	return open
 }
 
+// A relay claims that a member calls from a certain address. The edge must not trust that address as a result: it still
+// limits the unauthenticated connections from there.
 func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
-		edge, caller := n.edges[0], n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
+		edge := n.edges[0]
+		caller := n.admittedAttacker("10.9.0.1", n.public[0], pki.Server)
 		if _, err := transport.Ping(n.t.Context(), caller.through(n.lyingRelay(edge, netip.MustParseAddr("10.66.0.1")), edge.ID())); err != nil {
 			n.t.Fatal(err)
 		}
@@ -196,7 +220,8 @@ func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 	})
 }
 
-// The edge is driven by hand, so it does not close its connections itself.
+// A relay closes the connections to an edge that is evicted, whose membership expires or whose certificate is revoked. The
+// edge is not a real node, so it never closes them itself.
 func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 	parallel(t)
 	for name, removeAccess := range map[string]func(n *natNetwork, edge *attacker){
@@ -216,7 +241,9 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 				pub := n.public[0]
-				pod, edge := n.joinManyWithToken(1, 1, pub.newStandingToken(2*time.Minute), pub)[0], n.unauthenticatedAttacker("10.9.0.1", pub)
+				// The edge takes over the identity of a pod whose membership lasts two minutes.
+				pod := n.joinManyWithToken(1, 1, pub.newStandingToken(2*time.Minute), pub)[0]
+				edge := n.unauthenticatedAttacker("10.9.0.1", pub)
 				edge.identity, edge.chain = n.root(pod)
 				epoch := pod.self.Contact().Epoch
 				pod.stop()
@@ -237,7 +264,8 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 	}
 }
 
-// holdConnection attaches an edge, calls it, and picks up and vouches for that connection.
+// holdConnection attaches an edge to the relay at, and opens a connection to the edge through it. The edge picks the
+// connection up and reports its caller as authenticated. Neither end closes the connection.
 func (n *natNetwork) holdConnection(edge *attacker, at *testNode) {
 	stream, err := edge.attach(at, edge.contact())
 	if err != nil {
@@ -263,19 +291,24 @@ func (n *natNetwork) holdConnection(edge *attacker, at *testNode) {
 	caller.pool.Close()
 }
 
-// An unclosable connection stays open at the other end.
+// An unclosable connection only interrupts its own reads and writes when it is closed, so the other end sees no close.
 type unclosable struct{ net.Conn }
 
 func (c unclosable) Close() error { return c.SetDeadline(time.Now()) }
 
+// The only relay has its maximum number of edges. A new edge and the relay both report that, and the edge is unready but
+// not declared dead. It gets the relay once a slot is free.
 func TestFullRelay(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		pub := n.public[0]
+		// Two more public nodes do not offer to relay.
 		n.public = append(n.public, n.joinServer(1, pub, n.configure), n.joinServer(2, pub, n.configure))
 		for _, a := range n.public[1:] {
 			a.changeRelay(func(c *config.Relay) { c.Offer = false })
 		}
+
+		// Fill the relay with fake edges.
 		var last *relay.Session
 		for i := range relay.MaxEdges {
 			last = testutil.Must(pub.Node.relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
@@ -288,6 +321,8 @@ func TestFullRelay(t *testing.T) {
 			t.Errorf("the edge has the findings %v, want it unready and unreachable", kinds)
 		}
 		n.expectNoAlarm(gossip.KindDead)
+
+		// Free one slot.
 		last.Close()
 		edge.awaitRelayEvent(2*time.Minute, "now reachable through relay n0")
 	})
@@ -323,7 +358,8 @@ func sink(s interface{ RecvMsg(any) error }, received *atomic.Int64) (err error)
 	return err
 }
 
-// While a transfer uses up the burst and then the default rate, calls on its connection stay quick.
+// While a transfer in either direction uses up the relay's burst and then its default rate, calls on the same connection
+// take at most 1.5 s.
 func TestCallsBesideARelayedTransfer(t *testing.T) {
 	testenv.Medium(t)
 	var received atomic.Int64
@@ -353,13 +389,15 @@ func TestCallsBesideARelayedTransfer(t *testing.T) {
 				t.Fail()
 			}
 		}
+		// The transfers still got the burst of 64 MiB, and 256 KiB/s for 35 of the 40 seconds.
 		if want := int64(64<<20 + 35*256<<10); received.Load() < want {
 			t.Errorf("%d bytes arrived, want %d", received.Load(), want)
 		}
 	})
 }
 
-// One edge uses the whole of a very low rate.
+// Three transfers with one edge use up a very low relay.rate. The relay keeps to that rate, calls to another edge stay
+// quick, and no edge is suspected. The nodes involved advise raising the rate, until it is raised.
 func TestSaturatedRelay(t *testing.T) {
 	testenv.Long(t)
 	const rate = 32 << 10
@@ -388,6 +426,8 @@ func TestSaturatedRelay(t *testing.T) {
 			})
 		}
 		n.advance(30 * time.Second)
+
+		// Measure for five minutes, which are the 300 seconds below.
 		before := pub.adminSnapshot().Relaying.Bytes
 		for began := time.Now(); time.Since(began) < 5*time.Minute; n.advance(5 * time.Second) {
 			if start := time.Now(); callEcho(n.edges[1].dialPeer(n.edges[3].name), 0) != nil || time.Since(start) > 3*time.Second {
@@ -409,7 +449,7 @@ func TestSaturatedRelay(t *testing.T) {
 	})
 }
 
-// expectThrottled checks that the relay, an edge and its caller all name the setting and the node.
+// expectThrottled checks that the relay and the other nodes advise raising relay.rate on the relay.
 func (n *natNetwork) expectThrottled(relay *testNode, others ...*testNode) {
 	n.t.Helper()
 	relay.awaitRelayEvent(0, "raise relay.rate on this node")
@@ -421,6 +461,7 @@ func (n *natNetwork) expectThrottled(relay *testNode, others ...*testNode) {
 	}
 }
 
+// findings returns the text of the node's current health findings.
 func (tn *testNode) findings() (all []string) {
 	for _, f := range admin.Findings(tn.adminSnapshot()) {
 		all = append(all, f.String())
@@ -428,6 +469,8 @@ func (tn *testNode) findings() (all []string) {
 	return all
 }
 
+// 200 members call one edge through its relay at the same moment. All calls succeed within the gossip timeout, their
+// connections stay open, and no edge is suspected.
 func TestManyCallersAtOnce(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
@@ -465,15 +508,16 @@ func TestManyCallersAtOnce(t *testing.T) {
 func TestRelayLimitsUnauthenticatedCallers(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
-		outsider, member := n.unauthenticatedAttacker("10.9.0.1", pub), n.admittedAttacker("10.9.0.2", pub, pki.Client)
-		config := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true}
+		outsider := n.unauthenticatedAttacker("10.9.0.1", pub)
+		member := n.admittedAttacker("10.9.0.2", pub, pki.Client)
+		tlsConfig := &tls.Config{ServerName: relay.ServerName(edge.ID(), false), InsecureSkipVerify: true}
 		passed, began := 0, time.Now()
 		for range 100 {
 			conn, err := outsider.host.Dial(n.t.Context(), pub.Info().Gossip)
 			if err != nil {
 				n.t.Fatal(err)
 			}
-			if tls.Client(conn, config).Handshake() == nil {
+			if tls.Client(conn, tlsConfig).Handshake() == nil {
 				passed++
 			}
 			_ = conn.Close()

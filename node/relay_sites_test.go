@@ -25,6 +25,7 @@ type siteNetwork struct {
 	routes sync.Map // from "site address" to the address on the in-memory network
 }
 
+// runSites runs f on an empty siteNetwork.
 func runSites(t *testing.T, f func(*siteNetwork)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -38,19 +39,23 @@ func (n *siteNetwork) running() []*testNode {
 	return slices.DeleteFunc(slices.Clone(n.nodes), func(tn *testNode) bool { return tn.Node == nil })
 }
 
-// route makes an address lead to a listener, for the members of some sites.
+// route makes dials of address from the given sites lead to listener, which is an address on the in-memory network.
 func (n *siteNetwork) route(address, listener string, sites ...string) {
 	for _, site := range sites {
 		n.routes.Store(site+" "+address, listener)
 	}
 }
 
-// start starts a member of a site, where its addresses lead to it. The first one founds the network.
+// start starts a node in a site. It advertises the given addresses, which lead to it only from within that site. The first
+// node founds the network, and later ones still have to join.
 func (n *siteNetwork) start(site string, addresses ...string) *testNode {
 	configure := func(tn *testNode) {
 		withEcho(tn)
-		host, dial := strings.TrimSuffix(tn.cfg.Gossip.Listen, ":0"), tn.dial
-		tn.cfg.Gossip.Listen, tn.cfg.Register.Listen, tn.cfg.Gossip.Advertise = host+":7401", host+":7402", addresses
+		host := strings.TrimSuffix(tn.cfg.Gossip.Listen, ":0")
+		dial := tn.dial
+		tn.cfg.Gossip.Listen = host + ":7401"
+		tn.cfg.Register.Listen = host + ":7402"
+		tn.cfg.Gossip.Advertise = addresses
 		tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if to, ok := n.routes.Load(site + " " + address); ok {
 				conn, err := dial(ctx, to.(string))
@@ -75,7 +80,7 @@ func (n *siteNetwork) start(site string, addresses ...string) *testNode {
 	return n.nodes[len(n.nodes)-1]
 }
 
-// join registers a node through a forwarded port, which is all that it learns of the acceptor.
+// join joins tn through a forwarded registration port of the acceptor. It adds no route to the acceptor's gossip port.
 func (n *siteNetwork) join(tn *testNode, site string, acceptor *testNode, mode pki.Mode) admin.Joined {
 	n.t.Helper()
 	const nodePort = "10.200.0.1:30402"
@@ -102,7 +107,7 @@ func (n *siteNetwork) startCluster(size int) []*testNode {
 	return slices.Clone(n.nodes)
 }
 
-// addVM adds a member that its own site and site "a" can connect to.
+// addVM joins a server in the given site. Its address is reachable from that site and from site "a".
 func (n *siteNetwork) addVM(site, address string) (*testNode, admin.Joined) {
 	vm := n.start(site, address)
 	n.route(address, vm.cfg.Gossip.Listen, "a")
@@ -126,6 +131,8 @@ func (n *siteNetwork) awaitCalls(when string, limit time.Duration, callers, prov
 	n.t.Logf("%s, calls work after %s", when, time.Since(began))
 }
 
+// VMs outside a cluster cannot connect to its pods. The pods choose relays so that every VM can call them, also as VMs
+// join from another site, restart or leave.
 func TestPodsFollowTheirCallers(t *testing.T) {
 	testenv.Medium(t)
 	runSites(t, func(n *siteNetwork) {
@@ -164,6 +171,8 @@ func TestPodsFollowTheirCallers(t *testing.T) {
 	})
 }
 
+// A node joins through a forwarded registration port, but cannot reach the acceptor's gossip port. The join advises
+// opening that port, unless the acceptor has a relay that the node can reach.
 func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
 	runSites(t, func(n *siteNetwork) {
 		pod := n.startCluster(1)[0]
@@ -174,6 +183,8 @@ func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
 				t.Errorf("in %s mode, the advice is %q", mode, joined.Advice)
 			}
 		}
+
+		// With a standing token, the join itself fails.
 		token, _ := pki.ParseToken(pod.newStandingToken(time.Hour))
 		_, err := n.start("home", "192.168.1.3:7401").Join(n.t.Context(), token, "10.200.0.1:30402")
 		expectErrorContains(n.t, err, "also needs the gossip port")
@@ -187,32 +198,38 @@ func TestJoinSaysThatTheGossipPortIsMissing(t *testing.T) {
 	})
 }
 
-// If every site can connect to one member, then every member can call every server. The others may have
-// the same addresses as each other, and may look public without being so.
+// In random topologies in which every site can connect to one member, the hub, every member can call every server. The
+// other members may have the same addresses as each other, and their addresses may look public without being reachable.
 func TestOneReachableMemberConnectsAllSites(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	for seed := range uint64(testenv.ByTier(1, 4, 20)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			runSites(t, func(n *siteNetwork) {
-				random, sites := rand.New(rand.NewPCG(seed, 1)), []string{"a", "b", "home"}
+				random := rand.New(rand.NewPCG(seed, 1))
+				sites := []string{"a", "b", "home"}
+				// The hub has an outside address, at which all sites reach it.
 				outside := []string{"10.200.0.1:30401", "198.51.100.1:30401", "lb.example:7401"}[random.IntN(3)]
-				home, addresses := "vm", []string{outside}
-				if seed%2 == 0 { // the member is a pod
-					home, addresses = "a", slices.Insert(podAddresses(0), 2*random.IntN(2), outside)
+				hubSite, addresses := "vm", []string{outside}
+				if seed%2 == 0 { // the hub is a pod, with the outside address first or last
+					hubSite, addresses = "a", slices.Insert(podAddresses(0), 2*random.IntN(2), outside)
 				}
-				hub := n.start(home, addresses...)
+				hub := n.start(hubSite, addresses...)
 				n.route(outside, hub.cfg.Gossip.Listen, sites...)
 				if addresses[0] != outside && random.IntN(2) == 0 { // no hairpin NAT
 					n.routes.Delete("a " + outside)
 				}
+
+				// Sites "a" and "b" are clusters whose pods have the same addresses. If the hub is a pod, it is pod 0.
 				for _, site := range sites[:2] {
 					for i := range 2 + random.IntN(testenv.ByTier(1, 2, 5)) {
-						if addresses := podAddresses(i); site != home || i > 0 {
+						if addresses := podAddresses(i); site != hubSite || i > 0 {
 							n.join(n.start(site, addresses[:1+random.IntN(2)]...), site, hub, pki.Server)
 						}
 					}
 				}
+
+				// Half of the runs have a server at home. All have a client in a random site.
 				if random.IntN(2) == 0 {
 					n.join(n.start("home", []string{"192.168.1.2:7401", "203.0.113.1:7401"}[random.IntN(2)]), "home", hub, pki.Server)
 				}
@@ -231,7 +248,8 @@ func TestOneReachableMemberConnectsAllSites(t *testing.T) {
 	}
 }
 
-// A pod of another cluster can have the same address as a relay.
+// A pod of another cluster, the twin, has the same address as a relay. The twin's death must not end the calls that go
+// through that relay.
 func TestCallsOutliveTheTwinOfTheirRelay(t *testing.T) {
 	testenv.Long(t)
 	runSites(t, func(n *siteNetwork) {
@@ -239,8 +257,11 @@ func TestCallsOutliveTheTwinOfTheirRelay(t *testing.T) {
 		hub := n.start("a", podAddresses(0)[0], outside)
 		n.route(outside, hub.cfg.Gossip.Listen, "b")
 		n.routes.Delete("a " + outside) // no hairpin NAT
-		caller, twin, provider := n.start("a", podAddresses(1)[0]), n.start("b", podAddresses(0)[0]), n.start("b", podAddresses(2)[0])
+		caller := n.start("a", podAddresses(1)[0])
+		twin := n.start("b", podAddresses(0)[0])
+		provider := n.start("b", podAddresses(2)[0])
 		n.join(caller, "a", hub, pki.Server)
+		// Keep the caller's connections on the relay.
 		caller.stop()
 		caller.cfg.Relay.Direct = false
 		caller.start()

@@ -31,15 +31,16 @@ import (
 // A natNetwork has public nodes, and edges whose advertised addresses lead nowhere.
 type natNetwork struct {
 	*testNetwork
-	silent  bool // whether those addresses drop connections instead of refusing them
-	changes []func(*testNode)
+	silent  bool              // whether those addresses drop connections instead of refusing them
+	changes []func(*testNode) // applied to every node
 	public  []*testNode
 	edges   []*testNode
 	others  []*testNode
-	frozen  map[*testNode]*atomic.Bool
+	frozen  map[*testNode]*atomic.Bool // while set, the node's connections drop its writes
 }
 
-// runNATNetwork runs f once the edges have their relays. All nodes serve test.Echo.
+// runNATNetwork starts the given numbers of public nodes and edges, and runs f once the edges have their relays. All nodes
+// serve test.Echo. The caller can set the fields silent and changes of n.
 func runNATNetwork(t *testing.T, n natNetwork, public, edges int, f func(*natNetwork)) {
 	t.Helper()
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -139,6 +140,7 @@ func (n *natNetwork) settle(relays int) {
 	n.waitForAlivePeers(10*time.Second, nodes, len(nodes)-1)
 }
 
+// relayNames returns the sorted names of the relays that the node uses.
 func (tn *testNode) relayNames() (names []string) {
 	for _, r := range tn.gossipSnapshot().Relay.Relays {
 		names = append(names, r.Name)
@@ -168,6 +170,7 @@ func (n *natNetwork) expectNoAlarm(kinds ...gossip.Kind) {
 	}
 }
 
+// awaitRelayEvent waits until the node has a relay event that contains text. With a limit of 0, it must have one already.
 func (tn *testNode) awaitRelayEvent(limit time.Duration, text string) {
 	tn.nw.t.Helper()
 	tn.nw.waitFor(limit, tn.name+" reports: "+text, func() bool {
@@ -175,11 +178,14 @@ func (tn *testNode) awaitRelayEvent(limit time.Duration, text string) {
 	})
 }
 
+// changeRelay reloads the node with changed relay settings.
 func (tn *testNode) changeRelay(change func(*config.Relay)) {
 	change(&tn.cfg.Relay)
 	tn.reload(tn.cfg)
 }
 
+// Calls, queries, tags, balanced clients and replication all work between members that only a relay connects, and no node
+// reports a problem.
 func TestEverythingWorksThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
 		pub, a, b := n.public[0], n.edges[0], n.edges[1]
@@ -217,7 +223,8 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 	})
 }
 
-// The token is made at once, before the new member has found its relay.
+// Nodes can join with the token of a member that is reachable only through a relay. Each token is issued right after that
+// member has joined or restarted, before it has found its relay.
 func TestTokenOfARelayedMember(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{silent: true}, 1, 0, func(n *natNetwork) {
@@ -231,6 +238,7 @@ func TestTokenOfARelayedMember(t *testing.T) {
 	})
 }
 
+// If all members are reachable, each offers to relay but uses no relay, and asks only twice to be dialed back.
 func TestReachableNetworkUsesNoRelay(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
@@ -253,14 +261,15 @@ func TestReachableNetworkUsesNoRelay(t *testing.T) {
 	})
 }
 
-// The edges' own addresses refuse connections, which for any other peer is a sign of its death.
+// One of two relays fails in various ways. Calls move to the other, and no edge is declared dead, although the edges' own
+// addresses refuse connections, which for any other peer is a sign of its death.
 func TestRelayFailureKillsNoEdge(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	for _, c := range []struct {
 		name   string
 		fail   func(n *natNetwork, relay *testNode)
-		outage time.Duration
+		outage time.Duration // how long calls may fail; 0 if the relay drains its calls
 	}{
 		{"killed", func(_ *natNetwork, relay *testNode) { relay.kill() }, 2 * time.Second},
 		{"frozen", func(n *natNetwork, relay *testNode) { n.frozen[relay].Store(true) }, 10 * time.Second},
@@ -273,8 +282,8 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 				if err := callEcho(conn, 0); err != nil {
 					n.t.Fatal(err)
 				}
-				running := make(chan error, 1)
-				go func() { running <- callEcho(conn, 3*time.Second) }()
+				inFlight := make(chan error, 1)
+				go func() { inFlight <- callEcho(conn, 3*time.Second) }()
 				n.advance(time.Second)
 				failed := n.relayBetween(n.edges[0], n.edges[1])
 				c.fail(n, failed)
@@ -284,7 +293,7 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 						n.t.Fatal(err)
 					}
 				}
-				if err := <-running; (err == nil) != (c.outage == 0) {
+				if err := <-inFlight; (err == nil) != (c.outage == 0) {
 					t.Errorf("the call in flight ended with %v, want success: %t", err, c.outage == 0)
 				}
 				for _, edge := range n.edges {
@@ -302,7 +311,8 @@ func TestRelayFailureKillsNoEdge(t *testing.T) {
 	}
 }
 
-// With its only relay gone, an edge still has a direct peer that carries its heartbeats.
+// An edge is not declared dead while its only relay is down, because its outgoing connection to another public node still
+// carries its heartbeats. It can be called again once the relay returns.
 func TestEdgeOutlivesItsOnlyRelay(t *testing.T) {
 	testenv.Long(t)
 	onlyFounder := func(tn *testNode) { tn.cfg.Relay.Offer = tn.name == "n0" }
@@ -323,6 +333,7 @@ func TestEdgeOutlivesItsOnlyRelay(t *testing.T) {
 	})
 }
 
+// Every node sees a killed edge as dead within 10 s, and its relay drops it.
 func TestKilledEdgeIsFound(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{silent: true}, 2, 2, func(n *natNetwork) {
@@ -339,17 +350,23 @@ func TestKilledEdgeIsFound(t *testing.T) {
 	})
 }
 
+// When an edge's advertised address starts to work, new calls go there directly, and a relayed stream stays open. When the
+// address stops working, the edge returns to its relay.
 func TestReturnToADirectPath(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		a, b := n.edges[0], n.edges[1]
-		stream := a.openStream(b)
+		streamEnded := a.openStream(b)
+
+		// Forward the advertised address to the edge.
 		closePort := runLoadBalancer(n.t, n.testNetwork, b.cfg.Gossip.Advertise[0], []string{b.Info().Gossip})
 		b.awaitRelayEvent(2*time.Minute, "peers can connect directly again")
 		n.advance(2 * time.Second)
-		if err := callEcho(a.dialPeer(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(stream) > 0 {
+		if err := callEcho(a.dialPeer(b.name), 0); err != nil || n.relayBetween(a, b) != nil || len(streamEnded) > 0 {
 			t.Errorf("the call failed with %v or was relayed, or the stream ended", err)
 		}
+
+		// Remove the forwarding, and break the direct connections.
 		go closePort()
 		n.advance(time.Second)
 		b.self.Member().Registry.CloseAll()
@@ -361,7 +378,8 @@ func TestReturnToADirectPath(t *testing.T) {
 	})
 }
 
-// A named relay is used even if the node is reachable, but callers prefer a direct path.
+// A relay in relay.use is kept even once the node is reachable, although callers then prefer the direct path. An unknown
+// name in the list is reported, and "none" releases the relay.
 func TestNamedRelays(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 3, 0, func(n *natNetwork) {
@@ -371,13 +389,15 @@ func TestNamedRelays(t *testing.T) {
 		if s := edge.gossipSnapshot().Relay; s.Relays[0].Name != "n2" || s.Error != "nobody in relay.use is not a live member" {
 			t.Errorf("got relay state %+v, want n2 and an error about the unknown name", s)
 		}
-		stream := caller.openStream(edge)
+		streamEnded := caller.openStream(edge)
+
+		// Forward the advertised address to the edge.
 		closePort := runLoadBalancer(n.t, n.testNetwork, edge.cfg.Gossip.Advertise[0], []string{edge.Info().Gossip})
 		n.waitFor(relaying.DirectEvery+time.Minute, "the caller connects directly", func() bool {
 			return callEcho(caller.dialPeer(edge.name), 5*time.Second) == nil && n.relayBetween(caller, edge) == nil
 		})
 		n.advance(time.Minute)
-		if len(stream) > 0 || len(edge.relayNames()) != 1 {
+		if len(streamEnded) > 0 || len(edge.relayNames()) != 1 {
 			t.Errorf("the stream has ended, or the relays are %v", edge.relayNames())
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
@@ -389,6 +409,8 @@ func TestNamedRelays(t *testing.T) {
 	})
 }
 
+// No relayed call or stream fails in five minutes with certificates of one minute, and an edge keeps its two relays
+// throughout.
 func TestRelayedCallsSurviveRotations(t *testing.T) {
 	testenv.Long(t)
 	shortLife := func(tn *testNode) { tn.cfg.Leaf.Life = time.Minute }
@@ -413,16 +435,17 @@ func TestRelayedCallsSurviveRotations(t *testing.T) {
 	})
 }
 
+// When a relay is evicted, the streams through it end, and calls move to the other relay.
 func TestEvictedRelayIsDropped(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 3, 0, func(n *natNetwork) {
-		use := func(tn *testNode) { tn.cfg.Relay.Use = []string{"n1", "n2"} }
-		a, b := n.addEdge(use), n.addEdge(use)
+		useTwoRelays := func(tn *testNode) { tn.cfg.Relay.Use = []string{"n1", "n2"} }
+		a, b := n.addEdge(useTwoRelays), n.addEdge(useTwoRelays)
 		n.settle(2)
-		stream := a.openStream(b)
+		streamEnded := a.openStream(b)
 		evicted := n.relayBetween(a, b)
 		n.public[0].evictAndWait(evicted, a, b)
-		n.waitFor(time.Second, "the stream through the relay ends", func() bool { return len(stream) > 0 })
+		n.waitFor(time.Second, "the stream through the relay ends", func() bool { return len(streamEnded) > 0 })
 		if err := callEcho(a.dialPeer(b.name), 0); err != nil || slices.Contains(b.relayNames(), evicted.name) {
 			t.Errorf("after the relay's eviction: got %v and the relays %v, want a successful call and no evicted relay",
 				err, b.relayNames())
@@ -430,24 +453,28 @@ func TestEvictedRelayIsDropped(t *testing.T) {
 	})
 }
 
+// Two edges join with a standing token of two minutes, and only the second renews it. The relay drops the first edge and
+// its streams when its membership expires, and keeps those of the second.
 func TestRelayedMemberByStandingToken(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
-		pub, next := n.public[0], new(atomic.Pointer[string])
-		next.Store(new(pub.newStandingToken(2 * time.Minute)))
+		pub := n.public[0]
+		latestToken := new(atomic.Pointer[string])
+		latestToken.Store(new(pub.newStandingToken(2 * time.Minute)))
 		renewing := func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *next.Load(), nil } }
+			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *latestToken.Load(), nil } }
 		}
-		n.edges = n.joinManyWithToken(100, 1, *next.Load(), pub, n.hide)
-		n.edges = append(n.edges, n.joinManyWithToken(101, 1, *next.Load(), pub, n.hide, renewing)...)
+		n.edges = n.joinManyWithToken(100, 1, *latestToken.Load(), pub, n.hide)
+		n.edges = append(n.edges, n.joinManyWithToken(101, 1, *latestToken.Load(), pub, n.hide, renewing)...)
 		n.settle(1)
 		// These callers never learn that a membership has ended, so only the relay can close their connections.
-		expiring, renewed := n.rawCall(n.admittedAttacker("10.9.0.1", pub, pki.Client), pub, n.edges[0]), n.rawCall(n.admittedAttacker("10.9.0.2", pub, pki.Client), pub, n.edges[1])
-		next.Store(new(pub.newStandingToken(time.Hour)))
+		expiringEnded := n.rawCall(n.admittedAttacker("10.9.0.1", pub, pki.Client), pub, n.edges[0])
+		renewedEnded := n.rawCall(n.admittedAttacker("10.9.0.2", pub, pki.Client), pub, n.edges[1])
+		latestToken.Store(new(pub.newStandingToken(time.Hour)))
 		n.advance(10 * time.Minute)
-		if edges := pub.adminSnapshot().Relaying.Edges; len(expiring) == 0 || len(renewed) > 0 || !slices.Equal(edges, []pki.ID{n.edges[1].ID()}) {
+		if edges := pub.adminSnapshot().Relaying.Edges; len(expiringEnded) == 0 || len(renewedEnded) > 0 || !slices.Equal(edges, []pki.ID{n.edges[1].ID()}) {
 			t.Errorf("ended streams: %d to the expired edge and %d to the renewed one, want 1 and 0; the edges are %v",
-				len(expiring), len(renewed), edges)
+				len(expiringEnded), len(renewedEnded), edges)
 		}
 	})
 }
@@ -465,6 +492,8 @@ func (c filtered) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// dropPickups configures a node to drop each of its pickups for which drops returns true. A pickup is the connection with
+// which an edge collects a caller from its relay.
 func dropPickups(drops func(relay.Opening) bool) func(*testNode) {
 	return func(tn *testNode) {
 		dial := tn.dial
@@ -475,11 +504,15 @@ func dropPickups(drops func(relay.Opening) bool) func(*testNode) {
 	}
 }
 
+// An edge picks up connections in plain text by default, and over TLS if it is behind a proxy or a firewall drops plain
+// pickups. Pickups over TLS admit neither non-members nor unknown tickets.
 func TestPickupOverTLS(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
-		pub, proxy := n.public[0], n.connectProxy(0)
+		pub := n.public[0]
+		proxy := n.connectProxy(0)
 		defer proxy.stop()
+		// expect configures an edge to check the form of its pickups, without dropping any.
 		expect := func(overTLS bool) func(*testNode) {
 			return dropPickups(func(o relay.Opening) bool {
 				if o.TLS != overTLS {
@@ -512,6 +545,7 @@ func TestPickupOverTLS(t *testing.T) {
 	})
 }
 
+// An edge whose pickups are all dropped reports that, does not advertise the relay, and is not ready.
 func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
 		edge := n.addEdge(dropPickups(func(relay.Opening) bool { return true }))
@@ -523,7 +557,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 	})
 }
 
-// Three nodes have the least traffic to compare with. Each tests its addresses once in the window.
+// Relay support adds at most 5% to the idle traffic of reachable nodes. Three nodes are the worst case, because they have
+// the least other traffic. Each tests its addresses once in the ten minutes that are measured.
 func TestIdleCostOfRelaySupport(t *testing.T) {
 	testenv.Long(t)
 	traffic := func(change func(*testNode)) (bytes float64) {
@@ -542,20 +577,24 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 		})
 		return bytes
 	}
-	with, without := traffic(func(*testNode) {}), traffic(func(tn *testNode) { tn.cfg.Relay = config.Relay{} })
+	with := traffic(func(*testNode) {})
+	without := traffic(func(tn *testNode) { tn.cfg.Relay = config.Relay{} })
 	t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1))
 	if with > 1.05*without {
 		t.Error("relay support adds more than 5% to idle traffic")
 	}
 }
 
-// Members of one site reach each other, so only the peer outside can tell them that they need it.
+// The members of one site reach each other, so only the one peer outside the site can report that it cannot call them.
+// They then use that peer as their relay, also after it has been down for two minutes.
 func TestSiteLearnsThatAPeerCannotCallIt(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
 		outside := n.public[0]
 		n.public, n.edges = n.public[:1], n.public[1:]
 		n.advance(time.Minute)
+
+		// From its next start on, the outside peer's dials to the site hang.
 		outside.kill()
 		for _, a := range n.edges {
 			host, _, _ := net.SplitHostPort(a.Info().Gossip)
@@ -580,11 +619,13 @@ func TestSiteLearnsThatAPeerCannotCallIt(t *testing.T) {
 	})
 }
 
-// A relay that has restarted cannot call anybody, so the others must find it.
+// The only relay restarts. It cannot dial any of its peers, so they must find it again, and calls work within 20 s. A
+// relayed stream does not delay its stop.
 func TestOnlyRelayRestarts(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
-		pub, laptop := n.public[0], n.joinClient(50, n.public[0], n.configure)
+		pub := n.public[0]
+		laptop := n.joinClient(50, n.public[0], n.configure)
 		n.others = append(n.others, laptop)
 		for _, outage := range []time.Duration{time.Second, 20 * time.Second} {
 			n.advance(10 * time.Second)
@@ -605,28 +646,32 @@ func TestOnlyRelayRestarts(t *testing.T) {
 	})
 }
 
+// An edge that stops using relays loses its relayed streams at once. A relay that stops offering drains the streams of its
+// other edges for stop.timeout.
 func TestOptingOutClosesConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 3, func(n *natNetwork) {
 		pub, caller := n.public[0], n.edges[0]
-		shut, open := caller.openStream(n.edges[1]), caller.openStream(n.edges[2])
+		optedOutEnded := caller.openStream(n.edges[1])
+		drainingEnded := caller.openStream(n.edges[2])
 		n.edges[1].changeRelay(func(c *config.Relay) { c.Use = nil })
 		pub.changeRelay(func(c *config.Relay) { c.Offer = false })
 		n.advance(time.Second)
-		if len(shut) == 0 || callEcho(pub.dialPeer(n.edges[1].name), 0) == nil {
+		if len(optedOutEnded) == 0 || callEcho(pub.dialPeer(n.edges[1].name), 0) == nil {
 			t.Error("the node without relays can still be called")
 		}
 		n.advance(pub.cfg.Stop.Timeout - 2*time.Second)
-		if len(open) > 0 {
+		if len(drainingEnded) > 0 {
 			t.Error("the relay did not wait for the stream")
 		}
 		n.advance(3 * driver.Period)
-		if len(open) == 0 {
+		if len(drainingEnded) == 0 {
 			t.Error("the relay still carries the stream")
 		}
 	})
 }
 
+// A restarted edge reports a finding until it has a relay again.
 func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
 	runNATNetwork(t, natNetwork{silent: true}, 1, 2, func(n *natNetwork) {
 		edge := n.edges[0]

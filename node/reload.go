@@ -35,9 +35,10 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 	return nil
 }
 
-// configure applies cfg, or changes nothing. It runs in the event loop, or before the node runs.
+// configure applies the live settings of cfg, or changes nothing if it fails. It runs in the event loop if running is
+// true. Otherwise, the node has not started yet, and machine is nil.
 func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
-	next := n.cfg.Load().WithLive(cfg) // old and new settings may conflict
+	next := n.cfg.Load().WithLive(cfg) // validated again below, because new live settings may conflict with the old ones
 	if err := cmp.Or(next.Validate(), services.CheckRoutes(next.Routes, n.services.Own()), admin.CheckBackends(n.dir.Path(), next.Routes...)); err != nil {
 		return err
 	}
@@ -48,13 +49,13 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	if running {
 		forwards = next.Forwards
 	}
-	// Both steps that can fail come before the swap. Prepare is first, because Cancel can undo it.
-	change, err := n.services.Forwards.Prepare(forwards)
+	// The two steps that can fail come before the configuration is swapped. Prepare is first, because Cancel can undo it.
+	forwardChange, err := n.services.Forwards.Prepare(forwards)
 	if err != nil {
 		return err
 	}
 	if err := n.configureMachine(now, machine, next); err != nil {
-		change.Cancel()
+		forwardChange.Cancel()
 		return err
 	}
 	n.services.WarnOpened(n.cfg.Load(), &next)
@@ -62,12 +63,13 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	old := n.cfg.Swap(&next)
 	directEnabled := next.Relay.Direct && !old.Relay.Direct
 	if old.Outbound != next.Outbound || directEnabled {
-		n.dialer.RedialAll() // so that the change, or a wrong proxy, shows now, and not at the next restart
+		// Reconnect, so that the change takes effect and a wrong proxy is reported now, not at the next restart.
+		n.dialer.RedialAll()
 	}
 	n.relays.Reload(now)
 	n.evictor.ListsChanged()
 	n.services.SetMemory(next.Proxy)
-	change.Commit(next.Stop.Timeout)
+	forwardChange.Commit(next.Stop.Timeout)
 	if m := n.self.Member(); m != nil && m.Listening() {
 		n.services.ApplyRoutes(next.Routes, next.Stop.Timeout)
 		if len(next.Routes) > 0 {
@@ -83,7 +85,8 @@ func (n *Node) advertise(now time.Time, machine *gossip.Machine) error {
 	return n.configureMachine(now, machine, *n.cfg.Load())
 }
 
-// configureMachine passes cfg to the machine, if there is one.
+// configureMachine passes cfg to the machine, and the resulting advertised addresses to the dialer. It does nothing if the
+// node is not a member yet.
 func (n *Node) configureMachine(now time.Time, machine *gossip.Machine, cfg config.Config) error {
 	m := n.self.Member()
 	if machine == nil || m == nil {
@@ -107,7 +110,8 @@ func (n *Node) settings(m *membership.Member, cfg config.Config) gossip.Settings
 		Relay: relaying.Settings(cfg.Relay),
 	}
 	if m.Listening() {
-		s.Addresses, s.Offers = n.dialer.RecordAddresses(&cfg, m), n.services.Offers(cfg.Routes)
+		s.Addresses = n.dialer.RecordAddresses(&cfg, m)
+		s.Offers = n.services.Offers(cfg.Routes)
 		s.Serves = view.Available(s.Offers)
 	}
 	return s

@@ -18,7 +18,7 @@ import (
 // empty entry is covered by the test named beside it.
 var reloads = map[string]struct {
 	change func(*config.Config)
-	seen   func(f, n *testNode) bool
+	seen   func(f, n *testNode) bool // n is the reloaded node, and f is its peer
 }{
 	"name": {
 		func(c *config.Config) { c.Name = "renamed" },
@@ -75,9 +75,9 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	for _, key := range config.Keys() {
-		reload, ok := reloads[key.Path]
-		if ok != key.Live {
-			t.Errorf("%s: marked as live: %t, but listed in reloads: %t", key.Path, key.Live, ok)
+		reload, listed := reloads[key.Path]
+		if listed != key.Live {
+			t.Errorf("%s: marked as live: %t, but listed in reloads: %t", key.Path, key.Live, listed)
 		}
 		if reload.change == nil {
 			continue
@@ -92,7 +92,7 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 				reload.change(&cfg)
 				n.reload(cfg)
 				nw.waitFor(30*time.Second, "the setting takes effect", func() bool { return reload.seen(f, n) })
-				n.reload(n.cfg)
+				n.reload(n.cfg) // back to the original settings
 				nw.advance(2 * time.Second)
 				after := f.peer(n.ID()).Contact
 				if after.Name != before.Name || !slices.Equal(after.Addresses, before.Addresses) || !slices.Equal(after.Services, before.Services) {
@@ -129,8 +129,12 @@ func TestReloadRefusals(t *testing.T) {
 		if err := f.AddService(context.Background(), "added.example:7401"); err != nil {
 			t.Error(err)
 		}
+
+		// Of these three changes, only that of the seed addresses is live.
 		needsRestart := f.cfg
-		needsRestart.Register.Listen, needsRestart.Leaf.Life, needsRestart.Services = "10.0.0.1:0", time.Hour, []string{"mesh.example:7401"}
+		needsRestart.Register.Listen = "10.0.0.1:0"
+		needsRestart.Leaf.Life = time.Hour
+		needsRestart.Services = []string{"mesh.example:7401"}
 		f.reload(needsRestart)
 		if got := f.self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
 			t.Errorf("got seed addresses %v, want the added and the configured one", got)
@@ -141,6 +145,8 @@ func TestReloadRefusals(t *testing.T) {
 		if leaf := f.self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
 			t.Errorf("leaf.life took effect without a restart: the certificate lasts %s", leaf.NotAfter.Sub(leaf.NotBefore))
 		}
+
+		// A reload before the join.
 		n := nw.startUnjoined(1)
 		cfg := n.cfg
 		cfg.Name = "renamed"

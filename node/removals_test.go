@@ -20,10 +20,11 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// B9: a crash right after any report of a peer's record does not undo it.
+// A node reports a peer's eviction in an event, its status or a listing. If it crashes right after any such report, it
+// still has the eviction when it restarts (requirement B9).
 func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 	testenv.Medium(t)
-	reports := map[string]func(tn *testNode, id pki.ID) bool{
+	reports := map[string]func(tn *testNode, evictedID pki.ID) bool{
 		"event":  func(tn *testNode, _ pki.ID) bool { return len(tn.eventDetails(gossip.KindEvicted)) > 0 },
 		"status": (*testNode).hasRevocation,
 		"listing": func(tn *testNode, _ pki.ID) bool {
@@ -34,16 +35,18 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				nodes := nw.startServers(3)
-				root, witness, id := nodes[0], nodes[1], nodes[2].ID()
-				witness.slowDisk(40 * time.Millisecond)
-				testutil.NoError(t, root.Evict(nw.t.Context(), id, "stolen"))
-				for i := 0; i < 1000 && !reported(witness, id); i++ {
+				root, observer, evictedID := nodes[0], nodes[1], nodes[2].ID()
+				observer.slowDisk(40 * time.Millisecond)
+				testutil.NoError(t, root.Evict(nw.t.Context(), evictedID, "stolen"))
+
+				// Crash in the millisecond of the report. The root stops, so the eviction can come only from the disk.
+				for i := 0; i < 1000 && !reported(observer, evictedID); i++ {
 					nw.advance(time.Millisecond)
 				}
-				witness.crash()
+				observer.crash()
 				root.stop()
-				witness.start()
-				if !witness.hasRevocation(id) {
+				observer.start()
+				if !observer.hasRevocation(evictedID) {
 					t.Error("the eviction is lost")
 				}
 			})
@@ -51,25 +54,29 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 	}
 }
 
+// While an eviction waits for a hung disk, the listings warn that a crash would undo it, and no event reports it. After
+// the write, the event appears and the warning is gone.
 func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)
-		witness := nodes[1]
-		witness.slowDisk(hung)
-		nodes[0].evictAndWait(nodes[2], witness)
-		expectContains(t, "the evictions", testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
-		expectContains(t, "the members", fmt.Sprint(testutil.Must(adminBackend{witness.Node}.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
-		early := witness.eventDetails(gossip.KindEvicted)
-		witness.slowDisk(0)
-		gap := func() string { return testutil.Must(witness.evictor.Audit(nw.t.Context(), false)).Gap }
+		observer := nodes[1]
+		observer.slowDisk(hung)
+		nodes[0].evictAndWait(nodes[2], observer)
+		expectContains(t, "the evictions", testutil.Must(observer.evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
+		expectContains(t, "the members", fmt.Sprint(testutil.Must(adminBackend{observer.Node}.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
+		eventsBeforeWrite := observer.eventDetails(gossip.KindEvicted)
+		observer.slowDisk(0)
+		gap := func() string { return testutil.Must(observer.evictor.Audit(nw.t.Context(), false)).Gap }
 		nw.advance(time.Second)
-		if len(early) > 0 || len(witness.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
+		if len(eventsBeforeWrite) > 0 || len(observer.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
 			t.Errorf("events before the write: %q, after it: %q, gap %q; want events only after it, and no gap",
-				early, witness.eventDetails(gossip.KindEvicted), gap())
+				eventsBeforeWrite, observer.eventDetails(gossip.KindEvicted), gap())
 		}
 	})
 }
 
+// A node receives 50 signed records in one second, one for each new standing token. It saves them all in at most 12
+// writes.
 func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
@@ -88,7 +95,8 @@ func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
 	})
 }
 
-// B9: the calls that reach a node first after a suspension wait for the removal, at either end.
+// A provider or a caller is suspended while the other end loses its role or is evicted. The first calls after the
+// suspension wait until the node has fetched that removal, and so never reach the backend (requirement B9).
 func TestCallsWaitAfterASuspension(t *testing.T) {
 	testenv.Long(t)
 	for _, list := range []string{"role:web", "*"} {
@@ -106,11 +114,14 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	b := nw.backend()
 	defer b.close()
 	root := nw.startFounder()
-	sleeper, removed := nw.joinServer(1, root, allowing(routing(b), list)), nw.joinServer(2, root, allowing(forwarding, list))
+	// The provider sleeps and the caller is removed, unless they are swapped below.
+	sleeper := nw.joinServer(1, root, allowing(routing(b), list))
+	removed := nw.joinServer(2, root, allowing(forwarding, list))
 	defer stopAll([]*testNode{removed, sleeper, root})
 	root.assignRoles(sleeper.ID(), "web")
 	root.assignRoles(removed.ID(), "web")
-	forward, program := nw.dialForward(removed.Info().Forwards[0]), testutil.Must(removed.NewClientAllowing("g2g:///"+backendName, Allow(list)))
+	forward := nw.dialForward(removed.Info().Forwards[0])
+	program := testutil.Must(removed.NewClientAllowing("g2g:///"+backendName, Allow(list)))
 	defer forward.Close()
 	defer program.Close()
 	conns := []grpc.ClientConnInterface{forward, program}
@@ -123,8 +134,13 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	if callerSleeps {
 		sleeper, removed = removed, sleeper
 	}
+
+	// The suspension lasts 5.4 s.
 	sleeper.loop.Post(func(time.Time, *gossip.Machine) { nw.advance(5400 * time.Millisecond) })
-	testutil.NoError(nw.t, root.loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) { // commands would wait for the sleeper
+
+	// Remove the role, or evict if the list allows everyone. Sign directly, because SetRoles and Evict would wait for the
+	// sleeper.
+	testutil.NoError(nw.t, root.loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
 		if version := (pki.Ruling{}).Next(now); list != "*" {
 			_ = m.SignGrants(now, pki.Grant{Chain: removed.self.Member().Chain().Hash(), Version: version})
 		} else {
@@ -132,6 +148,8 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 			_ = m.Rule(now, testutil.Must(r.Seal(root.self.Identity, root.genesis().Network())))
 		}
 	}))
+
+	// Call just before the sleeper resumes.
 	nw.advance(5200 * time.Millisecond)
 	results := make(chan error)
 	for _, conn := range conns {
@@ -145,7 +163,8 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	}
 }
 
-// B9: the evicted member is the first to reach a node that has missed the eviction.
+// A node misses an eviction while it is down, and the evicted member is the first to reach it after its restart. That
+// member's query, transfer and call get nothing (requirement B9).
 func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()
@@ -153,9 +172,12 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 		nw.advance(10 * time.Second)
 		web.stop()
 		root.evictAndWait(evicted, root)
-		dial, slow := web.dial, root.Info().Gossip
+
+		// Delay the connection to the root, which has the eviction.
+		dial := web.dial
+		rootAddress := root.Info().Gossip
 		web.dial = func(ctx context.Context, to string) (net.Conn, error) {
-			if to == slow {
+			if to == rootAddress {
 				chans.Sleep(ctx, 400*time.Millisecond)
 			}
 			return dial(ctx, to)
@@ -186,7 +208,8 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 	})
 }
 
-// B9: most providers do not receive the member record of a client.
+// A client switches to another standing token. Its open streams end at every provider once its current token lacks the
+// required role, although most providers never receive a client's member record (requirement B9).
 func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -203,7 +226,8 @@ func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 		}
 		pod := testutil.Must(nw.joinWithToken(9, token("web").Reveal(), servers[0]))
 		nw.settle()
-		for _, later := range []bool{false, true} {
+		// The client loses the role by a switch to a token without it, or later by a change of its token's roles.
+		for _, removeLater := range []bool{false, true} {
 			var streams []chat
 			for _, s := range servers {
 				streams = append(streams, nw.chat(pod.dialPeer(s.name)))
@@ -217,7 +241,7 @@ func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 			next := token("web")
 			nw.settle() // a provider that lacks the grant of the new token ends the streams
 			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), next.Reveal(), ""))
-			if later {
+			if removeLater {
 				nw.advance(3 * time.Minute) // until the idle connections with the new chain are closed
 				expect("with the same role", codes.OK)
 				testutil.NoError(t, servers[0].SetRoles(nw.t.Context(), Grant{Token: next.ID().String()}))
@@ -226,6 +250,8 @@ func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 			}
 			nw.advance(time.Second)
 			expect("without the role", codes.PermissionDenied)
+
+			// Restore the role for the next round.
 			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), token("web").Reveal(), ""))
 			nw.settle()
 		}

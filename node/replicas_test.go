@@ -20,8 +20,8 @@ import (
 	"github.com/g2g-net/g2g/node/transport/memnet"
 )
 
-// withReplicas runs f with providers of test.Echo, one far (40 ms RTT) and the given number near, and a caller that has
-// measured them.
+// withReplicas runs f with providers of test.Echo and a caller that has measured their latency. The first provider, n0, is
+// far (40 ms RTT), and the given number of others are near.
 func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*testNode, caller *testNode, h *callLog)) {
 	t.Helper()
 	parallel(t)
@@ -48,7 +48,8 @@ func withReplicas(t *testing.T, near int, f func(nw *testNetwork, servers []*tes
 	})
 }
 
-// calls makes n sequential calls, and returns how many each provider received.
+// calls makes n sequential calls, and returns how many each provider received. The calls request the delays first,
+// first+1ns and so on, which identify them in the log.
 func (h *callLog) calls(t *testing.T, conn grpc.ClientConnInterface, n int, first time.Duration) map[string]int {
 	t.Helper()
 	got := map[string]int{}
@@ -67,7 +68,8 @@ func (h *callLog) calls(t *testing.T, conn grpc.ClientConnInterface, n int, firs
 func TestCallsGoToTheNearest(t *testing.T) {
 	testenv.Medium(t)
 	withReplicas(t, 5, func(nw *testNetwork, servers []*testNode, caller *testNode, h *callLog) {
-		near, inOrder := caller.newClient("test.Echo"), caller.newClient("test.Echo?pick=order")
+		near := caller.newClient("test.Echo")
+		inOrder := caller.newClient("test.Echo?pick=order")
 		if got := h.calls(t, near, 200, time.Millisecond); got["n0"] > 0 || len(got) < 3 {
 			t.Errorf("calls went to %v, want at least 3 near providers and not n0", got)
 		}
@@ -186,14 +188,14 @@ func TestUnavailableBackendIsAvoided(t *testing.T) {
 	testenv.Long(t)
 	withBackends(t, func(nw *testNetwork, backends []*backend, _ []*testNode, conns map[string]*grpc.ClientConn) {
 		backends[0].unavailable.Store(true)
-		for name, most := range map[string]int{"forward": 8, "plain": 8, "retrying": 0} {
+		for name, maxFailures := range map[string]int{"forward": 8, "plain": 8, "retrying": 0} {
 			call := func() error {
 				nw.advance(50 * time.Millisecond)
 				_, err := ask(context.Background(), conns[name], say, "hello")
 				return err
 			}
-			if n, err := failures(500, call); n > most {
-				t.Errorf("%s: %d of 500 calls failed, want at most %d; last error: %v", name, n, most, err)
+			if n, err := failures(500, call); n > maxFailures {
+				t.Errorf("%s: %d of 500 calls failed, want at most %d; last error: %v", name, n, maxFailures, err)
 			}
 		}
 		if backends[0].refused.Load() == 0 {
@@ -252,13 +254,15 @@ func (l wrapping) Accept() (net.Conn, error) {
 // A process is suspended, and its connections stay open. Calls in flight to it end when it is declared dead, although
 // they have no deadline. A retry policy sends them to another provider.
 func TestCallsToAStoppedProcess(t *testing.T) {
-	stopped := map[string]*atomic.Bool{}
+	suspended := map[string]*atomic.Bool{}
 	withBackends(t, func(nw *testNetwork, backends []*backend, servers []*testNode, conns map[string]*grpc.ClientConn) {
 		for _, conn := range conns {
 			if n, err := failures(20, func() error { _, err := ask(context.Background(), conn, say, "hello"); return err }); n > 0 {
 				t.Error(err)
 			}
 		}
+
+		// Each client starts 20 calls that take 300 ms, and n1 is suspended while they run.
 		ended := map[string]chan error{}
 		for name, conn := range conns {
 			ended[name] = make(chan error, 20)
@@ -270,7 +274,7 @@ func TestCallsToAStoppedProcess(t *testing.T) {
 			}
 		}
 		nw.advance(100 * time.Millisecond)
-		stopped["n1"].Store(true)
+		suspended["n1"].Store(true)
 		began := time.Now()
 		for name, errs := range ended {
 			failed := 0
@@ -285,6 +289,6 @@ func TestCallsToAStoppedProcess(t *testing.T) {
 					name, failed, took)
 			}
 		}
-		stopped["n1"].Store(false)
-	}, func(tn *testNode) { stopped[tn.name] = freezable(tn) })
+		suspended["n1"].Store(false)
+	}, func(tn *testNode) { suspended[tn.name] = freezable(tn) })
 }

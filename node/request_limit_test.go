@@ -14,11 +14,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A member sends more concurrent requests than the node queues for one peer. Its excess requests are refused, and those
-// of other members are still served.
+// Two members each send more concurrent requests than the node queues for one peer. Their excess requests are refused, and
+// the requests of 20 other members are still served.
 func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
+
+		// Block the event loop, so that requests queue up.
 		hold := make(chan struct{})
 		f.loop.Post(func(time.Time, *gossip.Machine) { <-hold })
 		synctest.Wait()
@@ -39,11 +41,13 @@ func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 		}
 		decide := func(ctx context.Context, from pki.ID) error {
 			_, err := f.enroller.Decide(ctx, pki.Claim{Binding: pki.Binding{Acceptor: from}})
-			if _, ok := errors.AsType[*pki.Refusal](err); ok {
+			if _, ok := errors.AsType[*pki.Refusal](err); ok { // the refusal of this empty claim counts as an answer
 				return nil
 			}
 			return err
 		}
+
+		// One member floods the node with probes, and the other with claims.
 		for range driver.InboxSize {
 			ask(pki.ID{1}, receive)
 			ask(pki.ID{2}, decide)

@@ -14,8 +14,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// wantUnanswered checks the members that a query with RequireAnswers names, and the text of its error.
-func (tn *testNode) wantUnanswered(q Query, members, text string) {
+// wantUnanswered runs q with RequireAnswers, and checks the list of unanswered members, in the form "name (reason), ...".
+// The error must be ErrIncomplete and contain errText, which defaults to that list. If both are empty, the query must
+// succeed.
+func (tn *testNode) wantUnanswered(q Query, members, errText string) {
 	tn.nw.t.Helper()
 	q.RequireAnswers = true
 	r, err := tn.Query(context.Background(), q)
@@ -23,33 +25,38 @@ func (tn *testNode) wantUnanswered(q Query, members, text string) {
 	for _, m := range r.Unanswered {
 		got = append(got, fmt.Sprintf("%s (%s)", m.Name, m.Reason))
 	}
-	if r.Exhaustive == strings.HasPrefix(text, "cannot tell") {
+	if r.Exhaustive == strings.HasPrefix(errText, "cannot tell") {
 		tn.nw.t.Errorf("query %q for %v: Exhaustive is %t: %v", q.Name, q.Tags, r.Exhaustive, err)
 	}
-	text = cmp.Or(text, members)
-	if strings.Join(got, ", ") != members || text == "" && err != nil ||
-		text != "" && (!errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), text)) {
+	errText = cmp.Or(errText, members)
+	if strings.Join(got, ", ") != members || errText == "" && err != nil ||
+		errText != "" && (!errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), errText)) {
 		tn.nw.t.Errorf("query %q for %v: unanswered %q, want %q: %v", q.Name, q.Tags, got, members, err)
 	}
 }
 
 func emptyAnswer(context.Context, []byte) ([]byte, error) { return nil, nil }
 
-// A view drops dead members and their tags, but that must not turn a failure into a success.
+// A view drops dead members and their tags, but that must not turn a failure into a success. A dead member counts as
+// unanswered, at a server and at a client, across restarts and beyond dead.keep, until an operator forgets it.
 func TestRequireAnswersFromLostMembers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		nodes, web := []*testNode{nw.startFounder(forgetsSoon)}, map[string]string{"role": "web"}
+		nodes := []*testNode{nw.startFounder(forgetsSoon)}
+		web := map[string]string{"role": "web"}
 		for i := 1; i < 5; i++ {
 			nodes = append(nodes, nw.joinServer(i, nodes[0], forgetsSoon))
 		}
-		a, client, disk := nodes[0], nw.newNode(5), Query{Name: "disk", Tags: web}
+		a := nodes[0]
+		client := nw.newNode(5)
+		disk := Query{Name: "disk", Tags: web}
 		forgetsSoon(client)
 		client.start()
 		testutil.Must(client.Join(context.Background(), a.newToken(NominateRequest{Mode: pki.Client}), ""))
 		serve := func(n *testNode) {
 			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", emptyAnswer)))
 		}
+		// restart restarts the nodes in turn. A restart loses tags and handlers, so it then sets up n1 again.
 		restart := func(running ...*testNode) {
 			for _, n := range running {
 				n.stop()
@@ -79,7 +86,7 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 		want("n4 (dead)", "")
 		nw.advance(a.cfg.Dead.Keep)
 		want("n4 (dead)", "")
-		a.forget(ids[2])
+		a.forget(ids[2]) // n4
 		want("", "")
 
 		nodes[2].kill()
@@ -99,16 +106,22 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 	})
 }
 
+// RequireAnswers names each matching member that gave no successful answer, with the reason.
 func TestRequireAnswers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		ctx, nodes, web := context.Background(), nw.startServers(5), map[string]string{"role": "web"}
-		a, disk := nodes[0], Query{Name: "disk", Tags: web}
+		ctx := context.Background()
+		nodes := nw.startServers(5)
+		web := map[string]string{"role": "web"}
+		a := nodes[0]
+		disk := Query{Name: "disk", Tags: web}
 		a.wantUnanswered(Query{}, "", "")
 		a.wantUnanswered(disk, "", "no member matches")
 		if _, err := a.Query(ctx, Query{RequireAnswers: true, Fanout: 2}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("RequireAnswers with a fan-out: got %v, want ErrInvalid", err)
 		}
+
+		// n1 and n2 match the tags, but only n1 has the handler.
 		testutil.NoError(t, errors.Join(nodes[1].SetTags(ctx, web), nodes[2].SetTags(ctx, web), nodes[1].HandleQuery("disk", emptyAnswer)))
 		a.wantUnanswered(disk, "n2 (no handler)", "") // before gossip has spread the tags
 		a.wantUnanswered(Query{Name: "disk", Tags: web, Links: true}, "n2 (no handler)", "")
@@ -123,6 +136,8 @@ func TestRequireAnswers(t *testing.T) {
 		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", emptyAnswer)))
 		a.wantUnanswered(Query{Name: "own", Tags: web}, "n1 (refused)", "")
 		nw.advance(5 * time.Second)
+
+		// Members that are down count only if they match.
 		nodes[4].kill()
 		a.wantUnanswered(disk, "", "") // it does not match
 		nodes[2].kill()
@@ -136,6 +151,8 @@ func TestRequireAnswers(t *testing.T) {
 		nodes[2].stop()
 		nw.advance(5 * time.Second)
 		a.wantUnanswered(disk, "n2 (dead)", "") // it has left
+
+		// A node that restarts alone cannot know which members match.
 		stopAll([]*testNode{a, nodes[1], nodes[3]})
 		a.start()
 		if r, err := a.Query(ctx, Query{RequireAnswers: true}); !errors.Is(err, ErrIncomplete) || r.Exhaustive || len(r.Unanswered) != 4 {
@@ -145,19 +162,22 @@ func TestRequireAnswers(t *testing.T) {
 	})
 }
 
-// A stopped host counts until it returns, or is forgotten or evicted. A stopped pod does not.
+// A permanent member that has stopped counts as unanswered until it returns, or is forgotten or evicted. A pod, which
+// joined with a standing token, does not count once it has stopped, and counts only for a while if it is killed.
 func TestRequireAnswersFromStoppedMembers(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		q := Query{Tags: map[string]string{"tier": "web"}}
 		web := func(tn *testNode) { forgetsSoon(tn); tn.cfg.Tags = pki.TagList(q.Tags) }
 		a := nw.startFounder(web)
-		b, pods := nw.joinServer(1, a, web), nw.joinManyWithToken(7, 2, a.newStandingToken(24*time.Hour), a, web)
-		var hosts []*testNode
+		b := nw.joinServer(1, a, web)
+		pods := nw.joinManyWithToken(7, 2, a.newStandingToken(24*time.Hour), a, web)
+		var hosts []*testNode // n2 to n6; the pods are n7 and n8
 		for i := 2; i < 7; i++ {
 			hosts = append(hosts, nw.joinServer(i, a, web))
 		}
 		nw.settle()
+		// n6 no longer matches the query.
 		testutil.NoError(t, hosts[4].SetTags(context.Background(), map[string]string{"tier": "db"}))
 		nw.settle()
 		forgotten, evicted := hosts[0].ID(), hosts[1].ID()
@@ -173,6 +193,8 @@ func TestRequireAnswersFromStoppedMembers(t *testing.T) {
 			step()
 			a.wantUnanswered(q, "n2 (dead), n3 (dead), n4 (dead), n5 (dead)", "")
 		}
+
+		// Each of the four missing hosts is evicted, returns or is forgotten.
 		testutil.NoError(t, a.Evict(context.Background(), evicted, "retired"))
 		hosts[2].start()
 		hosts[3].start()

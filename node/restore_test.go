@@ -46,10 +46,10 @@ func TestClonedDataDirIsDetected(t *testing.T) {
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		clone.start()
 		nw.advance(5 * time.Minute)
-		for a, where := range map[*testNode]string{n1: clone.Info().Gossip, clone: n1.Info().Gossip, f: n1.Info().Gossip} {
+		for a, wantAddress := range map[*testNode]string{n1: clone.Info().Gossip, clone: n1.Info().Gossip, f: n1.Info().Gossip} {
 			events, errs := a.eventDetails(gossip.KindClone), a.cloneErrors()
-			if len(errs) != 1 || !strings.Contains(errs[0], where) || len(events) > 2 {
-				t.Errorf("%s has the events %q, want one error that names %s", a.name, events, where)
+			if len(errs) != 1 || !strings.Contains(errs[0], wantAddress) || len(events) > 2 {
+				t.Errorf("%s has the events %q, want one error that names %s", a.name, events, wantAddress)
 			}
 		}
 		stopAll([]*testNode{f, n1, clone})
@@ -63,12 +63,12 @@ func (tn *testNode) cloneErrors() []string {
 }
 
 // A node restarts several times in a row, and then a copy of its data directory starts. Peers rate limit its member
-// records, so they drop the first record with which either copy reclaims the identity. Both copies and their peers
-// still report the error, whenever the copy starts.
+// records, so they drop the first record with which either copy reclaims the identity. Both copies still report the clone,
+// however soon the copy starts, and so do the peers of a server.
 func TestCloneOfARestartedNodeIsDetected(t *testing.T) {
 	testenv.Long(t)
 	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
-		for _, later := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, 3 * time.Second} {
+		for _, cloneDelay := range []time.Duration{time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond, time.Second, 3 * time.Second} {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				f := nw.startFounder()
 				n1, n2 := nw.startUnjoined(1), nw.joinServer(2, f)
@@ -81,14 +81,14 @@ func TestCloneOfARestartedNodeIsDetected(t *testing.T) {
 				clone := nw.newNode(3)
 				clone.dir, clone.cfg.Name = n1.backup(), n1.cfg.Name
 				n1.start()
-				nw.advance(later)
+				nw.advance(cloneDelay)
 				clone.start()
-				who := []*testNode{n1, clone}
+				reporters := []*testNode{n1, clone}
 				if mode == pki.Server {
-					who = append(who, f, n2)
+					reporters = append(reporters, f, n2)
 				}
-				for _, a := range who {
-					nw.waitFor(30*time.Second, fmt.Sprintf("%s reports the copy of a %s that starts %s later", a.name, mode, later), func() bool {
+				for _, a := range reporters {
+					nw.waitFor(30*time.Second, fmt.Sprintf("%s reports the copy of a %s that starts %s later", a.name, mode, cloneDelay), func() bool {
 						return len(a.cloneErrors()) > 0
 					})
 				}
@@ -166,7 +166,8 @@ func TestTwoCopiesOfAClient(t *testing.T) {
 	})
 }
 
-// A stolen data directory reveals no token, because it holds only their public halves.
+// A stolen data directory reveals no token, because it holds only the public key of each. No file contains a token's text
+// or the seed of its private key.
 func TestStolenDiskHoldsNoToken(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -199,7 +200,7 @@ func TestRolledBackNodeRejoins(t *testing.T) {
 		token := n1.newToken(gossip.NominateRequest{})
 		nw.settle()
 		n1.stop()
-		old := n1.backup()
+		backup := n1.backup()
 		for range 3 { // advances its incarnation and its record's sequence
 			n1.start()
 			nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
@@ -212,8 +213,10 @@ func TestRolledBackNodeRejoins(t *testing.T) {
 		}
 		nw.settle()
 		before := f.peer(n1.ID()).Contact
+
+		// Restore the backup, which predates the use of the token.
 		n1.stop()
-		n1.dir = old
+		n1.dir = backup
 		n1.start()
 		took := nw.waitForAlivePeers(20*time.Second, []*testNode{f, n1, n2}, 2)
 		t.Logf("listed again after %s", took)
@@ -247,23 +250,24 @@ func TestRestoredWithinTheSecond(t *testing.T) {
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
 		nw.advance(20 * time.Second)
 		for i := range 5 {
-			if _, err := b.Rotate(context.Background(), i == 4); err != nil {
+			if _, err := b.Rotate(context.Background(), i == 4); err != nil { // only the last rotation revokes
 				t.Fatal(err)
 			}
 		}
 		nw.advance(100 * time.Millisecond)
-		revoked := b.self.Contact().MinEpoch
+		minEpoch := b.self.Contact().MinEpoch
 		b.stop()
 		b.dir = backup
 		b.start()
-		if epoch := b.self.Leaf().Claims.Epoch; epoch >= revoked {
-			t.Fatalf("the restored node starts with epoch %d, and the minimum is %d, so the test shows nothing", epoch, revoked)
+		if epoch := b.self.Leaf().Claims.Epoch; epoch >= minEpoch {
+			t.Fatalf("the restored node starts with epoch %d, and the minimum is %d, so the test shows nothing", epoch, minEpoch)
 		}
-		t.Logf("alive again after %s", nw.waitForAlivePeers(20*time.Second, nodes, 2))
-		began := b.self.Contact().Epoch
+		took := nw.waitForAlivePeers(20*time.Second, nodes, 2)
+		t.Logf("alive again after %s", took)
+		acceptedEpoch := b.self.Contact().Epoch
 		nw.advance(time.Minute)
-		if got := b.self.Contact().Epoch; got < revoked || got != began {
-			t.Errorf("got epoch %d, and %d a minute later; want a stable one of at least %d", began, got, revoked)
+		if got := b.self.Contact().Epoch; got < minEpoch || got != acceptedEpoch {
+			t.Errorf("got epoch %d, and %d a minute later; want a stable one of at least %d", acceptedEpoch, got, minEpoch)
 		}
 		stopAll(nodes)
 	})

@@ -29,8 +29,8 @@ func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
 	}
-	// Every five seconds, a node closes the connections of evicted members. If that cut off its
-	// explanation, the next call gets it.
+	// Every five seconds, a node closes the connections of evicted members. If that happened
+	// before the reason for the refusal arrived, a second call gets the reason.
 	if transport.Unreached(err) {
 		_, err = transport.Ping(ctx, conn)
 	}
@@ -59,12 +59,12 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 				t.Fatalf("call to %s with the stolen certificate, before the revocation: %v", a.name, err)
 			}
 		}
-		out, err := owner.Rotate(context.Background(), true)
+		rotated, err := owner.Rotate(context.Background(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if out.MinEpoch != out.Leaf.Epoch || out.Redialled == 0 {
-			t.Errorf("Rotate = %+v, want the minimum epoch raised to the new one, and connections redialed", out)
+		if rotated.MinEpoch != rotated.Leaf.Epoch || rotated.Redialled == 0 {
+			t.Errorf("Rotate = %+v, want the minimum epoch raised to the new one, and connections redialed", rotated)
 		}
 		took := nw.waitFor(2*time.Second, "every other node refuses the stolen certificate", func() bool {
 			for _, a := range others {
@@ -75,6 +75,8 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 			return true
 		})
 		t.Logf("refused by all on open connections after %s", took)
+
+		// New connections are refused too.
 		fresh := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.10").Dial})
 		for _, a := range others {
 			expectRevoked(t, th.call(a, fresh), a)
@@ -85,9 +87,9 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		restarted.stop()
 		restarted.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 7)
-		last := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.11").Dial})
-		expectRevoked(t, th.call(restarted, last), restarted)
-		last.Close()
+		poolAfterRestart := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.11").Dial})
+		expectRevoked(t, th.call(restarted, poolAfterRestart), restarted)
+		poolAfterRestart.Close()
 		pool.Close()
 		nw.advance(time.Second) // the closes arrive
 		stopAll(nodes)
@@ -149,7 +151,8 @@ func TestRestoredBackup(t *testing.T) {
 		b.stop()
 		b.dir = backup
 		b.start()
-		t.Logf("alive again after %s", nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1))
+		took := nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
+		t.Logf("alive again after %s", took)
 		nw.advance(time.Minute)
 		nw.waitForAlivePeers(time.Second, []*testNode{a, b}, 1)
 		stopAll([]*testNode{a, b})
@@ -161,7 +164,7 @@ func TestRestoredBackup(t *testing.T) {
 func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		const shared = "10.8.0.1:7401"
+		const seedAddress = "10.8.0.1:7401"
 		nodes := []*testNode{nw.startFounder()}
 		for i := 1; i < 6; i++ {
 			nodes = append(nodes, nw.joinServer(i, nodes[0]))
@@ -172,21 +175,22 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 			backends = append(backends, a.self.Contact().Addresses[0])
 		}
 		stopAll(nodes)
-		stop := runLoadBalancer(t, nw, shared, backends)
+		stop := runLoadBalancer(t, nw, seedAddress, backends)
 		for _, a := range nodes {
 			forgetAddresses(t, a)
-			a.cfg.Services = []string{shared}
+			a.cfg.Services = []string{seedAddress}
 			a.start()
 		}
-		t.Logf("complete after %s", nw.waitForAlivePeers(2*time.Minute, nodes, 5))
-		self := 0
+		took := nw.waitForAlivePeers(2*time.Minute, nodes, 5)
+		t.Logf("complete after %s", took)
+		selfVisits := 0
 		for range 20 {
 			nw.advance(30 * time.Second)
 			for _, a := range nodes {
-				self += checkSeed(t, a, shared)
+				selfVisits += checkSeed(t, a, seedAddress)
 			}
 		}
-		if self == 0 {
+		if selfVisits == 0 {
 			t.Error("no node ever reached itself through the load balancer, so the test shows nothing")
 		}
 		stopAll(nodes)
@@ -197,7 +201,7 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 
 // checkSeed checks a node's seed address, and that no peer is listed under it. It returns 1 if the seed's last visit
 // led to the node itself, and otherwise 0.
-func checkSeed(t *testing.T, a *testNode, shared string) (self int) {
+func checkSeed(t *testing.T, a *testNode, seedAddress string) (self int) {
 	t.Helper()
 	p, err := a.Picture(context.Background())
 	if err != nil {
@@ -208,13 +212,13 @@ func checkSeed(t *testing.T, a *testNode, shared string) (self int) {
 			t.Errorf("%s lists itself", a.name)
 		}
 		for _, address := range peer.Addresses {
-			if address == shared {
+			if address == seedAddress {
 				t.Errorf("%s lists the load balancer as the address of %s", a.name, peer.Name)
 			}
 		}
 	}
 	list, err := a.Services(context.Background())
-	if err != nil || len(list) != 1 || list[0].Address != shared || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
+	if err != nil || len(list) != 1 || list[0].Address != seedAddress || list[0].Origin != "config" || list[0].Visits == 0 || list[0].Error != "" {
 		t.Errorf("%s: got seed addresses %+v, %v; want the configured one, visited without an error", a.name, list, err)
 		return 0
 	}
@@ -227,30 +231,31 @@ func checkSeed(t *testing.T, a *testNode, shared string) (self int) {
 // Peers list a seed address that is added at run time until it is removed. It survives a restart.
 func TestSeedAddedAtRunTime(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		const shared = "10.8.0.2:7401"
+		const seedAddress = "10.8.0.2:7401"
 		a := nw.startFounder()
 		b := nw.joinServer(1, a)
 		nodes := []*testNode{a, b}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		if err := a.AddService(context.Background(), shared); err != nil {
+		if err := a.AddService(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
-		named := func(want int) func() bool {
+		// peerLists returns a condition that holds when b lists want seed addresses, which it has learned from a.
+		peerLists := func(want int) func() bool {
 			return func() bool {
 				list, err := b.Services(context.Background())
 				return err == nil && len(list) == want && (want == 0 || list[0].Origin == "peers" && list[0].ToldBy[0] == a.ID())
 			}
 		}
-		nw.waitFor(3*time.Second, "the peer lists the seed address", named(1))
+		nw.waitFor(3*time.Second, "the peer lists the seed address", peerLists(1))
 		a.stop()
 		a.start()
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", named(1))
-		if err := a.RemoveService(context.Background(), shared); err != nil {
+		nw.waitFor(3*time.Second, "the peer lists the seed address after a restart", peerLists(1))
+		if err := a.RemoveService(context.Background(), seedAddress); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", named(0))
-		if err := a.RemoveService(context.Background(), shared); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
+		nw.waitFor(3*time.Second, "the peer no longer lists the seed address", peerLists(0))
+		if err := a.RemoveService(context.Background(), seedAddress); err == nil || !strings.Contains(err.Error(), "not a seed address that was added to this node at run time") {
 			t.Errorf("removing the seed address again: got %v, want an error", err)
 		}
 		stopAll(nodes)
@@ -269,15 +274,15 @@ func TestObservedAddress(t *testing.T) {
 			nodes := []*testNode{a, b, inner}
 			nw.waitForAlivePeers(30*time.Second, nodes, 2)
 			nw.advance(10 * time.Second)
-			port := inner.self.Contact().Addresses[0]
-			want := outside + port[strings.LastIndexByte(port, ':'):]
+			privateAddress := inner.self.Contact().Addresses[0]
+			want := outside + privateAddress[strings.LastIndexByte(privateAddress, ':'):]
 			got := strings.Join(inner.self.Contact().Addresses, " ")
 			if strings.Contains(got, want) != forwarded {
 				t.Errorf("port forwarded: %t, but the node advertises %s", forwarded, got)
 			}
 			// If the dial back fails, one event says so.
 			events := strings.Join(inner.eventDetails(gossip.KindAddress), "; ")
-			if missed := want + " is not advertised"; forwarded == strings.Contains(events, missed) || strings.Count(events, missed) > 1 {
+			if notAdvertised := want + " is not advertised"; forwarded == strings.Contains(events, notAdvertised) || strings.Count(events, notAdvertised) > 1 {
 				t.Errorf("port forwarded: %t, but the address events are %q", forwarded, events)
 			}
 			if forwarded {
@@ -318,9 +323,9 @@ func TestDialBackFails(t *testing.T) {
 func TestRevocationReachesAnOfflineNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)
-		relay, offline := nodes[0], nodes[1]
+		founder, offline := nodes[0], nodes[1]
 		offline.stop()
-		owners := []*testNode{nodes[2], nw.joinClient(9, relay)}
+		owners := []*testNode{nodes[2], nw.joinClient(9, founder)}
 		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
 		var thieves []thief
 		for _, owner := range owners {
@@ -331,11 +336,13 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		}
 		nw.advance(time.Second)
 		stopAll(owners)
-		relay.stop()
-		relay.start() // its view is empty now
+		founder.stop()
+		founder.start() // its view is empty now
 		offline.start()
 		nw.waitForAlivePeers(30*time.Second, nodes[:2], 1)
 		nw.advance(3 * time.Second)
+
+		// The node restarts alone, so it can have the revocations only from its disk.
 		stopAll(nodes[:2])
 		offline.start()
 		for _, th := range thieves {

@@ -37,7 +37,7 @@ func (tn *testNode) assignRoles(to pki.ID, roles ...string) {
 	tn.nw.t.Helper()
 	g := Grant{Peer: to, Roles: roleSet(roles...)}
 	if to == tn.ID() {
-		g.MayGrant = roleSet(pki.AnyRole) // it is the first member
+		g.MayGrant = roleSet(pki.AnyRole) // only the founder assigns its own roles, and it must keep the right to grant any
 	}
 	testutil.NoError(tn.nw.t, tn.SetRoles(context.Background(), g))
 	tn.nw.advance(time.Second)
@@ -75,6 +75,8 @@ func (tn *testNode) awaitsRoles() bool {
 	return f.GetKind() == string(health.Synchronizing)
 }
 
+// A caller does not get the role "web" from its name, a tag, its own metadata or another member's grants. Only a grant for
+// the caller itself admits it, and the backend sees only the granted roles.
 func TestOnlyAGrantGivesARole(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
@@ -88,9 +90,9 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 		root.assignRoles(caller.ID(), "cache")
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		defer forward.Close()
-		claims := metadata.AppendToOutgoingContext(nw.t.Context(), proxy.PeerRoles, "web", inflight.Grants, string(other.self.OwnGrants()))
+		forgedCtx := metadata.AppendToOutgoingContext(nw.t.Context(), proxy.PeerRoles, "web", inflight.Grants, string(other.self.OwnGrants()))
 		for _, conn := range []grpc.ClientConnInterface{forward, caller.dialPeer(root.name)} {
-			_, err := ask(claims, conn, say, "hello")
+			_, err := ask(forgedCtx, conn, say, "hello")
 			nw.expectCode("a call with claims", err, codes.PermissionDenied)
 			expectContains(t, "the denial", fmt.Sprint(err), "which accepts role:web or role:ops")
 		}
@@ -101,7 +103,7 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 
 		root.assignRoles(caller.ID(), "cache", "ops")
 		for _, conn := range []grpc.ClientConnInterface{forward, caller.dialPeer(root.name)} {
-			testutil.Must(ask(claims, conn, say, "hello"))
+			testutil.Must(ask(forgedCtx, conn, say, "hello"))
 			if md := b.last(); !slices.Equal(md[proxy.PeerRoles], []string{"cache,ops"}) || md[inflight.Grants] != nil {
 				t.Errorf("the backend got the metadata %q, want the granted roles and no grants", md)
 			}
@@ -114,24 +116,28 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 	})
 }
 
+// A forward, a balanced client and a dial by name all require the role "db" of their provider. They never call an impostor
+// that serves the same service, even while the real provider has lost the role or is down.
 func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		genuine, fake := nw.backend(), nw.backend()
 		defer genuine.close()
 		defer fake.close()
 		root := nw.startFounder()
-		impostor, db := nw.joinServer(1, root, routing(fake)), nw.joinServer(2, root, routing(genuine))
+		impostor := nw.joinServer(1, root, routing(fake))
+		db := nw.joinServer(2, root, routing(genuine))
 		caller := nw.joinServer(3, root, allowing(forwarding, "role:db"))
 		defer stopAll([]*testNode{caller, impostor, root})
 		root.assignRoles(db.ID(), "db")
 		nw.waitFor(10*time.Second, "both are known", func() bool { return len(caller.Serving(backendName)) == 2 })
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		program := testutil.Must(caller.NewClientAllowing("g2g:///"+backendName, Allow("role:db")))
-		named := testutil.Must(caller.DialAllowing(nw.t.Context(), db.name, Allow("role:db")))
-		misled := testutil.Must(caller.DialAllowing(nw.t.Context(), impostor.name, Allow("role:db")))
-		refusals := map[*grpc.ClientConn]codes.Code{forward: codes.PermissionDenied, program: codes.Unavailable, named: codes.Unavailable}
-		defer func() { _ = errors.Join(forward.Close(), program.Close(), named.Close(), misled.Close()) }()
-		nw.expectCall(misled, codes.Unavailable)
+		byName := testutil.Must(caller.DialAllowing(nw.t.Context(), db.name, Allow("role:db")))
+		toImpostor := testutil.Must(caller.DialAllowing(nw.t.Context(), impostor.name, Allow("role:db")))
+		// The code with which each connection fails when no provider has the role.
+		refusals := map[*grpc.ClientConn]codes.Code{forward: codes.PermissionDenied, program: codes.Unavailable, byName: codes.Unavailable}
+		defer func() { _ = errors.Join(forward.Close(), program.Close(), byName.Close(), toImpostor.Close()) }()
+		nw.expectCall(toImpostor, codes.Unavailable)
 		streams := map[chat]codes.Code{}
 		for conn, code := range refusals {
 			for range 8 {
@@ -150,18 +156,18 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 			}
 		}
 
-		root.assignRoles(db.ID())
+		root.assignRoles(db.ID()) // removes the role
 		for s, code := range streams {
 			nw.expectCode("a stream after the removal", s.ping(), code)
 		}
-		expectRefusals(forward, program, named)
+		expectRefusals(forward, program, byName)
 		root.assignRoles(db.ID(), "db")
 		for conn := range refusals {
 			nw.expectCall(conn, codes.OK)
 		}
 		db.stop()
 		nw.advance(time.Second)
-		expectRefusals(forward, program, named)
+		expectRefusals(forward, program, byName)
 		expectContains(t, "the advice", caller.advice(), "which accepts role:db; g2g roles set "+impostor.ID().String()+" db")
 		if got := fake.all(); len(got) > 0 || slices.Contains(genuine.all(), "secret") || impostor.serviceStats().Calls > 0 {
 			t.Errorf("the impostor got %q and the real provider %q, want no call to a provider without the role",
@@ -173,9 +179,12 @@ func TestProviderWithoutTheRoleReceivesNothing(t *testing.T) {
 	})
 }
 
+// When the caller or the provider loses its role, the gRPC stream and the TCP tunnel between them end. A change of another
+// member's roles ends nothing.
 func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		b, host := nw.backend(), nw.net.Host("127.0.0.1")
+		b := nw.backend()
+		host := nw.net.Host("127.0.0.1")
 		defer b.close()
 		l := testutil.Must(host.Listen("127.0.0.1:0"))
 		defer l.Close()
@@ -194,15 +203,18 @@ func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 		for _, loser := range []*testNode{web, db} {
 			root.assignRoles(web.ID(), "web")
 			root.assignRoles(db.ID(), "db")
-			stream, client := nw.chat(forward), testutil.Must(host.Dial(nw.t.Context(), web.Info().Forwards[1]))
-			server, header := testutil.Must(l.Accept()), make([]byte, 512)
+			stream := nw.chat(forward)
+			client := testutil.Must(host.Dial(nw.t.Context(), web.Info().Forwards[1]))
+			server := testutil.Must(l.Accept())
+			header := make([]byte, 512)
+			// The PROXY header ends with the roles: the type 0xE2, the length 3 and the value.
 			if n, _ := server.Read(header); !strings.HasSuffix(string(header[:n]), "\xE2\x00\x03web") {
 				t.Errorf("got the PROXY header %q, want it to end with the caller's role", header[:n])
 			}
 			root.assignRoles(root.ID(), "unrelated-"+loser.name)
 			testutil.NoError(t, stream.ping())
 
-			root.assignRoles(loser.ID())
+			root.assignRoles(loser.ID()) // removes the role
 			nw.expectCode("the stream", stream.ping(), codes.PermissionDenied)
 			for _, end := range []net.Conn{client, server} {
 				_ = end.SetReadDeadline(time.Now().Add(time.Second))
@@ -215,7 +227,8 @@ func TestRemovalEndsStreamsAndTunnels(t *testing.T) {
 	})
 }
 
-// hangingTo makes a node's connections to one peer hang, so that it waits for that peer's grants.
+// hangingTo makes the node's dials of one address hang. After a start, the node then waits for the grants of the peer at
+// that address.
 func (tn *testNode) hangingTo(address string) {
 	dial := tn.dial
 	tn.dial = func(ctx context.Context, to string) (net.Conn, error) {
@@ -227,25 +240,30 @@ func (tn *testNode) hangingTo(address string) {
 	}
 }
 
+// A restarted node cannot trust its stored roles until it has fetched the grants that it missed. Meanwhile, a node whose
+// allow lists name roles is unready, and calls wait instead of being denied. A node without such lists is ready at once.
 func TestRolesWaitForSynchronization(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
 		defer b.close()
 		root := nw.startFounder()
-		db, web := nw.joinServer(1, root, allowing(routing(b), "role:web")), nw.joinServer(2, root, allowing(forwarding, "role:db"))
+		db := nw.joinServer(1, root, allowing(routing(b), "role:web"))
+		web := nw.joinServer(2, root, allowing(forwarding, "role:db"))
 		plain := nw.joinServer(3, root)
 		root.assignRoles(db.ID(), "db")
 		root.assignRoles(web.ID(), "web")
 		nw.advance(time.Minute)
-		silent := root.Info().Gossip
+		rootAddress := root.Info().Gossip
 		root.stop()
+		// restart makes the node's dials of the stopped root hang, which prolongs its synchronization.
 		restart := func(tn *testNode) {
 			tn.stop()
-			tn.hangingTo(silent)
+			tn.hangingTo(rootAddress)
 			tn.start()
 		}
 
+		// The provider restarts.
 		restart(db)
 		nw.advance(3 * time.Second)
 		forward := nw.dialForward(web.Info().Forwards[0])
@@ -263,6 +281,7 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		testutil.NoError(t, db.AwaitRoles(nw.t.Context()))
 		_ = forward.Close()
 
+		// The caller restarts.
 		restart(web)
 		forward = nw.dialForward(web.Info().Forwards[0])
 		unready := web.awaitsRoles()
@@ -271,6 +290,7 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 		}
 		_ = forward.Close()
 
+		// A node without allow lists restarts. AuthorizeBroadcast still waits for the grants, or until the node stops.
 		restart(plain)
 		if plain.self.RolesSynchronized() || plain.awaitsRoles() || plain.self.CurrentRoles(web.self.Member().Chain()) != (pki.Roles{}) {
 			t.Error("a node without roles in its lists must be ready, and must not report stored roles yet")
@@ -286,18 +306,20 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 	})
 }
 
+// A handler's allow list applies to the current roles of the member that started a query or broadcast, not to those of the
+// member that passed it on.
 func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(4)
 		root, ops, guest, web := nodes[0], nodes[1], nodes[2], nodes[3]
 		root.assignRoles(ops.ID(), "ops")
 		root.assignRoles(guest.ID(), "guest")
-		var h fanout.Handler = func(ctx context.Context, _ []byte) ([]byte, error) {
+		var reportRoles fanout.Handler = func(ctx context.Context, _ []byte) ([]byte, error) {
 			sender, _ := SenderFrom(ctx)
 			hop, _ := CallerFrom(ctx)
 			return fmt.Append(nil, sender.Roles, " through ", hop.Roles), nil
 		}
-		testutil.NoError(t, web.SetQueryHandlers(map[string]AllowList{"restart": Allow("role:ops")}, h))
+		testutil.NoError(t, web.SetQueryHandlers(map[string]AllowList{"restart": Allow("role:ops")}, reportRoles))
 		expectContains(t, "from ops", guest.relayQuery(ops.signed("restart", time.Now()), web), "ops through guest")
 		expectContains(t, "through ops", ops.relayQuery(guest.signed("restart", time.Now()), web), "not in the allow list, which accepts role:ops")
 		queued := Event{Broadcast: "deploy", sender: new(ops.self.Member().Chain())}
@@ -307,7 +329,9 @@ func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 	})
 }
 
-// The provider can pull grants from no one, and was cut off while they were pushed.
+// A provider is cut off while its callers get their roles, and cannot dial anyone to fetch the grants. Calls still
+// succeed, because they carry the caller's grants, which the handler does not see. Outdated or malformed grants admit
+// nobody.
 func TestCallerPresentsItsGrants(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -337,6 +361,8 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 		conns := []grpc.ClientConnInterface{callers[0].dialPeer(db.name), callers[1].dialPeer(db.name)}
 		balanced := callers[1].newClient("test.Echo")
 		defer balanced.Close()
+
+		// The callers get their roles while the provider is cut off.
 		dialsFail.Store(true)
 		db.partitioned.Store(true)
 		db.self.Member().Registry.CloseAll()
@@ -355,6 +381,7 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 			}
 		}
 
+		// A balanced client presents its grants too.
 		db.partitioned.Store(true)
 		root.assignRoles(callers[1].ID(), "ops", "web")
 		nw.advance(20 * time.Second)
@@ -364,6 +391,7 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 			t.Errorf("a balanced call has the roles %q, want ops among them", seen.Roles)
 		}
 
+		// The provider is connected again, and learns that the first caller has lost its role.
 		dialsFail.Store(false)
 		nw.advance(time.Minute)
 		replayed := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, string(callers[0].self.OwnGrants()))
@@ -375,12 +403,16 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 	})
 }
 
+// A stream that needs roles at both ends survives the renewal of both standing tokens, and is not denied while its
+// provider is late. A provider gets no calls if the chain in its handshake lacks the role.
 func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		b, root := nw.backend(), nw.startFounder()
+		b := nw.backend()
+		root := nw.startFounder()
 		defer b.close()
 		var stalled atomic.Bool
+		// pod joins a node with a standing token for a role. Storing another token in the result renews it.
 		pod := func(i int, role string, change func(*testNode)) (*testNode, *atomic.Pointer[pki.Token]) {
 			mounted := new(atomic.Pointer[pki.Token])
 			mounted.Store(new(root.roleToken(role, time.Hour)))
@@ -396,9 +428,12 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		defer stopAll([]*testNode{web, db, root})
 		forward := nw.dialForward(web.Info().Forwards[0])
 		defer forward.Close()
-		stream, oldChain, oldToken := nw.chat(forward), db.self.Member().Chain(), dbToken.Load().ID()
+		stream := nw.chat(forward)
+		oldChain := db.self.Member().Chain()
+		oldToken := dbToken.Load().ID()
 		testutil.NoError(t, stream.ping())
 
+		// Both pods renew their tokens.
 		dbToken.Store(new(root.roleToken("db", 2*time.Hour)))
 		webToken.Store(new(root.roleToken("web", 2*time.Hour)))
 		nw.waitFor(time.Minute, "both pods use the new tokens", func() bool {
@@ -411,6 +446,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		root.assignRoles(root.ID(), "unrelated")
 		testutil.NoError(t, stream.ping())
 
+		// The provider stops its heartbeats.
 		stalled.Store(true)
 		nw.waitFor(time.Minute, "the provider is late", func() bool { return len(web.Serving(backendName)) == 0 })
 		web.Node.services.Recheck()
@@ -420,8 +456,10 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		stalled.Store(false)
 		nw.advance(time.Minute)
 
-		// The member record has the role, but the chain in the handshake loses it.
-		newLeaf, before := db.self.Leaf(), len(b.all())
+		// The provider presents a certificate with its old chain, whose token then loses the role. The chain
+		// in its member record still has the role.
+		newLeaf := db.self.Leaf()
+		before := len(b.all())
 		network := db.self.Member().Genesis.Network()
 		db.self.SetLeaf(testutil.Must(pki.MintLeaf(rand.Reader, db.self.Identity, network, oldChain, newLeaf.Claims.Epoch, time.Now(), time.Hour)))
 		db.self.Member().Registry.CloseAll()
@@ -438,6 +476,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 	})
 }
 
+// On a relayed connection, the allow lists check the roles of the two ends, and not those of the relay.
 func TestRolesThroughARelay(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 2, func(n *natNetwork) {
 		root, caller, provider := n.public[0], n.edges[0], n.edges[1]
@@ -453,7 +492,8 @@ func TestRolesThroughARelay(t *testing.T) {
 	})
 }
 
-// Grants add one hash to each exchange. Three nodes have the least traffic to compare with.
+// Grants add one hash to each gossip exchange, which costs at most 5% of idle traffic. Three nodes are the worst case,
+// because they have the least other traffic.
 func TestIdleCostOfGrants(t *testing.T) {
 	testenv.Long(t)
 	traffic := func(roles ...string) (bytes float64) {
@@ -476,7 +516,8 @@ func TestIdleCostOfGrants(t *testing.T) {
 		})
 		return bytes
 	}
-	with, without := traffic("web"), traffic()
+	with := traffic("web")
+	without := traffic()
 	t.Logf("idle traffic rises by %.1f%%", 100*(with/without-1))
 	if with > 1.05*without {
 		t.Error("grants add more than 5% to idle traffic")

@@ -18,8 +18,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// readyWithBackends reports what /readyz/backends does. Importing package monitor would suppress a
-// warning that other tests expect.
+// readyWithBackends reports whether /readyz/backends would succeed. It repeats the logic of package monitor, because
+// importing that package would suppress a warning that other tests expect.
 func (tn *testNode) readyWithBackends() bool {
 	p := testutil.Must(tn.Picture(context.WithValue(context.Background(), linked.ConfirmBackends{}, true)))
 	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(p.Routes, func(r admin.Rule) bool { return r.Error != "" })
@@ -41,7 +41,8 @@ func TestRolloutFailsNoCall(t *testing.T) {
 						}
 					}
 				}
-				first, oldApp := nw.startFounder(), nw.backend()
+				first := nw.startFounder()
+				oldApp := nw.backend()
 				old := nw.joinServer(1, first, routing(oldApp), withProtocol)
 				caller := nw.joinClient(2, first, forwarding, withProtocol)
 				nw.waitFor(10*time.Second, "the caller finds the service", func() bool { return len(caller.Serving(backendName)) == 1 })
@@ -56,11 +57,12 @@ func TestRolloutFailsNoCall(t *testing.T) {
 						_ = conn.Close()
 					}
 				}
-				for i, delay := range []time.Duration{30 * time.Second, 0} {
+				for i, startDelay := range []time.Duration{30 * time.Second, 0} {
+					// Reserve an address for the new application, which starts after the delay.
 					app := nw.backend()
 					app.close()
 					pod := nw.joinServer(3+i, first, routing(app), withProtocol)
-					for range delay / (5 * time.Second) {
+					for range startDelay / (5 * time.Second) {
 						if pod.readyWithBackends() {
 							t.Error("the pod is ready before its application")
 						}

@@ -36,17 +36,21 @@ func TestNewRootIsReported(t *testing.T) {
 			tn.stop()
 			tn.start()
 		}
+
+		// Events do not survive a restart, so the restarted nodes have no report, and neither do the new members.
 		expectReports(0, root, child, old[2], nw.joinServer(6, old[0]))
 		expectReports(1, old[0], old[1])
 	})
 }
 
+// A second root can evict its own descendants, but neither root can evict the other or the other's descendants.
 func TestRootCoversOnlyItsBranch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		old := nw.startServers(2)
 		root := nw.joinRoot(2, old[0].founderKey(), old[1])
 		child := nw.joinServer(3, root)
 		nw.settle()
+		// In each pair, the first node tries to evict the second.
 		for _, pair := range [][2]*testNode{{root, old[0]}, {root, old[1]}, {old[0], root}, {old[0], child}} {
 			if pair[0].Evict(context.Background(), pair[1].ID(), "") == nil {
 				nw.t.Errorf("%s evicted %s", pair[0].name, pair[1].name)
@@ -65,6 +69,7 @@ func TestNewRootCatchesUpBeforeItSigns(t *testing.T) {
 		if root.self.RolesSynchronized() {
 			nw.t.Error("the root relies on its empty tables")
 		}
+		// The result does not matter, only that the root has fetched the earlier eviction before it decides.
 		_ = root.Evict(context.Background(), old[1].ID(), "")
 		if !root.hasRevocation(old[2].ID()) {
 			nw.t.Error("the root planned an eviction without the existing records")
@@ -72,9 +77,11 @@ func TestNewRootCatchesUpBeforeItSigns(t *testing.T) {
 	})
 }
 
+// JoinRoot refuses the chain of another root, and a chain that admits the joiner with a token.
 func TestJoinRootRefusesOtherChains(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f, joiner := nw.startFounder(), nw.startUnjoined(1)
+		f := nw.startFounder()
+		joiner := nw.startUnjoined(1)
 		token := f.newToken(gossip.NominateRequest{Standing: true})
 		defer expectUnchanged(f, joiner)()
 		for _, chain := range []pki.Chain{f.self.Member().Chain(), testutil.Must(token.Admit(f.genesis(), joiner.self.Identity.Key(), time.Now()))} {
@@ -84,7 +91,8 @@ func TestJoinRootRefusesOtherChains(t *testing.T) {
 	})
 }
 
-// An evicted member would otherwise return under its old ID, beyond the reach of the node that evicted it.
+// A data directory that has been a member cannot join as a root. Otherwise, an evicted member could return under its old
+// ID, beyond the reach of the node that evicted it.
 func TestFormerMemberCannotBecomeARoot(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
@@ -97,7 +105,8 @@ func TestFormerMemberCannotBecomeARoot(t *testing.T) {
 	})
 }
 
-// Every machine that an evicted member knew has been replaced, so it reaches the network only through a seed.
+// Every machine that an evicted member knew has been replaced. The member still learns of its eviction, from a node that
+// it reaches through a seed address.
 func TestSeedReportsAnEviction(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		first := nw.startFounder()
@@ -114,7 +123,8 @@ func TestSeedReportsAnEviction(t *testing.T) {
 	})
 }
 
-// Members return after every machine that they knew was replaced. Only one replacement has a known address.
+// Members return after 60 days, when every machine that they knew has been replaced. Only one replacement has an address
+// that they know. They find the network through it, and learn of an eviction that they missed.
 func TestReturningMembersFindARebuiltMachine(t *testing.T) {
 	testenv.Medium(t)
 	for _, modes := range [][]pki.Mode{{pki.Server}, {pki.Client}, {pki.Server, pki.Server}} {
@@ -122,23 +132,25 @@ func TestReturningMembersFindARebuiltMachine(t *testing.T) {
 			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 				first := nw.startFounder()
 				db := nw.joinServer(1, first)
-				address := db.Info().Gossip
+				dbAddress := db.Info().Gossip
 				var away []*testNode
 				for i, mode := range modes {
 					away = append(away, nw.joinAs(mode, 2+i, first))
 				}
 				nw.advance(20 * time.Second)
 				stopAll(away)
-				next, old := nw.joinRoot(9, first.founderKey(), first), db.ID()
-				first.evictAndWait(db, next)
-				stopAll([]*testNode{first, db, next})
+				newRoot := nw.joinRoot(9, first.founderKey(), first)
+				evictedID := db.ID()
+				first.evictAndWait(db, newRoot)
+				stopAll([]*testNode{first, db, newRoot})
 				nw.advance(60 * 24 * time.Hour)
-				next.start()
-				nw.joinServer(1, next, func(tn *testNode) { tn.cfg.Gossip.Listen = address })
-				for _, tn := range away { // two of them find each other first
+				newRoot.start()
+				// A new identity takes over the address of the evicted machine.
+				nw.joinServer(1, newRoot, func(tn *testNode) { tn.cfg.Gossip.Listen = dbAddress })
+				for _, tn := range away { // if there are two, they find each other first
 					tn.start()
 				}
-				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].self.Trust().Rulings.Names(old) })
+				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].self.Trust().Rulings.Names(evictedID) })
 			})
 		})
 	}

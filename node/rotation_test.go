@@ -82,13 +82,13 @@ func (l *load) converse(conn grpc.ClientConnInterface) error {
 func TestRotationCostsNoCall(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	long := minutes(testenv.ByTier(2, 2, 30))
+	duration := minutes(testenv.ByTier(2, 2, 30))
 	if testenv.Race {
-		long = 2 * time.Minute
+		duration = 2 * time.Minute
 	}
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		l := &load{t: t, done: make(chan struct{})}
-		change := func(tn *testNode) {
+		configure := func(tn *testNode) {
 			withEcho(tn)
 			tn.cfg.Leaf.Life = time.Minute // the minimum: a rotation every 40 s, and a connection lives for 10 s
 			dial := tn.dial
@@ -97,9 +97,9 @@ func TestRotationCostsNoCall(t *testing.T) {
 				return dial(ctx, address)
 			}
 		}
-		nodes := []*testNode{nw.startFounder(change)}
+		nodes := []*testNode{nw.startFounder(configure)}
 		for i := 1; i < 6; i++ {
-			nodes = append(nodes, nw.joinServer(i, nodes[i-1], change))
+			nodes = append(nodes, nw.joinServer(i, nodes[i-1], configure))
 		}
 		nw.waitForAlivePeers(10*time.Second, nodes, 5)
 		for _, a := range nodes {
@@ -113,12 +113,13 @@ func TestRotationCostsNoCall(t *testing.T) {
 		}
 		epochs := make(map[uint64]bool)
 		began := time.Now()
-		for i := 0; time.Since(began) < long; i++ {
+		for i := 0; time.Since(began) < duration; i++ {
 			nw.advance(time.Second)
 			a := nodes[i%len(nodes)]
 			if _, err := a.Rotate(context.Background(), false); err != nil {
 				t.Error(err)
 			}
+			// Check the certificate that the next node has seen from this one. An epoch is a Unix time.
 			if leaf, ok := nodes[(i+1)%len(nodes)].self.Member().Registry.Leaf(a.ID()); ok {
 				epochs[leaf.Epoch] = true
 				if age := time.Now().Unix() - int64(leaf.Epoch); age > 30 {
@@ -131,7 +132,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 		l.callers.Wait()
 		t.Logf("%d calls, %d failed, at most %s late; %d messages on streams; %d connections, %d certificates seen",
 			l.calls.Load(), l.failed.Load(), l.latest, l.messages.Load(), l.dials.Load(), len(epochs))
-		minutes := int64(long / time.Minute)
+		minutes := int64(duration / time.Minute)
 		if l.calls.Load() < 5000*minutes || l.dials.Load() < 300*minutes || l.messages.Load() < 600*minutes || int64(len(epochs)) < 20*minutes {
 			t.Error("too few calls, dials, messages or rotations, so the test shows nothing")
 		}

@@ -38,8 +38,8 @@ func TestIPv6Only(t *testing.T) {
 func TestAllMoveAtOnce(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		const shared = "10.8.0.4:7401"
-		nodes := []*testNode{nw.startFounder(func(tn *testNode) { tn.cfg.Services = []string{shared} })}
+		const seedAddress = "10.8.0.4:7401"
+		nodes := []*testNode{nw.startFounder(func(tn *testNode) { tn.cfg.Services = []string{seedAddress} })}
 		for i := 1; i < 13; i++ {
 			nodes = append(nodes, nw.joinServer(i, nodes[0]))
 		}
@@ -54,8 +54,9 @@ func TestAllMoveAtOnce(t *testing.T) {
 			a.start()
 			backends = append(backends, a.Info().Gossip)
 		}
-		stop := runLoadBalancer(t, nw, shared, backends)
-		t.Logf("all nodes see each other after %s", nw.waitForAlivePeers(5*time.Minute, others, len(others)-1))
+		stop := runLoadBalancer(t, nw, seedAddress, backends)
+		took := nw.waitForAlivePeers(5*time.Minute, others, len(others)-1)
+		t.Logf("all nodes see each other after %s", took)
 		stopAll(others)
 		stop()
 		nw.advance(time.Second)
@@ -76,7 +77,8 @@ func TestTokenAddressesServeAsSeeds(t *testing.T) {
 			forgetAddresses(t, a)
 			a.start()
 		}
-		t.Logf("all nodes see each other after %s", nw.waitForAlivePeers(15*time.Second, nodes, 1))
+		took := nw.waitForAlivePeers(15*time.Second, nodes, 1)
+		t.Logf("all nodes see each other after %s", took)
 		n.stop()
 		forgetAddresses(t, n)
 		if err := os.WriteFile(filepath.Join(n.dir, store.SeedsFile), []byte("\x00garbage"), 0o600); err != nil {

@@ -54,7 +54,9 @@ func (tn *testNode) relayQuery(r fanout.Request, to *testNode) string {
 	return "no answer"
 }
 
-// A restricted handler runs once for each genuine query of an allowed member, and for nothing else.
+// A handler from HandleSignedQuery runs once for each genuine query of an allowed member, and for nothing else, even
+// across restarts. An ordinary handler runs for unsigned queries too, but learns the sender only if it is proven. Neither
+// runs for an evicted member.
 func TestSignedQueries(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -83,6 +85,8 @@ func TestSignedQueries(t *testing.T) {
 			c.change(&r)
 			expectContains(t, what, relay.relayQuery(r, web), c.want)
 		}
+
+		// A copy without the signature must not make the genuine query look like a replay.
 		stripped := genuine
 		stripped.Proof = nil
 		expectContains(t, "an unsigned copy", relay.relayQuery(stripped, web), "not signed")
@@ -101,6 +105,7 @@ func TestSignedQueries(t *testing.T) {
 			expectContains(t, "new after a restart", relay.relayQuery(ops.signed("restart", time.Now()), web), ops.ID().String())
 		}
 
+		// The ordinary handler. Each variant gets a new query ID, so that it is not a duplicate.
 		open := ops.signed("open", time.Now())
 		expectContains(t, "an open handler", relay.relayQuery(open, web), ops.ID().String())
 		expectContains(t, "an open handler, expired", relay.relayQuery(ops.signed("open", time.Now().Add(-time.Hour)), web), "unknown")
@@ -117,21 +122,22 @@ func TestSignedQueries(t *testing.T) {
 	})
 }
 
-// A handler that is given a list needs a signature and detects replays, until it loses the list.
+// A handler from SetQueryHandlers requires a signature and rejects replays while its allow list is restricted, and stops
+// doing so when the list allows everyone. A failed replacement keeps the earlier handlers.
 func TestReplacedQueryHandlers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)
 		ops, relay, web := nodes[0], nodes[1], nodes[2]
-		set := func(name string, list config.AllowList) error {
+		setHandler := func(name string, list config.AllowList) error {
 			return web.SetQueryHandlers(map[string]config.AllowList{name: list}, func(ctx context.Context, _ []byte) ([]byte, error) {
 				return []byte("ran"), web.AuthorizeQuery(ctx, list) // a second check is not a replay
 			})
 		}
 		strip := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
-		testutil.NoError(t, set("restart", config.AllowList{}))
-		testutil.NoError(t, set("restart", config.Allow(ops.ID().String())))
+		testutil.NoError(t, setHandler("restart", config.AllowList{}))
+		testutil.NoError(t, setHandler("restart", config.Allow(ops.ID().String())))
 		testutil.NoError(t, web.HandleQuery("taken", whoAsks))
-		if set("taken", config.AllowList{}) == nil {
+		if setHandler("taken", config.AllowList{}) == nil {
 			t.Error("a handler of HandleQuery was replaced")
 		}
 		genuine := ops.signed("restart", time.Now())
@@ -139,13 +145,13 @@ func TestReplacedQueryHandlers(t *testing.T) {
 		expectContains(t, "the genuine query after that copy", relay.relayQuery(genuine, web), "ran")
 		nw.advance(time.Minute)
 		expectContains(t, "replayed", relay.relayQuery(genuine, web), "received before")
-		testutil.NoError(t, set("restart", config.Allow(config.AnyMember)))
+		testutil.NoError(t, setHandler("restart", config.Allow(config.AnyMember)))
 		expectContains(t, "open again", relay.relayQuery(strip(ops.signed("restart", time.Now())), web), "ran")
 		stopAll(nodes)
 	})
 }
 
-// The signature covers the tags, and survives relays with and without the wrapper for older nodes.
+// Every handler learns who started a query, whether the query is complete or sampled, sets Signed or has tags.
 func TestQueryNamesItsSender(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -176,17 +182,21 @@ func TestQueryNamesItsSender(t *testing.T) {
 	})
 }
 
-// A node that ignores evictions would pass on the queries of evicted nodes without their signature.
+// A node of an older version ignores evictions, and would pass on the queries of evicted nodes without their signature.
+// Once there is an eviction, peers refuse the unsigned queries that such a node relays, but still answer its own.
 func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(4)
 		root, stolen, old, web := nodes[0], nodes[1], nodes[2], nodes[3]
 		testutil.NoError(t, web.HandleQuery("open", whoAsks))
+
+		// Make web take one peer for an older version.
 		testutil.NoError(t, web.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
-			released := *m.Held(old.ID()).Contact
-			released.Features &^= view.FeatureRulings
-			m.Held(old.ID()).Contact = &released
+			oldRecord := *m.Held(old.ID()).Contact
+			oldRecord.Features &^= view.FeatureRulings
+			m.Held(old.ID()).Contact = &oldRecord
 		}))
+		// With one hop, a query counts as the relaying node's own.
 		unsigned := func(hops int) fanout.Request {
 			r := stolen.signed("open", time.Now())
 			r.Proof, r.Hops = nil, hops
@@ -216,50 +226,52 @@ func (tn *testNode) broadcasts() (list []Event) {
 	return list
 }
 
-// An event that has been queued is checked again, and an evicted ID stays recognizable when it joins
-// through another member.
+// CheckSender refuses a queued broadcast once its sender is evicted. If that identity joins again through another member,
+// CheckSender returns ErrEvictedID until the evictor vouches for it.
 func TestSenderIsCheckedAgain(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		root := nw.startFounder()
-		b := nw.joinServer(1, root)
-		ops, web := nw.joinServer(2, b), nw.joinServer(3, b)
-		nw.waitForAlivePeers(time.Minute, []*testNode{root, b, ops, web}, 3)
+		evictor := nw.joinServer(1, root)
+		ops, web := nw.joinServer(2, evictor), nw.joinServer(3, evictor)
+		nw.waitForAlivePeers(time.Minute, []*testNode{root, evictor, ops, web}, 3)
 		testutil.NoError(t, web.HandleSignedQuery("restart", whoAsks, ops.ID()))
 		testutil.NoError(t, ops.Broadcast(ctx, "deploy", nil))
 		nw.waitFor(time.Minute, "the broadcast arrives", func() bool { return len(web.broadcasts()) == 1 })
 		queued := web.broadcasts()[0]
 		testutil.NoError(t, web.CheckSender(queued))
-		b.evictAndWait(ops, root, web)
+		evictor.evictAndWait(ops, root, web)
 		if err := web.CheckSender(queued); err == nil || errors.Is(err, ErrEvictedID) {
 			t.Errorf("CheckSender after the eviction: got %v, want an error other than ErrEvictedID", err)
 		}
 
+		// The evicted identity joins again, through the root.
 		ops.stop()
-		again := nw.newNode(4)
+		rejoined := nw.newNode(4)
 		key := testutil.Must(os.ReadFile(filepath.Join(ops.dir, store.IdentityFile)))
-		testutil.NoError(t, os.WriteFile(filepath.Join(again.dir, store.IdentityFile), key, 0o600))
-		again.start()
-		testutil.NoError(t, again.joinVia(root.newStandingToken(time.Hour), root))
-		nodes := []*testNode{root, b, web, again}
+		testutil.NoError(t, os.WriteFile(filepath.Join(rejoined.dir, store.IdentityFile), key, 0o600))
+		rejoined.start()
+		testutil.NoError(t, rejoined.joinVia(root.newStandingToken(time.Hour), root))
+		nodes := []*testNode{root, evictor, web, rejoined}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
-		testutil.NoError(t, again.Broadcast(ctx, "deploy", nil))
+		testutil.NoError(t, rejoined.Broadcast(ctx, "deploy", nil))
 		nw.waitFor(time.Minute, "the second broadcast arrives", func() bool { return len(web.broadcasts()) == 2 && len(root.broadcasts()) == 2 })
-		for _, a := range []*testNode{web, root} { // below the node that evicted it, and above
+		for _, a := range []*testNode{web, root} { // a descendant and an ancestor of the evictor
 			if err := a.CheckSender(a.broadcasts()[1]); !errors.Is(err, ErrEvictedID) {
 				t.Errorf("CheckSender on %s: got %v, want ErrEvictedID", a.name, err)
 			}
 		}
-		expectContains(t, "its query", root.relayQuery(again.signed("restart", time.Now()), web), ErrEvictedID.Error())
-		testutil.NoError(t, b.Vouch(ctx, again.ID()))
+		expectContains(t, "its query", root.relayQuery(rejoined.signed("restart", time.Now()), web), ErrEvictedID.Error())
+		testutil.NoError(t, evictor.Vouch(ctx, rejoined.ID()))
 		nw.waitFor(time.Minute, "the ID is trusted again", func() bool { return web.CheckSender(web.broadcasts()[1]) == nil })
 		stopAll(nodes)
 	})
 }
 
-// A node that was away does not act for an evicted member that reaches it before any other peer. It
-// loses no broadcast of the others by waiting, not even if it stops meanwhile.
+// A node that was down during an eviction runs no query and delivers no broadcast of the evicted member, even if that
+// member is the first to reach it. The broadcasts of other members wait and are delivered later, even if the node restarts
+// meanwhile.
 func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -269,12 +281,15 @@ func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 		nw.advance(10 * time.Second)
 		testutil.NoError(t, ops.Broadcast(ctx, "before", nil))
 		nw.waitFor(time.Minute, "the broadcast arrives", func() bool { return len(web.broadcasts()) == 1 })
+
+		// web misses two broadcasts, and the eviction of the second one's sender.
 		web.stop()
 		testutil.NoError(t, root.Broadcast(ctx, "honest", nil))
 		nw.waitFor(time.Minute, "ops has it", func() bool { return len(ops.broadcasts()) == 2 })
 		testutil.NoError(t, ops.Broadcast(ctx, "forbidden", nil))
 		root.evictAndWait(ops, root)
 
+		// web starts twice while only the evicted member can reach it.
 		var ran atomic.Int32
 		root.offline.Store(true)
 		for range 2 {

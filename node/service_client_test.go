@@ -69,9 +69,9 @@ func TestCallsFollowTheOrder(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		servers, caller, h := nw.startEchoProviders(3, func(tn *testNode) { tn.cfg.Order.Rebuild = 2 * time.Second })
 		conn := caller.newClient("test.Echo?pick=order")
-		asked := map[string]int{}
+		callsByProvider := map[string]int{}
 		for i := range 20 {
-			takes := time.Duration(i) * time.Microsecond
+			takes := time.Duration(i) * time.Microsecond // a unique delay identifies the call in the log
 			first := caller.Serving("test.Echo")[0].Name
 			if err := callEcho(conn, takes); err != nil {
 				t.Fatal(err)
@@ -79,11 +79,11 @@ func TestCallsFollowTheOrder(t *testing.T) {
 			if i == 0 && h.who(takes) != first {
 				t.Errorf("the first call went to %s, want %s, which is first in the order", h.who(takes), first)
 			}
-			asked[h.who(takes)]++
+			callsByProvider[h.who(takes)]++
 			nw.advance(3 * time.Second)
 		}
-		if len(asked) < 2 { // the chance that one provider is always first is one in a billion
-			t.Errorf("calls went to %v, want more than one provider as the order changes", asked)
+		if len(callsByProvider) < 2 { // the chance that one provider is always first is one in a billion
+			t.Errorf("calls went to %v, want more than one provider as the order changes", callsByProvider)
 		}
 		if n := caller.lent(); n < 1 || n > 3 {
 			t.Errorf("%d connections are open, want 1 to 3", n)
@@ -157,13 +157,13 @@ type crashRun struct {
 	died  []time.Time
 }
 
-// callsWhileNodesDie makes 600 calls, and kills the busiest provider four times meanwhile. If repeat is set, the client
-// has a retry policy.
-func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
+// callsWhileNodesDie makes 600 calls, and kills the busiest provider four times meanwhile. If retry is set, the client has
+// a retry policy.
+func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, retry bool) {
 	servers, caller, h := nw.startEchoProviders(4)
-	o := &crashRun{nw: nw, calls: h, began: map[time.Duration]time.Time{}, lost: map[time.Duration]error{}}
+	run := &crashRun{nw: nw, calls: h, began: map[time.Duration]time.Time{}, lost: map[time.Duration]error{}}
 	conn := caller.newClient("test.Echo")
-	if repeat {
+	if retry {
 		_ = conn.Close()
 		var err error
 		if conn, err = caller.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(repeatable)); err != nil {
@@ -173,11 +173,12 @@ func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
 	var calls sync.WaitGroup
 	const n = 600
 	for i := range n {
-		calls.Go(func() { o.call(conn, 20*time.Millisecond+time.Duration(i)) })
+		calls.Go(func() { run.call(conn, 20*time.Millisecond+time.Duration(i)) })
 		nw.advance(time.Duration(random.IntN(10)) * time.Millisecond)
+		// In each round of 150 calls, a provider is killed in the middle and restarted at the end.
 		switch i % 150 {
 		case 75:
-			o.kill(servers, caller.busiestPeer())
+			run.kill(servers, caller.busiestPeer())
 		case 149:
 			for _, a := range servers {
 				if a.Node == nil {
@@ -187,7 +188,7 @@ func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, repeat bool) {
 		}
 	}
 	calls.Wait()
-	o.verify(repeat)
+	run.verify(retry)
 	_ = conn.Close()
 	stopAll(append(servers, caller))
 }
@@ -214,13 +215,14 @@ func (o *crashRun) kill(servers []*testNode, name string) {
 
 // verify checks that only calls to a killed provider failed. With retries none may fail, and without them none may run
 // twice.
-func (o *crashRun) verify(repeat bool) {
+func (o *crashRun) verify(retry bool) {
 	for takes, err := range o.lost {
+		// A failed call must be Unavailable, and must have reached a provider or been on its way to a dying one.
 		if who := o.calls.who(takes); who == "" && !o.wasInFlight(takes) || status.Code(err) != codes.Unavailable {
 			o.nw.t.Errorf("a call failed that was not sent to a killed provider: %v", err)
 		}
 	}
-	if repeat {
+	if retry {
 		if len(o.lost) > 0 {
 			o.nw.t.Errorf("%d calls failed despite the retry policy: %v", len(o.lost), o.lost)
 		}
@@ -340,8 +342,8 @@ func TestServicesFollowRotations(t *testing.T) {
 		})
 		for i := range 6 {
 			nw.advance(time.Second)
-			who := append(servers, caller)[i%3]
-			if _, err := who.Rotate(context.Background(), who == caller); err != nil {
+			rotating := append(servers, caller)[i%3]
+			if _, err := rotating.Rotate(context.Background(), rotating == caller); err != nil { // only the caller revokes
 				t.Error(err)
 			}
 		}
@@ -353,6 +355,7 @@ func TestServicesFollowRotations(t *testing.T) {
 	})
 }
 
+// callEchoContext makes one call to test.Echo, which the server answers without a delay.
 func callEchoContext(ctx context.Context, conn grpc.ClientConnInterface, options ...grpc.CallOption) error {
 	return conn.Invoke(ctx, echoUnary, durationpb.New(0), new(durationpb.Duration), options...)
 }

@@ -71,6 +71,8 @@ func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (
 	return n.newClient(client.Scheme+":///peer", id, allow, nil)
 }
 
+// newClient returns a balanced connection to the providers of target that the allow list accepts. If peer is not zero, the
+// connection calls only that member.
 func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []grpc.DialOption) (*grpc.ClientConn, error) {
 	service, err := client.ServiceOf(target)
 	if err != nil {
@@ -80,12 +82,13 @@ func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []
 		return nil, fmt.Errorf("new client: %w", nodeerr.Also(err, ErrInvalid))
 	}
 	selector, _ := pki.ParseSelector(service) // ServiceOf has validated it
-	own, err := n.services.DialOptions(selector, peer, allow)
+	nodeOptions, err := n.services.DialOptions(selector, peer, allow)
 	if err != nil {
 		return nil, fmt.Errorf("new client %q: %w", target, err)
 	}
-	first := grpc.WithDefaultServiceConfig(client.ServiceConfig)
-	return grpc.NewClient(target, append(append([]grpc.DialOption{first}, options...), own...)...)
+	// Later options win, so the caller can replace the default service config, but not the node's own options.
+	defaultConfig := grpc.WithDefaultServiceConfig(client.ServiceConfig)
+	return grpc.NewClient(target, append(append([]grpc.DialOption{defaultConfig}, options...), nodeOptions...)...)
 }
 
 // DialOptions returns the options that a program needs in order to call [grpc.NewClient] directly

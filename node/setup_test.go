@@ -14,11 +14,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
+// Tags can be set and removed in Options.Setup, before the node runs, and peers see the result.
 func TestTagsSetInSetupReachPeers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		a, b := nw.startFounder(), nw.newNode(1)
+		a := nw.startFounder()
+		b := nw.newNode(1)
 		defer a.stop()
 		testutil.NoError(t, b.startWith(ctx, Options{Token: a.newToken(NominateRequest{}).Reveal(), Setup: func(n *Node) error {
 			if err := n.SetTags(ctx, map[string]string{"a=b": "c"}); !errors.Is(err, ErrInvalid) {
@@ -34,7 +36,8 @@ func TestTagsSetInSetupReachPeers(t *testing.T) {
 	})
 }
 
-// The event loop starts after Setup returns, so a method that waited for it would hang Start.
+// No method blocks when Options.Setup calls it, and an ErrNoNetwork says that the node is not running yet. The event loop
+// starts after Setup returns, so a method that waited for the loop would hang Start.
 func TestNoMethodBlocksInSetup(t *testing.T) {
 	calls := map[string]func(context.Context, *Node) error{
 		"AllPeers":  func(ctx context.Context, n *Node) error { _, err := n.AllPeers(ctx, nil); return err },
@@ -66,13 +69,14 @@ func TestNoMethodBlocksInSetup(t *testing.T) {
 	})
 }
 
+// A node warns about Options.Items and Monitor.Listen exactly when they have no effect.
 func TestIgnoredSettingsAreLogged(t *testing.T) {
 	defer func(was bool) { linked.Monitor = was }(linked.Monitor)
 	for _, c := range []struct {
 		name, source, listen string
 		items                Items
 		monitorLinked        bool
-		want                 string
+		want                 string // part of the warning; empty if there must be none
 	}{
 		{name: "items with the default source", source: config.SourceData, items: struct{ Items }{}, want: "ignoring Options.Items"},
 		{name: "items with the application source", source: config.SourceApplication, items: struct{ Items }{}},
@@ -82,7 +86,9 @@ func TestIgnoredSettingsAreLogged(t *testing.T) {
 	} {
 		var log strings.Builder
 		cfg := DefaultConfig()
-		cfg.Signature.Source, cfg.Monitor.Listen, linked.Monitor = c.source, c.listen, c.monitorLinked
+		cfg.Signature.Source = c.source
+		cfg.Monitor.Listen = c.listen
+		linked.Monitor = c.monitorLinked
 		n, err := OpenWith(t.TempDir(), cfg, Options{Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))})
 		testutil.NoError(t, err)
 		testutil.NoError(t, n.Close())

@@ -25,13 +25,16 @@ func onePort(tn *testNode) {
 	tn.cfg.Gossip.Listen, tn.cfg.Register.Listen = host+":443", host+":443"
 }
 
+// When gossip and registration share a port, a connection with a certificate cannot register, and one without a
+// certificate can call nothing else.
 func TestSharedPortKeepsItsServicesApart(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(onePort, withEcho)
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		testutil.NoError(nw.t, callEcho(n1.dialPeer(f.name), 0))
-		outsider, member := nw.unauthenticatedAttacker("10.0.9.1", f), nw.admittedAttacker("10.0.9.2", f, pki.Server)
+		outsider := nw.unauthenticatedAttacker("10.0.9.1", f)
+		member := nw.admittedAttacker("10.0.9.2", f, pki.Server)
 		const register, notMember = gossippb.Registration_Register_FullMethodName,
 			"not a member of this network: parse chain: truncated input: 0 bytes left, need 1"
 		member.expectDenied(f, register, "not allowed in server mode")
@@ -52,6 +55,7 @@ func TestSharedPortKeepsItsServicesApart(t *testing.T) {
 	})
 }
 
+// On a shared port, registrations are still rate limited, and an unauthenticated connection is closed after UnprovenLife.
 func TestSharedPortLimitsRegistrations(t *testing.T) {
 	runNetwork(t, 0, func(nw *testNetwork) {
 		f := nw.startFounder(onePort)
@@ -75,6 +79,7 @@ func TestSharedPortLimitsRegistrations(t *testing.T) {
 	})
 }
 
+// A relay works on a shared port. An edge's token names the relay's port too, so that a node can join with it.
 func TestRelayOnASharedPort(t *testing.T) {
 	runNATNetwork(t, natNetwork{changes: []func(*testNode){onePort}}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]
@@ -88,6 +93,7 @@ func TestRelayOnASharedPort(t *testing.T) {
 		n.waitFor(10*time.Second, "a call through the relay", func() bool { return caller.alivePeers() == 2 })
 		testutil.NoError(n.t, callEcho(caller.dialPeer(edge.name), 0))
 
+		// A client without a certificate cannot reach the edge's registration service through the relay.
 		raw, err := caller.host.Dial(n.t.Context(), pub.Info().Gossip)
 		testutil.NoError(n.t, err)
 		conn := tls.Client(raw, &tls.Config{ServerName: relay.ServerName(edge.ID(), false), NextProtos: []string{"h2"}, InsecureSkipVerify: true})

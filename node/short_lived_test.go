@@ -34,7 +34,8 @@ func (tn *testNode) expectRoleCalls(role string, callers ...*testNode) {
 	}
 }
 
-// withoutRefusals makes dials to the stopped nodes from number 250 on time out, as if their hosts were gone.
+// withoutRefusals makes dials to stopped nodes time out instead of being refused, as if their hosts were gone. It applies
+// to the nodes numbered 250 and up, whose addresses are outside 10.0.0.x.
 func withoutRefusals(tn *testNode) {
 	dial := tn.dial
 	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -47,6 +48,8 @@ func withoutRefusals(tn *testNode) {
 	}
 }
 
+// Four CI pipelines each join nine runners with a standing token, and kill them. The remaining nodes report no findings,
+// do not cache the runners' addresses, and do not wait for them after a restart.
 func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -88,6 +91,7 @@ func TestKilledRunnersLeaveNoTrace(t *testing.T) {
 	}
 }
 
+// All peers of the only permanent server are runners, and are killed. Once a new runner joins, neither reports a finding.
 func TestOnlyServerOutlivesItsRunners(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -98,23 +102,25 @@ func TestOnlyServerOutlivesItsRunners(t *testing.T) {
 		for _, runner := range runners {
 			runner.kill()
 		}
-		nw.advance(time.Minute) // without any peer, it may take itself for isolated
+		nw.advance(time.Minute) // without any peer, the server may report itself as isolated
 		next := nw.joinManyWithToken(4, 1, token, root)
 		nw.settle()
 		nw.keepFindings(time.Minute, append(next, root))
 	})
 }
 
+// Pods that have just joined are split by a partition. Both sides keep reporting it, instead of taking the missing pods
+// for finished jobs, and they reunite when it heals.
 func TestPartitionOfNewPodsIsReported(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f := &fence{sides: map[netip.Addr]int{}}
+		partition := &fence{sides: map[netip.Addr]int{}}
 		nodes := []*testNode{nw.newNode(0)}
 		for i := 1; i < 5; i++ {
 			nodes = append(nodes, nw.newNode(i))
 		}
 		for i, tn := range nodes {
-			f.around(tn, min(i/2, 1))
+			partition.around(tn, min(i/2, 1)) // the founder and one pod on side 0, and three pods on side 1
 		}
 		testutil.Must(Found(nodes[0].dir, nodes[0].cfg, "test"))
 		nodes[0].start()
@@ -124,27 +130,29 @@ func TestPartitionOfNewPodsIsReported(t *testing.T) {
 			testutil.NoError(t, pod.joinVia(token, nodes[0]))
 		}
 		nw.advance(20 * time.Second)
-		f.raise(nodes)
+		partition.raise(nodes)
 		for _, pause := range []time.Duration{time.Minute, shorter(11 * time.Minute)} {
 			nw.advance(pause)
 			nw.keepFindings(time.Second, nodes[:2], health.Partitioned)
 			nw.keepFindings(time.Second, nodes[2:], health.Outage)
 		}
-		f.up.Store(false)
+		partition.up.Store(false)
 		nw.waitForAlivePeers(rejoinTimeout, nodes, 4)
 	})
 }
 
-// Two sites without a permanent server start after a long pause, and the link between them comes up later.
+// Two sites of pods without a permanent server start after two days of downtime, while the link between them is down. They
+// find each other when the link comes up.
 func TestSitesOfPodsFindEachOtherAfterAPause(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		root, f := nw.startFounder(), &fence{sides: map[netip.Addr]int{}}
+		root := nw.startFounder()
+		partition := &fence{sides: map[netip.Addr]int{}}
 		token := root.newStandingToken(90 * 24 * time.Hour)
 		var pods []*testNode
 		for i := range 4 {
 			pods = append(pods, nw.newNode(i+1))
-			f.around(pods[i], i/2)
+			partition.around(pods[i], i/2)
 		}
 		for _, pod := range pods {
 			pod.start()
@@ -160,12 +168,12 @@ func TestSitesOfPodsFindEachOtherAfterAPause(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, pods, 3)
 		stopAll(pods)
 		nw.advance(48 * time.Hour)
-		f.up.Store(true)
+		partition.up.Store(true)
 		for _, pod := range pods {
 			pod.start()
 		}
 		nw.advance(2 * time.Minute)
-		f.up.Store(false)
+		partition.up.Store(false)
 		nw.waitForAlivePeers(rejoinTimeout, pods, 3)
 	})
 }

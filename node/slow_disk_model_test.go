@@ -48,6 +48,7 @@ type diskSubject struct {
 	broadcasts   map[string]time.Time         // when they were acknowledged
 }
 
+// A diskModel applies random operations, disk delays and crashes to three nodes.
 type diskModel struct {
 	nw      *testNetwork
 	random  *rand.Rand
@@ -56,7 +57,8 @@ type diskModel struct {
 	running sync.WaitGroup
 }
 
-// run starts an operation in the background. If it succeeds, its check must hold after any crash.
+// run starts an operation on s in the background. The operation returns a check for its effect on disk. If the operation
+// succeeds, that check must hold at the next crash of s.
 func (m *diskModel) run(s *diskSubject, name string, op func(context.Context, *Node) (func(onDisk) bool, error)) {
 	n := s.Node
 	m.running.Go(func() {
@@ -70,12 +72,13 @@ func (m *diskModel) run(s *diskSubject, name string, op func(context.Context, *N
 	})
 }
 
+// step applies one random action to a random node. The step number i makes names and IDs unique.
 func (m *diskModel) step(i int) {
 	s := m.nodes[m.random.IntN(len(m.nodes))]
 	switch m.random.IntN(9) {
-	case 0, 1:
+	case 0, 1: // change the disk's delay
 		s.slowDisk([]time.Duration{0, 30 * time.Millisecond, 400 * time.Millisecond, 2 * time.Second, hung}[m.random.IntN(5)])
-	case 2, 3:
+	case 2, 3: // broadcast; finish checks the delivery, so there is no check on disk
 		name := fmt.Sprint("broadcast-", i)
 		m.run(s, name, func(ctx context.Context, n *Node) (func(onDisk) bool, error) {
 			err := n.Broadcast(ctx, name, nil)
@@ -94,7 +97,7 @@ func (m *diskModel) step(i int) {
 			r, err := n.Rotate(ctx, revoke)
 			return func(d onDisk) bool { return d.Own.Epoch >= r.Leaf.Epoch && d.Own.MinEpoch >= r.MinEpoch }, err
 		})
-	case 6:
+	case 6: // evict an invented ID
 		id := pki.ID{1, byte(i)}
 		s.evictions = append(s.evictions, id)
 		m.run(s, fmt.Sprint("eviction ", i), func(ctx context.Context, n *Node) (func(onDisk) bool, error) {
@@ -111,7 +114,7 @@ func (m *diskModel) step(i int) {
 	}
 }
 
-// join issues a token on s and, for the first few, has a new node use it.
+// join issues a token on s. The first two tokens of a run are also used by a new node.
 func (m *diskModel) join(s *diskSubject, i int) {
 	var joiner *testNode
 	if len(m.joiners) < 2 {
@@ -168,7 +171,8 @@ func (m *diskModel) crash(s *diskSubject) {
 	}
 }
 
-// checkSuspicions fails if the observer has reported a peer as late or dead although neither had just crashed.
+// checkSuspicions fails the test if the observer has reported a peer as late or dead, unless the observer or that peer
+// crashed within 15 s of the report.
 func (m *diskModel) checkSuspicions(observer *diskSubject) {
 	for _, e := range observer.events.Ring.Since(0, time.Now()) {
 		if e.Kind != gossip.KindLate && e.Kind != gossip.KindDead {
@@ -185,7 +189,8 @@ func (m *diskModel) checkSuspicions(observer *diskSubject) {
 
 // finish lets all disks recover, and checks the state that the network settles in.
 func (m *diskModel) finish() {
-	t, all := m.nw.t, []*testNode{}
+	t := m.nw.t
+	all := []*testNode{}
 	for _, s := range m.nodes {
 		s.slowDisk(0)
 		all = append(all, s.testNode)

@@ -52,6 +52,7 @@ func (tn *testNode) slowDisk(delay time.Duration) *slowDisk {
 	return d
 }
 
+// change runs f under the lock, and wakes the fsyncs in progress so that they see the change.
 func (d *slowDisk) change(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -60,6 +61,7 @@ func (d *slowDisk) change(f func()) {
 	d.changed = make(chan struct{})
 }
 
+// step is the hook for each step of the store. It delays the steps that sync, and fails them once the disk is dead.
 func (d *slowDisk) step(name string) error {
 	if verb, _, _ := strings.Cut(name, " "); verb != "sync" && verb != "commit" && verb != "append" {
 		return nil
@@ -84,6 +86,7 @@ func (d *slowDisk) step(name string) error {
 	}
 }
 
+// count returns the number of fsyncs that have completed.
 func (d *slowDisk) count() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,13 +98,14 @@ func (d *slowDisk) count() int {
 func (tn *testNode) crash() (delivered []string) {
 	synctest.Wait()
 	tn.offline.Store(true)
-	delivered, left := tn.deliveries(), copyDataDir(tn.nw.t, tn.dir)
+	delivered = tn.deliveries()
+	dirCopy := copyDataDir(tn.nw.t, tn.dir)
 	d := tn.slowDisk(hung)
 	d.change(func() { d.dead = true })
 	tn.self.Member().Registry.CloseAll()
 	tn.cancel()
 	<-tn.runErr
-	tn.Node, tn.dir = nil, left
+	tn.Node, tn.dir = nil, dirCopy
 	tn.offline.Store(false)
 	return delivered
 }
@@ -144,6 +148,8 @@ func background(f func() error) <-chan error {
 	return result
 }
 
+// With fsyncs of 8 s, a node delivers broadcasts late, but its event loop never waits and no peer is suspected. It batches
+// its writes, and reports the disk delay until the disk has recovered.
 func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -172,6 +178,8 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 		if got := suspicions(f, a, b); len(got) > 0 {
 			t.Errorf("peers were suspected because of a slow disk: %q", got)
 		}
+
+		// The slowest write, of five fsyncs, is reported until it leaves the latency window.
 		b.slowDisk(0)
 		nw.advance(driver.LatencyWindow / 2)
 		if d := b.diskDelay(); d != 5*delay {
@@ -189,9 +197,10 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 func TestUnsavedStatementsReachNobody(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, a, b := nw.threeNodes()
-		token, joiner := f.newToken(gossip.NominateRequest{}), nw.startUnjoined(3)
+		token := f.newToken(gossip.NominateRequest{})
+		joiner := nw.startUnjoined(3)
 		nw.waitFor(10*time.Second, "the token spreads", func() bool { return a.hasNomination(token) })
-		held := len(a.gossipSnapshot().Nominations)
+		nominationsBefore := len(a.gossipSnapshot().Nominations)
 		f.slowDisk(hung)
 		ctx := context.Background()
 		results := []<-chan error{
@@ -207,9 +216,10 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 				t.Fatalf("operation %d returned %v before it was saved", i, <-result)
 			}
 		}
+		// progress reports whether the peer a knows of each of the four operations, in their order above.
 		progress := func() [4]bool {
 			return [...]bool{
-				len(a.gossipSnapshot().Nominations) > held, a.hasRevocation(pki.ID{1}), slices.Contains(a.deliveries(), "own"),
+				len(a.gossipSnapshot().Nominations) > nominationsBefore, a.hasRevocation(pki.ID{1}), slices.Contains(a.deliveries(), "own"),
 				a.nomination(token.ID()).Used > 0,
 			}
 		}
@@ -229,6 +239,8 @@ func TestUnsavedStatementsReachNobody(t *testing.T) {
 	})
 }
 
+// A node whose disk hangs stays alive for its peers. It queues MaxUnsaved operations and refuses more, holds back a
+// broadcast until it has expired, and still leaves gracefully, although Close reports the timeout.
 func TestHungDisk(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		slowHeartbeats := func(tn *testNode) { tn.cfg.Signature.Period, tn.cfg.Gossip.Interval = 10*time.Second, 10*time.Second }
@@ -237,6 +249,8 @@ func TestHungDisk(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, a}, 1)
 		a.slowDisk(hung)
 		testutil.NoError(t, f.Broadcast(context.Background(), "old", nil))
+
+		// The queued operations time out, and the one beyond the limit is refused.
 		for i := range driver.MaxUnsaved + 1 {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 			_, _, err := a.Nominate(ctx, gossip.NominateRequest{})
@@ -245,6 +259,8 @@ func TestHungDisk(t *testing.T) {
 				t.Fatalf("operation %d: got %v, want %v", i, err, want)
 			}
 		}
+
+		// A broadcast expires after ten minutes. A restart cannot repeat it then, so it is delivered unsaved.
 		nw.advance(9 * time.Minute)
 		if got := a.deliveries(); len(got) > 0 {
 			t.Errorf("delivered %q, which a restart would repeat", got)
@@ -269,6 +285,8 @@ func TestHungDisk(t *testing.T) {
 	})
 }
 
+// A node stops while its slow disk is still writing. Its own broadcast is saved and reaches its peers, and each broadcast
+// is delivered exactly once, either before or after the restart.
 func TestStopFlushesSlowDisk(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, a, b := nw.threeNodes()
@@ -280,12 +298,12 @@ func TestStopFlushesSlowDisk(t *testing.T) {
 		synctest.Wait()
 		b.stop()
 		testutil.NoError(t, <-sent)
-		first := (&testNode{Node: stopped}).deliveries()
+		beforeRestart := (&testNode{Node: stopped}).deliveries()
 		b.slowDisk(0)
 		b.start()
 		nw.advance(15 * time.Second)
-		if second := b.deliveries(); !slices.Equal(first, []string{"own"}) || !slices.Equal(second, []string{"waiting"}) {
-			t.Errorf("delivered %q before the restart and %q after it, want own and then waiting", first, second)
+		if afterRestart := b.deliveries(); !slices.Equal(beforeRestart, []string{"own"}) || !slices.Equal(afterRestart, []string{"waiting"}) {
+			t.Errorf("delivered %q before the restart and %q after it, want own and then waiting", beforeRestart, afterRestart)
 		}
 		if got := a.deliveries(); !slices.Contains(got, "own") {
 			t.Errorf("a peer received %q, want own among them", got)
@@ -294,6 +312,7 @@ func TestStopFlushesSlowDisk(t *testing.T) {
 	})
 }
 
+// A slow write of samples does not stop a node's heartbeats, but a write that hangs eventually does.
 func TestSlowSampleWritesKeepHeartbeats(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -315,10 +334,12 @@ func TestSlowSampleWritesKeepHeartbeats(t *testing.T) {
 	})
 }
 
+// Seed addresses and peer addresses that a node learns are on disk within seconds, so that a crash does not lose them.
 func TestLearnedAddressesSurviveCrash(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f, a, b := nw.threeNodes()
+		// saved waits for the given time, and returns what b would find on its disk after a crash.
 		saved := func(after time.Duration) (seeds []gossip.Seed, cache []gossip.Address) {
 			nw.advance(after)
 			synctest.Wait()
@@ -338,14 +359,14 @@ func TestLearnedAddressesSurviveCrash(t *testing.T) {
 			a.stop()
 			a.changeAddress(ip)
 			a.start()
-			at := a.Info().Gossip
+			newAddress := a.Info().Gossip
 			nw.waitFor(10*time.Second, "the new address spreads", func() bool {
 				p := b.peer(a.ID())
-				return p != nil && slices.Contains(p.Addresses, at)
+				return p != nil && slices.Contains(p.Addresses, newAddress)
 			})
 			_, cache := saved(2500 * time.Millisecond)
-			if !slices.ContainsFunc(cache, func(e gossip.Address) bool { return slices.Contains(e.Addresses, at) }) {
-				t.Errorf("%s is not in the saved address cache %v", at, cache)
+			if !slices.ContainsFunc(cache, func(e gossip.Address) bool { return slices.Contains(e.Addresses, newAddress) }) {
+				t.Errorf("%s is not in the saved address cache %v", newAddress, cache)
 			}
 		}
 		stopAll([]*testNode{f, a, b})

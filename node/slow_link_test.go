@@ -67,13 +67,14 @@ func (tn *testNode) behind(link *rate.Limiter) {
 // largest batch, even on a link that calls for smaller ones.
 func TestWholeSetArrivesOnASlowLink(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		a, b := &itemSet{items: map[string]bool{}}, &itemSet{items: map[string]bool{}}
+		senderItems, receiverItems := &itemSet{items: map[string]bool{}}, &itemSet{items: map[string]bool{}}
 		for i := range 400 {
-			a.items[fmt.Sprintf("%0100d", i)] = true
+			senderItems.items[fmt.Sprintf("%0100d", i)] = true
 		}
-		f, link := nw.startFounder(program(0, a, nil)), rate.NewLimiter(64_000, packetSize)
-		n := nw.joinServer(1, f, func(n *testNode) { program(1, b, nil)(n); n.behind(link) })
-		nw.waitFor(time.Minute, "all items arrive", func() bool { return len(b.list()) == 400 })
+		f := nw.startFounder(program(0, senderItems, nil))
+		link := rate.NewLimiter(64_000, packetSize)
+		n := nw.joinServer(1, f, func(n *testNode) { program(1, receiverItems, nil)(n); n.behind(link) })
+		nw.waitFor(time.Minute, "all items arrive", func() bool { return len(receiverItems.list()) == 400 })
 		link.SetLimit(rate.Inf)
 		stopAll([]*testNode{f, n})
 		nw.advance(time.Second)
@@ -84,11 +85,12 @@ func TestWholeSetArrivesOnASlowLink(t *testing.T) {
 func TestSlowLink(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f, link := nw.startFounder(), rate.NewLimiter(rate.Inf, packetSize)
+		f := nw.startFounder()
+		link := rate.NewLimiter(rate.Inf, packetSize)
 		slow := nw.joinServer(2, f, func(tn *testNode) { tn.behind(link) })
 		nodes := []*testNode{f, nw.joinServer(1, f), slow}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
-		link.SetLimit(16_000)
+		link.SetLimit(16_000) // bytes per second
 		nw.advance(10 * time.Second)
 		f.loadSamples(1, 5000, 0)
 		nw.advance(40 * time.Second)

@@ -27,7 +27,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 		}
 		before := measure()
 		for end := time.Now().Add(minutes(1)); time.Now().Before(end); {
-			k := 1 + restarts%7
+			k := 1 + restarts%7 // every node but the first, in turn
 			nodes[k].kill()
 			restarts++
 			if restarts%30 == 0 {
@@ -40,7 +40,8 @@ func TestMemoryUnderChurn(t *testing.T) {
 				measure()
 			}
 		}
-		if grown := measure() - before; grown > 1_000_000+1000*restarts { // the latest events are kept, and a day's nominations
+		// The allowance is for the latest events and a day's nominations, which the first node keeps.
+		if grown := measure() - before; grown > 1_000_000+1000*restarts {
 			t.Errorf("the heap grew by %d bytes in %d restarts, want at most 1 MB and 1 KB per restart", grown, restarts)
 		}
 		stopAll(nodes)

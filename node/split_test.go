@@ -23,19 +23,19 @@ type fence struct {
 }
 
 // around assigns a node to one side of the fence. Call it before the node starts.
-func (f *fence) around(a *testNode, side int) {
-	here := netip.MustParseAddrPort(a.cfg.Gossip.Listen).Addr()
+func (f *fence) around(tn *testNode, side int) {
+	here := netip.MustParseAddrPort(tn.cfg.Gossip.Listen).Addr()
 	f.sides[here] = side
-	open := a.dial
-	a.dial = func(ctx context.Context, address string) (net.Conn, error) {
+	dial := tn.dial
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		there := netip.MustParseAddrPort(address).Addr()
 		if f.sides[here] == f.sides[there] {
-			return open(ctx, address)
+			return dial(ctx, address)
 		}
 		var conn net.Conn
 		var err error
 		if !f.up.Load() {
-			conn, err = open(ctx, address)
+			conn, err = dial(ctx, address)
 		}
 		f.mu.Lock()
 		up := f.up.Load()
@@ -69,13 +69,13 @@ func (f *fence) raise(nodes []*testNode) {
 	f.crosses = nil
 }
 
-// fenced starts n nodes, of which the last behind are on the far side of the fence.
-func fenced(nw *testNetwork, n, behind int) (*fence, []*testNode) {
+// fenced starts n nodes with a fence that is not up yet. The last farSide of them are on its far side.
+func fenced(nw *testNetwork, n, farSide int) (*fence, []*testNode) {
 	f := &fence{sides: map[netip.Addr]int{}}
 	nodes := []*testNode{nw.startFounder(func(tn *testNode) { f.around(tn, 0) })}
 	for i := 1; i < n; i++ {
 		side := 0
-		if i >= n-behind {
+		if i >= n-farSide {
 			side = 1
 		}
 		nodes = append(nodes, nw.joinServer(i, nodes[0], func(tn *testNode) { f.around(tn, side) }))
@@ -112,17 +112,18 @@ func TestPartitionHeals(t *testing.T) {
 	}
 }
 
-// splitAndHeal cuts off the last behind of size nodes for the given time, and checks that the network then heals.
-func splitAndHeal(t *testing.T, size, behind int, cut time.Duration) {
+// splitAndHeal starts size nodes, cuts the last farSide of them off for the duration cut, and checks that the network
+// heals within three seconds afterward.
+func splitAndHeal(t *testing.T, size, farSide int, cut time.Duration) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		f, nodes := fenced(nw, size, behind)
+		f, nodes := fenced(nw, size, farSide)
 		f.raise(nodes)
 		nw.advance(cut)
-		if cut > 30*time.Second { // long enough for every verdict
+		if cut > 30*time.Second { // long enough for each side to declare the other dead
 			for i, a := range nodes {
-				want := size - 1 - behind
-				if i >= size-behind {
-					want = behind - 1
+				want := size - 1 - farSide
+				if i >= size-farSide {
+					want = farSide - 1
 				}
 				if got := a.alivePeers(); got != want {
 					t.Fatalf("%s lists %d others while the network is split, want %d", a.name, got, want)
@@ -130,7 +131,8 @@ func splitAndHeal(t *testing.T, size, behind int, cut time.Duration) {
 			}
 		}
 		f.up.Store(false)
-		t.Logf("healed after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
+		took := nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1)
+		t.Logf("healed after %s", took)
 		stopAll(nodes)
 	})
 }
@@ -145,7 +147,8 @@ func TestRepeatedPartitionsHeal(t *testing.T) {
 			f.raise(nodes)
 			nw.advance(40 * time.Second)
 			f.up.Store(false)
-			t.Logf("healed after %s", nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1))
+			took := nw.waitForAlivePeers(3*time.Second, nodes, len(nodes)-1)
+			t.Logf("healed after %s", took)
 		}
 		stopAll(nodes)
 	})

@@ -25,15 +25,15 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		text := f.newStandingToken(90 * 24 * time.Hour)
-		alive := append([]*testNode{f}, nw.joinManyWithToken(1, 2, text, f)...)
+		token := f.newStandingToken(90 * 24 * time.Hour)
+		alive := append([]*testNode{f}, nw.joinManyWithToken(1, 2, token, f)...)
 		generations := 30
 		if testenv.Race {
 			generations = 5
 		}
 		for generation := range generations {
 			nw.waitForAlivePeers(time.Minute, alive, 2)
-			last := alive[2]
+			survivor := alive[2]
 			for _, a := range alive[:2] {
 				if generation%2 == 0 {
 					a.kill()
@@ -41,7 +41,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 					a.stop()
 				}
 			}
-			alive = append([]*testNode{last}, nw.joinManyWithToken(3+2*generation, 2, text, last)...)
+			alive = append([]*testNode{survivor}, nw.joinManyWithToken(3+2*generation, 2, token, survivor)...)
 			for _, a := range alive {
 				if depth := a.self.Member().Chain().Depth(); depth > 3 {
 					t.Fatalf("generation %d: the chain of %s has depth %d, want at most 3", generation, a.name, depth)
@@ -60,9 +60,9 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		n1 := nw.joinServer(1, f)
-		text := f.newStandingToken(3 * time.Minute)
-		id := parsed(t, text).ID()
-		pods := nw.joinManyWithToken(2, 2, text, n1)
+		token := f.newStandingToken(3 * time.Minute)
+		id := parsed(t, token).ID()
+		pods := nw.joinManyWithToken(2, 2, token, n1)
 		nodes := append([]*testNode{f, n1}, pods...)
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		if _, err := f.Revoke(context.Background(), id.String()); err != nil {
@@ -71,17 +71,19 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.advance(2 * time.Second)
 		late := nw.startUnjoined(9)
 		for _, at := range nodes {
-			if err := late.joinVia(text, at); !errors.Is(err, ErrRefused) {
+			if err := late.joinVia(token, at); !errors.Is(err, ErrRefused) {
 				t.Errorf("joining at %s with the revoked token: got %v, want ErrRefused", at.name, err)
 			}
 		}
 		nw.advance(time.Minute)
-		if got := nw.waitForAlivePeers(time.Second, nodes, 3); got > 0 {
-			t.Errorf("the revoked token's members were not alive for %s", got)
+		if waited := nw.waitForAlivePeers(time.Second, nodes, 3); waited > 0 {
+			t.Errorf("the revoked token's members were not alive for %s", waited)
 		}
 		pods[0].stop()
 		pods[0].start()
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
+
+		// Evict the token.
 		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
@@ -98,14 +100,16 @@ func TestRevocationDoesNotExtendMemberships(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		text := f.newStandingToken(time.Minute)
-		pods := nw.joinManyWithToken(1, 2, text, f)
+		token := f.newStandingToken(time.Minute)
+		pods := nw.joinManyWithToken(1, 2, token, f)
 		nw.waitForAlivePeers(time.Minute, append(pods, f), 2)
+
+		// One pod is down during the revocation, and the restarted founder no longer has it in its view.
 		pods[0].stop()
 		f.stop()
 		f.start()
 		nw.waitForAlivePeers(time.Minute, []*testNode{f}, 1)
-		testutil.Must(f.Revoke(context.Background(), parsed(t, text).ID().String()))
+		testutil.Must(f.Revoke(context.Background(), parsed(t, token).ID().String()))
 		pods[0].start()
 		nw.waitForAlivePeers(time.Minute, append(pods, f), 2)
 		testutil.NoError(t, pods[0].Broadcast(context.Background(), "deploy", nil))
@@ -120,18 +124,19 @@ func TestRevocationDoesNotExtendMemberships(t *testing.T) {
 	})
 }
 
-// A different token replaces the old one whatever its lifetime, at the start or while the node runs.
-// Otherwise, the node logs why not, once.
+// A pod switches to a different standing token even if it expires sooner, both while the pod runs and when it starts. If
+// the new token is unusable, the pod keeps the old one and logs the reason once.
 func TestTokenIsReplaced(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		f := nw.startFounder()
-		var mounted atomic.Pointer[string]
+		var mounted atomic.Pointer[string] // the token that Options.Renew returns
 		log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 		defer log.Close()
 		options := func(o *Options) {
-			o.Renew, o.Log = func() (string, error) { return *mounted.Load(), nil }, slog.New(slog.NewTextHandler(log, nil))
+			o.Renew = func() (string, error) { return *mounted.Load(), nil }
+			o.Log = slog.New(slog.NewTextHandler(log, nil))
 		}
 		mounted.Store(new(f.newStandingToken(90 * 24 * time.Hour)))
 		pod := nw.joinManyWithToken(1, 1, *mounted.Load(), f, func(tn *testNode) { tn.editOptions = options })[0]
@@ -159,6 +164,8 @@ func TestTokenIsReplaced(t *testing.T) {
 				t.Errorf("%q was logged %d times, want once, and the token unchanged:\n%s", why, n, logged)
 			}
 		}
+
+		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
 		testutil.Must(adminBackend{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
@@ -166,6 +173,8 @@ func TestTokenIsReplaced(t *testing.T) {
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {
 			return seesAlive(f, pod) && seesAlive(pod, f) && pod.gossipSnapshot().Evicted == ""
 		})
+
+		// Options.Token replaces the token at the start.
 		pod.stop()
 		pod.editOptions = nil
 		shortest := f.newStandingToken(time.Hour)
@@ -193,25 +202,27 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)
-		text := f.newStandingToken(3 * time.Minute)
+		oldToken := f.newStandingToken(3 * time.Minute)
 		var mounted atomic.Pointer[string]
-		mounted.Store(&text)
-		expiring := nw.joinManyWithToken(1, 1, text, f)[0]
-		renewed := nw.joinManyWithToken(2, 1, text, f, func(tn *testNode) {
+		mounted.Store(&oldToken)
+		expiring := nw.joinManyWithToken(1, 1, oldToken, f)[0]
+		renewed := nw.joinManyWithToken(2, 1, oldToken, f, func(tn *testNode) {
 			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
 		})[0]
 		nodes := []*testNode{f, expiring, renewed}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		expiringStream, renewedStream := expiring.openStream(f), renewed.openStream(f)
 		id := renewed.ID()
+
+		// One pod gets a new token before the first one expires.
 		nw.advance(2 * time.Minute)
-		secret := f.newStandingToken(time.Hour)
-		mounted.Store(&secret)
+		newToken := f.newStandingToken(time.Hour)
+		mounted.Store(&newToken)
 		nw.advance(90 * time.Second)
 		if _, until := renewed.membershipPeriod(); until < time.Now().Add(time.Hour).Unix() {
 			t.Errorf("the membership still ends at %s", time.Unix(until, 0))
 		}
-		late, err := nw.joinWithToken(3, text, f)
+		late, err := nw.joinWithToken(3, oldToken, f)
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("joining with the expired token: got %v, want ErrRefused", err)
 		}
@@ -219,6 +230,8 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 			t.Errorf("the renewal ended a stream: %v", <-renewedStream)
 		}
 		nw.waitForAlivePeers(time.Second, nodes, 2)
+
+		// The other pod's membership ends, once the tolerance for clock differences has passed.
 		nw.advance(7 * time.Minute)
 		if len(expiringStream) == 0 || !allInState(peerStates([]*testNode{f, renewed}, expiring), view.Evicted) {
 			t.Errorf("after its membership has ended, peers see the pod as %v; want evicted, with its stream closed",
@@ -232,12 +245,14 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 		if renewed.ID() != id || !seesAlive(f, renewed) || !seesAlive(renewed, f) {
 			t.Error("the renewed pod has changed its ID or is not alive")
 		}
-		if err := late.joinVia(secret, renewed); err != nil {
+		if err := late.joinVia(newToken, renewed); err != nil {
 			t.Errorf("joining with the newer token: %v", err)
 		}
+
+		// The expired pod returns with the new token.
 		id = expiring.ID()
 		expiring.stop()
-		if err := expiring.startWith(context.Background(), Options{Token: secret}); err != nil {
+		if err := expiring.startWith(context.Background(), Options{Token: newToken}); err != nil {
 			t.Fatal(err)
 		}
 		testutil.NoError(t, expiring.Membership())
@@ -276,7 +291,8 @@ func (tn *testNode) membershipPeriod() (from, until int64) {
 	return s.MemberFrom, s.MemberUntil
 }
 
-// Ignoring either restriction would admit more nodes than the caller intended.
+// A standing token cannot be limited to a number of uses or to one node. Nominate refuses both, because ignoring either
+// would admit more nodes than the caller intended.
 func TestStandingTokenRejectsRestrictions(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()

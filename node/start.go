@@ -43,21 +43,24 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	}
 	go func() { _ = n.Run(context.WithoutCancel(ctx)) }() // Close returns its error
 	if err := n.enter(ctx); err != nil {
-		if ended := n.Close(); ended != nil {
-			return nil, ended // the cause of err
+		if closeErr := n.Close(); closeErr != nil {
+			return nil, closeErr // the node has failed, and err is only the consequence
 		}
 		return nil, fmt.Errorf("start node: %w", err)
 	}
 	return n, nil
 }
 
-// warnIgnoredFile names the settings in g2g.toml that the program has neither loaded nor overridden.
-// The name does not count, because its default changes with the host.
+// warnIgnoredFile logs the settings in g2g.toml that the program has neither loaded nor overridden. It skips the setting
+// "name", because its default changes with the host. It logs nothing if the file cannot be read, or if the program has a
+// Reloader.
 func (n *Node) warnIgnoredFile(cfg Config) {
 	file, err := config.Load(n.dir.Path(), func(string) string { return "" }, nil)
-	used, defaults := config.Loaded{Config: cfg}.Entries(), config.Loaded{Config: config.Default()}.Entries()
+	used := config.Loaded{Config: cfg}.Entries()
+	defaults := config.Loaded{Config: config.Default()}.Entries()
 	var ignored []string
 	for i, e := range file.Entries() {
+		// A setting is ignored if the file's value is not in use, and the program has left it at the default.
 		if err == nil && e.Key != "name" && e.Value != used[i].Value && used[i].Value == defaults[i].Value {
 			ignored = append(ignored, e.Key)
 		}
@@ -67,6 +70,7 @@ func (n *Node) warnIgnoredFile(cfg Config) {
 	}
 }
 
+// setUp calls Options.Setup, if it is set, and turns a panic into an error.
 func (n *Node) setUp() (err error) {
 	if n.opt.Setup == nil {
 		return nil
@@ -75,7 +79,8 @@ func (n *Node) setUp() (err error) {
 	return n.opt.Setup(n)
 }
 
-// enter waits until the node runs, and then applies Options.Token.
+// enter waits until the node runs, and then applies Options.Token. Without a token, it fails if the node is not a member,
+// unless Options.Unjoined is set.
 func (n *Node) enter(ctx context.Context) error {
 	select {
 	case <-n.life.Ready:

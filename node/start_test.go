@@ -27,16 +27,18 @@ func TestStart(t *testing.T) {
 		if err := a.startWith(ctx, Options{Found: "x", Token: "y"}); !errors.Is(err, ErrInvalid) {
 			t.Errorf("Start with both Found and Token: got %v, want ErrInvalid", err)
 		}
-		for what, set := range map[string]func(*Node) error{
+
+		// An error or a panic in Setup fails Start.
+		for wantText, setup := range map[string]func(*Node) error{
 			"no set-up":                    func(*Node) error { return errors.New("no set-up") },
 			"Options.Setup panicked: boom": func(*Node) error { panic("boom") },
 		} {
-			if err := a.startWith(ctx, Options{Found: "forest", Setup: set}); err == nil || !strings.Contains(err.Error(), what) {
-				t.Errorf("got %v, want %s", err, what)
+			if err := a.startWith(ctx, Options{Found: "forest", Setup: setup}); err == nil || !strings.Contains(err.Error(), wantText) {
+				t.Errorf("got %v, want %s", err, wantText)
 			}
 		}
-		var early *Node
-		if err := a.startWith(ctx, Options{Found: "forest", Setup: func(n *Node) error { early = n; return nil }}); err != nil || early != a.Node {
+		var fromSetup *Node
+		if err := a.startWith(ctx, Options{Found: "forest", Setup: func(n *Node) error { fromSetup = n; return nil }}); err != nil || fromSetup != a.Node {
 			t.Fatalf("Start: got %v, want success with the node that Setup received", err)
 		}
 		token := a.newToken(NominateRequest{}).Reveal()
@@ -47,6 +49,8 @@ func TestStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
+
+		// A member resumes its membership, whatever the options say about joining or founding.
 		for _, opt := range []Options{{}, {Token: token}, {Found: "forest"}} {
 			if err := b.Close(); err != nil {
 				t.Error(err)
@@ -89,6 +93,8 @@ func TestStartWaitsForTheAcceptor(t *testing.T) {
 		if !regexp.MustCompile(`"after":"[2-4](\.\d+)?s"`).MatchString(log.String()) {
 			t.Errorf("the log does not give the time until the next attempt: %s", log.String())
 		}
+
+		// Without a deadline, Start succeeds when the acceptor returns a minute later.
 		started := make(chan error, 1)
 		go func() { started <- b.startWith(context.Background(), Options{Token: token}) }()
 		nw.advance(time.Minute)
@@ -146,7 +152,8 @@ func TestCloseInterruptsAWaitingStart(t *testing.T) {
 		a, b := nw.startFounder(), nw.newNode(1)
 		token := a.newToken(NominateRequest{}).Reveal()
 		a.stop()
-		opened, started := make(chan *Node, 1), make(chan error, 1)
+		opened := make(chan *Node, 1)
+		started := make(chan error, 1)
 		go func() {
 			started <- b.startWith(context.Background(), Options{Token: token, Setup: func(n *Node) error {
 				if _, err := n.Join(context.Background(), Token{}, "10.0.0.1:1"); !errors.Is(err, ErrInvalid) {

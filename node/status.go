@@ -29,7 +29,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	}
 	m, err := n.self.Require()
 	if errors.Is(err, ErrNoNetwork) {
-		return p, nil
+		return p, nil // a node that has not joined has no gossip state to add
 	}
 	if err != nil {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
@@ -51,6 +51,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 			p.Leaves[peer.ID] = leaf
 		}
 	}
+	// Package monitor sets this value to have the backends of the routes tested now.
 	if ctx.Value(linked.ConfirmBackends{}) != nil {
 		p.Routes = n.services.ConfirmBackends(ctx)
 	}
@@ -74,37 +75,39 @@ func (n *Node) Counters() []admin.Counter {
 		return out
 	}
 	verified := m.Gate.Counts()
-	t := m.Registry.Traffic()
+	traffic := m.Registry.Traffic()
 	out = append(out,
 		admin.Counter{Name: "contacts_verified", Value: verified.Contacts},
 		admin.Counter{Name: "contacts_known", Value: verified.Known},
 		admin.Counter{Name: "chains_verified", Value: verified.Chains},
-		admin.Counter{Name: "handshakes_dialled", Value: t.Dialled},
-		admin.Counter{Name: "handshakes_accepted", Value: t.Accepted},
-		admin.Counter{Name: "handshakes_failed", Value: t.Failed},
+		admin.Counter{Name: "handshakes_dialled", Value: traffic.Dialled},
+		admin.Counter{Name: "handshakes_accepted", Value: traffic.Accepted},
+		admin.Counter{Name: "handshakes_failed", Value: traffic.Failed},
 	)
-	out = append(out, flowCounters("handshake", t.Handshake)...)
-	out = append(out, flowCounters("socket", t.Socket)...)
-	for _, m := range t.Methods {
-		out = append(out, callCounters("asked", m.Method, m.Asked)...)
-		out = append(out, callCounters("answered", m.Method, m.Answered)...)
+	out = append(out, flowCounters("handshake", traffic.Handshake)...)
+	out = append(out, flowCounters("socket", traffic.Socket)...)
+	for _, method := range traffic.Methods {
+		out = append(out, callCounters("asked", method.Method, method.Asked)...)
+		out = append(out, callCounters("answered", method.Method, method.Answered)...)
 	}
 	return out
 }
 
-func flowCounters(what string, f transport.Flow) []admin.Counter {
+// flowCounters returns the read and write counters of f, with names that start with prefix.
+func flowCounters(prefix string, f transport.Flow) []admin.Counter {
 	return []admin.Counter{
-		{Name: what + "_reads", Value: f.Reads},
-		{Name: what + "_read_bytes", Value: f.Read},
-		{Name: what + "_writes", Value: f.Writes},
-		{Name: what + "_written_bytes", Value: f.Written},
+		{Name: prefix + "_reads", Value: f.Reads},
+		{Name: prefix + "_read_bytes", Value: f.Read},
+		{Name: prefix + "_writes", Value: f.Writes},
+		{Name: prefix + "_written_bytes", Value: f.Written},
 	}
 }
 
-func callCounters(what, method string, c transport.Calls) []admin.Counter {
+// callCounters returns the call and byte counters of one gRPC method, with names that start with prefix.
+func callCounters(prefix, method string, c transport.Calls) []admin.Counter {
 	return []admin.Counter{
-		{Name: what, Method: method, Value: c.Count},
-		{Name: what + "_sent_bytes", Method: method, Value: c.Sent},
-		{Name: what + "_received_bytes", Method: method, Value: c.Received},
+		{Name: prefix, Method: method, Value: c.Count},
+		{Name: prefix + "_sent_bytes", Method: method, Value: c.Sent},
+		{Name: prefix + "_received_bytes", Method: method, Value: c.Received},
 	}
 }

@@ -19,20 +19,20 @@ func TestForwardWithTags(t *testing.T) {
 		b0, b1 := nw.backend(), nw.backend()
 		n0 := nw.startFounder(routing(b0), func(tn *testNode) { tn.cfg.Tags = []string{"zone=us"} })
 		n1 := nw.joinServer(1, n0, routing(b1))
-		own := nw.joinServer(2, n0, func(tn *testNode) {
+		caller := nw.joinServer(2, n0, func(tn *testNode) {
 			local(tn)
 			tn.cfg.Forwards = []config.Passage{{Service: backendName + "?zone=eu", Address: "127.0.0.1:0", Pick: config.PickOrder}}
 		})
-		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(own.Serving(backendName)) == 2 })
-		conn := nw.dialForward(own.Info().Forwards[0])
-		call := func(id string) error { _, err := ask(context.Background(), conn, say, id); return err }
+		nw.waitFor(10*time.Second, "both are in the order", func() bool { return len(caller.Serving(backendName)) == 2 })
+		conn := nw.dialForward(caller.Info().Forwards[0])
+		call := func(request string) error { _, err := ask(context.Background(), conn, say, request); return err }
 		if err := call("nobody"); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), backendName+"?zone=eu") {
 			t.Errorf("call without a matching provider: got %v, want Unavailable that names the tags", err)
 		}
 		if err := n1.SetTags(context.Background(), map[string]string{"zone": "eu"}); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(time.Second, "one provider matches", func() bool { return len(own.Serving(backendName+"?zone=eu")) == 1 })
+		nw.waitFor(time.Second, "one provider matches", func() bool { return len(caller.Serving(backendName+"?zone=eu")) == 1 })
 		for range 5 {
 			if err := call("one"); err != nil {
 				t.Error(err)
@@ -42,7 +42,7 @@ func TestForwardWithTags(t *testing.T) {
 			t.Errorf("the backends got %v and %v, want all 5 calls at the second", b0.all(), b1.all())
 		}
 		_ = conn.Close()
-		stopAll([]*testNode{own, n0, n1})
+		stopAll([]*testNode{caller, n0, n1})
 		b0.close()
 		b1.close()
 	})

@@ -50,27 +50,27 @@ func TestTokenUsedAgainByTheSameNode(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		token := f.newToken(gossip.NominateRequest{Life: time.Minute})
 		joiner := nw.unauthenticatedAttacker("10.0.9.1", f)
-		again := func(at *testNode) {
+		claimAt := func(at *testNode) {
 			t.Helper()
 			if err := joiner.claimAt(at.Info().Register, token, joiner.contact()); err != nil {
 				t.Errorf("claim at %s: %v", at.name, err)
 			}
 		}
-		again(f)
+		claimAt(f)
 		nw.settle()
-		check := expectUnchanged(f, n1)
-		again(f)
-		again(n1)
-		check()
+		checkUnchanged := expectUnchanged(f, n1)
+		claimAt(f)
+		claimAt(n1)
+		checkUnchanged()
 		if n := f.nomination(token.ID()); n.Used != 1 || len(n.Users) != 1 || n.Users[0].Joiner != joiner.ID() {
 			t.Errorf("got nomination %+v, want one use, by the joiner", n)
 		}
 		nw.advance(2 * time.Minute) // the token expires
-		again(f)
+		claimAt(f)
 		if _, err := f.Revoke(context.Background(), token.ID().String()); err != nil {
 			t.Fatal(err)
 		}
-		again(n1)
+		claimAt(n1)
 		if n := len(f.savedClaims()); n != 2 { // including n1's own
 			t.Errorf("got %d saved claims, want 2", n)
 		}
@@ -95,14 +95,14 @@ func TestTokenUsedAtOnceAtTwoAcceptors(t *testing.T) {
 			}
 			go join(winner, n1)
 			go join(loser, n2)
-			one, two := <-errs, <-errs
-			if loser.Info().Member {
+			firstErr, secondErr := <-errs, <-errs
+			if loser.Info().Member { // either joiner can win
 				winner, loser = loser, winner
 			}
-			err := errors.Join(one, two)
+			err := errors.Join(firstErr, secondErr)
 			reason := fmt.Sprintf("the token is used up: 1 of 1, last by %s", winner.ID())
-			if (one == nil) == (two == nil) || !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), reason) {
-				t.Errorf("round %d: the joins returned %v and %v, want one success and one refusal", round, one, two)
+			if (firstErr == nil) == (secondErr == nil) || !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), reason) {
+				t.Errorf("round %d: the joins returned %v and %v, want one success and one refusal", round, firstErr, secondErr)
 			}
 			if n := f.nomination(token.ID()); n.Used != 1 || n.Version != 2 || !winner.isMemberOnDisk() || loser.isMemberOnDisk() {
 				t.Errorf("round %d: got %d uses and version %d, want 1 and 2, with only the winner saved as a member",
@@ -127,7 +127,7 @@ func TestTokenRefusals(t *testing.T) {
 		revoked := f.newToken(gossip.NominateRequest{})
 		client := f.newToken(gossip.NominateRequest{Mode: pki.Client})
 		server := f.newToken(gossip.NominateRequest{})
-		strict := f.newToken(gossip.NominateRequest{For: rightful})
+		forOtherNode := f.newToken(gossip.NominateRequest{For: rightful})
 		client.Mode, server.Mode = pki.Server, pki.Client // a holder can alter its copy of a token
 		nw.advance(2 * time.Minute)
 		if _, err := f.Revoke(context.Background(), revoked.ID().String()); err != nil {
@@ -142,7 +142,7 @@ func TestTokenRefusals(t *testing.T) {
 			{revoked, "the token was revoked 5s ago"},
 			{client, "the token admits in client mode, server mode was asked for"},
 			{server, "the token admits in server mode, client mode was asked for"},
-			{strict, fmt.Sprintf("the token is for node %s, not for %s", rightful, thief.ID())},
+			{forOtherNode, fmt.Sprintf("the token is for node %s, not for %s", rightful, thief.ID())},
 		} {
 			thief.expectJoinRefused(c.token, "", c.reason, f, n1)
 			thief.expectJoinRefused(c.token, n1.Info().Register, c.reason, f, n1)
@@ -164,6 +164,8 @@ func TestTokenOfAnotherNetwork(t *testing.T) {
 		thief := nw.startUnjoined(2)
 		token := other.newToken(gossip.NominateRequest{})
 		thief.expectJoinRefused(token, f.Info().Register, fmt.Sprintf("at %s: register: node %s is a member of another network", f.Info().Register, f.ID()), f, other)
+
+		// Alter the token to name this network, and then also to name the acceptor as its nominator.
 		token.Network = f.genesis().Network().Pin()
 		thief.expectJoinRefused(token, f.Info().Register, pki.ErrUniform, f, other)
 		token.Nominator = f.ID().Pin()

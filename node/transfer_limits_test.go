@@ -18,7 +18,10 @@ func TestReplicationResumesSoonAfterALongLoad(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, n}, 1)
 		f.loadSamples(1, 100, 0)
 		nw.waitForSamples(time.Minute, []*testNode{f, n}, 100)
-		more, done := make(chan struct{}), make(chan error, 1)
+
+		// n starts to load one sample, and the load then blocks for 20 minutes while f gains 100 more.
+		finishLoad := make(chan struct{})
+		done := make(chan error, 1)
 		go func() {
 			first := true
 			_, err := n.LoadData(context.Background(), func() ([][]float32, bool, error) {
@@ -26,7 +29,7 @@ func TestReplicationResumesSoonAfterALongLoad(t *testing.T) {
 					first = false
 					return [][]float32{make([]float32, 50)}, true, nil
 				}
-				<-more
+				<-finishLoad
 				return nil, false, nil
 			})
 			done <- err
@@ -34,14 +37,14 @@ func TestReplicationResumesSoonAfterALongLoad(t *testing.T) {
 		nw.advance(time.Second)
 		f.loadSamples(2, 100, 0)
 		nw.advance(20 * time.Minute)
-		before, _ := n.dataRates()
-		close(more)
+		fetchRate, _ := n.dataRates()
+		close(finishLoad)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if took := nw.waitForSamples(time.Hour, []*testNode{f, n}, 201); took > 70*time.Second || before > 0 {
+		if took := nw.waitForSamples(time.Hour, []*testNode{f, n}, 201); took > 70*time.Second || fetchRate > 0 {
 			t.Errorf("the samples arrived %s after the load, and %d B/s were fetched during it; want at most 70s and 0",
-				took, before)
+				took, fetchRate)
 		}
 		stopAll([]*testNode{f, n})
 	})

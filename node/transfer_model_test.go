@@ -27,8 +27,8 @@ type itemSet struct {
 	mu       sync.Mutex
 	items    map[string]bool
 	moves    bool
-	hashed   bool
-	released int
+	hashed   bool // whether program publishes a content hash for it
+	released int  // how many items it has deleted after a move
 }
 
 func (s *itemSet) list() []string {
@@ -71,7 +71,8 @@ func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
 	}
 }
 
-// program makes a node exchange items, and publish a data signature that never changes.
+// program configures a node to replicate items, and to publish a constant data signature with the given mean every second.
+// For an itemSet with hashed set, it also publishes a content hash that follows the number of items. log may be nil.
 func program(mean float64, items Items, log *slog.Logger) func(*testNode) {
 	return func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
@@ -95,7 +96,8 @@ func program(mean float64, items Items, log *slog.Logger) func(*testNode) {
 
 // disturb crashes or partitions a random node for a while.
 func (nw *testNetwork) disturb(random *rand.Rand, nodes []*testNode) {
-	n, outage := nodes[random.IntN(len(nodes))], time.Duration(random.IntN(8000))*time.Millisecond
+	n := nodes[random.IntN(len(nodes))]
+	outage := time.Duration(random.IntN(8000)) * time.Millisecond
 	if random.IntN(2) == 0 {
 		n.kill()
 		nw.advance(outage)
@@ -132,13 +134,13 @@ func TestMovedItemsSurvive(t *testing.T) {
 				nw.disturb(random, nodes)
 			}
 			stopAll(nodes)
-			left, moved := map[string]bool{}, 0
+			surviving, moved := map[string]bool{}, 0
 			for _, s := range sets {
-				maps.Copy(left, s.items)
+				maps.Copy(surviving, s.items)
 				moved += s.released
 			}
-			if len(left) != 150 || moved < 150 {
-				t.Errorf("seed %d: %d of 150 items are left after %d moves", seed, len(left), moved)
+			if len(surviving) != 150 || moved < 150 {
+				t.Errorf("seed %d: %d of 150 items are left after %d moves", seed, len(surviving), moved)
 			}
 		})
 	}
@@ -195,22 +197,22 @@ func TestLargeItems(t *testing.T) {
 	})
 }
 
-// Both nodes report an Offer that fails or hangs, and the receiver pays for the attempts.
+// An Offer fails or hangs. Both nodes log that once, and the attempts count against the receiver's data.rate.
 func TestFailedOffersAreReported(t *testing.T) {
 	for want, items := range map[string]*fakeItems{
 		"the index is corrupt": {offer: func([]byte, int) ([][]byte, error) { return nil, errors.New("the index is corrupt") }},
-		"deadline exceeded":    {},
+		"deadline exceeded":    {}, // without an offer function, Offer hangs
 	} {
 		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-			var sender, receiver syncBuffer
-			f := nw.startFounder(program(0, items, slog.New(slog.NewTextHandler(&sender, nil))))
+			var senderLog, receiverLog syncBuffer
+			f := nw.startFounder(program(0, items, slog.New(slog.NewTextHandler(&senderLog, nil))))
 			n := nw.joinServer(1, f, func(tn *testNode) {
-				program(1, &itemSet{}, slog.New(slog.NewTextHandler(&receiver, nil)))(tn)
+				program(1, &itemSet{}, slog.New(slog.NewTextHandler(&receiverLog, nil)))(tn)
 				tn.cfg.Data.Rate = 1 << 10
 			})
-			nw.waitFor(time.Minute, "the receiver warns", func() bool { return receiver.count(want) > 0 })
+			nw.waitFor(time.Minute, "the receiver warns", func() bool { return receiverLog.count(want) > 0 })
 			nw.advance(10 * time.Second)
-			if sender.count("data to a peer") != 1 || receiver.count(want) != 1 {
+			if senderLog.count("data to a peer") != 1 || receiverLog.count(want) != 1 {
 				t.Errorf("%s: each node should warn once", want)
 			}
 			if left := n.replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
@@ -225,24 +227,25 @@ func TestFailedOffersAreReported(t *testing.T) {
 func TestPurgeData(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		ctx, f := context.Background(), nw.startFounder()
+		ctx := context.Background()
+		f := nw.startFounder()
 		retired, away := nw.joinServer(1, f), nw.joinServer(2, f)
-		local := nw.joinServer(3, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
-		id := retired.ID()
+		nonReplicating := nw.joinServer(3, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 })
+		retiredID := retired.ID()
 		retired.loadSamples(1, 30, 0)
 		f.loadSamples(2, 10, 0)
 		nw.waitForSamples(time.Minute, []*testNode{f, retired, away}, 40)
-		for _, origin := range []ID{id, f.ID()} {
+		for _, origin := range []ID{retiredID, f.ID()} {
 			if _, err := f.PurgeData(ctx, origin); !errors.Is(err, ErrInvalid) {
 				t.Errorf("purging a running node: got %v, want ErrInvalid", err)
 			}
 		}
 		stopAll([]*testNode{retired, away})
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, local}, 1)
-		if _, err := local.PurgeData(ctx, id); !errors.Is(err, ErrInvalid) {
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, nonReplicating}, 1)
+		if _, err := nonReplicating.PurgeData(ctx, retiredID); !errors.Is(err, ErrInvalid) {
 			t.Errorf("purging on a node that does not replicate: got %v, want ErrInvalid", err)
 		}
-		if removed, err := f.PurgeData(ctx, id); removed != 30 || err != nil {
+		if removed, err := f.PurgeData(ctx, retiredID); removed != 30 || err != nil {
 			t.Errorf("PurgeData = %d, %v; want 30 samples removed", removed, err)
 		}
 		away.start()
@@ -254,9 +257,9 @@ func TestPurgeData(t *testing.T) {
 			t.Error(err)
 		}
 		nw.waitFor(time.Minute, "the evicted node refuses to purge", func() bool {
-			_, err := away.PurgeData(ctx, id)
+			_, err := away.PurgeData(ctx, retiredID)
 			return errors.Is(err, ErrRefused)
 		})
-		stopAll([]*testNode{f, away, local})
+		stopAll([]*testNode{f, away, nonReplicating})
 	})
 }

@@ -37,14 +37,15 @@ func TestSamplesConverge(t *testing.T) {
 		for i, n := range nodes {
 			n.loadSamples(uint64(i+1), 500, float32(i))
 		}
-		t.Log(nw.waitFor(time.Minute, "every node has all samples", func() bool {
+		took := nw.waitFor(time.Minute, "every node has all samples", func() bool {
 			for _, n := range nodes {
 				if n.sampleCount() != 2000 {
 					return false
 				}
 			}
 			return true
-		}))
+		})
+		t.Log(took)
 		nw.advance(time.Minute)
 		for _, n := range nodes {
 			if fetched, sent := n.dataRates(); fetched+sent > 2000 {
@@ -64,10 +65,12 @@ func TestFewNewSamplesSpread(t *testing.T) {
 		nodes := []*testNode{f, nw.joinServer(1, f), nw.joinServer(2, f)}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		f.loadSamples(1, 8000, 0)
-		t.Log(nw.waitForSamples(2*time.Minute, nodes, 8000))
+		took := nw.waitForSamples(2*time.Minute, nodes, 8000)
+		t.Log(took)
 		nw.advance(5 * time.Minute)
 		nodes[1].loadSamples(2, 3, 0)
-		t.Log(nw.waitForSamples(time.Minute, nodes, 8003))
+		took = nw.waitForSamples(time.Minute, nodes, 8003)
+		t.Log(took)
 		if got := f.eventDetails(gossip.KindDiffering); len(got) == 0 {
 			t.Error("no event reports that the data differs")
 		}
@@ -75,12 +78,15 @@ func TestFewNewSamplesSpread(t *testing.T) {
 		if got := nodes[2].eventDetails(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
 			t.Errorf("got events %q, want the first to report the fetched samples", got)
 		}
+
+		// Both origins delete the samples that they loaded.
 		for _, n := range []*testNode{f, nodes[1]} {
 			if _, err := n.Node.dir.Samples().Clear(time.Now(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
-		t.Log(nw.waitForSamples(2*time.Minute, nodes, 0))
+		took = nw.waitForSamples(2*time.Minute, nodes, 0)
+		t.Log(took)
 		stopAll(nodes)
 	})
 }
@@ -102,17 +108,18 @@ func TestDataRate(t *testing.T) {
 		if givers := f.givers(); len(givers) > 0 {
 			t.Errorf("the founder would fetch from %v, want nobody", givers)
 		}
-		slow := n.cfg
-		slow.Data.Rate = 10 << 10
-		n.reload(slow)
+		cfg := n.cfg
+		cfg.Data.Rate = 10 << 10
+		n.reload(cfg)
 		nw.waitFor(time.Minute, "some samples have arrived", func() bool { return n.sampleCount() > 10 })
 		before := n.sampleCount()
 		nw.advance(20 * time.Second)
+		// 200 bytes per sample, over 20 seconds.
 		if got := (n.sampleCount() - before) * 200 / 20; got < 3<<10 || got > 13<<10 {
 			t.Errorf("the node fetches %d B/s, want 3 to 13 KiB/s at a limit of 10", got)
 		}
-		slow.Data.Rate = 0
-		n.reload(slow)
+		cfg.Data.Rate = 0
+		n.reload(cfg)
 		nw.advance(5 * time.Second)
 		before = n.sampleCount()
 		nw.advance(time.Minute)
@@ -234,15 +241,16 @@ func TestHostileDataSender(t *testing.T) {
 	for what, c := range map[string]struct {
 		offer     func([]byte, int) ([][]byte, error)
 		most      int64 // requests per node in the two minutes after the others have converged
-		misbehave bool
+		misbehave bool  // whether the peer is reported as misbehaving
 	}{
 		"garbage":           {func([]byte, int) ([][]byte, error) { return [][]byte{[]byte("garbage")}, nil }, 0, true},
 		"NaN":               {func([]byte, int) ([][]byte, error) { return [][]byte{item(1, nan...)}, nil }, 0, true},
 		"another dimension": {func([]byte, int) ([][]byte, error) { return [][]byte{item(1, 1, 2, 3)}, nil }, 0, true},
+		// Each response holds only an end marker (item type 3) with a new cursor, and no sample.
 		"no end": {func([]byte, int) ([][]byte, error) {
 			return [][]byte{binary.BigEndian.AppendUint64([]byte{3}, ends.Add(1))}, nil
 		}, 8 * 200, false},
-		"no answer": {nil, 8, false},
+		"no answer": {nil, 8, false}, // without an offer function, Offer hangs
 		"a panic":   {func([]byte, int) ([][]byte, error) { panic("in the program") }, 8, false},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -250,8 +258,8 @@ func TestHostileDataSender(t *testing.T) {
 				f := nw.startFounder()
 				n := nw.joinServer(1, f)
 				items := &fakeItems{offer: c.offer}
-				bad := nw.joinWithItems(2, f, items)
-				nw.waitForAlivePeers(time.Minute, []*testNode{f, n, bad}, 2)
+				hostile := nw.joinWithItems(2, f, items)
+				nw.waitForAlivePeers(time.Minute, []*testNode{f, n, hostile}, 2)
 				f.loadSamples(1, 500, 0)
 				n.loadSamples(2, 500, 1)
 				nw.waitForSamples(time.Minute, []*testNode{f, n}, 1000)
@@ -269,14 +277,14 @@ func TestHostileDataSender(t *testing.T) {
 				if f.sampleCount() != 1000 || n.sampleCount() != 1000 {
 					t.Errorf("the honest nodes have %d and %d samples, want 1000 each", f.sampleCount(), n.sampleCount())
 				}
-				stopAll([]*testNode{f, n, bad})
+				stopAll([]*testNode{f, n, hostile})
 			})
 		})
 	}
 }
 
-// A peer publishes a very different data signature, but has nothing new. While another peer is due, at most every
-// second transfer goes to it.
+// A peer publishes a very different data signature, but has nothing new. It does not starve replication between the honest
+// nodes: 3,000 samples arrive within 15 s, and the lying peer gets at most 20 requests meanwhile.
 func TestFalseSignatureAttractsLittle(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -301,7 +309,9 @@ func TestHostileDataRequester(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		items := &fakeItems{offer: func(_ []byte, room int) ([][]byte, error) { return [][]byte{make([]byte, room-4)}, nil }}
 		f := nw.startFounderWithItems(items)
-		asks := func(a *attacker, have, room int) (gossippb.Gossip_TransferClient, int, error) {
+		// request starts a transfer with a Have of the given length and the capacity room. It returns the stream, and the
+		// number of item bytes in the first response.
+		request := func(a *attacker, have, room int) (gossippb.Gossip_TransferClient, int, error) {
 			stream, err := a.gossip(f).Transfer(context.Background())
 			if err == nil {
 				err = stream.Send(&gossippb.TransferRequest{Have: make([]byte, have), Room: uint32(room)})
@@ -317,18 +327,22 @@ func TestHostileDataRequester(t *testing.T) {
 			members = append(members, nw.admittedAttacker(ip, f, pki.Server))
 		}
 		a := members[0]
+
+		// Requests beyond the limits are invalid.
 		for _, c := range []struct{ have, room int }{{transport.MaxHave + 1, 100}, {0, transfers.MaxBulk + 1}, {0, -1}} {
-			if _, _, err := asks(a, c.have, c.room); status.Code(err) != codes.InvalidArgument {
+			if _, _, err := request(a, c.have, c.room); status.Code(err) != codes.InvalidArgument {
 				t.Errorf("request %+v: got %v, want InvalidArgument", c, err)
 			}
 		}
 		nw.advance(time.Second)
-		for i, m := range members { // each holds a call open
-			if _, _, err := asks(m, 0, 100); i < replication.MaxSending && err != nil || i >= replication.MaxSending && status.Code(err) != codes.ResourceExhausted {
+
+		// Each member holds a call open, until the sender's slots are used up.
+		for i, m := range members {
+			if _, _, err := request(m, 0, 100); i < replication.MaxSending && err != nil || i >= replication.MaxSending && status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("call %d: got %v, want success for the first %d and then ResourceExhausted",
 					i+1, err, replication.MaxSending)
 			}
-			if _, _, err := asks(a, 0, 100); status.Code(err) != codes.ResourceExhausted {
+			if _, _, err := request(a, 0, 100); status.Code(err) != codes.ResourceExhausted {
 				t.Errorf("a second call of one member: got %v, want ResourceExhausted", err)
 			}
 		}
@@ -336,8 +350,10 @@ func TestHostileDataRequester(t *testing.T) {
 		if items.accepted.Load() > 0 {
 			t.Error("Accepted was called for items that nobody acknowledged")
 		}
+
+		// The unacknowledged transfers have timed out. Only an acknowledgment makes the node call Accepted.
 		for i, accepted := range []bool{false, true} {
-			stream, _, err := asks(members[4], 0, 100)
+			stream, _, err := request(members[4], 0, 100)
 			if err != nil {
 				t.Fatalf("the transfer slots were not released: %v", err)
 			}
@@ -350,9 +366,11 @@ func TestHostileDataRequester(t *testing.T) {
 					accepted, items.accepted.Load(), i)
 			}
 		}
+
+		// One member fetches as fast as it can. It may get 30 s of data.rate, and 2 s more for the burst.
 		got, start := 0, time.Now()
 		for time.Since(start) < 30*time.Second { // as fast as it can
-			stream, n, err := asks(a, 0, transport.MaxRoom)
+			stream, n, err := request(a, 0, transport.MaxRoom)
 			got += n
 			if err == nil {
 				_ = stream.CloseSend()
@@ -397,10 +415,16 @@ func TestDataSenderSendsTooMuch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
 		for _, c := range []struct {
-			size, taken int
-			why         string
-		}{{100, 1, ""}, {1001, 0, "1001 bytes, more than the requested maximum of 1000"}, {transport.MaxMessage, 0, "larger than max"}} {
-			sender, requester := nw.admittedAttacker("10.0.9.1", f, pki.Server), nw.admittedAttacker("10.0.9.2", f, pki.Server)
+			size  int    // of each response; the request allows 1,000 bytes
+			taken int    // how many responses are accepted
+			why   string // part of the error; empty for success
+		}{
+			{100, 1, ""},
+			{1001, 0, "1001 bytes, more than the requested maximum of 1000"},
+			{transport.MaxMessage, 0, "larger than max"},
+		} {
+			sender := nw.admittedAttacker("10.0.9.1", f, pki.Server)
+			requester := nw.admittedAttacker("10.0.9.2", f, pki.Server)
 			e := &endlessSender{size: c.size, ended: make(chan error, 1)}
 			conn, err := requester.pool.Conn(sender.ID(), []string{sender.serveGossip(e)})
 			if err != nil {
@@ -408,7 +432,8 @@ func TestDataSenderSendsTooMuch(t *testing.T) {
 			}
 			taken, start := 0, time.Now()
 			err = transport.AskTransfer(context.Background(), conn, nil, 1000, func([][]byte) error { taken++; return nil })
-			if c.why == "" && err != nil || c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why)) || taken != c.taken {
+			wrongError := (c.why == "" && err != nil) || (c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why)))
+			if wrongError || taken != c.taken {
 				t.Errorf("responses of %d bytes: accepted %d with error %v, want %d with %q", c.size, taken, err, c.taken, c.why)
 			}
 			<-e.ended
@@ -424,18 +449,18 @@ func TestDataSenderSendsTooMuch(t *testing.T) {
 func TestItemsThatPanic(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		give := func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }
-		peers := &fakeItems{offer: give}
-		good := nw.joinWithItems(1, f, peers)
+		offerOne := func([]byte, int) ([][]byte, error) { return [][]byte{{1}}, nil }
+		goodItems := &fakeItems{offer: offerOne}
+		good := nw.joinWithItems(1, f, goodItems)
 		var panics atomic.Int64
-		bad := nw.joinWithItems(2, f, &fakeItems{offer: give, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
+		panicking := nw.joinWithItems(2, f, &fakeItems{offer: offerOne, accept: func([][]byte) (int, error) { panics.Add(1); panic("in the program") }})
 		nw.waitFor(time.Minute, "Accept has been called", func() bool { return panics.Load() > 0 })
 		nw.advance(10 * time.Second)
-		if got := bad.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
+		if got := panicking.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
 			t.Errorf("the peer is blamed: %q", got)
 		}
-		nw.waitForAlivePeers(time.Second, []*testNode{f, good, bad}, 2)
-		stopAll([]*testNode{f, good, bad})
+		nw.waitForAlivePeers(time.Second, []*testNode{f, good, panicking}, 2)
+		stopAll([]*testNode{f, good, panicking})
 	})
 }
 
@@ -505,12 +530,13 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 		nw.advance(time.Minute)
 		places[7] = []float32{52.0001, 13}
 		replace()
-		t.Log(nw.waitFor(time.Minute, "every node has the correction", func() bool {
+		took := nw.waitFor(time.Minute, "every node has the correction", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *testNode) bool {
 				all, err := n.Node.dir.Samples().Draw(rand.New(rand.NewPCG(1, 1)), len(places))
 				return err != nil || !slices.ContainsFunc(all, func(s []float32) bool { return s[0] == places[7][0] })
 			})
-		}))
+		})
+		t.Log(took)
 		stopAll(nodes)
 	})
 }
@@ -529,7 +555,8 @@ func TestReplaceWithAnotherDimensionSpreads(t *testing.T) {
 		if _, err := f.ReplaceData(context.Background(), func() ([][]float32, bool, error) { return [][]float32{{1, 2}, {3, 4}}, false, nil }); err != nil {
 			t.Fatal(err)
 		}
-		t.Log(nw.waitForSamples(time.Minute, nodes, 2))
+		took := nw.waitForSamples(time.Minute, nodes, 2)
+		t.Log(took)
 		for _, n := range nodes {
 			if got := n.eventDetails(gossip.KindMisbehaved); len(got) > 0 {
 				t.Errorf("%s reported misbehavior: %q", n.name, got)

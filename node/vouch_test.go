@@ -17,29 +17,29 @@ import (
 func TestVouchForADescendantOfAnEvictedMember(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		n2 := nw.joinServer(2, n1)
-		n3 := nw.joinServer(3, n2)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2, n3}, 3)
-		if err := f.Evict(context.Background(), n1.ID(), ""); err != nil {
+		evicted := nw.joinServer(1, f)
+		child := nw.joinServer(2, evicted)
+		grandchild := nw.joinServer(3, child)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, evicted, child, grandchild}, 3)
+		if err := f.Evict(context.Background(), evicted.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(10*time.Second, "the evicted member's child learns of the eviction", func() bool {
-			return strings.Contains(n2.gossipSnapshot().Evicted, "evicted")
+			return strings.Contains(child.gossipSnapshot().Evicted, "evicted")
 		})
-		if err := f.Vouch(context.Background(), n3.ID()); err != nil {
+		if err := f.Vouch(context.Background(), grandchild.ID()); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(time.Minute, "the grandchild is reinstated and knows it", func() bool {
-			return peerStates([]*testNode{f}, n3)[0] == view.Alive && n3.gossipSnapshot().Evicted == ""
+			return peerStates([]*testNode{f}, grandchild)[0] == view.Alive && grandchild.gossipSnapshot().Evicted == ""
 		})
-		if s := peerStates([]*testNode{f}, n2)[0]; s != view.Evicted {
+		if s := peerStates([]*testNode{f}, child)[0]; s != view.Evicted {
 			t.Errorf("its parent is %s, want evicted", s)
 		}
-		if err := n2.Evict(context.Background(), n3.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
+		if err := child.Evict(context.Background(), grandchild.ID(), ""); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("Evict by an evicted node: got %v, want ErrNotAbove", err)
 		}
-		stopAll([]*testNode{f, n1, n2, n3})
+		stopAll([]*testNode{f, evicted, child, grandchild})
 	})
 }
 
@@ -47,23 +47,23 @@ func TestVouchForADescendantOfAnEvictedMember(t *testing.T) {
 func TestEvictionCannotOverrideAHigherVouch(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		n1 := nw.joinServer(1, f)
-		n2 := nw.joinServer(2, n1)
-		nw.waitForAlivePeers(time.Minute, []*testNode{f, n1, n2}, 2)
+		parent := nw.joinServer(1, f)
+		child := nw.joinServer(2, parent)
+		nw.waitForAlivePeers(time.Minute, []*testNode{f, parent, child}, 2)
 		ctx := context.Background()
-		if err := n1.Evict(ctx, n2.ID(), ""); err != nil {
+		if err := parent.Evict(ctx, child.ID(), ""); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(10*time.Second, "the founder sees the eviction", func() bool {
-			return peerStates([]*testNode{f}, n2)[0] == view.Evicted
+			return peerStates([]*testNode{f}, child)[0] == view.Evicted
 		})
-		if err := f.Vouch(ctx, n2.ID()); err != nil {
+		if err := f.Vouch(ctx, child.ID()); err != nil {
 			t.Fatal(err)
 		}
-		nw.waitFor(time.Minute, "the member is reinstated", func() bool { return peerStates([]*testNode{n1}, n2)[0] == view.Alive })
-		if _, err := (adminBackend{n1.Node}).Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n2.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
+		nw.waitFor(time.Minute, "the member is reinstated", func() bool { return peerStates([]*testNode{parent}, child)[0] == view.Alive })
+		if _, err := (adminBackend{parent.Node}).Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: child.ID()}}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("evicting again after the founder's vouch: got %v, want ErrNotAbove", err)
 		}
-		stopAll([]*testNode{f, n1, n2})
+		stopAll([]*testNode{f, parent, child})
 	})
 }

@@ -23,8 +23,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// wire builds the subsystems and connects them to each other and to the event loop. A subsystem gets
-// what it needs from another as a function. If the other is built later, that is a closure.
+// wire builds the subsystems and connects them to each other and to the event loop. A subsystem gets what it needs from
+// another as a function. A function of a subsystem that is built later is wrapped in a closure, because the field of that
+// subsystem is still nil.
 func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
 	settings, opt := n.cfg.Load, n.opt
 	n.loop = driver.New(driver.Config{

@@ -28,8 +28,9 @@ type agingNetwork struct {
 	hosts    int // the last node number that was used
 }
 
-// TestTenYears replaces a machine twice a year. The nodes run for minutes at a time, and are stopped
-// in between. docs/internals/benchmarks.md states the bounds.
+// TestTenYears replaces one of five machines twice a year, for ten years. The nodes run for minutes at a time, and are
+// stopped in between. An evicted laptop stays refused, and a node's heap, disk, traffic and address cache stay within the
+// bounds that docs/internals/benchmarks.md states.
 func TestTenYears(t *testing.T) {
 	testenv.Long(t)
 	serial(t)
@@ -65,6 +66,7 @@ func TestTenYears(t *testing.T) {
 
 func (a *agingNetwork) nodes() []*testNode { return append(slices.Clone(a.machines), a.pod) }
 
+// skipHalfYear stops all nodes for half a year, and waits until they have found each other again.
 func (a *agingNetwork) skipHalfYear() {
 	stopAll(a.nodes())
 	a.advance(halfYear)
@@ -75,6 +77,7 @@ func (a *agingNetwork) skipHalfYear() {
 	a.settle()
 }
 
+// admit joins a new machine with the given name and the role "app".
 func (a *agingNetwork) admit(sponsor *testNode, name string) *testNode {
 	a.hosts++
 	token := sponsor.newToken(gossip.NominateRequest{Roles: roleSet("app")})
@@ -83,7 +86,8 @@ func (a *agingNetwork) admit(sponsor *testNode, name string) *testNode {
 
 // replace retires or crashes a machine, evicts it, and admits another under its name.
 func (a *agingNetwork) replace(i int) {
-	old, id := a.machines[i], a.machines[i].ID()
+	old := a.machines[i]
+	id := a.machines[i].ID()
 	ownBranch := old.self.Member().Chain().Nominator() == a.machines[0].ID()
 	if a.random.IntN(2) == 0 {
 		old.kill()
@@ -97,6 +101,9 @@ func (a *agingNetwork) replace(i int) {
 		a.machines[i] = a.admit(a.machines[0], old.cfg.Name)
 	}
 	a.settle()
+
+	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
+	// signs them.
 	rule := adminBackend{a.machines[0].Node}.Rule
 	plan, err := rule(a.t.Context(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
@@ -137,6 +144,7 @@ type footprint struct {
 	addresses  int
 }
 
+// measure lets the network idle for five minutes, and returns the footprint of one node.
 func (a *agingNetwork) measure() (f footprint) {
 	sent := func() (n int64) {
 		for _, tn := range a.nodes() {
@@ -146,7 +154,8 @@ func (a *agingNetwork) measure() (f footprint) {
 		return n
 	}
 	a.advance(3 * time.Minute)
-	before, count := sent(), int64(len(a.nodes()))
+	before := sent()
+	count := int64(len(a.nodes()))
 	a.advance(120 * time.Second)
 	f.traffic = (sent() - before) / 120 / count
 	var memory runtime.MemStats
@@ -161,7 +170,8 @@ func (a *agingNetwork) measure() (f footprint) {
 				size += info.Size()
 			}
 		}
-		f.disk, f.addresses = max(f.disk, size), max(f.addresses, tn.cachedAddresses())
+		f.disk = max(f.disk, size)
+		f.addresses = max(f.addresses, tn.cachedAddresses())
 	}
 	return f
 }
