@@ -29,8 +29,9 @@ type branch struct {
 	err      error           // why the connection failed
 }
 
-// set records a state. The caller holds policy.mu.
-func (b *branch) set(s balancer.State) {
+// setState records the state and the picker of the connection, and why it failed if it is down. The caller holds
+// policy.mu.
+func (b *branch) setState(s balancer.State) {
 	state := balance.Down
 	if i := slices.Index(grpcStates[:], s.ConnectivityState); i >= 0 {
 		state = balance.State(i)
@@ -38,6 +39,7 @@ func (b *branch) set(s balancer.State) {
 	b.provider.SetState(time.Now(), state)
 	b.picker, b.err = s.Picker, nil
 	if state == balance.Down && s.Picker != nil {
+		// After a failure, pick_first reveals the connection error only through its picker.
 		_, b.err = s.Picker.Pick(balancer.PickInfo{Ctx: context.Background()})
 	}
 }
@@ -59,13 +61,13 @@ func (b *branch) Responded() {
 // connect creates a connection, or reconnects an idle one.
 func (b *branch) connect() {
 	if b.link != nil {
-		b.link.first.ExitIdle()
+		b.link.pickFirst.ExitIdle()
 		return
 	}
 	lease, err := b.policy.node.Lend(b.target.ID, b.target.addresses, b.reconnect)
 	if err != nil {
 		b.policy.mu.Lock()
-		b.set(balancer.State{ConnectivityState: connectivity.TransientFailure})
+		b.setState(balancer.State{ConnectivityState: connectivity.TransientFailure})
 		b.err = err
 		b.policy.mu.Unlock()
 		return
@@ -79,16 +81,16 @@ func (b *branch) connect() {
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.
 func (b *branch) update(t target) {
-	moved := !slices.Equal(t.addresses, b.target.addresses)
+	addressesChanged := !slices.Equal(t.addresses, b.target.addresses)
 	b.policy.mu.Lock()
 	b.target = t
 	if b.link == nil && b.provider.State() == balance.Down { // the pool may have a free slot now
-		b.set(balancer.State{ConnectivityState: connectivity.Idle})
+		b.setState(balancer.State{ConnectivityState: connectivity.Idle})
 	}
 	b.policy.mu.Unlock()
-	if b.link != nil && moved {
+	if b.link != nil && addressesChanged {
 		if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
-			t.addresses = lease.KeepPaths(t.addresses) // a direct connection outlives its relay
+			t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
 		}
 		b.link.dial(t.endpoints(b.generation, b.owner()))
 	}
@@ -107,7 +109,8 @@ func (b *branch) reconnect() {
 	}()
 }
 
-// forgetFailure drops a connection that has failed or hangs, because its peer has returned.
+// forgetFailure closes the connection unless it is ready. It is called when the peer has returned to the query order,
+// so that the next call dials at once instead of waiting for a failed or hanging attempt.
 func (b *branch) forgetFailure() {
 	b.policy.mu.Lock()
 	ready := b.provider.State() == balance.Ready
@@ -125,7 +128,7 @@ func (b *branch) disconnect() {
 	}
 	b.policy.mu.Lock()
 	b.link = nil
-	b.set(balancer.State{ConnectivityState: connectivity.Idle})
+	b.setState(balancer.State{ConnectivityState: connectivity.Idle})
 	b.policy.mu.Unlock()
 	l.close()
 }

@@ -25,6 +25,7 @@ type call struct {
 
 var freeCalls sync.Pool
 
+// newCall returns a call from the pool. The caller must release it, either directly or through end.
 func newCall(info balancer.PickInfo) *call {
 	c, _ := freeCalls.Get().(*call)
 	if c == nil {
@@ -36,6 +37,7 @@ func newCall(info balancer.PickInfo) *call {
 	return c
 }
 
+// release clears the call and returns it to the pool.
 func (c *call) release() {
 	*c = call{done: c.done}
 	freeCalls.Put(c)
@@ -59,20 +61,25 @@ func (c *call) end(info balancer.DoneInfo) {
 	}
 }
 
-// outcome classifies the end of the call. Without an attempt, the call is not timed.
+// outcome classifies how the call ended. A call without an [inflight.Attempt] has no message counts, so if it works,
+// it counts as a stream, whose duration is not used as a response time.
 func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	code := status.Code(info.Err)
-	a := c.attempt
-	if code == codes.Canceled && a != nil && !a.Tunnel && inflight.DueWithin(c.ctx, time.Since(c.Began())/4) {
-		code = codes.DeadlineExceeded // a forward's client cancels just before the forward's own timer fires
+	attempt := c.attempt
+	if code == codes.Canceled && attempt != nil && !attempt.Tunnel && inflight.DueWithin(c.ctx, time.Since(c.Began())/4) {
+		// A cancellation close to the deadline is a timeout: the client of a forward cancels the call when its own
+		// deadline passes, which is just before the forward's timer fires.
+		code = codes.DeadlineExceeded
 	}
 	// Headers can precede the work, so a unary call is silent until its response arrives.
-	awaitsResponse := a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0
+	awaitsResponse := attempt != nil && !attempt.Tunnel && !attempt.Stream && attempt.Responses.Load() == 0
 	silent := !info.BytesReceived || awaitsResponse
 	switch {
 	case !info.BytesSent:
 		return balance.Unsent
-	case len(info.Trailer[inflight.Unsent]) > 0, code == codes.Unavailable && len(info.Trailer) == 0: // an immediate error has at least a content type
+	case len(info.Trailer[inflight.Unsent]) > 0, code == codes.Unavailable && len(info.Trailer) == 0:
+		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its
+		// trailer has at least a content type.
 		return balance.Refused
 	case code == codes.Unavailable:
 		return balance.Unavailable
@@ -80,13 +87,13 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 		return balance.TimedOut
 	case silent && code == codes.Canceled, !info.BytesReceived:
 		return balance.Canceled
-	case a != nil && a.Tunnel:
-		return tunnelOutcome(code, a)
+	case attempt != nil && attempt.Tunnel:
+		return tunnelOutcome(code, attempt)
 	case providerFault(code):
 		return balance.Failed
-	case a == nil, a.Stream, a.Requests.Load() > 1, a.Responses.Load() > 1:
+	case attempt == nil, attempt.Stream, attempt.Requests.Load() > 1, attempt.Responses.Load() > 1:
 		return balance.Streamed
-	case code == codes.OK && a.Responses.Load() == 0: // a unary call that succeeds has one response
+	case code == codes.OK && attempt.Responses.Load() == 0: // a unary call that succeeds has one response
 		return balance.Streamed
 	case code == codes.OK:
 		return balance.Succeeded

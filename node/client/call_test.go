@@ -15,13 +15,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// attempt picks a peer for one attempt of a call, and connects to it first if necessary.
+// attempt picks a peer for one attempt of a call, and connects to it first if necessary. It returns the peer, whose
+// number is the first byte of the ID, and the function that ends the attempt.
 func (c *channel) attempt(a *inflight.Attempt) (pki.ID, func(balancer.DoneInfo)) {
 	for {
 		r, err := c.picker().Pick(balancer.PickInfo{Ctx: context.WithValue(context.Background(), inflight.AttemptKey{}, a)})
 		c.connect()
 		if err == nil {
-			return r.SubConn.(*sub).peer, r.Done
+			return r.SubConn.(*subConn).peer, r.Done
 		}
 	}
 }
@@ -29,10 +30,13 @@ func (c *channel) attempt(a *inflight.Attempt) (pki.ID, func(balancer.DoneInfo))
 // A stream that stays open restores an ejected peer with its first response.
 func TestOpenStreamRestoresAPeer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, probe := ready(2), &inflight.Attempt{Stream: true}
+		c := connectedChannel(2)
+		// A broken connection ejects the near peer for a second.
 		near, done := c.attempt(&inflight.Attempt{})
 		done(balancer.DoneInfo{BytesSent: true, Err: status.Error(codes.Unavailable, "the connection broke")})
 		time.Sleep(time.Second)
+		// The stream is the probe. Until its first response, other calls still avoid the near peer.
+		probe := &inflight.Attempt{Stream: true}
 		probed, _ := c.attempt(probe)
 		before, _ := c.attempt(&inflight.Attempt{})
 		probe.Received(1)
@@ -45,9 +49,12 @@ func TestOpenStreamRestoresAPeer(t *testing.T) {
 // A retry by gRPC goes to another peer, even when UNAVAILABLE has become too common to eject the first.
 func TestRetryGoesToAnotherPeer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c, success := ready(2), balancer.DoneInfo{BytesSent: true, BytesReceived: true}
+		c := connectedChannel(2)
+		success := balancer.DoneInfo{BytesSent: true, BytesReceived: true}
 		failure := success
-		failure.Err, failure.Trailer = status.Error(codes.Unavailable, "busy"), metadata.Pairs("content-type", "application/grpc")
+		failure.Err = status.Error(codes.Unavailable, "busy")
+		failure.Trailer = metadata.Pairs("content-type", "application/grpc") // shows that the server sent the error
+		// The failure ejects peer 1 in the first round. In the second, it has recurred too soon for that.
 		for range 2 {
 			a := &inflight.Attempt{}
 			first, done := c.attempt(a)
@@ -55,6 +62,7 @@ func TestRetryGoesToAnotherPeer(t *testing.T) {
 			if second, _ := c.attempt(a); first[0] != 1 || second[0] != 2 {
 				t.Errorf("the attempts went to the peers %d and %d, want 1 and 2", first[0], second[0])
 			}
+			// Once the ejection is over, a successful call restores peer 1.
 			time.Sleep(time.Second)
 			_, done = c.attempt(&inflight.Attempt{})
 			done(success)
@@ -68,12 +76,13 @@ func TestUrgentCallIsNotHeld(t *testing.T) {
 		c, p := newChannel(2)
 		defer p.Close()
 		c.setOrder(p, peers(2))
-		c.attempt(&inflight.Attempt{})
-		call, cancel := context.WithTimeout(t.Context(), time.Second)
+		c.attempt(&inflight.Attempt{}) // stays in flight, so that the following calls form a burst
+		urgentCall, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		tunnel, cancel := inflight.TunnelContext(call)
+		urgentTunnel, cancel := inflight.TunnelContext(urgentCall)
 		defer cancel()
-		for i, ctx := range []context.Context{t.Context(), call, tunnel} {
+		// Only the first context has no deadline. Pick returns an error to make a call wait.
+		for i, ctx := range []context.Context{t.Context(), urgentCall, urgentTunnel} {
 			if _, err := c.picker().Pick(balancer.PickInfo{Ctx: ctx}); (err != nil) != (i == 0) {
 				t.Errorf("call %d: Pick returned %v, want only call 0 to wait", i, err)
 			}
@@ -88,13 +97,14 @@ func TestTimeoutsEjectAPeer(t *testing.T) {
 		after           time.Duration
 		headers, ejects bool
 	}{
-		{codes.DeadlineExceeded, time.Second, true, true},
-		{codes.Canceled, 990 * time.Millisecond, false, true},
-		{codes.Canceled, 990 * time.Millisecond, true, true},
-		{codes.Canceled, 500 * time.Millisecond, false, false},
+		{code: codes.DeadlineExceeded, after: time.Second, headers: true, ejects: true},
+		{code: codes.Canceled, after: 990 * time.Millisecond, headers: false, ejects: true},
+		{code: codes.Canceled, after: 990 * time.Millisecond, headers: true, ejects: true},
+		{code: codes.Canceled, after: 500 * time.Millisecond, headers: false, ejects: false},
 	} {
 		testutil.Bubble(t, func(t *testing.T) {
-			c := ready(2)
+			c := connectedChannel(2)
+			// Three timeouts in a row eject peer 1. Each call has a deadline of one second.
 			for range 3 {
 				ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), inflight.AttemptKey{}, &inflight.Attempt{}), time.Second)
 				r := testutil.Must(c.picker().Pick(balancer.PickInfo{Ctx: ctx}))

@@ -140,11 +140,11 @@ type pickedKey struct{}
 // that context, the balancer passes the ID of the peer that it picks to report. If the RPC is
 // retried, report can be called more than once. Callbacks already attached to ctx are also called.
 func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
-	if before, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		last := report
+	if existing, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
+		added := report
 		report = func(peer pki.ID) {
-			before(peer)
-			last(peer)
+			existing(peer)
+			added(peer)
 		}
 	}
 	return context.WithValue(ctx, pickedKey{}, report)

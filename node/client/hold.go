@@ -14,25 +14,29 @@ import (
 // other caller fails after this time.
 const minConnect = time.Second
 
-// hold revises the decision about a call that has no provider yet. The call waits for a silent provider only
-// if the node expects it back, and fails in time for its caller to get the reason. The caller holds p.mu.
+// hold revises the decision d for a call that got no provider, while no healthy provider is connected. The call waits
+// for a silent provider only if the node expects that provider back. The wait ends before the call's deadline, so that
+// the caller gets the reason instead of a timeout. The zero Decision fails the call. The caller holds p.mu.
 func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Decision) balance.Decision {
 	if d.Provider != nil || p.rules.State() == balance.Ready {
 		return d
 	}
 	switch {
 	case p.doubt.awaited && c.attempt != nil:
+		// A provider is expected back, so the call waits whatever d says.
 	case p.doubt.lastResort:
+		// Only unreachable providers are listed, and the call does not wait for them.
 		return balance.Decision{}
 	case !d.Wait || p.caller == patience.Impatient || c.attempt == nil:
+		// Only the wait of a patient caller is limited here, and only an attempt records when the wait began.
 		return d
 	}
 	if c.Waiting.IsZero() {
 		c.Waiting = now
 	}
 	until := patience.HoldUntil(c.Waiting, inflight.Deadline(ctx))
-	if first := c.Waiting.Add(minConnect); !p.doubt.awaited && until.Before(first) {
-		until = first
+	if earliestEnd := c.Waiting.Add(minConnect); !p.doubt.awaited && until.Before(earliestEnd) {
+		until = earliestEnd
 	}
 	if !now.Before(until) {
 		return balance.Decision{}

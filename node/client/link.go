@@ -18,10 +18,10 @@ import (
 // that pick_first sees.
 type link struct {
 	balancer.ClientConn
-	branch *branch
-	peer   pki.ID
-	lease  Loan
-	first  balancer.Balancer
+	branch    *branch
+	peer      pki.ID
+	lease     Loan
+	pickFirst balancer.Balancer
 
 	presenter presenter              // may be nil
 	accepted  atomic.Pointer[string] // the credentials of a call that succeeded; nil after a failure
@@ -30,11 +30,12 @@ type link struct {
 	used    atomic.Int64 // Unix nanoseconds at the last call's end
 }
 
+// newLink returns a link for the branch, which holds the lease. It does not connect before dial is called.
 func newLink(b *branch, lease Loan) *link {
 	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.ID, lease: lease}
 	l.presenter, _ = b.policy.node.(presenter)
 	l.used.Store(time.Now().UnixNano())
-	l.first = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
+	l.pickFirst = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
 	return l
 }
 
@@ -44,20 +45,21 @@ func (l *link) UpdateState(s balancer.State) {
 	p := l.branch.policy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l.branch.link != l {
+	if l.branch.link != l { // the branch has closed this link
 		return
 	}
 	l.lease.Note(s.ConnectivityState)
-	l.branch.set(s)
+	l.branch.setState(s)
 	p.publish()
 	p.reconcileAsyncLocked()
 }
 
 // dial passes the current addresses to pick_first, which reports any error through its state.
 func (l *link) dial(endpoints []resolver.Endpoint) {
-	_ = l.first.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Endpoints: endpoints}})
+	_ = l.pickFirst.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{Endpoints: endpoints}})
 }
 
+// begin records the start of a call.
 func (l *link) begin() {
 	l.running.Add(1)
 	l.lease.Begin()
@@ -82,12 +84,15 @@ func (l *link) present(r *balancer.PickResult) []byte {
 
 // end records the result of a call that carried the given credentials, if any.
 func (l *link) end(now time.Time, info balancer.DoneInfo, presented []byte) {
+	// After any error, the peer may lack the credentials, so the next call presents them again.
 	if info.Err != nil {
 		l.accepted.Store(nil)
 	} else if presented != nil && info.BytesReceived {
 		l.accepted.Store(new(string(presented)))
 	}
-	l.lease.End(info.Err, info.BytesSent || info.Err != nil)
+	// If gRPC discards a pick because the connection has just closed, it reports neither bytes nor an error.
+	attempted := info.BytesSent || info.Err != nil
+	l.lease.End(info.Err, attempted)
 	l.used.Store(now.UnixNano())
 	l.running.Add(-1)
 }
@@ -99,7 +104,7 @@ func (l *link) idle(now time.Time) bool {
 
 // close shuts the link down and releases its lease. Calls in flight still finish.
 func (l *link) close() {
-	l.first.Close()
+	l.pickFirst.Close()
 	l.lease.Note(connectivity.Shutdown)
 	l.lease.Return()
 }

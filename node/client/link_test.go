@@ -13,15 +13,22 @@ type fixedCredentials string
 
 func (c fixedCredentials) Credentials() (string, []byte) { return "key", []byte(c) }
 
+// A link presents the node's credentials until a call with them succeeds, and again after they change or a call fails.
 func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
-	l, failure := &link{branch: &branch{}, lease: fakeLease{}}, status.Error(codes.InvalidArgument, "no")
+	l := &link{branch: &branch{}, lease: fakeLease{}}
+	failure := status.Error(codes.InvalidArgument, "no")
 	for i, call := range []struct {
 		credentials fixedCredentials
 		err         error
 		presented   bool
 	}{
-		{"", nil, false}, {"a", failure, true}, {"a", nil, true}, {"a", nil, false},
-		{"b", nil, true}, {"b", failure, false}, {"b", nil, true},
+		{"", nil, false},      // the node has none
+		{"a", failure, true},  // they are new
+		{"a", nil, true},      // the previous call failed
+		{"a", nil, false},     // they were accepted
+		{"b", nil, true},      // they have changed
+		{"b", failure, false}, // they were accepted
+		{"b", nil, true},      // the previous call failed
 	} {
 		r := balancer.PickResult{}
 		l.presenter = call.credentials

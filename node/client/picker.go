@@ -27,7 +27,8 @@ func (p *policy) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 		return r, err
 	}
 	c.link.begin()
-	c.presented, r.Done = c.link.present(&r), c.done
+	c.presented = c.link.present(&r)
+	r.Done = c.done
 	if report, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
 		report(c.link.peer)
 	}
@@ -39,19 +40,21 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	a := c.attempt
-	if a != nil {
-		c.Refused = a.Refused
-		c.Standby = !a.Waits
-		c.Waiting = a.Waiting
-		if !a.Failed.IsZero() {
-			c.Refused = append(slices.Clip(c.Refused), a.Failed)
+	attempt := c.attempt
+	if attempt != nil {
+		c.Refused = attempt.Refused
+		c.Standby = !attempt.Waits
+		c.Waiting = attempt.Waiting
+		if !attempt.Failed.IsZero() {
+			c.Refused = append(slices.Clip(c.Refused), attempt.Failed)
 		}
-	} else if p.rules.State() != balance.Ready { // it may have been picked for before
+	} else if p.rules.State() != balance.Ready {
+		// Without an attempt, nothing shows whether the call has waited before, so assume that it has.
 		c.Waiting = now
 	}
 	d := p.rules.Pick(now, &c.Call)
 	if d.Wait && inflight.DueWithin(info.Ctx, 2*balance.MaxHold) {
+		// The deadline is near, so pick again without holding the call for more connections.
 		c.Urgent = true
 		d = p.rules.Pick(now, &c.Call)
 	}
@@ -59,8 +62,8 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	d = p.hold(info.Ctx, now, c, d)
 	if d.Wait {
 		p.wakeAt(d.Until)
-		if a != nil {
-			a.Waiting = c.Waiting
+		if attempt != nil {
+			attempt.Waiting = c.Waiting
 		}
 		return r, balancer.ErrNoSubConnAvailable
 	}
@@ -73,14 +76,16 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		return r, err
 	}
 	c.link = b.link
-	if a != nil {
-		healthy, unhealthy := p.rules.Alternatives(d.Provider, a.Refused)
-		a.Waiting = time.Time{}
-		a.Observer = b
-		a.Probe.Store(d.Provider.Ejected())
-		a.More.Store(healthy || unhealthy)
-		a.Last.Store(!healthy)
-		if !healthy && (a.Forwarded || b.target.route) { // a header would only slow a Go service down
+	if attempt != nil {
+		// Let the caller know whether another provider is left, in case this one refuses the call.
+		healthyLeft, unhealthyLeft := p.rules.Alternatives(d.Provider, attempt.Refused)
+		attempt.Waiting = time.Time{}
+		attempt.Observer = b
+		attempt.Probe.Store(d.Provider.Ejected())
+		attempt.More.Store(healthyLeft || unhealthyLeft)
+		attempt.Last.Store(!healthyLeft)
+		// The header makes a route wait longer for its backend. It would only slow down a call to a Go service.
+		if !healthyLeft && (attempt.Forwarded || b.target.route) {
 			r.Metadata = lastHeader
 		}
 	}

@@ -58,7 +58,7 @@ type policy struct {
 
 // UpdateClientConnState applies a new list of peers from the resolver.
 func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
-	n, ok := s.ResolverState.Attributes.Value(resolutionKey{}).(*resolution)
+	resolved, ok := s.ResolverState.Attributes.Value(resolutionKey{}).(*resolution)
 	if !ok {
 		return errors.New("load balancer " + Policy + " supports only " + Scheme + ":/// targets")
 	}
@@ -66,49 +66,49 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	defer p.calls.Unlock()
 	first := p.node == nil
 	if first {
-		p.attach(n)
+		p.attach(resolved)
 	}
-	for _, gone := range p.setTargets(n) {
-		gone.disconnect()
+	for _, removed := range p.setTargets(resolved) {
+		removed.disconnect()
 	}
 	p.reconcile(first) // gRPC resolves for the first time because a call is waiting
 	return nil
 }
 
 // attach connects the policy to the node of its first resolution.
-func (p *policy) attach(n *resolution) {
-	p.node = n.node
-	if t, ok := n.node.(tracker); ok {
-		p.untrack = t.Track(n.service, n.pick, p.report)
+func (p *policy) attach(resolved *resolution) {
+	p.node = resolved.node
+	if t, ok := resolved.node.(tracker); ok {
+		p.untrack = t.Track(resolved.service, resolved.pick, p.report)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rules.Ordered = n.pick == PickOrder
-	if s, ok := n.node.(settler); ok {
+	p.rules.Ordered = resolved.pick == PickOrder
+	if s, ok := resolved.node.(settler); ok {
 		select {
 		case <-s.Settled():
 		default:
 			p.rules.Starting = true
 		}
 	}
-	if d, ok := n.node.(doubter); ok {
+	if d, ok := resolved.node.(doubter); ok {
 		p.caller = d.Caller()
 	}
-	if w, ok := n.node.(widener); ok {
-		p.widen = func() { w.Widen(n.service) }
+	if w, ok := resolved.node.(widener); ok {
+		p.widen = func() { w.Widen(resolved.service) }
 	}
 }
 
 // setTargets replaces the peers, and returns the branches of those that were removed.
-func (p *policy) setTargets(n *resolution) (gone []*branch) {
-	next := make(map[pki.ID]*branch, len(n.targets))
-	order := make([]*branch, 0, len(n.targets))
-	for _, t := range n.targets {
+func (p *policy) setTargets(resolved *resolution) (removed []*branch) {
+	next := make(map[pki.ID]*branch, len(resolved.targets))
+	order := make([]*branch, 0, len(resolved.targets))
+	for _, t := range resolved.targets {
 		b := p.branches[t.ID]
 		if b == nil {
 			b = &branch{policy: p, target: t}
 		} else {
-			if p.doubt.lastResort && !n.doubt.lastResort {
+			if p.doubt.lastResort && !resolved.doubt.lastResort { // the targets are no longer last resorts
 				b.forgetFailure()
 			}
 			b.update(t)
@@ -118,18 +118,18 @@ func (p *policy) setTargets(n *resolution) (gone []*branch) {
 	}
 	for _, b := range p.order {
 		if next[b.target.ID] == nil {
-			gone = append(gone, b)
+			removed = append(removed, b)
 		}
 	}
 	p.mu.Lock()
 	p.branches, p.order = next, order
-	p.none, p.doubt = n.none, n.doubt
+	p.none, p.doubt = resolved.none, resolved.doubt
 	p.rules.Set(time.Now(), lists.Map(order, func(b *branch) *balance.Provider {
 		b.provider.Target = b.target.Target
 		return &b.provider
 	}))
 	p.mu.Unlock()
-	return gone
+	return removed
 }
 
 // ResolverError does nothing, because the resolver reports no errors.
@@ -161,13 +161,14 @@ func (p *policy) Close() {
 	}
 }
 
-// reconcile opens the connections that the rules ask for, and closes unneeded ones. wanted means that
-// the program wants a connection. The caller holds p.calls.
-func (p *policy) reconcile(wanted bool) {
+// reconcile opens the connections that the rules ask for, and closes unneeded ones. With startConnecting, it makes
+// sure of one connection even if no pick has asked for it. The caller holds p.calls.
+func (p *policy) reconcile(startConnecting bool) {
 	if p.closed || p.node == nil {
 		return
 	}
-	for due := p.due(wanted); len(due) > 0; due = p.due(wanted) {
+	// A connection can fail at once, which makes the next provider due.
+	for due := p.due(startConnecting); len(due) > 0; due = p.due(startConnecting) {
 		for _, v := range due {
 			p.branches[v.ID].connect()
 		}
@@ -180,11 +181,11 @@ func (p *policy) reconcile(wanted bool) {
 	p.publish()
 }
 
-// due returns the providers to connect to now.
-func (p *policy) due(wanted bool) []*balance.Provider {
+// due returns the providers to connect to now, and schedules a reconcile for when the next one may be due.
+func (p *policy) due(startConnecting bool) []*balance.Provider {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.wakeAt(p.rules.Prepare(time.Now(), wanted))
+	p.wakeAt(p.rules.Prepare(time.Now(), startConnecting))
 	return p.rules.TakeWanted()
 }
 
@@ -205,6 +206,7 @@ func (p *policy) unneeded() (out []*branch) {
 	return out
 }
 
+// grpcStates maps each balance.State to gRPC's equivalent.
 var grpcStates = [...]connectivity.State{
 	balance.Idle: connectivity.Idle, balance.Connecting: connectivity.Connecting,
 	balance.Ready: connectivity.Ready, balance.Down: connectivity.TransientFailure,
@@ -239,6 +241,7 @@ func (p *policy) stopTimer() {
 	}
 }
 
+// report describes where the calls go now.
 func (p *policy) report() balance.Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()

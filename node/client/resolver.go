@@ -77,15 +77,15 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &peerResolver{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
+	pr := &peerResolver{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
 	var searched chan struct{}
 	if d, ok := b.node.(discoverer); ok {
 		searched = make(chan struct{})
 		ready := sync.OnceFunc(func() { close(searched) })
-		l.watched.Go(func() { d.Discover(ctx, service, ready) })
+		pr.watched.Go(func() { d.Discover(ctx, service, ready) })
 	}
-	l.watched.Go(func() { l.watch(ctx, searched) })
-	return l, nil
+	pr.watched.Go(func() { pr.watch(ctx, searched) })
+	return pr, nil
 }
 
 // A peerResolver reports the providers of one service to gRPC.
@@ -100,18 +100,18 @@ type peerResolver struct {
 
 // watch reports the providers whenever the order changes. It does not report an empty list, which
 // fails calls, before the node has settled and searched is closed.
-func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
+func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	var settled <-chan struct{} // nil once the node has settled, or if it is not a settler
-	if s, ok := l.node.(settler); ok {
+	if s, ok := pr.node.(settler); ok {
 		settled = s.Settled()
 	}
 	for {
-		replaced := l.node.OrderReplaced()
-		if places := l.node.Serving(l.service); len(places) > 0 {
+		replaced := pr.node.OrderReplaced()
+		if places := pr.node.Serving(pr.service); len(places) > 0 {
 			settled, searched = nil, nil
-			l.update(places, doubt{}, nil)
+			pr.update(places, doubt{}, nil)
 		} else if settled == nil && searched == nil {
-			l.updateWithLastResorts()
+			pr.updateWithLastResorts()
 		}
 		select {
 		case <-replaced:
@@ -119,8 +119,8 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 			settled = nil
 		case <-searched:
 			searched = nil
-		case <-l.node.Stopped():
-			l.update(nil, doubt{}, errStopped)
+		case <-pr.node.Stopped():
+			pr.update(nil, doubt{}, errStopped)
 			return
 		case <-ctx.Done():
 			return
@@ -128,62 +128,69 @@ func (l *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 }
 
-// updateWithLastResorts is update for a service without a provider in the query order.
-func (l *peerResolver) updateWithLastResorts() {
+// updateWithLastResorts is called if no provider is in the query order. It sends gRPC the unreachable providers that
+// are still worth trying, if there are any.
+func (pr *peerResolver) updateWithLastResorts() {
 	var places []gossip.Place
 	var d doubt
-	if n, ok := l.node.(doubter); ok {
-		places, d.awaited = n.LastResorts(l.service)
+	if n, ok := pr.node.(doubter); ok {
+		places, d.awaited = n.LastResorts(pr.service)
 	}
 	d.lastResort = len(places) > 0
-	l.update(places, d, nil)
+	pr.update(places, d, nil)
 }
 
-// update sends the current providers to gRPC. It ignores gRPC's error, because the next change of
-// the order sends another update anyway.
-func (l *peerResolver) update(places []gossip.Place, d doubt, none error) {
+// update sends the providers in places to gRPC, followed by the unhealthy ones. whyNone is the error for calls that
+// find no provider; if it is nil and one is needed, update asks the node. It ignores gRPC's error, because the next
+// change of the order sends another update anyway.
+func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 	unavailable := len(places) == 0 || d.lastResort
-	if e, ok := l.node.(explainer); ok && none == nil && unavailable {
-		none = e.WhyNone(l.service)
+	if e, ok := pr.node.(explainer); ok && whyNone == nil && unavailable {
+		whyNone = e.WhyNone(pr.service)
 	}
-	if none == nil && unavailable {
-		none = fmt.Errorf("no available peer serves %s", l.service)
+	if whyNone == nil && unavailable {
+		whyNone = fmt.Errorf("no available peer serves %s", pr.service)
 	}
-	r := &resolution{node: l.node, service: l.service, pick: l.pick, none: none, doubt: d}
+	r := &resolution{node: pr.node, service: pr.service, pick: pr.pick, none: whyNone, doubt: d}
 	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
 	rank := func(p gossip.Place) int { return p.Rank }
-	if l.pick == PickNear {
+	if pr.pick == PickNear {
 		places = order.Nearest(places, rank)
 	}
-	healthy := len(places)
-	if s, ok := l.node.(standbyLister); ok && !errors.Is(none, errStopped) {
-		places = slices.Concat(places, slices.DeleteFunc(s.Unhealthy(l.service), func(p gossip.Place) bool {
-			return slices.ContainsFunc(places, func(q gossip.Place) bool { return q.ID == p.ID }) // the order has just changed
+	healthyCount := len(places)
+	if s, ok := pr.node.(standbyLister); ok && !errors.Is(whyNone, errStopped) {
+		// A peer can be in both lists if the order has changed since places was read.
+		places = slices.Concat(places, slices.DeleteFunc(s.Unhealthy(pr.service), func(p gossip.Place) bool {
+			return slices.ContainsFunc(places, func(q gossip.Place) bool { return q.ID == p.ID })
 		}))
 	}
-	name, _, _ := strings.Cut(l.service, "?")
+	name, _, _ := strings.Cut(pr.service, "?")
 	for i, p := range places {
-		t := target{Target: balance.Target{ID: p.ID, Tier: i, Unhealthy: i >= healthy}, name: p.Name, addresses: view.Paths(p.Addresses, p.Relays)}
+		t := target{
+			Target:    balance.Target{ID: p.ID, Tier: i, Unhealthy: i >= healthyCount},
+			name:      p.Name,
+			addresses: view.Paths(p.Addresses, p.Relays),
+		}
 		t.route = slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == name && o.Has(view.OfferChecked) })
-		if l.pick == PickNear {
+		if pr.pick == PickNear {
 			t.Tier = -p.Rank // the nearest group has the highest rank
 		}
 		if p.Rank != order.Unmeasured {
-			t.RTT = max(p.Distance, 1)
+			t.RTT = max(p.Distance, 1) // zero would mean unmeasured
 		}
 		r.targets = append(r.targets, t)
 		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil)...)
 	}
-	_ = l.cc.UpdateState(s)
+	_ = pr.cc.UpdateState(s)
 }
 
 // ResolveNow does nothing, because the list is always current.
 func (*peerResolver) ResolveNow(resolver.ResolveNowOptions) {}
 
 // Close stops the resolver and waits for its goroutines.
-func (l *peerResolver) Close() {
-	l.cancel()
-	l.watched.Wait()
+func (pr *peerResolver) Close() {
+	pr.cancel()
+	pr.watched.Wait()
 }
 
 type resolutionKey struct{}
@@ -199,10 +206,10 @@ type resolution struct {
 	doubt         doubt
 }
 
-// A doubt describes a service whose providers are all out of the query order.
+// A doubt describes a service whose providers are all out of the query order, because calls to them fail.
 type doubt struct {
-	lastResort bool // the healthy targets are such providers
-	awaited    bool // calls wait for one of them, even if it is not a target
+	lastResort bool // the targets that are not marked unhealthy are such providers
+	awaited    bool // calls wait for such a provider, even if it is not a target
 }
 
 // A target is a peer to call.
