@@ -25,13 +25,15 @@ func (b *breaker) ejected() bool { return b.pause > 0 }
 // Ejected reports whether the provider gets only probes.
 func (v *Provider) Ejected() bool { return v.breaker.ejected() }
 
-// Restore ends an ejection, because a probe that may last for hours has got a response.
+// Restore ends an ejection before the probe has ended. It is called for the first response, because a probe can be a
+// stream that lasts for hours.
 func (v *Provider) Restore() { v.breaker.silent, v.breaker.pause = 0, 0 }
 
 // paused reports whether the provider is ejected and not due for a probe.
 func (b *breaker) paused(now time.Time) bool { return b.ejected() && now.Before(b.next) }
 
-// begin records the start of a call. For a probe, it doubles the pause in advance.
+// begin records the start of a call. If the call is a probe, begin starts a pause of twice the length at once, so that
+// no second probe follows while the result is unknown.
 func (b *breaker) begin(now time.Time) {
 	if b.ejected() && !b.paused(now) {
 		b.pause = min(2*b.pause, maxPause)
@@ -39,20 +41,20 @@ func (b *breaker) begin(now time.Time) {
 	}
 }
 
-// finish records the outcome of a call, and reports whether it ejected or restored the provider. If
-// timeouts or UNAVAILABLE recur between responses, the requests may be at fault. Failure rates then
-// decide instead, unless strict is set.
-func (b *breaker) finish(now time.Time, o Outcome, strict bool) (changed bool) {
+// finish records the outcome of a call, and reports whether it ejected or restored the provider. If timeouts or
+// UNAVAILABLE call for another ejection within maxPause, the requests may be at fault. The provider is then left to
+// the comparison of failure rates, unless alwaysEject is set.
+func (b *breaker) finish(now time.Time, o Outcome, alwaysEject bool) (changed bool) {
 	wasEjected := b.ejected()
 	eject := false
 	switch o {
-	case Unsent, Canceled:
+	case Unsent, Canceled: // these say nothing about the provider
 	case Refused:
 		eject = true
 	case TimedOut, Unavailable:
 		b.silent++
 		if o == Unavailable || b.silent >= maxSilent {
-			eject = strict || now.Sub(b.tripped) > maxPause
+			eject = alwaysEject || now.Sub(b.tripped) > maxPause
 			b.tripped = now
 		}
 	case Succeeded, Streamed, Answered, Unanswered, Failed:

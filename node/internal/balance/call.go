@@ -51,15 +51,17 @@ func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
 	v.turn = p.calls
 	p.lastCall = now
 	v.breaker.begin(now)
-	v.count(c.method)
+	v.countCall(c.method)
 	c.provider = v
 	c.began = now
 	c.ahead = v.lane(c.method).begin(now)
 	p.noteOverflow(now, c)
 }
 
-func (v *Provider) count(m *method) {
-	v.lane(m).failures.begin(v.running, v.usage.recent.calls/usageMemory.Seconds())
+// countCall adds a new call to the provider's failure rate for the method, and to its figures for reports.
+func (v *Provider) countCall(m *method) {
+	callsPerSecond := v.usage.recent.calls / usageMemory.Seconds()
+	v.lane(m).failures.begin(v.running, callsPerSecond)
 	v.usage.begin()
 }
 
@@ -76,19 +78,21 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	m.classify(o)
 	p.noteOutcome(now, c, o)
 	completed := o == Succeeded && !m.streams() && m != &p.untimed
-	// A call that was cut short shows only that the response would have taken longer.
+	// A call that was cut short shows only that the response would have taken longer. Its duration is used only if it
+	// exceeds the estimate, or if the call timed out and there is no estimate yet.
 	cutShort := o == Canceled || o == TimedOut
-	longer := cutShort && l.recent.weight > 0 && logOf(took) > l.recent.mean
+	exceedsEstimate := cutShort && l.recent.weight > 0 && logOf(took) > l.recent.mean
 	onlySample := o == TimedOut && l.recent.weight == 0
-	overdue := wasTimed && (longer || onlySample)
+	overdue := wasTimed && (exceedsEstimate || onlySample)
 	if completed || overdue {
 		v.usage.observe(took)
 		l.observe(now, took, c.ahead)
 		c.correctBaseline(took)
 	}
 	if o == TimedOut && !p.Ordered && m.alsoTimesOutElsewhere(now, v) {
-		o = Failed // it may be a long poll, so failure rates decide
+		o = Failed // the method may be a long poll, so the timeout must not eject the provider
 	}
+	// An ordered policy does not compare failure rates, so it relies on ejections alone.
 	ejectionChanged := v.breaker.finish(now, o, p.Ordered)
 	return ejectionChanged || wasTimed != m.timed()
 }
@@ -101,7 +105,7 @@ func (p *Policy) Observe(now time.Time, v *Provider, method string, begins, fail
 	if begins {
 		c.method.calls++
 		p.lastCall = now
-		v.count(c.method)
+		v.countCall(c.method)
 	}
 	if failed {
 		p.noteOutcome(now, c, Failed)

@@ -10,8 +10,8 @@ import (
 const (
 	failureWindow = 64              // calls that a failure rate covers, unless the last second had more
 	failureMemory = 2 * time.Minute // time constant with which all counts fade
-	penaltyTime   = 3               // the same, in seconds of age, while a provider is failing
-	minFailures   = 2               // fewer never make a provider failing
+	penaltyTime   = 3               // replaces failureMemory while a provider is failing; in seconds of age (see moment.since)
+	minFailures   = 2               // a provider with fewer failures is never marked as failing
 	forgiveness   = 0.05            // see Policy.forgive
 	longStreak    = 8               // failures in a row that make the earlier successes irrelevant
 	brokenStreak  = 4               // errors in a row, of any method, after which all methods avoid a failing provider
@@ -29,6 +29,7 @@ func (t tally) times(factor float64) tally { return tally{t.calls * factor, t.fa
 
 func (t tally) plus(u tally) tally { return tally{t.calls + u.calls, t.failed + u.failed} }
 
+// rate returns the fraction of the calls that failed.
 func (t tally) rate() float64 {
 	if t.failed <= 0 {
 		return 0
@@ -74,7 +75,7 @@ type failures struct {
 	limit int
 }
 
-// failuresOf returns nil if the provider was never considered for the method.
+// failuresOf returns the provider's failures for a method, or nil if the provider was never considered for it.
 func (v *Provider) failuresOf(m *method) *failures {
 	if m.index >= len(v.lanes) || v.lanes[m.index] == nil {
 		return nil
@@ -82,7 +83,8 @@ func (v *Provider) failuresOf(m *method) *failures {
 	return &v.lanes[m.index].failures
 }
 
-// likelyToFail reports whether a call of the method should avoid the provider.
+// likelyToFail reports whether a call of the method should avoid the provider. That is so if the method fails there at
+// the current load, or if the provider has just failed several calls in a row, of any method.
 func (v *Provider) likelyToFail(now time.Time, m *method) bool {
 	f := v.failuresOf(m)
 	if f != nil && f.failing && v.running >= f.limit {
@@ -91,8 +93,10 @@ func (v *Provider) likelyToFail(now time.Time, m *method) bool {
 	return v.errors >= brokenStreak && now.Before(v.brokenUntil)
 }
 
+// begin counts a new call, and scales the tally down so that it covers only recent calls. running is the number of
+// calls in flight at the provider, and perSecond is their recent rate.
 func (f *failures) begin(running int, perSecond float64) {
-	if f.failing && running <= f.limit { // a success says nothing about a higher load
+	if f.failing && running <= f.limit { // a success at this low load does not show that the provider has recovered
 		return
 	}
 	window := max(failureWindow, perSecond) + float64(running)
@@ -102,10 +106,11 @@ func (f *failures) begin(running int, perSecond float64) {
 	}
 }
 
-// add records the failure of a call that began with others in flight.
+// add records the failure of a call, and updates limit. others is the number of calls that were in flight at the
+// provider when the call began.
 func (f *failures) add(others int) {
 	switch {
-	case f.failed < 1:
+	case f.failed < 1: // no recent failure
 		f.limit = others
 	case !f.failing:
 		f.limit = min(others, 2*f.limit+1)
@@ -115,7 +120,9 @@ func (f *failures) add(others int) {
 	f.failed++
 	f.calls = max(f.calls, f.failed)
 	f.streak++
-	if f.streak == longStreak && f.failed < 1.5*longStreak { // at a higher rate, streaks are common
+	// A long streak at a provider that rarely failed before means that it has just broken, so its earlier successes
+	// are dropped. With more earlier failures, a streak can be chance.
+	if f.streak == longStreak && f.failed < 1.5*longStreak {
 		f.tally = tally{longStreak, longStreak}
 	}
 }
@@ -128,6 +135,7 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 	case o == Unsent, o == Canceled:
 		return
 	case o < TimedOut && (o != Unanswered || !m.streams()):
+		// The call did not fail. An unanswered tunnel counts as a failure only if the method's tunnels usually get a reply.
 		f.streak, v.errors = 0, 0
 		return
 	case o != TimedOut: // a long poll can time out while all other methods work
@@ -150,8 +158,9 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 	}
 }
 
-// forgive weakens the evidence against unused failing or farther providers, because a call has failed in
-// a tier. The more calls fail anyway, the likelier that evidence is chance, and the less a probe matters.
+// forgive is called when a call has failed in a tier. It weakens the evidence against the providers that have no call
+// of the method in flight, and either are failing or are farther and have failed. The more calls fail at the providers
+// in use, the likelier it is that this evidence was chance, and the less a failed probe matters.
 func (p *Policy) forgive(m *method, tier int) {
 	unused := lists.Filter(p.providers, func(v *Provider) bool {
 		f := v.failuresOf(m)
@@ -181,13 +190,14 @@ func (p *Policy) compareFailures(m *method) {
 		if f == nil {
 			continue
 		}
-		counted := !f.failing // the sum of its group includes it, and must not when the two are compared
+		counted := !f.failing // tallyOf has left out the failing providers
 		f.failing = false
 		if f.failed < minFailures || !v.Usable() {
 			continue
 		}
 		for i, others := range p.sums {
 			if counted && v.Tier == p.groups[i][0].Tier {
+				// Subtract the provider from the sum of its own group.
 				others = others.plus(f.times(-1))
 			}
 			f.failing = f.failing || f.evidence(others) > minEvidence
@@ -195,22 +205,23 @@ func (p *Policy) compareFailures(m *method) {
 	}
 }
 
-// fadeFailures lets a method's failures fade. It does nothing if it has just run.
+// fadeFailures scales down a method's tallies by the time that has passed, and compares them again. Those of failing
+// providers fade quickly, so that these providers soon get another call. It runs at most once per reviewTime.
 func (p *Policy) fadeFailures(now time.Time, m *method) {
 	current := moment{now, m.calls}
 	elapsed := now.Sub(m.reviewed.at)
 	if elapsed < reviewTime {
 		return
 	}
-	slowly := math.Exp(-elapsed.Seconds() / failureMemory.Seconds())
-	quickly := math.Exp(-current.since(m.reviewed) / penaltyTime)
-	m.doubt *= slowly
+	slowFactor := math.Exp(-elapsed.Seconds() / failureMemory.Seconds())
+	quickFactor := math.Exp(-current.since(m.reviewed) / penaltyTime)
+	m.doubt *= slowFactor
 	m.reviewed = current
 	for _, v := range p.providers {
 		if f := v.failuresOf(m); f != nil && f.failing {
-			f.tally = f.times(quickly)
+			f.tally = f.times(quickFactor)
 		} else if f != nil {
-			f.tally = f.times(slowly)
+			f.tally = f.times(slowFactor)
 		}
 	}
 	p.compareFailures(m)

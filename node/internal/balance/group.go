@@ -17,24 +17,24 @@ type offer struct {
 	narrow     bool      // the group has more providers than the width includes
 }
 
-// offer considers the first providers of a group, up to the width. Later ones that are connected take
-// the place of those that are not.
+// offer returns what a group can do for a call. It considers the first p.width providers that may take the call. If
+// some of those are not connected, later providers that are connected take their place.
 func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
-	members := p.members[:0]
-	places := 0
+	connected := p.members[:0]
+	considered := 0
 	for _, v := range group {
 		if v.state == Down || v.likelyToFail(now, c.method) || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
 			continue
 		}
-		o.narrow = places >= p.width
-		if len(members) == p.width {
+		o.narrow = considered >= p.width
+		if len(connected) == p.width {
 			break
 		}
 		switch {
 		case v.state == Ready && v.breaker.ejected():
 			return offer{best: v} // a probe
 		case v.state == Ready:
-			members = append(members, v)
+			connected = append(connected, v)
 		case v.state == Connecting:
 			o.connecting = latest(o.connecting, v.since)
 			if now.Sub(v.since) >= HeadStart+handshakeRTTs*v.RTT {
@@ -43,19 +43,19 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		case o.idle == nil && !o.narrow:
 			o.idle = v
 		}
-		places++
+		considered++
 	}
-	p.members = members
-	o.best = leastLoaded(now, c.method, members)
+	p.members = connected
+	o.best = leastLoaded(now, c.method, connected)
 	if len(p.groups) > 1 { // otherwise, calls cannot overflow
-		o.queuing, o.delay = shortestQueue(now, c.method, members)
+		o.queuing, o.delay = shortestQueue(now, c.method, connected)
 	}
 	return o
 }
 
-// shortestQueue returns the provider with the shortest queue among those that have one, and the seconds
-// by which even the quickest member would exceed its baseline. A member that is just as slow has no spare
-// capacity, even if its own baseline is too high to show that.
+// shortestQueue returns the provider with the shortest queue among the members that have one, and the seconds by which
+// even the quickest member would exceed that provider's baseline. All members are compared, because one that responds
+// just as slowly has no spare capacity, even if its own baseline is too high to show a queue.
 func shortestQueue(now time.Time, m *method, members []*Provider) (queuing *Provider, delay float64) {
 	for _, v := range members {
 		if d := v.lane(m).delay(now); d > 0 && (queuing == nil || d < delay) {
@@ -79,32 +79,32 @@ const handshakeRTTs = 4
 // others it certainly is. Ties go to the one that has waited longest. A clear outlier gets a call only when
 // its estimate has expired.
 func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider) {
-	first, second := math.Inf(1), math.Inf(1) // the two lowest upper bounds of the response time
+	fastest, secondFastest := math.Inf(1), math.Inf(1) // the two lowest upper bounds of the response time
 	for _, v := range members {
 		if l := v.lane(m); l.known(now) {
 			bound := l.atMost(l.recent)
-			first, second = min(first, bound), min(second, max(first, bound))
+			fastest, secondFastest = min(fastest, bound), min(secondFastest, max(fastest, bound))
 		}
 	}
-	least := math.Inf(1)
+	leastCost := math.Inf(1)
 	for _, v := range members {
 		l := v.lane(m)
 		cost := float64(v.running + 1)
-		if l.recent.mean > first+tolerance && l.known(now) {
-			usual := second // one provider that skips the work must not make all the others look slow
+		if l.recent.mean > fastest+tolerance && l.known(now) {
+			reference := secondFastest // one provider that skips the work must not make all the others look slow
 			if len(members) == 2 || l.queueAge(now) < queueMemory {
-				usual = first
+				reference = fastest
 			}
-			excess := l.atLeast(l.recent) - l.relief() - usual
+			excess := l.atLeast(l.recent) - l.relief() - reference
 			if excess > outlier {
 				l.avoided = now
 				continue
 			}
 			cost *= math.Exp(max(0, excess-tolerance))
 		}
-		winsTie := best != nil && cost == least && v.turn < best.turn
-		if best == nil || cost < least || winsTie {
-			best, least = v, cost
+		winsTie := best != nil && cost == leastCost && v.turn < best.turn
+		if best == nil || cost < leastCost || winsTie {
+			best, leastCost = v, cost
 		}
 	}
 	return best

@@ -33,6 +33,8 @@ type method struct {
 // timed reports whether the method is known to be unary. A forward cannot know before a call has ended.
 func (m *method) timed() bool { return m.samples > 0 && !m.streams() }
 
+// method returns the state of the named method, and creates it on first use. Methods beyond MaxMethods, and those with
+// overlong names, share p.untimed.
 func (p *Policy) method(name string) *method {
 	if m := p.methods[name]; m != nil {
 		return m
@@ -43,7 +45,7 @@ func (p *Policy) method(name string) *method {
 	if p.methods == nil {
 		p.methods = map[string]*method{}
 	}
-	m := &method{index: len(p.methods) + 1}
+	m := &method{index: len(p.methods) + 1} // p.untimed has the index 0
 	p.methods[strings.Clone(name)] = m
 	return m
 }
@@ -51,6 +53,8 @@ func (p *Policy) method(name string) *method {
 // streams reports whether the method has recently carried a stream, or a tunnel that got a reply.
 func (m *method) streams() bool { return m.unproven > 0 }
 
+// classify uses the outcome of a call to decide whether the method streams. After a stream, it takes unaryProof unary
+// calls for the method to count as unary again.
 func (m *method) classify(o Outcome) {
 	if o == Streamed {
 		m.unproven = unaryProof

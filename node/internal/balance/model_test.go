@@ -68,19 +68,21 @@ func (e *events) Pop() any {
 	return last
 }
 
+// newModel returns a model without replicas or callers. By default, each call needs 40 ms of work.
 func newModel(seed uint64) *model {
 	m := &model{random: rand.New(rand.NewPCG(seed, 73)), success: Succeeded, failure: Failed, result: &result{calls: map[int]int{}}}
 	m.method = func() string { return "Do" }
-	return m.fixed(40 * ms)
+	return m.fixedWork(40 * ms)
 }
 
 func (m *model) time() time.Time { return epoch.Add(m.now) }
 
+// after schedules do for when d has passed.
 func (m *model) after(d time.Duration, do func()) { heap.Push(&m.events, event{m.now + d, do}) }
 
 func scale(d time.Duration, factor float64) time.Duration { return time.Duration(float64(d) * factor) }
 
-// add adds replicas, which must not be nearer than the earlier ones.
+// add adds count replicas with the given number of workers each. They must not be nearer than the earlier ones.
 func (m *model) add(count, workers int, rtt time.Duration) *model {
 	for range count {
 		m.replicas = append(m.replicas, &replica{rtt: rtt, free: make([]time.Duration, workers), slowdown: 1, failure: Failed})
@@ -88,8 +90,10 @@ func (m *model) add(count, workers int, rtt time.Duration) *model {
 	return m
 }
 
-// lone adds one near replica and five far ones.
-func (m *model) lone(workers int) *model { return m.add(1, workers, ms).add(5, workers, 21*ms) }
+// oneNearFiveFar adds one replica at an RTT of 1 ms and five at 21 ms, with the given number of workers each.
+func (m *model) oneNearFiveFar(workers int) *model {
+	return m.add(1, workers, ms).add(5, workers, 21*ms)
+}
 
 // shedding makes all replicas fail calls instead of queuing them.
 func (m *model) shedding() *model {
@@ -105,7 +109,8 @@ func (m *model) draw(typical time.Duration, factor func() float64) *model {
 	return m
 }
 
-func (m *model) fixed(d time.Duration) *model { return m.draw(d, func() float64 { return 1 }) }
+// fixedWork, exponential and logNormal set the distribution of the work per call.
+func (m *model) fixedWork(d time.Duration) *model { return m.draw(d, func() float64 { return 1 }) }
 
 func (m *model) exponential(mean time.Duration) *model { return m.draw(mean, m.random.ExpFloat64) }
 
@@ -126,7 +131,7 @@ func (m *model) bimodal(usual time.Duration, fraction, factor float64) *model {
 // tunnels makes the calls streams that last for the given time.
 func (m *model) tunnels(life time.Duration) *model {
 	m.success = Streamed
-	return m.fixed(life)
+	return m.fixedWork(life)
 }
 
 // A caller drives one policy.
@@ -180,7 +185,9 @@ func (c *caller) connect() {
 
 // call makes one call, and calls done at its end.
 func (c *caller) call(done func()) {
-	call, began, result := &Call{Method: c.method()}, c.now, c.result
+	call := &Call{Method: c.method()}
+	began := c.now
+	result := c.result // the call counts toward the run in which it began
 	var pick func()
 	pick = func() {
 		d := c.policy.Pick(c.time(), call)
@@ -189,12 +196,13 @@ func (c *caller) call(done func()) {
 		}
 		if d.Wait {
 			c.blocked = append(c.blocked, pick)
-			if len(c.blocked) == 1 {
+			if len(c.blocked) == 1 { // one timer wakes all waiting calls
 				c.after(d.Until.Sub(c.time()), c.wake)
 			}
 			return
 		}
-		index, poisoned := int(d.Provider.ID[0]), c.random.Float64() < c.poison
+		index := int(d.Provider.ID[0])
+		poisoned := c.random.Float64() < c.poison
 		took, outcome := c.serve(c.replicas[index], call.Method, poisoned)
 		if !poisoned && (c.only == "" || c.only == call.Method) {
 			result.add(index, c.now-began, took, outcome != c.success)
@@ -218,6 +226,7 @@ func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, 
 	if m.random.Float64() < r.failRate || method == r.lacks {
 		return travel, r.failure
 	}
+	// The call goes to the worker that is free first.
 	worker := slices.Index(r.free, slices.Min(r.free))
 	if r.sheds && r.free[worker] > m.now {
 		return travel, Failed
@@ -269,6 +278,7 @@ func (c *caller) burst(count int, gap time.Duration) *caller {
 	return c
 }
 
+// stopLoad stops all clients and arrivals that have been started so far.
 func (m *model) stopLoad() { m.generation++ }
 
 // run advances the time, and describes the calls that began meanwhile.
@@ -310,17 +320,19 @@ func (r *result) add(replica int, held, took time.Duration, failed bool) {
 	}
 }
 
-func (r *result) rate() float64   { return float64(r.total-r.failed) / r.length.Seconds() }
-func (r *result) errors() float64 { return 100 * float64(r.failed) / float64(r.total) }
-func (r *result) p99() float64    { return r.times[len(r.times)*99/100].Seconds() * 1000 }
+// rate returns the successful calls per second, errorPercent the percentage of failed calls, and p99 the 99th
+// percentile of the response time in milliseconds.
+func (r *result) rate() float64         { return float64(r.total-r.failed) / r.length.Seconds() }
+func (r *result) errorPercent() float64 { return 100 * float64(r.failed) / float64(r.total) }
+func (r *result) p99() float64          { return r.times[len(r.times)*99/100].Seconds() * 1000 }
 
 // share returns the percentage of the calls that went to one replica.
 func (r *result) share(replica int) float64 {
 	return 100 * float64(r.calls[replica]) / float64(r.total)
 }
 
-// from returns the percentage of the calls that went to a replica or to later ones.
-func (r *result) from(first int) (percent float64) {
+// shareFrom returns the percentage of the calls that went to a replica or to later ones.
+func (r *result) shareFrom(first int) (percent float64) {
 	for replica := range r.calls {
 		if replica >= first {
 			percent += r.share(replica)
@@ -329,8 +341,8 @@ func (r *result) from(first int) (percent float64) {
 	return percent
 }
 
-// top returns the largest share.
-func (r *result) top() (percent float64) {
+// topShare returns the largest share.
+func (r *result) topShare() (percent float64) {
 	for replica := range r.calls {
 		percent = max(percent, r.share(replica))
 	}
@@ -338,5 +350,5 @@ func (r *result) top() (percent float64) {
 }
 
 func (r *result) String() string {
-	return fmt.Sprintf("%.0f calls/s, %.1f%% errors, p99 %.0f ms, calls per replica %v", r.rate(), r.errors(), r.p99(), r.calls)
+	return fmt.Sprintf("%.0f calls/s, %.1f%% errors, p99 %.0f ms, calls per replica %v", r.rate(), r.errorPercent(), r.p99(), r.calls)
 }

@@ -15,8 +15,9 @@ const (
 	overflowLife = 3 * time.Second
 )
 
-// nearestThatCan returns the provider that the first of the groups has offered, unless calls queue there for
-// longer than the detour to a farther group takes, or a farther group is due for a comparison.
+// nearestThatCan returns the provider for a call. near is the offer of groups[0], whose best provider is the usual
+// result. The call goes to a farther group if it would queue for longer than the detour takes, or if that group is due
+// for a comparison.
 func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
 	if v := p.comparison(now, c, near.best, groups); v != nil {
 		c.bypassed = near.best
@@ -28,10 +29,10 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 	l := near.queuing.lane(c.method)
 	chosen := near
 	unloaded := math.Exp(l.baseline.mean)
-	least := unloaded + near.delay
+	chosenSeconds := unloaded + near.delay
 	for _, group := range groups[1:] {
-		atBest := unloaded + extraRTT(near.queuing, group[0]).Seconds()
-		if atBest >= least {
+		bestCaseSeconds := unloaded + extraRTT(near.queuing, group[0]).Seconds()
+		if bestCaseSeconds >= chosenSeconds {
 			continue
 		}
 		if chosen.narrow && p.width < MaxWidth { // the rest of the nearer group comes first
@@ -39,27 +40,28 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 			break
 		}
 		if chosen.idle != nil || now.Sub(chosen.connecting) < HeadStart {
-			break
+			break // the chosen group has a provider that is not connected yet
 		}
-		far := p.reach(now, c, group)
+		far := p.offerFarther(now, c, group)
 		if far.best != nil {
-			if expected := max(atBest, far.best.lane(c.method).expected(now)); expected < least {
-				chosen, least = far, expected
+			if expected := max(bestCaseSeconds, far.best.lane(c.method).expected(now)); expected < chosenSeconds {
+				chosen, chosenSeconds = far, expected
 			}
 		} else if now.Sub(far.connecting) < HeadStart+handshakeRTTs*group[0].RTT {
-			break
+			break // this group is about to connect, so do not try an even farther one
 		}
 	}
 	if chosen.best != near.best {
 		c.bypassed = near.queuing
 		l.avoided = now
-		p.widen(now, p.width)
+		p.widen(now, p.width) // keeps the current width for as long as calls overflow
 	}
 	return chosen.best
 }
 
-// reach returns the offer of a farther group, and adds a connection to it unless a provider there is free.
-func (p *Policy) reach(now time.Time, c *Call, group []*Provider) offer {
+// offerFarther returns the offer of a farther group. It asks for another connection to the group if the connected
+// providers there are busy, or if there are none and no attempt has just begun.
+func (p *Policy) offerFarther(now time.Time, c *Call, group []*Provider) offer {
 	o := p.offer(now, c, group)
 	if o.idle == nil {
 		return o
@@ -77,34 +79,38 @@ func (p *Policy) reach(now time.Time, c *Call, group []*Provider) offer {
 // or responds much sooner than near. Otherwise, it returns nil.
 func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*Provider) *Provider {
 	l := near.lane(c.method)
-	timeIt := l.calls >= max(firstComparison, 2*l.compared) && l.baseline.weight > 0 && l.known(now)
-	if l.doubt < 1 && !timeIt {
+	timingDue := l.calls >= max(firstComparison, 2*l.compared) && l.baseline.weight > 0 && l.known(now)
+	if l.doubt < 1 && !timingDue {
 		return nil
 	}
-	here := l.tallyOf(groups[0])
+	nearTally := l.tallyOf(groups[0])
 	for _, group := range groups[1:] {
-		there := l.tallyOf(group)
-		mayFailLess := l.doubt >= 1 && l.failures.failed >= minFailures && (there.failed < minFailures || there.rate() < here.rate()/2)
-		mayBeFaster := timeIt && group[0].RTT > 0 && l.baseline.mean > logOf(near.RTT+comparisonRatio*max(resolution, extraRTT(near, group[0])))
+		farTally := l.tallyOf(group)
+		mayFailLess := l.doubt >= 1 && l.failures.failed >= minFailures &&
+			(farTally.failed < minFailures || farTally.rate() < nearTally.rate()/2)
+		mayBeFaster := timingDue && group[0].RTT > 0 &&
+			l.baseline.mean > logOf(near.RTT+comparisonRatio*max(resolution, extraRTT(near, group[0])))
 		if !mayFailLess && !mayBeFaster {
 			continue
 		}
-		if o := p.reach(now, c, group); o.best != nil {
-			cost := 1.0
-			if here.evidence(there) > minEvidence/2.0 { // a few more calls will settle it
-				cost /= 4
+		if o := p.offerFarther(now, c, group); o.best != nil {
+			doubtSpent := 1.0
+			if nearTally.evidence(farTally) > minEvidence/2.0 {
+				// The rates probably differ, so send a few more calls to confirm that.
+				doubtSpent /= 4
 			}
-			l.doubt = max(0, l.doubt-cost)
+			l.doubt = max(0, l.doubt-doubtSpent)
 			if mayBeFaster {
 				l.compared = l.calls
 			}
 			return o.best
 		} else if now.Sub(o.connecting) < MaxHold {
-			return nil // a later call takes its place
+			return nil // the group is still connecting, so a later call makes the comparison
 		}
 	}
+	// No farther group can be compared, so the comparison is no longer due.
 	l.doubt = 0
-	if timeIt {
+	if timingDue {
 		l.compared = l.calls
 	}
 	return nil
@@ -117,6 +123,7 @@ type overflow struct {
 	cause Condition
 }
 
+// active reports whether a call has overflowed within overflowLife.
 func (o overflow) active(now time.Time) bool { return o.cause != "" && now.Sub(o.last) < overflowLife }
 
 // noteOverflow counts a call if the condition of a nearer provider has sent it farther.
@@ -131,7 +138,7 @@ func (p *Policy) noteOverflow(now time.Time, c *Call) {
 	if c.bypassed != nil && c.bypassed.Tier == p.providers[0].Tier {
 		cause = c.bypassed.condition(now)
 		if cause == "" {
-			return // a comparison
+			return // nothing is wrong with the nearer provider, so the call is only a comparison
 		}
 	}
 	for _, v := range p.providers {
@@ -140,6 +147,6 @@ func (p *Policy) noteOverflow(now time.Time, c *Call) {
 		}
 	}
 	if cause != "" {
-		p.overflow = overflow{p.overflow.calls + 1, now, cause}
+		p.overflow = overflow{calls: p.overflow.calls + 1, last: now, cause: cause}
 	}
 }

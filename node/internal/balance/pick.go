@@ -22,6 +22,7 @@ type Decision struct {
 	Until time.Time
 }
 
+// none reports whether the call neither has a provider nor waits for one.
 func (d Decision) none() bool { return d.Provider == nil && !d.Wait }
 
 // Pick chooses the provider for a call. If it returns one, [Policy.Finish] must follow. The driver must
@@ -33,13 +34,14 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 		p.waiting = max(0, p.waiting-1)
 	}
 	if demand := p.running + p.waiting + 1; demand > MinWidth {
-		p.widen(now, 2*demand) // other callers use the same providers
+		p.widen(now, 2*demand) // twice the demand, because other callers use the same providers
 	}
 	d := p.pickFrom(now, c, p.groups)
 	if d.none() && c.Standby {
 		d = p.pickFrom(now, c, p.standby)
 	}
-	if d.none() && len(c.Refused) > 0 { // the caller needs a provider's own reason
+	if d.none() && len(c.Refused) > 0 {
+		// Try a provider that has already refused the call, so that the caller gets that provider's own error.
 		d = p.lastResort(now, p.groups, &Call{})
 	}
 	if d.Provider != nil {
@@ -54,16 +56,17 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 	return d
 }
 
-// pickFrom starts from the first group that has a connected provider. On the way, it connects to the
-// providers that are preferred to that one.
+// pickFrom decides about a call, starting from the first of the groups that has a connected provider. On the way, it
+// asks for connections to nearer groups. If no group has a connected provider, the call waits or gets a last resort.
 func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision {
-	var connecting time.Time
+	var connecting time.Time // when the latest connection attempt in the groups so far began
 	for i, group := range groups {
 		o := p.offer(now, c, group)
 		burst := o.best != nil && o.best.lane(c.method).running > 0 && p.inBurst(now, c, o.best.lane(c.method).began)
-		another := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1) // a program that makes one call needs one connection
+		// Each new call adds a connection, except the first: a program that makes one call needs only one.
+		furtherCall := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1)
 		noneReady := o.best == nil && now.Sub(o.connecting) >= HeadStart
-		wantsConnection := another || burst || noneReady
+		wantsConnection := furtherCall || burst || noneReady
 		if o.idle != nil && now.Sub(connecting) >= HeadStart && wantsConnection {
 			p.connect(now, o.idle)
 			o.connecting = now
@@ -72,11 +75,14 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 		if o.best == nil {
 			continue
 		}
+		// A burst waits for the pending connections, so that its calls do not all stay at the first provider.
 		if burst && c.hold(now, connecting).Wait {
 			return c.hold(now, connecting)
 		}
+		// It also waits at startup, until the providers and their RTTs are known. A pool of long-lived calls would
+		// otherwise stay wherever it went first.
 		if (p.Starting || p.measuring) && p.running > 0 && p.inBurst(now, c, p.lastCall) && c.hold(now, p.started).Wait {
-			return c.hold(now, p.started) // a pool that opens at startup would stay wherever it went
+			return c.hold(now, p.started)
 		}
 		if p.Ordered || o.best.breaker.ejected() {
 			return Decision{Provider: o.best}
@@ -92,11 +98,13 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 	return Decision{Wait: true, Until: now.Add(MaxHold)} // a pause or a penalty may end first
 }
 
-// inBurst reports whether a call may last long, and arrived just after another began at the given time.
-func (p *Policy) inBurst(now time.Time, c *Call, other time.Time) bool {
-	return !p.Ordered && !c.Urgent && !c.method.timed() && c.arrived(now).Sub(other) < burstGap
+// inBurst reports whether a call may be held as part of a burst. That requires a call that is not urgent, that may
+// last long because its method is not known to be unary, and that arrived within burstGap of otherBegan.
+func (p *Policy) inBurst(now time.Time, c *Call, otherBegan time.Time) bool {
+	return !p.Ordered && !c.Urgent && !c.method.timed() && c.arrived(now).Sub(otherBegan) < burstGap
 }
 
+// arrived returns when the call was first picked for.
 func (c *Call) arrived(now time.Time) time.Time {
 	if c.Waiting.IsZero() {
 		return now
@@ -104,7 +112,8 @@ func (c *Call) arrived(now time.Time) time.Time {
 	return c.Waiting
 }
 
-// hold makes a call wait for something that began at the given time, unless either is older than MaxHold.
+// hold returns the decision to wait for something that began at since, such as a connection attempt. The wait ends
+// MaxHold after since or after the arrival of the call, whichever is earlier.
 func (c *Call) hold(now, since time.Time) Decision {
 	if c.arrived(now).Before(since) {
 		since = c.arrived(now)
@@ -112,27 +121,28 @@ func (c *Call) hold(now, since time.Time) Decision {
 	return Decision{Wait: now.Sub(since) < MaxHold, Until: since.Add(MaxHold)}
 }
 
-// lastResort takes the ejected and failing providers in turn.
+// lastResort picks the connected provider whose turn is oldest, even if it is ejected or failing. It also asks for one
+// more connection, for which the call waits if no provider is connected.
 func (p *Policy) lastResort(now time.Time, groups [][]*Provider, c *Call) (d Decision) {
-	var next *Provider // not connected
+	var unconnected *Provider // the provider to connect to, or to wait for
 	for _, group := range groups {
 		for _, v := range group {
 			switch {
 			case v.state == Down || slices.Contains(c.Refused, v.ID):
 			case v.state != Ready:
-				headStartOver := next != nil && next.state == Connecting && now.Sub(next.since) >= HeadStart
-				if next == nil || headStartOver {
-					next = v
+				headStartOver := unconnected != nil && unconnected.state == Connecting && now.Sub(unconnected.since) >= HeadStart
+				if unconnected == nil || headStartOver {
+					unconnected = v
 				}
 			case d.Provider == nil || v.turn < d.Provider.turn:
 				d.Provider = v
 			}
 		}
 	}
-	if next != nil && next.state == Idle {
-		p.connect(now, next)
+	if unconnected != nil && unconnected.state == Idle {
+		p.connect(now, unconnected)
 	}
-	if d.Provider == nil && next != nil {
+	if d.Provider == nil && unconnected != nil {
 		return Decision{Wait: true, Until: now.Add(HeadStart)}
 	}
 	return d

@@ -117,14 +117,15 @@ func (p *Policy) Set(now time.Time, providers []*Provider) {
 		p.started = now
 	}
 	p.measuring = len(providers) > 1 && slices.ContainsFunc(providers, func(v *Provider) bool { return v.RTT == 0 && !v.Unhealthy })
-	first := 0
+	// Split the providers into runs of one tier. The unhealthy ones at the end form the standby group.
+	groupStart := 0
 	for i, v := range providers {
 		switch {
 		case v.Unhealthy:
-			p.standby = [][]*Provider{providers[first:]}
+			p.standby = [][]*Provider{providers[groupStart:]}
 		case i+1 == len(providers) || providers[i+1].Tier != v.Tier || providers[i+1].Unhealthy:
-			p.groups = append(p.groups, providers[first:i+1])
-			first = i + 1
+			p.groups = append(p.groups, providers[groupStart:i+1])
+			groupStart = i + 1
 		}
 	}
 }
@@ -169,6 +170,7 @@ func (p *Policy) Prepare(now time.Time, start bool) time.Time {
 	return time.Time{}
 }
 
+// connect asks the driver for a connection to v; see [Policy.TakeWanted].
 func (p *Policy) connect(now time.Time, v *Provider) {
 	v.SetState(now, Connecting)
 	v.wanted, p.wanted = true, true
@@ -189,16 +191,17 @@ func (p *Policy) TakeWanted() (wanted []*Provider) {
 	return wanted
 }
 
-// Spare returns the providers whose connections may be closed once they are unused. That excludes the
-// few that a light load needs, and any that precede those and are still trying to connect.
+// Spare returns the providers whose connections may be closed once they are unused. It keeps up to MinWidth working
+// connections in the nearest tier that has one, and the unfinished attempts to the providers listed before those. If
+// no connection works, nothing is spare.
 func (p *Policy) Spare() (spare []*Provider) {
-	kept, tier := 0, 0
+	kept, keptTier := 0, 0
 	for _, v := range p.providers {
-		sharesLoad := kept < MinWidth && v.Tier == tier && !v.Unhealthy
+		sharesLoad := kept < MinWidth && v.Tier == keptTier && !v.Unhealthy
 		switch {
 		case v.state == Ready && !v.breaker.ejected() && (kept == 0 || sharesLoad):
 			kept++
-			tier = v.Tier
+			keptTier = v.Tier
 		case kept > 0 || v.state == Ready:
 			spare = append(spare, v)
 		}
@@ -221,7 +224,8 @@ func (p *Policy) widen(now time.Time, width int) {
 	}
 }
 
-// review lets old observations fade. It does nothing if it has just run.
+// review lets old observations fade, and resets the width and the count of waiting calls once they are out of date. It
+// runs at most once per reviewTime.
 func (p *Policy) review(now time.Time, m *method) {
 	p.fadeFailures(now, m)
 	elapsed := now.Sub(p.reviewed)
@@ -251,7 +255,8 @@ const (
 	maxSlowdown = 5
 )
 
-// since returns the age of an earlier observation, in seconds.
+// since returns the age of an earlier observation, in seconds. That is the elapsed time if there were at least
+// fullRate calls per second, and down to 1/maxSlowdown of it with fewer calls.
 func (m moment) since(earlier moment) float64 {
 	seconds := m.at.Sub(earlier.at).Seconds()
 	return max(0, min(seconds, max(float64(m.calls-earlier.calls)/fullRate, seconds/maxSlowdown)))

@@ -16,24 +16,28 @@ import (
 // that is being made, or fails because none is possible. Reports stay within their ranges.
 func TestPolicyInvariants(t *testing.T) {
 	for seed := range testenv.ByTier[uint64](20, 100, 2000) {
-		random, now := rand.New(rand.NewPCG(seed, 1)), epoch
-		p, all := &Policy{Ordered: seed%8 == 0}, make([]Provider, 1+seed%9)
+		random := rand.New(rand.NewPCG(seed, 1))
+		now := epoch
+		p := &Policy{Ordered: seed%8 == 0}
+		all := make([]Provider, 1+seed%9)
 		var running []*Call
 		for step := range 2000 {
 			now = now.Add(scale(10*ms, math.Exp(2*random.NormFloat64())))
 			switch n := random.IntN(100); {
-			case n == 0:
+			case n == 0: // the list of providers changes
 				p.Set(now, someProviders(random, all))
-			case n < 10:
+			case n < 10: // a connection changes its state
 				all[random.IntN(len(all))].SetState(now, []State{Idle, Down, Ready, Ready, Ready}[random.IntN(5)])
-			case n < 55 && len(running) > 0:
-				i, outcome := random.IntN(len(running)), Succeeded
+			case n < 55 && len(running) > 0: // a call ends
+				i := random.IntN(len(running))
+				outcome := Succeeded
+				// Depending on the seed, up to half of the calls get a random outcome.
 				if random.Uint64N(100) < seed%4*seed%50 {
 					outcome = Outcome(random.IntN(int(Refused) + 1))
 				}
 				p.Finish(now, running[i], outcome)
 				running = slices.Delete(running, i, i+1)
-			default:
+			default: // a call begins
 				c := &Call{Method: fmt.Sprint(random.IntN(2)), Standby: n%2 == 0, Refused: []pki.ID{{byte(random.IntN(50))}}}
 				d := p.Pick(now, c)
 				if d.Provider != nil {
@@ -62,11 +66,12 @@ func someProviders(random *rand.Rand, all []Provider) (listed []*Provider) {
 // checkDecision describes what is wrong with a decision, or returns "".
 func checkDecision(p *Policy, now time.Time, c *Call, d Decision) string {
 	some := func(f func(*Provider) bool) bool { return slices.ContainsFunc(p.providers, f) }
-	untried := some(func(v *Provider) bool { return v.Usable() && v.ID != c.Refused[0] })
+	// A usable provider that has not refused the call must be preferred to unhealthy and refusing ones.
+	betterExists := some(func(v *Provider) bool { return v.Usable() && v.ID != c.Refused[0] })
 	switch v := d.Provider; {
 	case v != nil && (v.state != Ready || !slices.Contains(p.providers, v)):
 		return "the provider is not connected"
-	case v != nil && (v.Unhealthy && !c.Standby || untried && (v.Unhealthy || v.ID == c.Refused[0])):
+	case v != nil && (v.Unhealthy && !c.Standby || betterExists && (v.Unhealthy || v.ID == c.Refused[0])):
 		return "the provider is unhealthy or has refused the call"
 	case d.Wait && (!d.Until.After(now) || d.Until.Sub(now) > MaxHold):
 		return "the call waits until " + d.Until.String()
@@ -91,22 +96,24 @@ func checkReport(r Report) string {
 
 // A report gives the share that overflows and its cause, and stops doing so when calls have returned.
 func TestReportExplainsAnOverflow(t *testing.T) {
-	for cause, begin := range map[Condition]func(*caller){
+	for cause, provoke := range map[Condition]func(*caller){
 		Busy:        func(c *caller) { c.arrivals(150) },
 		Slow:        func(c *caller) { c.replicas[0].slowdown = 10 },
 		Failing:     func(c *caller) { c.replicas[0].failRate = 1 },
 		Unreachable: func(c *caller) { c.policy.providers[0].SetState(c.time(), Down) },
 	} {
-		c := newModel(1).lone(2).caller().clients(2)
+		c := newModel(1).oneNearFiveFar(2).caller().clients(2)
 		c.run(5 * second)
-		begin(c)
-		far := c.measure(10*second, 5*second).from(1)
+		// While the near replica has the condition, each report must match the measured share within 10 points.
+		provoke(c)
+		farPercent := c.measure(10*second, 5*second).shareFrom(1)
 		for range 20 {
 			c.run(300 * ms)
-			if r := c.policy.Report(c.time()); r.Cause != cause || math.Abs(100*r.Overflow-far) > 10 {
-				t.Fatalf("cause %s, with %.0f%% of the calls sent far away: the report disagrees: %+v", cause, far, r)
+			if r := c.policy.Report(c.time()); r.Cause != cause || math.Abs(100*r.Overflow-farPercent) > 10 {
+				t.Fatalf("cause %s, with %.0f%% of the calls sent far away: the report disagrees: %+v", cause, farPercent, r)
 			}
 		}
+		// Remove every cause, and return to a light load.
 		c.stopLoad()
 		c.replicas[0].slowdown, c.replicas[0].failRate = 1, 0
 		c.policy.providers[0].SetState(c.time(), Ready)
@@ -120,12 +127,15 @@ func TestReportExplainsAnOverflow(t *testing.T) {
 // With pick=order, neither a queue nor errors move a call.
 func TestOrderNeverSpreads(t *testing.T) {
 	c := newModel(1).add(1, 2, ms).add(1, 2, 2*ms).caller()
-	c.policy.Ordered, c.replicas[0].failRate = true, 0.5
-	if r := c.clients(24).run(10 * second); r.from(1) > 0 || c.connections != 1 {
+	c.policy.Ordered = true
+	// The first replica fails half of its calls, and has only two workers for 24 clients.
+	c.replicas[0].failRate = 0.5
+	if r := c.clients(24).run(10 * second); r.shareFrom(1) > 0 || c.connections != 1 {
 		t.Errorf("got %d connections and %v, want one connection and all calls on the first replica", c.connections, r)
 	}
 }
 
+// Even if every call has a new method name, the policy tracks only MaxMethods of them, plus one lane for the rest.
 func TestMethodsAreLimited(t *testing.T) {
 	c := newModel(1).add(1, 8, ms).caller()
 	c.method = func() string { return fmt.Sprint(c.random.Int()) }

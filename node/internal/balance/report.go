@@ -68,6 +68,8 @@ func (u *usage) observe(took time.Duration) {
 	u.seconds += took.Seconds()
 }
 
+// fadeUsage scales down the recent figures of reports by the elapsed time, and clears those that have become
+// negligible.
 func (p *Policy) fadeUsage(elapsed time.Duration) {
 	factor := math.Exp(-min(elapsed, 10*usageMemory).Seconds() / usageMemory.Seconds())
 	p.overflow.calls *= factor
@@ -82,6 +84,7 @@ func (p *Policy) fadeUsage(elapsed time.Duration) {
 	}
 }
 
+// condition returns why the provider gets fewer calls than its distance would give it, or "".
 func (v *Provider) condition(now time.Time) (c Condition) {
 	switch {
 	case v.Unhealthy:
@@ -99,6 +102,7 @@ func (v *Provider) condition(now time.Time) (c Condition) {
 		}
 		avoided := now.Sub(l.avoided) < overflowLife
 		queues := now.Sub(l.queued.at) < overflowLife && l.running > 1 && l.recent.load > l.baseline.load+tolerance
+		// If the response time per call in flight is still near the baseline, the load explains the delay.
 		avoidedForQueue := avoided && l.queueAge(now) < queueMemory && l.recent.mean-l.recent.load < l.baseline.mean+tolerance
 		if queues || avoidedForQueue {
 			return Busy

@@ -24,10 +24,11 @@ const (
 	stallTime  = 500 * time.Millisecond
 
 	probeAge     = 3  // in seconds of age, before an estimate is renewed with a call
-	probeSpacing = 15 // the same in response times, if that is longer, up to maxPause
+	probeSpacing = 15 // in response times; replaces probeAge if it is longer, up to maxPause
 	queueMemory  = 5  // half-lives after which a queue is forgotten
 )
 
+// logOf converts a response time to the logarithmic scale of estimates.
 func logOf(d time.Duration) float64 { return math.Log((max(d, 0) + resolution).Seconds()) }
 
 // An estimate is a moving average over calls.
@@ -37,6 +38,7 @@ type estimate struct {
 	weight float64 // number of samples; zero if there is none
 }
 
+// duration converts the mean back to a response time. It is the inverse of logOf.
 func (e estimate) duration() time.Duration {
 	return time.Duration(math.Exp(e.mean)*float64(time.Second)) - resolution
 }
@@ -48,7 +50,7 @@ type lane struct {
 	running  int
 	recent   estimate
 	baseline estimate // the lowest that recent has reliably been
-	last     float64  // sample
+	last     float64  // the latest sample, as a logarithm
 	sampled  moment
 	began    time.Time // of the latest call
 
@@ -59,6 +61,7 @@ type lane struct {
 	avoided    time.Time // when a call last went elsewhere because of the response time
 }
 
+// lane returns the provider's lane for a method, and creates it on first use.
 func (v *Provider) lane(m *method) *lane {
 	for len(v.lanes) <= m.index {
 		v.lanes = append(v.lanes, nil)
@@ -69,11 +72,13 @@ func (v *Provider) lane(m *method) *lane {
 	return v.lanes[m.index]
 }
 
+// margin returns by how much the mean of an estimate may be wrong. atLeast and atMost return the resulting bounds.
 func (m *method) margin(e estimate) float64  { return confidence * m.noise / math.Sqrt(e.weight) }
 func (m *method) atLeast(e estimate) float64 { return e.mean - m.margin(e) }
 func (m *method) atMost(e estimate) float64  { return e.mean + m.margin(e) }
 
-// begin records the start of a call, and returns how many were in flight.
+// begin records the start of a call, and returns how many were already in flight. If the provider has left many calls
+// unanswered for long, begin records that as a queue.
 func (l *lane) begin(now time.Time) (ahead int) {
 	l.calls++
 	l.began = now
@@ -93,32 +98,37 @@ func (l *lane) begin(now time.Time) (ahead int) {
 	return l.running - 1
 }
 
-// observe records the response time of a call that began with others ahead of it.
+// observe records the response time of a call, and updates the estimate, the baseline and the detection of a queue.
+// ahead is the number of calls that were in flight when the call began.
 func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
-	x := logOf(took)
-	e := &l.recent
+	sample := logOf(took)
+	recent := &l.recent
 	current := moment{now, l.calls}
-	if e.weight > 0 {
-		l.noise += (math.Abs(x-l.last) - l.noise) / min(l.samples, noiseWindow)
-		e.weight *= math.Exp(-current.since(l.sampled))
+	if recent.weight > 0 {
+		l.noise += (math.Abs(sample-l.last) - l.noise) / min(l.samples, noiseWindow)
+		recent.weight *= math.Exp(-current.since(l.sampled))
 	}
 	l.samples++
-	e.weight = min(e.weight+1, float64(timeWindow+2*l.running))
-	e.mean += (x - e.mean) / e.weight
-	e.load += (math.Log(float64(ahead+1)) - e.load) / e.weight
-	l.last = x
+	recent.weight = min(recent.weight+1, float64(timeWindow+2*l.running))
+	recent.mean += (sample - recent.mean) / recent.weight
+	recent.load += (math.Log(float64(ahead+1)) - recent.load) / recent.weight
+	l.last = sample
 	l.sampled = current
 
-	// The short calls of a burst end first, so an estimate is too low while most calls are still in flight.
-	switch settled := e.weight > float64(l.running); {
+	// The baseline starts from the first call that had the provider to itself, and then follows any settled estimate
+	// with a lower upper bound. An estimate is not settled while most calls are still in flight, because the short
+	// calls of a burst end first.
+	switch settled := recent.weight > float64(l.running); {
 	case l.baseline.weight == 0 && ahead == 0:
-		l.baseline = estimate{mean: x, weight: 1}
+		l.baseline = estimate{mean: sample, weight: 1}
 	case !settled:
-	case l.baseline.weight == 0, l.atMost(*e) < l.atMost(l.baseline) && (e.mean <= l.baseline.mean || l.samples > timeWindow):
-		l.baseline = *e
+	case l.baseline.weight == 0,
+		l.atMost(*recent) < l.atMost(l.baseline) && (recent.mean <= l.baseline.mean || l.samples > timeWindow):
+		l.baseline = *recent
 	}
-	switch late := l.baseline.weight > 0 && min(x, l.atLeast(*e)) > l.atMost(l.baseline)+tolerance; {
-	case l.queueAge(now) < queueMemory && ahead > 0 && min(x, e.mean) > l.baseline.mean+tolerance:
+	// Responses must stay late for the time given by persistence before they count as a new queue.
+	switch late := l.baseline.weight > 0 && min(sample, l.atLeast(*recent)) > l.atMost(l.baseline)+tolerance; {
+	case l.queueAge(now) < queueMemory && ahead > 0 && min(sample, recent.mean) > l.baseline.mean+tolerance:
 		l.queued = current // a known queue needs less evidence
 	case !late:
 		l.lateFrom = time.Time{}
@@ -129,7 +139,8 @@ func (l *lane) observe(now time.Time, took time.Duration, ahead int) {
 	}
 }
 
-// queueAge returns how long ago a queue was seen, in half-lives of that knowledge.
+// queueAge returns how long ago a queue was last seen, or queueMemory if none ever was. The unit is the half-life of
+// the predicted delay, which is one second of age or four response times, whichever is longer.
 func (l *lane) queueAge(now time.Time) float64 {
 	if l.queued.at.IsZero() {
 		return queueMemory
@@ -184,9 +195,10 @@ func (l *lane) relief() float64 {
 	return max(0, min(-l.growth(), l.recent.mean-l.baseline.mean))
 }
 
-// correctBaseline compares a call that a farther provider had to itself with the baseline of the nearer
-// provider. If it was no faster, the requests have become more expensive. If it was much faster, the
-// nearer provider was already overloaded when its baseline was taken.
+// correctBaseline uses a call that bypassed a nearer provider to correct that provider's baseline. It applies only if
+// the farther provider had no other call of the method. If the farther provider is no faster, the requests have become
+// more expensive, and the baseline rises. If it is much faster, the nearer provider was already overloaded when its
+// baseline was taken, and the baseline falls.
 func (c *Call) correctBaseline(took time.Duration) {
 	if c.bypassed == nil || c.ahead > 0 {
 		return
@@ -194,12 +206,15 @@ func (c *Call) correctBaseline(took time.Duration) {
 	near, far := c.bypassed.lane(c.method), c.provider.lane(c.method)
 	extra := extraRTT(c.bypassed, c.provider)
 	switch {
-	case near.baseline.weight == 0:
+	case near.baseline.weight == 0: // nothing to correct
 	case far.recent.weight > 2 && far.atMost(far.recent)+tolerance < min(near.baseline.mean, near.atLeast(near.recent)):
+		// The farther provider is certainly faster.
 		near.baseline = estimate{mean: logOf(far.recent.duration() - extra), weight: far.recent.weight}
 	case max(logOf(took), far.recent.mean)+tolerance < min(near.baseline.mean, near.recent.mean):
-		c.method.compared = 0 // too few calls to be sure
+		// It seems faster, but has had too few calls to be sure, so make another comparison due.
+		c.method.compared = 0
 	case far.atMost(far.recent) > near.recent.mean:
+		// It is no faster.
 		near.baseline.mean = max(near.baseline.mean, min(logOf(min(took, far.recent.duration())-extra), near.recent.mean))
 	}
 }
