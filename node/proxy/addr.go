@@ -33,6 +33,7 @@ func (a Addr) String() string {
 	return a.ID.String() + ":" + service
 }
 
+// isPort reports whether text consists of digits. It does not check the range.
 func isPort(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
 
 // ServiceName returns the service that a port number stands for. It returns any other text unchanged.

@@ -27,9 +27,9 @@ func (a *attacker) Write(b []byte) (int, error) {
 }
 
 // attack connects to a forward's port, and sends the HTTP/2 preface and settings.
-func attack(t *testing.T, at string) *attacker {
+func attack(t *testing.T, address string) *attacker {
 	t.Helper()
-	c, err := net.Dial("tcp", at)
+	c, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,11 +90,12 @@ func (a *attacker) refusal(t *testing.T) string {
 // Frames that no gRPC library would send cost the sender its stream or connection, and do not affect other clients.
 func TestForwardUnderAttack(t *testing.T) {
 	var calls atomic.Int32
-	conn := forwardTo(t, answering(t, first, &calls, echoAll))
-	at := strings.TrimPrefix(conn.Target(), "passthrough:///")
-	for name, does := range map[string]func(a *attacker) error{
+	conn := forwardTo(t, grpcPeer(t, first, &calls, echoAll))
+	address := strings.TrimPrefix(conn.Target(), "passthrough:///")
+	for name, send := range map[string]func(a *attacker) error{
 		"upper case": func(a *attacker) error { return a.begin(1, "G2G-Peer-Id", "forged") },
 		"endless header block": func(a *attacker) error {
+			// Each group of five bytes is the header field a: b in HPACK. No frame ends the block.
 			err := a.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x40, 1, 'a', 1, 'b'}})
 			for range 10_000 {
 				if err == nil {
@@ -108,18 +109,20 @@ func TestForwardUnderAttack(t *testing.T) {
 			return err
 		},
 		"a message that claims 4 GiB": func(a *attacker) error {
+			// The prefix of a gRPC message is a compression flag and a length of four bytes.
 			return errors.Join(a.begin(1), a.WriteData(1, false, []byte{0, 0xff, 0xff, 0xff, 0xff, 'x'}))
 		},
 		"a compressed message": func(a *attacker) error {
 			return errors.Join(a.begin(1, "grpc-encoding", "gzip"), a.WriteData(1, true, []byte{1, 0, 0, 0, 1, 'x'}))
 		},
 	} {
-		a := attack(t, at)
-		_ = does(a) // the other end may have closed already
-		how := a.refusal(t)
-		t.Logf("%s: %s after %d bytes", name, how, a.sent.Load())
-		if how == "status 0" || a.sent.Load() > 2*decodeHeaders {
-			t.Errorf("%s: got %s after %d bytes, want a refusal within %d", name, how, a.sent.Load(), 2*decodeHeaders)
+		a := attack(t, address)
+		_ = send(a) // the other end may have closed already
+		refusal := a.refusal(t)
+		t.Logf("%s: %s after %d bytes", name, refusal, a.sent.Load())
+		// Status 0 is OK. The forward may read up to its decoder's limit, and the sockets buffer some more.
+		if refusal == "status 0" || a.sent.Load() > 2*decodeHeaders {
+			t.Errorf("%s: got %s after %d bytes, want a refusal within %d", name, refusal, a.sent.Load(), 2*decodeHeaders)
 		}
 		_ = a.conn.Close()
 	}

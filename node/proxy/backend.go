@@ -51,46 +51,49 @@ type backend struct {
 
 type backendConn struct {
 	*grpc.ClientConn
-	running atomic.Int64
-	asked   atomic.Int64 // when the first call since the server's last byte began, in Unix nanoseconds; 0 if none
+	running      atomic.Int64
+	awaitedSince atomic.Int64 // when the first call after the server's last byte began, in Unix nanoseconds; 0 if none
 }
 
 func (c *backendConn) release() { c.running.Add(-1) }
 
-// suspect reports whether c has failed, or has been silent since a call began. New calls then use a new
-// connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because
-// the server may only be busy. Keepalive pings could tell, but servers disconnect clients that send many.
+// suspect reports whether c has failed, or has been silent for checkTimeout since a call began. New calls then use a
+// new connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because the server
+// may only be busy. Keepalive pings could distinguish the two cases, but servers disconnect clients that send many.
 func (c *backendConn) suspect() bool {
-	asked := c.asked.Load()
-	silent := asked != 0 && time.Since(time.Unix(0, asked)) >= checkTimeout
+	awaitedSince := c.awaitedSince.Load()
+	silent := awaitedSince != 0 && time.Since(time.Unix(0, awaitedSince)) >= checkTimeout
 	return silent || c.GetState() == connectivity.TransientFailure
 }
 
-// acquire returns a connection with capacity for a stream, which the caller must release. It waits at
-// most limit for the server to accept. If the attempt fails sooner, a call on the result reports why.
-func (b *backend) acquire(ctx context.Context, limit time.Duration) (*backendConn, error) {
-	limitKnown := b.streams.Load() != 0
+// acquire returns a connection with capacity for a stream, which the caller must release. It waits at most timeout for
+// the server to accept the connection. If connecting fails sooner, acquire returns the failed connection, and a call
+// on it reports why.
+func (b *backend) acquire(ctx context.Context, timeout time.Duration) (*backendConn, error) {
+	streamLimitKnown := b.streams.Load() != 0
 	c, err := b.take()
 	if err != nil {
 		return c, err
 	}
-	if limitKnown && c.GetState() == connectivity.Ready {
+	if streamLimitKnown && c.GetState() == connectivity.Ready {
 		return c, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ready := awaitConnection(ctx, c.ClientConn)
 	switch {
 	case !ready && ctx.Err() != nil:
 		c.release()
 		return nil, errConnectTimeout
-	case ready && !limitKnown: // c may have more calls than the server allows
+	case ready && !streamLimitKnown: // c was chosen without the limit, and may have too many calls
 		c.release()
 		return b.take()
 	}
 	return c, nil
 }
 
+// take counts a call on the first connection that has capacity, or on a new one, and returns that connection. It does
+// not wait for it to connect. It also closes the suspect connections that have no calls left.
 func (b *backend) take() (c *backendConn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -109,7 +112,7 @@ func (b *backend) take() (c *backendConn, err error) {
 		// A suspect connection is used only if no new one may be opened.
 		if len(b.conns) == maxBackendConns || !c.suspect() {
 			c.running.Add(1)
-			c.asked.CompareAndSwap(0, time.Now().UnixNano())
+			c.awaitedSince.CompareAndSwap(0, time.Now().UnixNano())
 			return c, nil
 		}
 	}
@@ -125,11 +128,12 @@ func (b *backend) take() (c *backendConn, err error) {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	c.running.Add(1)
-	c.asked.Store(time.Now().UnixNano())
+	c.awaitedSince.Store(time.Now().UnixNano())
 	b.conns = append(b.conns, c)
 	return c, nil
 }
 
+// authority returns the :authority header of the calls to the backend.
 func (b *backend) authority() string {
 	if strings.HasPrefix(b.address, "unix:/") {
 		return "localhost" // servers reject a path
@@ -137,6 +141,7 @@ func (b *backend) authority() string {
 	return b.address
 }
 
+// options returns the dial options for the connection c.
 func (b *backend) options(c *backendConn) []grpc.DialOption {
 	return append(b.budget.DialOptions(window, nil),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -145,7 +150,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 			if err != nil {
 				return nil, err
 			}
-			return &settingsReader{Conn: conn, streams: &b.streams, asked: &c.asked}, nil
+			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince}, nil
 		}),
 		grpc.WithNoProxy(),
 		grpc.WithAuthority(b.authority()),
@@ -194,15 +199,15 @@ func awaitConnection(ctx context.Context, conn *grpc.ClientConn) bool {
 // begins (RFC 9113, section 3.4). gRPC does not expose the limit.
 type settingsReader struct {
 	net.Conn
-	streams *atomic.Uint32
-	asked   *atomic.Int64 // cleared by every read
-	head    []byte        // of the first frame
-	done    bool
+	streams      *atomic.Uint32
+	awaitedSince *atomic.Int64 // cleared by every read
+	head         []byte        // of the first frame
+	done         bool
 }
 
 func (r *settingsReader) Read(b []byte) (int, error) {
 	n, err := r.Conn.Read(b)
-	r.asked.Store(0)
+	r.awaitedSince.Store(0)
 	if !r.done {
 		r.head = append(r.head, b[:n]...)
 		r.parse()
@@ -210,12 +215,13 @@ func (r *settingsReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// parse stores the server's stream limit once r.head holds the whole first frame.
 func (r *settingsReader) parse() {
 	framer := http2.NewFramer(nil, bytes.NewReader(r.head))
 	framer.SetMaxReadFrameSize(16 << 10)
 	first, err := framer.ReadFrame()
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return
+		return // the frame is incomplete
 	}
 	if settings, ok := first.(*http2.SettingsFrame); ok { // otherwise, gRPC rejects the connection
 		limit, ok := settings.Value(http2.SettingMaxConcurrentStreams)

@@ -43,6 +43,7 @@ type checkResult struct {
 	timeouts int // in a row, of connection attempts
 }
 
+// health classifies the result, which is nil if there is none.
 func (c *checkResult) health() Health {
 	switch {
 	case c == nil:
@@ -65,7 +66,7 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 		}
 		before := r.checked.Load()
 		result := &checkResult{err: err}
-		last := cmp.Or(before, result)
+		last := cmp.Or(before, result) // without an earlier result, the counts start at zero
 		switch {
 		case errors.Is(err, errConnectTimeout):
 			result.failures = last.failures + 1
@@ -73,10 +74,11 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 		case err != nil:
 			result.failures = last.failures + 1
 		case r.TCP():
-			result = nil
+			result = nil // the backend works, so checks stop until a connection fails
 		}
 		r.checked.Store(result)
 		if result.health() == Unhealthy {
+			// Ask the clients of whole gRPC connections to move to another provider.
 			for responses := range r.whole.Range {
 				r.whole.Delete(responses)
 				go responses.(*filter).goAway()
@@ -88,7 +90,8 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 	}
 }
 
-// nextCheck waits until a check is due and returns its result.
+// nextCheck waits until a check is due, runs it and returns its result. For a TCP backend that is not being checked,
+// it instead returns the error of the next connection that fails.
 func (r *route) nextCheck(ctx context.Context) error {
 	last := r.checked.Load()
 	switch {
@@ -99,7 +102,7 @@ func (r *route) nextCheck(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-	case last == nil:
+	case last == nil: // the first check runs at once
 	case last.failures > 0:
 		chans.Sleep(ctx, recheckEvery)
 	default:
@@ -107,30 +110,35 @@ func (r *route) nextCheck(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
-	go func() { // a busy server queues the check behind its calls
+	// End the check after checkTimeout. A busy server queues the check behind its calls, so a backend that has worked
+	// so far gets more time, up to busyTimeout, while it has calls in flight.
+	go func() {
 		defer cancel()
 		trusted := last.health() != Unhealthy && (r.TCP() || last.health() != Failing)
-		for chans.Sleep(ctx, checkTimeout); trusted && ctx.Err() == nil && r.rule.Running() > 0; {
+		chans.Sleep(ctx, checkTimeout)
+		for trusted && ctx.Err() == nil && r.rule.Running() > 0 {
 			chans.Sleep(ctx, checkTimeout)
 		}
 	}()
-	served, check := r.served.Load(), r.checkGRPC
+	servedBefore := r.served.Load()
+	check := r.checkGRPC
 	if r.TCP() {
 		check = r.checkTCP
 	}
 	if err := check(ctx); timedOut(err) && last != nil && errors.Is(last.err, errNotServing) {
-		return errNotServing // only an answer revokes that
-	} else if !timedOut(err) || r.served.Load() == served {
+		return errNotServing // the backend stays NOT_SERVING until it answers otherwise
+	} else if !timedOut(err) || r.served.Load() == servedBefore {
 		return err
 	}
-	return nil
+	return nil // the check timed out, but the backend has served calls in the meantime
 }
 
-// admit returns why a gRPC call must not go to the backend, or nil. It checks an unhealthy backend
-// again, because that may have recovered. One that is only slow gets the calls that have no other.
+// admit returns why a gRPC call must not go to the backend, or nil. It checks an unhealthy backend again, because the
+// backend may have recovered. If the last check timed out, admit does not repeat it, and lets the call through only if
+// the caller has no other provider and the backend is still worth waiting for.
 func (r *route) admit(ctx context.Context) error {
 	switch last := r.checked.Load(); {
-	case last.health() != Unhealthy, timedOut(last.err) && r.patience(ctx) == acceptTime:
+	case last.health() != Unhealthy, timedOut(last.err) && r.connectTimeout(ctx) == acceptTime:
 		return nil
 	case timedOut(last.err):
 		return last.err
@@ -138,9 +146,10 @@ func (r *route) admit(ctx context.Context) error {
 	return r.checkNow(ctx)
 }
 
-// patience returns how long the call of ctx may wait for a connection. A slow backend is better than
-// none, unless it has accepted nothing for acceptTime already.
-func (r *route) patience(ctx context.Context) time.Duration {
+// connectTimeout returns how long the call of ctx may wait for a connection to the backend. A call without another
+// provider waits longer, because a slow backend is better than none, unless the checks have already timed out for
+// about acceptTime.
+func (r *route) connectTimeout(ctx context.Context) time.Duration {
 	last := r.checked.Load()
 	hasAlternative := len(metadata.ValueFromIncomingContext(ctx, inflight.Last)) == 0
 	unresponsive := last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery))
@@ -150,9 +159,11 @@ func (r *route) patience(ctx context.Context) time.Duration {
 	return acceptTime
 }
 
+// checkTCP opens and closes a connection to the backend. A timeout becomes errConnectTimeout, unless it occurred in
+// the DNS lookup, whose own error is more useful.
 func (r *route) checkTCP(ctx context.Context) error {
 	conn, err := r.backend.dial(ctx, r.Address)
-	if _, lookup := errors.AsType[*net.DNSError](err); err != nil && !lookup && (os.IsTimeout(err) || ctx.Err() != nil) {
+	if _, lookupFailed := errors.AsType[*net.DNSError](err); err != nil && !lookupFailed && (os.IsTimeout(err) || ctx.Err() != nil) {
 		return errConnectTimeout
 	} else if err != nil {
 		return err
@@ -162,7 +173,7 @@ func (r *route) checkTCP(ctx context.Context) error {
 	}
 	_ = conn.Close()
 	select {
-	case <-r.dialFailed: // a failure from before this check
+	case <-r.dialFailed: // discard a failure from before this check
 	default:
 	}
 	return nil
@@ -174,16 +185,18 @@ var (
 	errConnectTimeout = errors.New("the connection attempt timed out")
 )
 
+// timedOut reports whether a check or a connection attempt got no answer in time.
 func timedOut(err error) bool {
 	return errors.Is(err, errCheckTimeout) || errors.Is(err, errConnectTimeout)
 }
 
-// checkGRPC asks about the route's service, or about the whole server if that does not know the
-// service. Any other answer, such as UNIMPLEMENTED or UNAUTHENTICATED, shows that the server runs.
+// checkGRPC calls the backend's health service for the route's service, or for the whole server if the backend does
+// not know that service. It fails only for UNAVAILABLE, a timeout or NOT_SERVING. Any other answer, such as
+// UNIMPLEMENTED or UNAUTHENTICATED, shows that the server runs.
 func (r *route) checkGRPC(ctx context.Context) error {
 	conn, err := r.backend.acquire(ctx, acceptTime)
 	if status.Code(err) == codes.ResourceExhausted {
-		return nil // busy
+		return nil // every connection is full of calls, so the backend is only busy
 	}
 	if err != nil {
 		return err
@@ -200,7 +213,8 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
 	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && r.Service != healthService:
-		return errNotServing // the health service itself must stay reachable to say so
+		// A route to the health service itself is exempt, so that its callers can learn of NOT_SERVING.
+		return errNotServing
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// upgradeEvery is how often a connection that has fallen back to single calls checks whether it still must.
+// upgradeEvery is how often a connection that has fallen back to single calls checks whether a tunnel could work.
 const upgradeEvery = 10 * time.Second
 
 // A diverter offers each new connection of a forward in connection mode to the providers. If none takes it,
@@ -32,14 +32,20 @@ type diverter struct {
 	server *grpcServer
 }
 
+// ServerHandshake tries to pass the connection through a tunnel. If a provider takes it, the result is
+// ErrConnDispatched, which makes gRPC leave the connection alone.
 func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	for _, f := range *d.server.table.Load() {
-		if f.upstreams.current().Balance != config.BalanceConnection { // otherwise it is the only one
+		if f.upstreams.current().Balance != config.BalanceConnection { // a forward in connection mode has its port to itself
 			break
 		}
-		c, taken := conn.(*clientConn), make(chan bool, 2)
-		_ = c.SetDeadline(time.Time{})
-		d.server.tunnels.Go(func() { d.server.tunnel(f, c, taken); taken <- false })
+		c := conn.(*clientConn)
+		taken := make(chan bool, 2)    // only the first of up to two values is read
+		_ = c.SetDeadline(time.Time{}) // gRPC's deadline for the handshake must not end the tunnel
+		d.server.tunnels.Go(func() {
+			d.server.tunnel(f, c, taken)
+			taken <- false
+		})
 		if <-taken {
 			return nil, nil, credentials.ErrConnDispatched
 		}
@@ -49,7 +55,8 @@ func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	return d.TransportCredentials.ServerHandshake(conn)
 }
 
-// tunnel carries a connection to its end. Unless it sends true to taken, it leaves the connection untouched.
+// tunnel carries a client's whole connection to a provider, and returns when it has ended. It sends true to taken once
+// a provider has accepted the connection. If none does, it leaves the connection untouched.
 func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(s.ctx, connectionKey, "true"))
 	defer cancel()
@@ -68,7 +75,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	whole := &wholeConn{Conn: c.Conn, skip: len(http2.ClientPreface)}
 	client := newSocket(whole)
 	var responses *filter
-	client.linger(-1) // HTTP/2 itself detects a truncation
+	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
 	client.call = call
 	client.connected = func(seen *reach) {
 		timeout.Stop()
@@ -82,14 +89,16 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 			}
 		}
 		responses = newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))
-		watch := sync.OnceFunc(func() { // the first message has the backend's SETTINGS
+		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
+		// watch starts after the first message.
+		watchDraining := sync.OnceFunc(func() {
 			for _, draining := range []context.Context{up.draining, s.closing} {
 				stop := context.AfterFunc(draining, responses.goAway)
 				context.AfterFunc(ctx, func() { stop() })
 			}
 		})
 		client.deliver = func(data net.Buffers) error {
-			defer watch()
+			defer watchDraining()
 			return responses.pass(data)
 		}
 	}
@@ -97,10 +106,10 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		return f.connect(ctx, client, conn, seen)
 	})
 	err = call.End(err)
-	if status.Code(err) > codes.Unknown { // a normal close can look like a truncation
+	if status.Code(err) > codes.Unknown { // not Canceled or Unknown, which a normal close can cause
 		f.logFailure(err)
 	}
-	if responses != nil {
+	if responses != nil { // a provider took the connection
 		responses.end(whole.latest, http2.ErrCodeNo, truncate(status.Convert(err).Message(), 500))
 		client.closeWrite()
 		_ = c.SetReadDeadline(time.Time{})
@@ -119,12 +128,14 @@ type wholeConn struct {
 	closing sync.Once
 }
 
+// Read reads from the client, and records the highest stream that a HEADERS frame has opened.
 func (c *wholeConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	// Only frame headers are examined. A header or a payload can span several reads.
 	for ; c.skip < n; c.skip++ {
 		c.head = append(c.head, b[c.skip])
 		if len(c.head) == frameHead {
+			// A frame header has the type in byte 3, and the stream in the last 31 bits.
 			if http2.FrameType(c.head[3]) == http2.FrameHeaders {
 				c.latest = max(c.latest, binary.BigEndian.Uint32(c.head[5:])&math.MaxInt32)
 			}
@@ -136,7 +147,8 @@ func (c *wholeConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close interrupts Read, and leaves the client lastRead to get the final GOAWAY.
+// Close interrupts Read at once. It closes the connection only after lastRead, so that the client can still get the
+// final GOAWAY.
 func (c *wholeConn) Close() error {
 	c.closing.Do(func() {
 		_ = c.SetReadDeadline(time.Unix(1, 0))
@@ -147,8 +159,8 @@ func (c *wholeConn) Close() error {
 
 func (c *wholeConn) Unwrap() net.Conn { return c.Conn }
 
-// fallback returns why a forward in connection mode must pass on single calls, or "". One provider is enough
-// for that, because connections would otherwise gather at the others.
+// fallback returns why a forward in connection mode must pass on single calls, or "". It falls back if even one
+// provider cannot take whole connections, because all connections would otherwise gather at the other providers.
 func (u *upstream) fallback() string {
 	if u.Balance != config.BalanceConnection {
 		return ""
@@ -168,6 +180,8 @@ type fallbackConn struct {
 	responses *filter
 }
 
+// newFallbackConn wraps a connection that no provider has taken whole. Until the connection is closed, it checks every
+// upgradeEvery whether a tunnel could work.
 func newFallbackConn(f *forward, conn *clientConn) net.Conn {
 	ctx, cancel := context.WithCancel(context.Background())
 	release := conn.release

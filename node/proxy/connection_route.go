@@ -33,7 +33,7 @@ const backendClosed = "the connection to the backend has ended"
 func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) error {
 	ctx := in.Context()
 	call.Multiplex()
-	conn, settings, err := rt.greet(ctx)
+	conn, settings, err := rt.handshake(ctx)
 	if err != nil {
 		return r.unreachable(rt, in, err)
 	}
@@ -43,7 +43,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
 		call.Observe(false, code)
-		if !first && code == codes.OK {
+		if !first && code == codes.OK { // the trailers of a call that succeeded
 			rt.served.Add(1)
 		}
 	})
@@ -70,6 +70,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	rt.whole.Store(out.filter, nil)
 	defer rt.whole.Delete(out.filter)
 	defer context.AfterFunc(rt.active, out.filter.goAway)()
+	// A goroutine copies the requests, while this one copies the responses.
 	received := make(chan error, 1)
 	go func() {
 		err := s.receive(in, inflight.Request)
@@ -96,27 +97,28 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	return nil // HTTP/2 itself detects a truncation
 }
 
-// greet connects to the backend, and returns its SETTINGS frame. Waiting for that lets the caller try
-// another provider if the backend is stopping or hung.
-func (r *route) greet(ctx context.Context) (net.Conn, []byte, error) {
+// handshake connects to the backend, sends the client preface, and returns the connection and the backend's SETTINGS
+// frame. Waiting for that frame lets the caller try another provider if the backend is stopping or hung.
+func (r *route) handshake(ctx context.Context) (net.Conn, []byte, error) {
 	if err := cmp.Or(r.active.Err(), r.admit(ctx)); err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.patience(ctx))
+	ctx, cancel := context.WithTimeout(ctx, r.connectTimeout(ctx))
 	defer cancel()
 	conn, err := r.backend.dial(ctx, r.Address)
 	if err != nil {
 		return nil, nil, err
 	}
-	var first bytes.Buffer
-	keep, framer := context.AfterFunc(ctx, func() { _ = conn.Close() }), http2.NewFramer(nil, io.TeeReader(conn, &first))
+	var settings bytes.Buffer
+	stopTimeout := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	framer := http2.NewFramer(nil, io.TeeReader(conn, &settings))
 	framer.SetMaxReadFrameSize(maxFrame)
 	_, _ = io.WriteString(conn, clientPreface) // the read reports any error
-	if f, err := framer.ReadFrame(); !keep() || err != nil || f.Header().Type != http2.FrameSettings {
+	if f, err := framer.ReadFrame(); !stopTimeout() || err != nil || f.Header().Type != http2.FrameSettings {
 		_ = conn.Close()
 		return nil, nil, errors.New("the backend did not answer with HTTP/2 settings")
 	}
-	return conn, first.Bytes(), nil
+	return conn, settings.Bytes(), nil
 }
 
 // A filteredStream sends a backend's bytes through a filter.
@@ -126,14 +128,17 @@ type filteredStream struct {
 	end    func(code http2.ErrCode, reason string) // closes the backend's connection and sends the final GOAWAY
 }
 
+// SendMsg passes the backend's bytes to the filter. An empty message means that the backend has closed, so the final
+// GOAWAY is sent before it.
 func (s filteredStream) SendMsg(m any) error {
 	if data := m.(*frame).data; len(data) > 0 {
-		return s.filter.pass(net.Buffers{data[0].ReadOnlyData()}) // a socket sends one at a time
+		return s.filter.pass(net.Buffers{data[0].ReadOnlyData()}) // a socket sends one buffer per message
 	}
 	s.end(http2.ErrCodeNo, backendClosed)
 	return s.messageStream.SendMsg(m) // a half-close
 }
 
+// write sends the filter's output, which is one buffer, in messages of at most chunkSize.
 func (s filteredStream) write(data net.Buffers) error {
 	for chunk := range slices.Chunk(data[0], chunkSize) {
 		f := frame{data: mem.BufferSlice{mem.Copy(chunk, mem.DefaultBufferPool())}}

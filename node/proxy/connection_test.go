@@ -31,6 +31,7 @@ type endpoint struct {
 	in   *http2.Framer
 }
 
+// newEndpoint wraps conn. Its script starts with a SETTINGS frame, which the first flush sends.
 func newEndpoint(t *testing.T, conn net.Conn) *endpoint {
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	t.Cleanup(func() { _ = conn.Close() })
@@ -44,8 +45,8 @@ func (e *endpoint) flush() {
 	testutil.NoError(e.t, err)
 }
 
-// until reads up to the next frame of a kind, and returns how many acknowledgments of SETTINGS it passed.
-func (e *endpoint) until(kind http2.FrameType) (acks int) {
+// readUntil reads up to the next frame of a kind, and returns how many acknowledgments of SETTINGS it passed.
+func (e *endpoint) readUntil(kind http2.FrameType) (acks int) {
 	e.t.Helper()
 	for {
 		frame, err := e.in.ReadFrame()
@@ -77,10 +78,13 @@ type wholeConnection struct {
 	route           config.Passage
 }
 
-// openWhole returns once the backend has the client's SETTINGS. Its backend sends nothing before it has the whole preface.
+// openWhole connects a client to a backend through a forward and a route, and returns once the backend has the
+// client's SETTINGS. The backend sends nothing before it has the whole preface.
 func openWhole(t *testing.T) *wholeConnection {
 	t.Helper()
-	backend, l, calls, log := listen(t), listen(t), inflight.NewTracker(inflight.Config{}), slog.New(slog.DiscardHandler)
+	backend, providerListener := listen(t), listen(t)
+	calls := inflight.NewTracker(inflight.Config{})
+	log := slog.New(slog.DiscardHandler)
 	w := &wholeConnection{route: config.Passage{Service: "a.B", Address: backend.Addr().String(), Balance: config.BalanceConnection, NoHealthCheck: true}}
 	w.routes = NewRoutes(RoutesConfig{Calls: calls, Log: log, Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -91,10 +95,10 @@ func openWhole(t *testing.T) *wholeConnection {
 	w.provider = grpc.NewServer(grpc.ForceServerCodecV2(Codec()), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		return w.routes.Handle(in, member, pki.Member{ID: first})
 	}))
-	go func() { _ = w.provider.Serve(l) }()
+	go func() { _ = w.provider.Serve(providerListener) }()
 	t.Cleanup(w.provider.Stop)
 
-	network := onePeer{&roundRobin{peers: []fakePeer{dialPeer(t, second, l.Addr().String())}, flags: view.OfferConnections}}
+	network := onePeer{&roundRobin{peers: []fakePeer{dialPeer(t, second, providerListener.Addr().String())}, flags: view.OfferConnections}}
 	w.forwards = NewForwards(ForwardsConfig{Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), Log: log})
 	change, err := w.forwards.Prepare([]config.Passage{{Service: "a.B", Address: "127.0.0.1:0", Balance: config.BalanceConnection}})
 	testutil.NoError(t, err)
@@ -111,8 +115,8 @@ func openWhole(t *testing.T) *wholeConnection {
 	testutil.NoError(t, err)
 	w.backend = newEndpoint(t, conn)
 	_, _ = io.ReadFull(conn, make([]byte, len(http2.ClientPreface)))
-	for range 2 { // the route's and the client's
-		w.backend.until(http2.FrameSettings)
+	for range 2 { // the route's SETTINGS, and then the client's
+		w.backend.readUntil(http2.FrameSettings)
 		w.backend.flush()
 	}
 	return w
@@ -120,25 +124,28 @@ func openWhole(t *testing.T) *wholeConnection {
 
 // The route sends a whole preface of its own, and the client gets one acknowledgment for each of its SETTINGS.
 func TestBackendMayWaitForTheWholePreface(t *testing.T) {
-	for _, first := range []int{2, 1} { // Go's server may acknowledge both frames at once
+	// The backend has got two SETTINGS frames, the route's and the client's. Go's server may acknowledge both at once.
+	for _, firstAcks := range []int{2, 1} {
 		w := openWhole(t)
-		for _, acks := range []int{first, 1} {
+		// The second round acknowledges a further SETTINGS frame from the client. A PING marks the end of each round.
+		for _, acks := range []int{firstAcks, 1} {
 			for range acks {
 				_ = w.backend.WriteSettingsAck()
 			}
 			_ = w.backend.WritePing(false, [8]byte{})
 			w.backend.flush()
-			if got := w.client.until(http2.FramePing); got != 1 {
+			if got := w.client.readUntil(http2.FramePing); got != 1 {
 				t.Errorf("the backend sent %d acknowledgments and the client got %d, want 1", acks, got)
 			}
 			_ = w.client.WriteSettings()
 			w.client.flush()
-			w.backend.until(http2.FrameSettings)
+			w.backend.readUntil(http2.FrameSettings)
 		}
 	}
 }
 
-// lastGoAway reads to the end of the connection, which must be normal, and describes the last GOAWAY.
+// lastGoAway reads to the end of the connection, which must be normal, and returns the last GOAWAY as "stream code
+// reason". It fails the test if a GOAWAY names a higher stream than an earlier one.
 func (e *endpoint) lastGoAway() (last string) {
 	e.t.Helper()
 	for limit := uint32(math.MaxInt32); ; {
@@ -160,7 +167,7 @@ func (e *endpoint) lastGoAway() (last string) {
 func TestConnectionEndsWithGoAway(t *testing.T) {
 	for name, c := range map[string]struct {
 		end  func(w *wholeConnection)
-		want string
+		want string // the start of the last GOAWAY: its stream, code and reason
 	}{
 		"the backend closes": {func(w *wholeConnection) { _ = w.backend.conn.Close() }, "3 NO_ERROR the connection to the backend"},
 		"the backend resets": {func(w *wholeConnection) { newSocket(w.backend.conn).close() }, "3 NO_ERROR the connection to the backend"},
@@ -200,7 +207,7 @@ func TestConnectionEndsWithGoAway(t *testing.T) {
 		}, "3 NO_ERROR a.B: "},
 		"a drain runs out of time": {func(w *wholeConnection) {
 			w.routes.Drain()
-			w.client.until(http2.FrameGoAway)
+			w.client.readUntil(http2.FrameGoAway)
 			w.routes.Close()
 		}, "3 NO_ERROR a.B: the route or forward was removed"},
 		"the provider is killed": {func(w *wholeConnection) { w.provider.Stop() }, "3 NO_ERROR"},
@@ -208,11 +215,12 @@ func TestConnectionEndsWithGoAway(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := openWhole(t)
-			w.client.until(http2.FrameSettings)
+			w.client.readUntil(http2.FrameSettings)
+			// Open the streams 1 and 3, and wait until both have reached the backend.
 			w.client.call(1, request("/a.B/Say")...).call(3, request("/a.B/Say")...)
 			w.client.flush()
-			w.backend.until(http2.FrameData)
-			w.backend.until(http2.FrameData)
+			w.backend.readUntil(http2.FrameData)
+			w.backend.readUntil(http2.FrameData)
 			c.end(w)
 			if got := w.client.lastGoAway(); !strings.HasPrefix(got, c.want) {
 				t.Errorf("the last GOAWAY is %q, want %q", got, c.want)
@@ -221,11 +229,12 @@ func TestConnectionEndsWithGoAway(t *testing.T) {
 	}
 }
 
-// If GOAWAY named too low a stream, the client would repeat a call that the backend has seen.
+// A wholeConn finds the highest stream with a HEADERS frame, however the bytes are split into reads. If a GOAWAY named
+// too low a stream, the client would repeat a call that the backend has seen.
 func TestWholeConnFindsTheLatestStream(t *testing.T) {
 	s := newScript().call(1, request("/a.B/Say")...).call(7, request("/a.B/Say")...)
-	_ = s.WriteData(1, false, newScript().headers(9).sent.Bytes()) // only looks like frames
-	_ = s.WritePriority(11, http2.PriorityParam{})
+	_ = s.WriteData(1, false, newScript().headers(9).sent.Bytes()) // a payload that only looks like frames
+	_ = s.WritePriority(11, http2.PriorityParam{})                 // does not open a stream
 	for size := 1; size < 300; size++ {
 		client, ours := newPipe(nil, nil)
 		_, _ = io.WriteString(client, http2.ClientPreface+s.sent.String())

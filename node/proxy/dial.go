@@ -84,11 +84,12 @@ type dialer struct {
 
 type dialKey struct {
 	rule  config.Passage
-	named bool
+	named bool // the caller has given an allow list
 	peer  pki.ID
 	from  pki.ID
 }
 
+// A dialed is a forward without a port, which the tunnels to one target share.
 type dialed struct {
 	*forward
 	users  int
@@ -106,13 +107,13 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 	if to.Via != nil {
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
 	}
-	ours, theirs := newPipe(nil, Addr{ID: to.From})
-	s := newSocket(ours)
+	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
+	s := newSocket(nodeEnd)
 	connected := make(chan *reach, 1)
 	ended := make(chan error, 1)
 	s.connected = func(seen *reach) { connected <- seen }
-	t := &Tunnel{pipe: theirs, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
-	var last *reach
+	t := &Tunnel{pipe: callerEnd, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
+	var lastAttempt *reach
 	var lastErr error
 	go func() {
 		ctx, cancel := context.WithCancel(ctx)
@@ -121,26 +122,26 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		kind := inflight.Local
 		if !to.From.IsZero() {
 			kind = inflight.Embedded
-			defer endWhenIdle(ctx, f.dialer.closing, ours, t.closed.Load, cancel)()
+			defer endWhenIdle(ctx, f.dialer.closing, nodeEnd, t.closed.Load, cancel)()
 		}
-		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { last, lastErr = seen, err })
+		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { lastAttempt, lastErr = seen, err })
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
-			last, err = nil, errStopping
+			lastAttempt, err = nil, errStopping
 		}
 		release(err == nil || s.established)
 		ended <- err
 		close(connected)
 	}()
-	// If the tunnel never opens, connected is closed after the last write to last and lastErr.
+	// If the tunnel never opens, connected is closed after the last write to lastAttempt and lastErr.
 	seen := <-connected
 	if seen != nil {
 		if !to.From.IsZero() {
 			seen.call.WatchDelivery(t.closed.Load)
 		}
-		theirs.remote = Addr{ID: *seen.peer.Load(), Service: d.service}
+		callerEnd.remote = Addr{ID: *seen.peer.Load(), Service: d.service}
 		return t, seen.provider(), nil
 	}
-	return nil, last.explain(ctx, lastErr), t.Wait()
+	return nil, lastAttempt.explain(ctx, lastErr), t.Wait()
 }
 
 // listOf returns the union of the allow lists of a service's forwards, or no list if there are none.
@@ -161,7 +162,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 		rule.Allow = f.listOf(rule.Name())
 	}
 	s := &f.dialer
-	key := dialKey{rule, to.Allow.IsSet(), to.Peer, to.From}
+	key := dialKey{rule: rule, named: to.Allow.IsSet(), peer: to.Peer, from: to.From}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing.Err() != nil {
@@ -176,7 +177,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 		if !to.From.IsZero() {
 			up.use = ForProgram
 		}
-		up.retesting.Do(func() {}) // the results would not be shown
+		up.retesting.Do(func() {}) // disables retests, whose results no status would show
 		d = &dialed{forward: f.newForward(rule), expiry: time.AfterFunc(dialIdleTime, func() { s.expire(key) })}
 		d.upstreams.set(up)
 		s.forwards[key] = d
@@ -215,7 +216,7 @@ func (f *Forwards) restrictDialed() {
 	}
 }
 
-// list returns the forwards. If closing is set, no more tunnels are opened.
+// list returns the dialer's forwards. If closing is set, it first stops the dialer from opening more tunnels.
 func (s *dialer) list(closing bool) []*dialed {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,24 +24,25 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The pauses in these scenarios are the behavior of their servers. No outcome depends on speed.
+// Each scenario drives a server and its clients, and returns the results of the calls, which must all be nil. The
+// argument of start is how long the server waits before it accepts connections. No outcome depends on speed.
 var scenarios = map[string]func(p *pair) []error{
 	"burst": func(p *pair) []error {
 		p.start(300 * time.Millisecond)
-		return p.callers(30, 1)
+		return p.runClients(30, 1)
 	},
 	"slow accept": func(p *pair) []error {
 		p.start(6 * time.Second)
-		return p.callers(2, 1)
+		return p.runClients(2, 1)
 	},
 	"lost SYN": func(p *pair) []error {
 		p.start(700 * time.Millisecond)
-		return p.callers(1, 1)
+		return p.runClients(1, 1)
 	},
 	"busy backend": func(p *pair) []error { // each request waits 3 s for a worker, and so does a health check
 		p.work = 500 * time.Millisecond
 		p.start(0)
-		return p.callers(12, 3)
+		return p.runClients(12, 3)
 	},
 	"restart": func(p *pair) []error {
 		p.start(0)
@@ -58,7 +59,7 @@ var scenarios = map[string]func(p *pair) []error{
 	"half-close": func(p *pair) []error {
 		p.halfClose = true
 		p.start(0)
-		return p.callers(1, 1)
+		return p.runClients(1, 1)
 	},
 }
 
@@ -70,6 +71,7 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 		run            func(*pair) []error
 		direct, viaG2G *pair
 	}
+	// Each scenario and protocol gets two servers: one that is called directly, and one behind a route.
 	var trials []trial
 	var routes, forwards []config.Passage
 	for name, run := range scenarios {
@@ -80,9 +82,11 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 			rule := config.Passage{Service: service, Address: c.viaG2G.address, Protocol: protocol, Allow: config.Allow("*")}
 			routes = append(routes, rule)
 			rule.Address = "127.0.0.1:0"
-			trials, forwards = append(trials, c), append(forwards, rule)
+			trials = append(trials, c)
+			forwards = append(forwards, rule)
 		}
 	}
+	// Node 0 has the routes, and node 1 the forwards.
 	caller := nodetest.Start(t, 2, func(i int, cfg *node.Config, _ *node.Options) {
 		if i == 0 {
 			cfg.Routes = routes
@@ -95,6 +99,8 @@ func TestSameOutcomeAsDirect(t *testing.T) {
 		c.viaG2G.target, c.viaG2G.caller = caller.Info().Forwards[i], caller
 		all.Go(func() {
 			t.Run(c.name, func(t *testing.T) {
+				// Check that the path works, and then stop the server so that the scenario can start it in its own
+				// way.
 				if err := c.viaG2G.call(); err != nil {
 					t.Fatal(err)
 				}
@@ -139,6 +145,7 @@ func (p *pair) start(pause time.Duration) {
 	l := testutil.Must(net.Listen("tcp", p.address)).(*net.TCPListener)
 	raw := testutil.Must(l.SyscallConn())
 	setBacklog := func(n int) { _ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), n) }) }
+	// Fill the accept queue, which holds one connection more than its backlog.
 	for i := 0; pause > 0 && i <= 4; i++ {
 		setBacklog(4)
 		if c, err := net.DialTimeout("tcp", p.address, 100*time.Millisecond); err == nil { // a route may have filled it
@@ -202,8 +209,8 @@ func (p *pair) awaitWithdrawal() {
 	}
 }
 
-// callers runs n clients at once, each of which makes a number of calls.
-func (p *pair) callers(n, calls int) []error {
+// runClients runs n clients at once, each of which makes a number of calls.
+func (p *pair) runClients(n, calls int) []error {
 	errs := make([]error, n*calls)
 	var all sync.WaitGroup
 	for i := range n {

@@ -21,26 +21,28 @@ func Again(providers Providers) []grpc.DialOption {
 // Providers returns how many peers serve a target.
 type Providers func(target string) int
 
+// unaryFailover repeats a unary call on the next provider for as long as peers refuse it and another is left.
 func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
 	for {
 		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts)}}
 		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
-		if !seen.refused(err) || !tried.more(&seen, providers(cc.Target())) || ctx.Err() != nil {
+		if !seen.refused(err) || !tried.recordRefusal(&seen, providers(cc.Target())) || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
+// streamFailover opens a stream that restarts on the next provider if its peer refuses it.
 func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	s := &stream{open: func(tried tries) (grpc.ClientStream, *reach, error) {
 		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts), Stream: desc.ClientStreams || desc.ServerStreams}}
-		now, err := open(seen.watch(ctx), desc, cc, method, opts...)
-		return now, seen, err
+		opened, err := open(seen.watch(ctx), desc, cc, method, opts...)
+		return opened, seen, err
 	}}
 	s.providers = func() int { return providers(cc.Target()) }
 	var err error
-	s.now, s.seen, err = s.open(nil)
+	s.active, s.seen, err = s.open(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -53,35 +55,35 @@ type stream struct {
 	open      func(tries) (grpc.ClientStream, *reach, error)
 	providers func() int
 
-	mu     sync.Mutex // held while sending
-	now    grpc.ClientStream
+	mu     sync.Mutex        // held while sending
+	active grpc.ClientStream // of the latest attempt
 	seen   *reach
 	tried  tries
-	first  any
-	sent   int
-	closed bool
+	first  any  // the first message, kept for a restart
+	sent   int  // messages
+	closed bool // CloseSend was called
 }
 
 func (s *stream) current() grpc.ClientStream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now
+	return s.active
 }
 
-// restartLocked restarts the call if the stream failed was refused, and reports whether there is a
-// newer stream. The caller holds s.mu.
+// restartLocked is called after an operation on the stream failed. It restarts the call on another provider if the
+// peer refused it, and reports whether a newer stream has replaced the failed one. The caller holds s.mu.
 func (s *stream) restartLocked(failed grpc.ClientStream) bool {
-	if s.now != failed {
+	if s.active != failed {
 		return true // already restarted
 	}
-	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.more(s.seen, s.providers()) {
+	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.recordRefusal(s.seen, s.providers()) {
 		return false
 	}
 	next, seen, err := s.open(s.tried)
 	if err != nil {
 		return false
 	}
-	s.now, s.seen = next, seen
+	s.active, s.seen = next, seen
 	if s.sent > 0 {
 		_ = next.SendMsg(s.first) // RecvMsg reports any error
 	}
@@ -96,15 +98,15 @@ func (s *stream) SendMsg(m any) error {
 	s.mu.Lock()
 	s.sent++
 	if s.sent > 1 { // no restart is possible now; unlock so that RecvMsg does not wait for this send
-		now := s.now
+		active := s.active
 		s.first = nil
 		s.mu.Unlock()
-		return now.SendMsg(m)
+		return active.SendMsg(m)
 	}
 	defer s.mu.Unlock()
 	s.first = m
-	err := s.now.SendMsg(m)
-	if errors.Is(err, io.EOF) && s.restartLocked(s.now) {
+	err := s.active.SendMsg(m)
+	if errors.Is(err, io.EOF) && s.restartLocked(s.active) {
 		return nil
 	}
 	if err != nil {
@@ -118,15 +120,15 @@ func (s *stream) CloseSend() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	return s.now.CloseSend()
+	return s.active.CloseSend()
 }
 
 // RecvMsg receives from the peer that accepts the call.
 func (s *stream) RecvMsg(m any) error {
 	for {
-		now := s.current()
-		err := now.RecvMsg(m)
-		if err == nil || errors.Is(err, io.EOF) || !s.restart(now) {
+		active := s.current()
+		err := active.RecvMsg(m)
+		if err == nil || errors.Is(err, io.EOF) || !s.restart(active) {
 			return err
 		}
 	}
@@ -141,9 +143,10 @@ func (s *stream) restart(failed grpc.ClientStream) bool {
 // Header waits for the headers of the peer that accepts the call.
 func (s *stream) Header() (metadata.MD, error) {
 	for {
-		now := s.current()
-		header, err := now.Header()
-		if header != nil || !s.restart(now) {
+		active := s.current()
+		header, err := active.Header()
+		// A stream that has ended without headers may have been refused.
+		if header != nil || !s.restart(active) {
 			return header, err
 		}
 	}

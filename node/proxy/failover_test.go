@@ -15,6 +15,7 @@ import (
 // A client sends more than the peer's flow-control window while it receives. Neither direction may block the other.
 func TestStreamSendsAndReceivesConcurrently(t *testing.T) {
 	l := listen(t)
+	// The server echoes each message, so it stops reading unless the client receives.
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		m := new(wrapperspb.BytesValue)
 		for in.RecvMsg(m) == nil {
@@ -26,6 +27,7 @@ func TestStreamSendsAndReceivesConcurrently(t *testing.T) {
 	}))
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
+	// Again installs the failover stream that is under test, here with a single provider.
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(),
 		append(Again(func(string) int { return 1 }), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()))...)
 	if err != nil {

@@ -34,7 +34,8 @@ func (r *reach) cause(err error) health.Cause {
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
-	case unsent && code == codes.Unavailable && inflight.RequiredRole(err) != "": // it has just started
+	case unsent && code == codes.Unavailable && inflight.RequiredRole(err) != "":
+		// The provider has just started, and is still fetching the grants of roles.
 		return health.CauseUnreachable
 	case unsent && code == codes.Unavailable:
 		return health.CauseBackend
@@ -42,12 +43,13 @@ func (r *reach) cause(err error) health.Cause {
 	return ""
 }
 
-// checkOf describes an outcome at a provider.
+// checkOf returns the check for an outcome at a provider. An empty cause means success. If a provider with relays is
+// unreachable, the cause becomes CauseRelay.
 func checkOf(p gossip.Place, cause health.Cause, message string) health.Check {
 	if cause == health.CauseUnreachable && len(p.Relays) > 0 {
 		cause, message = health.CauseRelay, "no connection directly or through its relays: "+message
 	}
-	message = strings.Join(strings.Fields(truncate(message, 300)), " ") // it can come from the provider
+	message = strings.Join(strings.Fields(truncate(message, 300)), " ") // one short line, because a provider can supply it
 	return health.Check{Time: time.Now(), Cause: cause, Provider: p.ID.String(), Name: p.Name, Message: message}
 }
 
@@ -60,11 +62,12 @@ func (u *upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 	return c
 }
 
-// survey divides the providers into those that can get calls, and checks that say why the others
-// cannot. It considers the available peers and those in known. At least one result is not empty.
+// survey returns the providers that can get calls, and a check for each other provider that says why it cannot. It
+// considers the available peers and those in known. If it finds no provider at all, it returns one check that says so.
 func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []health.Check) {
 	want, _ := pki.ParseSelector(u.Service) // validated with the configuration
 	peers := slices.Clip(u.network.Order())
+	// Add the known servers that are out of the query order, but have neither left nor been evicted.
 	absent := map[pki.ID]*view.Entry{}
 	for _, p := range known {
 		gone := p.Mode != pki.Server || p.State == view.Left || p.State == view.Evicted
@@ -75,33 +78,34 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	}
 	for _, p := range peers {
 		fail := func(cause health.Cause, message string) { checks = append(checks, checkOf(p, cause, message)) }
-		e := absent[p.ID]
+		absentEntry := absent[p.ID]
 		chain := u.calls.ChainOf(p.ID)
-		if e != nil {
-			chain = e.Chain
+		if absentEntry != nil {
+			chain = absentEntry.Chain
 		}
 		offer := offerOf(p, u.Name())
-		verdict := u.list.Check(u.calls.Identify(p.ID, chain))
+		denial := u.list.Check(u.calls.Identify(p.ID, chain))
 		switch {
 		case offer.Name == "" || !pki.HasTags(p.Tags, want.Tags): // not a provider
 		case len(u.siblings) > 0 && !u.suits(p): // an unrelated server that also has reflection or health
-		case u.named && errors.Is(verdict, allow.ErrNotListed): // the caller asked for other providers
-		case errors.Is(verdict, allow.ErrUnsynchronized):
+		case u.named && errors.Is(denial, allow.ErrNotListed): // the caller asked for other providers
+		case errors.Is(denial, allow.ErrUnsynchronized):
 			fail(health.CauseNoProvider, "this node has just started, and is still fetching the grants of roles")
-		case errors.Is(verdict, allow.ErrNotListed):
+		case errors.Is(denial, allow.ErrNotListed):
 			fail(health.CauseExcluded, "it is not in the forward's allow list"+u.list.Accepts())
 			if roles := u.list.Roles(); len(roles) > 0 {
 				checks[len(checks)-1].RolesCommand = u.rolesCommand(chain, roles[0])
 			}
 		case !u.suits(p):
 			fail(health.CauseProtocol, "it provides the service with another protocol")
-		case verdict != nil:
+		case denial != nil:
 			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
 		case offer.Has(view.OfferUnhealthy):
 			fail(health.CauseBackend, "it reports that its backend is unhealthy")
-		case e == nil:
+		case absentEntry == nil:
 			usable = append(usable, p)
-		case e.State == view.Alive && e.Unreachable && e.Seen.After(e.UnreachedAt): // it may have withdrawn a dead relay
+		case absentEntry.State == view.Alive && absentEntry.Unreachable && absentEntry.Seen.After(absentEntry.UnreachedAt):
+			// It has been seen since calls to it failed. It may have withdrawn a dead relay.
 			fail(health.CauseRelay, "it is running, but cannot be reached directly and has no working relay")
 		default:
 			fail(health.CauseUnreachable, "the node is down or unreachable")
@@ -120,7 +124,9 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 		return cause
 	}
 	if last := u.failure.Load(); last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
-		u.failure.CompareAndSwap(last, new(dated(*last, time.Now()))) // the retests know more than one call does
+		// The call reached no peer or confirms the remembered failure. Only update the time, because the remembered
+		// checks may come from a retest of all providers.
+		u.failure.CompareAndSwap(last, new(dated(*last, time.Now())))
 		return cause
 	}
 	if checks := u.failures(seen, err, nil); len(checks) > 0 {
@@ -129,7 +135,8 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 	return cause
 }
 
-// failures describes the providers that a failed attempt has used or could not use.
+// failures returns the checks for a failed attempt. They cover the providers that cannot get calls, and the one that
+// the attempt was sent to. If it was sent to none, they cover every provider.
 func (u *upstream) failures(seen *reach, err error, known []gossip.Peer) []health.Check {
 	usable, checks := u.survey(known)
 	for _, p := range usable {
@@ -151,10 +158,11 @@ func dated(checks []health.Check, at time.Time) []health.Check {
 	return checks
 }
 
-// remember sorts checks so that the provider at which a call gets furthest is first, and returns
-// the best of them. Unless that provider works, it keeps them as the forward's failure.
+// remember sorts checks so that the provider at which a call gets furthest is first, and returns the first maxChecks.
+// Unless that provider works, it stores them as the forward's failure and starts the retests.
 func (u *upstream) remember(checks []health.Check) []health.Check {
-	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) } // -1, for success, ranks highest
+	// Success is not among the causes. Its index of -1 becomes the highest uint.
+	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) }
 	slices.SortStableFunc(checks, func(a, b health.Check) int { return cmp.Compare(rank(b), rank(a)) })
 	checks = slices.Clone(checks[:min(len(checks), maxChecks)])
 	if checks[0].Cause == "" {
@@ -175,7 +183,8 @@ func (u *upstream) retest() {
 			pause = firstRetest
 		} else if u.ctx.Err() == nil {
 			checks := u.test(u.ctx)
-			if last := u.failure.Load(); last != nil && checks != nil { // the time says when someone last needed the path
+			if last := u.failure.Load(); last != nil && checks != nil {
+				// Keep the earlier time, which says when a call or a user last needed the path.
 				u.remember(dated(checks, (*last)[0].Time))
 			}
 			pause = min(2*pause, maxRetest)

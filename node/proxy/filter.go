@@ -39,8 +39,9 @@ type filter struct {
 	rewrite func(block) error            // calls emit to pass the block on
 	drop    func(http2.FrameHeader) bool // may be nil
 
-	// A receiver that asks for a small HPACK table gets none. The route's filters learn of that from each
-	// other, and a forward's from the size update that follows.
+	// If a receiver asks for a small HPACK table, the filter that writes to it uses no table. On a route, the filter
+	// of the opposite direction sees the request and sets noTable. A forward has no such filter, and sets noTable when
+	// it decodes the size update that the route sends.
 	opposite *filter // may be nil
 	noTable  atomic.Bool
 
@@ -57,6 +58,8 @@ type filter struct {
 	violation         http2.ErrCode // what was wrong with the input, once pass has returned errFrames
 }
 
+// newFilter returns a filter that sends its output to write. Until rewrite is replaced, it leaves header fields
+// unchanged.
 func newFilter(write func(net.Buffers) error) *filter {
 	f := &filter{write: write, accepted: math.MaxUint32, violation: http2.ErrCodeProtocol}
 	f.encoder = hpack.NewEncoder(&f.fragment)
@@ -76,10 +79,11 @@ func newFilter(write func(net.Buffers) error) *filter {
 func (f *filter) pass(data net.Buffers) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, _ = data.WriteTo(&f.in); f.in.Len() >= frameHead; {
+	_, _ = data.WriteTo(&f.in) // a buffer does not fail
+	for f.in.Len() >= frameHead {
 		size := frameHead + payloadSize(f.in.Bytes())
 		if size > f.in.Len() && size <= frameHead+maxFrame {
-			break
+			break // wait for the rest of the frame, unless it is too large anyway
 		}
 		if err := f.next(size); err != nil {
 			if code, ok := errors.AsType[http2.ConnectionError](err); ok {
@@ -96,6 +100,7 @@ func (f *filter) pass(data net.Buffers) error {
 	return f.flush()
 }
 
+// payloadSize returns the length in the first three bytes of a frame header.
 func payloadSize(head []byte) int { return int(binary.BigEndian.Uint32(head) >> 8) }
 
 // next filters the first frame of f.in, which has size bytes.
@@ -123,13 +128,15 @@ func (f *filter) next(size int) error {
 	case *http2.PushPromiseFrame:
 		return errFrames
 	}
-	if h := frame.Header(); h.Type < http2.FrameContinuation && (f.drop == nil || !f.drop(h)) { // an extension could carry metadata
+	// Frame types beyond CONTINUATION are extensions. They are dropped, because they could carry metadata.
+	if h := frame.Header(); h.Type < http2.FrameContinuation && (f.drop == nil || !f.drop(h)) {
 		f.out.Write(raw)
 	}
 	return nil
 }
 
-// settings passes on only what does not change the encoding of the other direction, which is filtered too.
+// settings passes on a SETTINGS frame without the table size, the frame size and any extensions. Those would change
+// the encoding of the other direction, which a filter must be able to decode too.
 func (f *filter) settings(frame *http2.SettingsFrame) error {
 	var kept []http2.Setting
 	for i := range frame.NumSettings() {
@@ -147,6 +154,8 @@ func (f *filter) settings(frame *http2.SettingsFrame) error {
 	return f.framer.WriteSettings(kept...)
 }
 
+// decode collects a fragment of a header block. After the last fragment, it decodes the block and passes it to
+// rewrite.
 func (f *filter) decode(fragment []byte, last bool) error {
 	f.encoded = append(f.encoded, fragment...)
 	if len(f.encoded) > maxBlock {
@@ -184,6 +193,7 @@ func (f *filter) emit(b block) error {
 	return err
 }
 
+// flush writes the pending output. The caller holds the lock.
 func (f *filter) flush() error {
 	if f.out.Len() == 0 {
 		return nil
@@ -199,8 +209,8 @@ func (f *filter) inject(add func()) {
 	_ = f.flush() // the next pass fails too
 }
 
-// goAway asks the client to finish its calls, and to make further ones on a new connection. It refuses
-// no stream, and so must not follow a GOAWAY that does.
+// goAway asks the client to finish its calls, and to make further ones on a new connection. Its GOAWAY names the
+// highest possible stream, so it is sent only if no GOAWAY came before: a later one must not name a higher stream.
 func (f *filter) goAway() {
 	f.inject(func() {
 		if f.accepted > math.MaxInt32 {
@@ -210,16 +220,16 @@ func (f *filter) goAway() {
 	})
 }
 
-// end sends the final GOAWAY, unless the client would learn nothing from it, and discards all later output.
-// The client may repeat the calls above last, so none of them must ever reach the backend (RFC 9113, section 6.8).
-func (f *filter) end(last uint32, code http2.ErrCode, reason string) {
+// end sends the final GOAWAY, unless the client would learn nothing from it, and discards all later output. The client
+// may repeat the calls above lastStream, so none of them must ever reach the backend (RFC 9113, section 6.8).
+func (f *filter) end(lastStream uint32, code http2.ErrCode, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.settingsPassed.Load() == 0 {
+	if f.settingsPassed.Load() == 0 { // a connection must begin with SETTINGS
 		_ = f.framer.WriteSettings()
 	}
-	if last < f.accepted || code != http2.ErrCodeNo {
-		_ = f.framer.WriteGoAway(min(last, f.accepted), code, []byte(reason))
+	if lastStream < f.accepted || code != http2.ErrCodeNo {
+		_ = f.framer.WriteGoAway(min(lastStream, f.accepted), code, []byte(reason))
 	}
 	_ = f.flush()
 	f.write = func(net.Buffers) error { return nil }

@@ -22,8 +22,9 @@ var methodName = regexp.MustCompile(`^\w[\w.-]*$`)
 
 func field(name, value string) hpack.HeaderField { return hpack.HeaderField{Name: name, Value: value} }
 
-// newResponseFilter returns a filter that replaces the reserved keys of each response with add. It reports
-// each block to observe, with the status of a call that it ends.
+// newResponseFilter returns a filter that removes the reserved keys from responses, and appends add to their headers.
+// It calls observe for each header block, with whether the block is the first of its response, and with its gRPC
+// status, or OK if it has none.
 func newResponseFilter(write func(net.Buffers) error, observe func(first bool, code codes.Code), add ...hpack.HeaderField) *filter {
 	f := newFilter(write)
 	f.rewrite = func(b block) error {
@@ -56,14 +57,15 @@ type requestFilter struct {
 	identity           []hpack.HeaderField
 	judge              func() (pki.Roles, *status.Status) // called once for each call
 
-	latest  uint32        // stream
+	latest  uint32        // the highest stream that the client has opened
 	passed  atomic.Uint32 // no later stream has been written to the backend
-	refused []uint32      // the latest such streams, in order
+	refused []uint32      // the latest streams that the filter has answered itself, in order
 	fields  []hpack.HeaderField
 	acks    int64 // of SETTINGS, passed to the client; guarded by the lock of responses
 }
 
-// start completes r, and returns its input. The client's preface is not passed on.
+// start links r to its response filter and to write, which sends to the backend. It returns the function that takes
+// the client's bytes. That function checks the client's preface, and does not pass it on.
 func (r *requestFilter) start(write func(net.Buffers) error) func(net.Buffers) error {
 	r.filter = newFilter(func(data net.Buffers) error {
 		r.passed.Store(r.latest)
@@ -74,7 +76,7 @@ func (r *requestFilter) start(write func(net.Buffers) error) func(net.Buffers) e
 	r.opposite = r.responses
 	r.responses.opposite = r.filter
 	r.responses.drop = r.surplusAck
-	preface := http2.ClientPreface
+	preface := http2.ClientPreface // the part that has yet to arrive
 	return func(data net.Buffers) error {
 		for i := 0; preface != "" && i < len(data); i++ {
 			n := min(len(preface), len(data[i]))
@@ -87,8 +89,9 @@ func (r *requestFilter) start(write func(net.Buffers) error) func(net.Buffers) e
 	}
 }
 
-// surplusAck reports whether a frame of the backend acknowledges more SETTINGS than the client has sent. That
-// removes the acknowledgment of clientPreface, if there is one: Go's server sends one for several frames.
+// surplusAck reports whether a frame from the backend is an acknowledgment of SETTINGS that the client does not
+// expect. The backend also acknowledges the route's own clientPreface. Acknowledgments are counted instead of dropping
+// the first, because Go's server may send one for several frames.
 func (r *requestFilter) surplusAck(h http2.FrameHeader) bool {
 	if h.Type != http2.FrameSettings {
 		return false
@@ -100,8 +103,9 @@ func (r *requestFilter) surplusAck(h http2.FrameHeader) bool {
 	return surplus
 }
 
+// request handles the headers of a new call. It either refuses the call, or passes it on with the caller's identity.
 func (r *requestFilter) request(b block) error {
-	if b.stream <= r.latest || b.stream%2 == 0 { // gRPC requests have no trailers
+	if b.stream <= r.latest || b.stream%2 == 0 { // a request must open a new, odd stream; gRPC requests have no trailers
 		return errFrames
 	}
 	r.latest = b.stream
@@ -126,8 +130,10 @@ func (r *requestFilter) rebuild(b block) *status.Status {
 	if b.size > maxHeaders {
 		return status.Convert(headersTooLarge("request headers", int(b.size)))
 	}
-	path, kind := only(b.fields, ":path"), only(b.fields, "content-type")
-	if base, _, _ := strings.Cut(strings.ReplaceAll(kind, ";", "+"), "+"); base != "application/grpc" || only(b.fields, ":method") != "POST" {
+	path, contentType := only(b.fields, ":path"), only(b.fields, "content-type")
+	// The content type may have a suffix, as in application/grpc+proto, or parameters after a semicolon.
+	base, _, _ := strings.Cut(strings.ReplaceAll(contentType, ";", "+"), "+")
+	if base != "application/grpc" || only(b.fields, ":method") != "POST" {
 		return status.New(codes.Internal, "the request is not a gRPC call")
 	}
 	if serviceOf(path) != r.service || !methodName.MatchString(path[len(r.service)+2:]) {
@@ -136,7 +142,7 @@ func (r *requestFilter) rebuild(b block) *status.Status {
 	r.fields = append(r.fields[:0], field(":method", "POST"), field(":scheme", "http"), field(":path", path), field(":authority", r.authority), field("te", "trailers"))
 	for _, h := range b.fields {
 		switch {
-		case h.Name != "content-type" && !strings.HasPrefix(h.Name, "grpc-") && !passes(h.Name):
+		case h.Name != "content-type" && !strings.HasPrefix(h.Name, "grpc-") && !passes(h.Name): // dropped
 		case !httpguts.ValidHeaderFieldName(h.Name) || h.Name != strings.ToLower(h.Name) || !httpguts.ValidHeaderFieldValue(h.Value):
 			return status.New(codes.Internal, "the request has an invalid header")
 		default:
@@ -157,19 +163,22 @@ func only(fields []hpack.HeaderField, name string) string {
 
 // refuse answers a request in place of the backend.
 func (r *requestFilter) refuse(b block, why *status.Status) {
+	// Only the latest refused streams are remembered, so that a client cannot grow the list.
 	r.refused = append(r.refused[max(0, len(r.refused)-maxStreams):], b.stream)
 	r.responses.inject(func() {
-		_ = r.responses.rewrite(block{stream: b.stream, last: true, fields: []hpack.HeaderField{ // the stream is valid
+		// Writing fails only for an invalid stream ID, which request has ruled out.
+		_ = r.responses.rewrite(block{stream: b.stream, last: true, fields: []hpack.HeaderField{
 			field(":status", "200"), field("content-type", "application/grpc"),
 			field("grpc-status", strconv.Itoa(int(why.Code()))), field("grpc-message", why.Message()),
 		}})
-		if !b.last {
+		if !b.last { // ask the client to stop sending
 			_ = r.responses.framer.WriteRSTStream(b.stream, http2.ErrCodeNo)
 		}
 	})
 }
 
-// discard reports whether a frame belongs to a refused call, and returns its flow-control credit.
+// discard reports whether a frame belongs to a refused call. For a DATA frame, it gives the client its flow-control
+// credit back, because the backend never sees the frame.
 func (r *requestFilter) discard(h http2.FrameHeader) bool {
 	_, refused := slices.BinarySearch(r.refused, h.StreamID)
 	if refused && h.Type == http2.FrameData && h.Length > 0 {

@@ -26,6 +26,8 @@ type script struct {
 	encoder       *hpack.Encoder
 }
 
+// newScript returns a script that begins with a SETTINGS frame. Of its four settings, a filter passes on only the
+// first.
 func newScript() *script {
 	s := new(script)
 	s.Framer, s.encoder = http2.NewFramer(&s.sent, nil), hpack.NewEncoder(&s.encoded)
@@ -61,18 +63,20 @@ func request(path string, more ...string) []string {
 	return append([]string{":method=POST", ":scheme=http", ":path=" + path, ":authority=admin", "content-type=application/grpc"}, more...)
 }
 
+// into returns a write function for a filter, which appends to b.
 func into(b *bytes.Buffer) func(net.Buffers) error {
 	return func(data net.Buffers) error { _, err := data.WriteTo(b); return err }
 }
 
-// filterRequests returns what the backend and the client get if a client's bytes arrive in pieces.
-func filterRequests(sent []byte, piece int) (backend, client []byte, err error) {
+// filterRequests passes a client's bytes in pieces through the request filter of a route to a.B, whose caller has the
+// ID "real". It returns what the backend gets, and what the filter itself answers to the client.
+func filterRequests(sent []byte, pieceSize int) (backend, client []byte, err error) {
 	var passed, answered bytes.Buffer
 	pass := (&requestFilter{
 		responses: newResponseFilter(into(&answered), func(bool, codes.Code) {}), service: "a.B", authority: "backend",
 		identity: []hpack.HeaderField{field(PeerID, "real")}, judge: func() (pki.Roles, *status.Status) { return pki.Roles{}, nil },
 	}).start(into(&passed))
-	for chunk := range slices.Chunk(sent, piece) {
+	for chunk := range slices.Chunk(sent, pieceSize) {
 		if err = pass(net.Buffers{chunk}); err != nil {
 			break
 		}
@@ -117,6 +121,7 @@ func parse(data []byte) (frames []parsed, err error) {
 
 const identity = PeerID + "=real"
 
+// rebuilt holds the fields with which a call to /a.B/Say starts at the backend.
 var rebuilt = []string{":method=POST", ":scheme=http", ":path=/a.B/Say", ":authority=backend", "te=trailers", "content-type=application/grpc"}
 
 // refusedRequests maps each request that must not reach the backend to its status.
@@ -142,9 +147,11 @@ func refusedRequests() map[*[]string]codes.Code {
 	return all
 }
 
-// A refused call gets a status and its credit back. The backend sees nothing of it, and the next call works.
+// A refused call gets a status and its flow-control credit back. The backend sees nothing of it, and the next call
+// works.
 func TestFilterRefusesOnlyTheCall(t *testing.T) {
 	for fields, code := range refusedRequests() {
+		// Stream 1 is the refused call. An extension frame follows, and then a valid call with forged headers.
 		s := newScript().call(1, *fields...)
 		_ = s.WriteRSTStream(1, http2.ErrCodeCancel)
 		_ = s.WriteRawFrame(0x4d, 0, 3, []byte("metadata"))
@@ -155,10 +162,12 @@ func TestFilterRefusesOnlyTheCall(t *testing.T) {
 		if err != nil || len(backend) != 3 || len(client) != 3 {
 			t.Fatalf("%.80q: %v; the backend got %.200v, and the client %v", *fields, err, backend, client)
 		}
+		// The backend gets SETTINGS with one setting of 6 bytes, and the cleaned headers and the data of stream 3.
 		if want := slices.Concat(rebuilt, []string{"grpc-timeout=1S", "other=kept", identity}); !slices.Equal(backend[1].fields, want) ||
 			backend[1].stream != 3 || backend[2].stream != 3 || len(backend[0].raw) != frameHead+6 {
 			t.Errorf("%.80q: the backend got %v", *fields, backend)
 		}
+		// The client gets the status, RST_STREAM, and a WINDOW_UPDATE for the 4 bytes of the refused body.
 		if !slices.Contains(client[0].fields, fmt.Sprint("grpc-status=", int(code))) || !client[0].last ||
 			client[1].kind != http2.FrameRSTStream || client[2].raw != "\x00\x00\x04\x08\x00\x00\x00\x00\x00\x00\x00\x00\x04" {
 			t.Errorf("%.80q: the client got %v", *fields, client)
@@ -166,22 +175,24 @@ func TestFilterRefusesOnlyTheCall(t *testing.T) {
 	}
 }
 
+// Input that is not valid gRPC, or that exceeds the filter's limits, fails the whole connection.
 func TestFilterEndsAnInvalidConnection(t *testing.T) {
-	after := func(write func(s *script)) string {
+	// connection returns the bytes of a client that sends its preface and settings, and then calls write.
+	connection := func(write func(s *script)) string {
 		s := newScript()
 		write(s)
 		return http2.ClientPreface + s.sent.String()
 	}
 	for name, sent := range map[string]string{
 		"HTTP/1":      "POST /c.D/Say HTTP/1.1\r\n" + newScript().sent.String(),
-		"trailers":    after(func(s *script) { s.headers(1, request("/a.B/Say")...).headers(1, request("/a.B/Say")...) }),
-		"even stream": after(func(s *script) { s.call(2, request("/a.B/Say")...) }),
-		"push": after(func(s *script) {
+		"trailers":    connection(func(s *script) { s.headers(1, request("/a.B/Say")...).headers(1, request("/a.B/Say")...) }),
+		"even stream": connection(func(s *script) { s.call(2, request("/a.B/Say")...) }),
+		"push": connection(func(s *script) {
 			_ = s.WritePushPromise(http2.PushPromiseParam{StreamID: 1, PromiseID: 2, EndHeaders: true})
 		}),
-		"large frame": after(func(s *script) { _ = s.WriteData(1, false, make([]byte, maxFrame+1)) })[:100],
-		"HPACK bomb":  after(func(s *script) { s.call(1, slices.Repeat([]string{"x=" + strings.Repeat("x", 4000)}, 300)...) }),
-		"endless block": after(func(s *script) {
+		"large frame": connection(func(s *script) { _ = s.WriteData(1, false, make([]byte, maxFrame+1)) })[:100], // its header is enough
+		"HPACK bomb":  connection(func(s *script) { s.call(1, slices.Repeat([]string{"x=" + strings.Repeat("x", 4000)}, 300)...) }),
+		"endless block": connection(func(s *script) {
 			_ = s.WriteHeaders(http2.HeadersFrameParam{StreamID: 1})
 			for range maxBlock/maxFrame + 1 {
 				_ = s.WriteContinuation(1, false, make([]byte, maxFrame))
@@ -198,19 +209,23 @@ func TestFilterEndsAnInvalidConnection(t *testing.T) {
 func TestFiltersRespectASmallTable(t *testing.T) {
 	var got bytes.Buffer
 	client := newScript()
-	_ = client.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize})
-	_, answers, _ := filterRequests(append([]byte(http2.ClientPreface), client.call(1, request("/c.D/Say")...).call(3, request("/c.D/Say")...).sent.Bytes()...), 100)
+	_ = client.WriteSettings(http2.Setting{ID: http2.SettingHeaderTableSize}) // a size of 0
+	// The route refuses two calls in the same way, so with a table, the second response would refer to the first.
+	client.call(1, request("/c.D/Say")...).call(3, request("/c.D/Say")...)
+	_, answers, _ := filterRequests(append([]byte(http2.ClientPreface), client.sent.Bytes()...), 100)
+	// This filter stands for the forward. A decoder without a table must be able to read its output.
 	_ = newFilter(into(&got)).pass(net.Buffers{answers})
 	framer := http2.NewFramer(nil, &got)
 	framer.ReadMetaHeaders = hpack.NewDecoder(0, nil)
-	for range 6 {
+	for range 6 { // HEADERS, RST_STREAM and WINDOW_UPDATE for each call
 		if _, err := framer.ReadFrame(); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// Clients treat a GOAWAY with a higher stream than an earlier one as an error.
+// goAway sends nothing after the backend has sent a GOAWAY, because clients treat one with a higher stream than an
+// earlier one as an error.
 func TestGoAwayNeverFollowsAnother(t *testing.T) {
 	var got bytes.Buffer
 	s, f := newScript(), newFilter(into(&got))
@@ -238,18 +253,21 @@ func FuzzFilter(f *testing.F) {
 	}
 	f.Add(newScript().call(1, ":status=200", "g2g-peer-id=forged").headers(1, "grpc-status=5", "g2g_x=y").sent.Bytes(), uint8(0))
 	f.Fuzz(func(t *testing.T, sent []byte, piece uint8) {
-		in, invalid := parse(sent)
+		in, parseErr := parse(sent)
 		in = slices.DeleteFunc(in, func(p parsed) bool { return p.kind > http2.FrameContinuation })
+		// First filter the input as requests, both in pieces and all at once.
 		whole := append([]byte(http2.ClientPreface), sent...)
 		backend, client, err := filterRequests(whole, int(piece)+1)
-		if again, _, other := filterRequests(whole, math.MaxInt); (err == nil) != (other == nil) || err == nil && !bytes.Equal(backend, again) {
-			t.Fatalf("the result depends on how the input is split: %v, %v", err, other)
+		unsplit, _, unsplitErr := filterRequests(whole, math.MaxInt)
+		if (err == nil) != (unsplitErr == nil) || err == nil && !bytes.Equal(backend, unsplit) {
+			t.Fatalf("the result depends on how the input is split: %v, %v", err, unsplitErr)
 		}
-		checkRequests(t, in, mustParse(t, backend), mustParse(t, client), err == nil && invalid == nil)
+		checkRequests(t, in, mustParse(t, backend), mustParse(t, client), err == nil && parseErr == nil)
 
+		// Then filter the same input as responses.
 		var responses bytes.Buffer
 		err = newResponseFilter(into(&responses), func(bool, codes.Code) {}, field(PeerID, "real")).pass(net.Buffers{sent})
-		if slices.ContainsFunc(in, func(p parsed) bool { return p.kind == http2.FrameHeaders && p.fields == nil }) || err != nil || invalid != nil {
+		if slices.ContainsFunc(in, func(p parsed) bool { return p.kind == http2.FrameHeaders && p.fields == nil }) || err != nil || parseErr != nil {
 			return // it is for the client to reject an invalid response
 		}
 		if out := mustParse(t, responses.Bytes()); !slices.EqualFunc(in, out, sameResponse) {
@@ -267,6 +285,7 @@ func mustParse(t *testing.T, data []byte) []parsed {
 	return frames
 }
 
+// sameResponse reports whether out is in without reserved keys, and with the provider's ID if it begins a response.
 func sameResponse(in, out parsed) bool {
 	want := slices.DeleteFunc(slices.Clone(in.fields), forged.MatchString)
 	if slices.ContainsFunc(want, func(f string) bool { return strings.HasPrefix(f, ":status=") }) {
@@ -275,6 +294,7 @@ func sameResponse(in, out parsed) bool {
 	return sameFrame(in, out) && (in.fields == nil || in.last == out.last && slices.Equal(want, out.fields))
 }
 
+// sameFrame reports whether two frames are equal, apart from header fields and settings, which a filter changes.
 func sameFrame(in, out parsed) bool {
 	return in.kind == out.kind && in.stream == out.stream && (in.kind == http2.FrameSettings || in.raw == out.raw)
 }
@@ -284,6 +304,8 @@ func sameFrame(in, out parsed) bool {
 func checkRequests(t *testing.T, in, backend, client []parsed, valid bool) {
 	t.Helper()
 	for _, p := range backend {
+		// A safe header block has the five fields that the filter writes, with the path third. Then come fields that
+		// may pass, including a gRPC content type, and last the real identity. Extension frames are never safe.
 		if n := len(p.fields) - 1; p.kind == http2.FrameHeaders && (n < 6 || !routed.MatchString(p.fields[2]) || p.fields[n] != identity ||
 			slices.ContainsFunc(p.fields[5:n], hop.MatchString) || !slices.ContainsFunc(p.fields, grpcType.MatchString)) || p.kind >= http2.FrameContinuation {
 			t.Fatalf("an unsafe frame reached the backend: %v", p)

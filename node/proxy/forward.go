@@ -47,6 +47,7 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 		up := f.upstreams.acquire()
 		again, err := f.offer(ctx, up, call, try)
 		wait := again && up.Wait && !up.allowsNobody()
+		// If only the allow list keeps the providers out, report a denial instead of UNAVAILABLE.
 		excluded, denied := pki.ID{}, false
 		if again && status.Code(err) == codes.Unavailable {
 			excluded, denied = up.excluded()
@@ -65,14 +66,15 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 	}
 }
 
-// offer tries the providers that are available now.
+// offer tries the providers that are available now, until one takes the call or none is left. It reports whether the
+// call may be offered again later.
 func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, try attempt) (again bool, err error) {
 	if up.allowsNobody() {
 		_, checks := up.survey(nil)
 		up.remember(checks)
 		return false, f.rule.Deny(pki.ID{})
 	}
-	if up.via != nil {
+	if up.via != nil { // the caller has chosen the only provider
 		seen := &reach{call: call, up: up}
 		seen.picked(up.peer)
 		seen.Last.Store(true)
@@ -97,11 +99,11 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
 			return again, err
 		}
-		_ = call.SetPeer(pki.ID{})
-		if !seen.handed.Load() {
+		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
+		if !seen.handed.Load() {   // no provider has a connection
 			return true, status.Errorf(codes.Unavailable, "forward %s: %s%s", f.service, status.Convert(err).Message(), up.hint())
 		}
-		if !tried.more(seen, len(up.providers())) {
+		if !tried.recordRefusal(seen, len(up.providers())) {
 			return true, err
 		}
 	}
@@ -123,7 +125,8 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	var trailer metadata.MD
 	err = f.dispatch(ctx, call, func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
 		trailer, err = relay.run(ctx, conn, seen, compressionFor(ctx, up))
-		if again = seen.unseen(err); again {
+		again = seen.unseen(err)
+		if again { // the trailers of a refusal are not for the caller
 			trailer = nil
 		}
 		return again && !relay.source.settled.Load(), err
@@ -132,15 +135,17 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	return call.End(err)
 }
 
-// compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The
-// encoding must be chosen before the balancer picks one of them.
+// compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The encoding must be
+// chosen before the balancer picks a provider, and the balancer may also pick an unhealthy one.
 func compressionFor(ctx context.Context, up *upstream) string {
 	if inflight.Compression(ctx) != "gzip" {
 		return ""
 	}
-	lacks := func(p gossip.Place) bool { return !offerOf(p, up.Name()).Has(view.OfferGzip) }
-	standby := func(p gossip.Place) bool { return offerOf(p, up.Name()).Has(view.OfferUnhealthy) && lacks(p) }
-	if providers := up.providers(); len(providers) == 0 || slices.ContainsFunc(providers, lacks) || slices.ContainsFunc(up.network.Order(), standby) {
+	lacksGzip := func(p gossip.Place) bool { return !offerOf(p, up.Name()).Has(view.OfferGzip) }
+	standbyLacksGzip := func(p gossip.Place) bool { return offerOf(p, up.Name()).Has(view.OfferUnhealthy) && lacksGzip(p) }
+	providers := up.providers()
+	if len(providers) == 0 || slices.ContainsFunc(providers, lacksGzip) ||
+		slices.ContainsFunc(up.network.Order(), standbyLacksGzip) {
 		return ""
 	}
 	return "gzip"

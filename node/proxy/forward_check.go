@@ -53,7 +53,7 @@ func (u *upstream) check(ctx context.Context) []health.Check {
 
 // test tests the path to each provider concurrently. It returns nil if ctx ends first.
 func (u *upstream) test(ctx context.Context) []health.Check {
-	if len(u.providers()) == 0 { // a connection searches beyond the view
+	if len(u.providers()) == 0 { // connecting makes the node search for providers beyond its view
 		if conn, err := u.network.Connect(u.selection()); err == nil {
 			defer conn.Close()
 			searching, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -77,7 +77,7 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 // probe tests the path to one provider over a new connection.
 func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 	var seen reach
-	err := u.send(ctx, p, &seen)
+	err := u.sendProbe(ctx, p, &seen)
 	if !seen.handed.Load() { // the provider may have withdrawn the service since the survey
 		_, checks := u.survey(nil)
 		if i := slices.IndexFunc(checks, func(c health.Check) bool { return c.Provider == p.ID.String() }); i >= 0 {
@@ -88,7 +88,7 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 	code := status.Code(err)
 	isRoute := offerOf(p, u.Name()).Has(view.OfferChecked)
 	switch {
-	case cause != "":
+	case cause != "": // reported below
 	case err == nil:
 		return checkOf(p, "", "")
 	case !seen.handed.Load():
@@ -103,8 +103,8 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 	return u.failedAt(p, cause, err)
 }
 
-// untested describes a provider that does not know tests and may be a Go service, whose allow list
-// only a real call meets.
+// untested returns the check for an older provider that may be a Go service. Such a provider applies its allow list
+// only to real calls, so a recent denial of a real call stands. Otherwise, the check passes with a note.
 func (u *upstream) untested(p gossip.Place) health.Check {
 	if last := u.failure.Load(); last != nil {
 		for _, c := range *last {
@@ -116,11 +116,13 @@ func (u *upstream) untested(p gossip.Place) health.Check {
 	return checkOf(p, "", "it answers, but its version of g2g is too old to test its allow list")
 }
 
-// send makes the call of a test. A provider that does not know tests opens a tunnel, which send
-// closes without data, or passes on a method that no backend has.
-func (u *upstream) send(ctx context.Context, p gossip.Place, seen *reach) error {
+// sendProbe makes the call that tests the path to p, and returns nil if the provider accepts it. An older provider
+// treats it as a normal call: it opens a tunnel, which sendProbe closes without data, or passes on a method that no
+// backend has.
+func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) error {
 	only := u.selection()
-	only.Find, only.Keep = nil, func(q gossip.Place) bool { return q.ID == p.ID }
+	only.Find = nil
+	only.Keep = func(q gossip.Place) bool { return q.ID == p.ID }
 	conn, err := u.network.Connect(only)
 	if err != nil {
 		return err
@@ -137,12 +139,13 @@ func (u *upstream) send(ctx context.Context, p gossip.Place, seen *reach) error 
 		return err
 	}
 	if u.TCP() {
-		_ = out.SendMsg(new(frame)) // RecvMsg reports any error
+		_ = out.SendMsg(new(frame)) // a half-close; RecvMsg reports any error
 	} else {
 		_ = out.CloseSend()
 	}
 	header, _ := out.Header()
-	if header != nil { // the backend is connected; a normal end keeps the provider from counting an error
+	if header != nil {
+		// The backend is connected. Wait briefly for a normal end, because the provider counts a cancellation as an error.
 		defer time.AfterFunc(lastRead, cancel).Stop()
 	}
 	for f := new(frame); err == nil; f.free() {

@@ -21,8 +21,11 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// Providers of earlier releases handle a connectivity check like any other call.
+// Providers of earlier releases handle a connectivity check like any other call. The forward infers the cause from
+// their response to that one call.
 func TestCheckOfOlderProvider(t *testing.T) {
+	// fail returns an error as a backend or a Go service does. refuse adds the trailer with which a node reports that
+	// it did not pass the call on. tunnel accepts a tunnel.
 	fail := func(code codes.Code) grpc.StreamHandler {
 		return func(any, grpc.ServerStream) error { return status.Error(code, "no") }
 	}
@@ -35,8 +38,8 @@ func TestCheckOfOlderProvider(t *testing.T) {
 		flags    view.OfferFlags
 		handle   grpc.StreamHandler
 		denied   time.Duration // age of a remembered denial; 0 for none
-		want     health.Cause
-		untested bool
+		want     health.Cause  // empty if the check passes
+		untested bool          // the check passes with a message that the allow list was not tested
 	}{
 		{name: "tunnel", flags: view.OfferTCP, handle: tunnel},
 		{name: "tunnel denied", flags: view.OfferTCP, handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
@@ -55,7 +58,7 @@ func TestCheckOfOlderProvider(t *testing.T) {
 			if c.flags == view.OfferTCP {
 				rule.Protocol = config.ProtocolTCP
 			}
-			network := &roundRobin{peers: []fakePeer{answering(t, first, &calls, c.handle)}, flags: c.flags}
+			network := &roundRobin{peers: []fakePeer{grpcPeer(t, first, &calls, c.handle)}, flags: c.flags}
 			up := newUpstream(NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).config, rule, nil)
 			defer up.close()
 			if c.denied > 0 {
@@ -77,6 +80,8 @@ func (w *withdrawing) Connect(Selection) (*grpc.ClientConn, error) {
 	return nil, status.Error(codes.Unavailable, "no available peer serves a.B")
 }
 
+// If a provider withdraws its service during a check, the check blames its backend instead of reporting it as
+// unreachable.
 func TestCheckOfProviderThatWithdraws(t *testing.T) {
 	network := &withdrawing{roundRobin{peers: []fakePeer{{id: first}}}}
 	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
@@ -91,6 +96,7 @@ func TestChecksOfOneBackendAreLimited(t *testing.T) {
 		var dials atomic.Int32
 		r := NewRoutes(RoutesConfig{
 			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
+			// The backend never accepts, so each check holds its connection until it times out.
 			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 				dials.Add(1)
 				<-ctx.Done()

@@ -34,8 +34,10 @@ type fakePeer struct {
 	conn *grpc.ClientConn
 }
 
+// first and second are the IDs of providers.
 var first, second = pki.ID{1}, pki.ID{2}
 
+// listen opens a loopback port for the duration of the test.
 func listen(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -46,9 +48,10 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-func dialPeer(t *testing.T, id pki.ID, at string) fakePeer {
+// dialPeer returns a peer with a plaintext connection to address, which reports to [Reach] like those of a node.
+func dialPeer(t *testing.T, id pki.ID, address string) fakePeer {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+at, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
 		grpc.WithMaxHeaderListSize(resetSize)) // as on a node; a provider cannot force a reset without it
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +60,8 @@ func dialPeer(t *testing.T, id pki.ID, at string) fakePeer {
 	return fakePeer{id, conn}
 }
 
-// answering returns a peer that serves all methods with handle, and counts the calls.
-func answering(t *testing.T, id pki.ID, calls *atomic.Int32, handle grpc.StreamHandler) fakePeer {
+// grpcPeer returns a peer that serves all methods with handle, and counts the calls.
+func grpcPeer(t *testing.T, id pki.ID, calls *atomic.Int32, handle grpc.StreamHandler) fakePeer {
 	t.Helper()
 	l := listen(t)
 	s := grpc.NewServer(grpc.UnknownServiceHandler(func(server any, in grpc.ServerStream) error {
@@ -88,8 +91,8 @@ func echoAll(_ any, in grpc.ServerStream) error {
 	}
 }
 
-// raw returns a peer that speaks HTTP/2 frame by frame. It counts the streams, and calls header for each.
-func raw(t *testing.T, id pki.ID, streams *atomic.Int32, header func(f *http2.Framer, stream uint32)) fakePeer {
+// rawPeer returns a peer that speaks HTTP/2 frame by frame. It counts the streams, and calls onHeaders for each.
+func rawPeer(t *testing.T, id pki.ID, streams *atomic.Int32, onHeaders func(f *http2.Framer, stream uint32)) fakePeer {
 	t.Helper()
 	l := listen(t)
 	var all sync.WaitGroup
@@ -103,14 +106,14 @@ func raw(t *testing.T, id pki.ID, streams *atomic.Int32, header func(f *http2.Fr
 			if err != nil {
 				return
 			}
-			all.Go(func() { speak(c, streams, header) })
+			all.Go(func() { serveRaw(c, streams, onHeaders) })
 		}
 	})
 	return dialPeer(t, id, l.Addr().String())
 }
 
-// speak serves one connection of a raw peer.
-func speak(c net.Conn, streams *atomic.Int32, header func(f *http2.Framer, stream uint32)) {
+// serveRaw serves one connection of a raw peer.
+func serveRaw(c net.Conn, streams *atomic.Int32, onHeaders func(f *http2.Framer, stream uint32)) {
 	defer c.Close()
 	if _, err := io.ReadFull(c, make([]byte, len(http2.ClientPreface))); err != nil {
 		return
@@ -131,7 +134,7 @@ func speak(c net.Conn, streams *atomic.Int32, header func(f *http2.Framer, strea
 			_ = f.WritePing(true, frame.Data)
 		case *http2.HeadersFrame:
 			streams.Add(1)
-			header(f, frame.StreamID)
+			onHeaders(f, frame.StreamID)
 		}
 	}
 }
@@ -156,6 +159,8 @@ func (c *roundRobin) Connect(Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(c.open))
 }
 
+// open is a stream interceptor that takes the place of the balancer. It opens the stream on the connection of the next
+// peer.
 func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	p := c.peers[int(c.next.Add(1)-1)%len(c.peers)]
 	ctx.Value(reachKey{}).(*reach).picked(p.id)
@@ -219,23 +224,33 @@ func TestForwardFailsOverOnlyUnseenCalls(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name      string
-		first     func(t *testing.T, tries *atomic.Int32) fakePeer
+		first     func(t *testing.T, tries *atomic.Int32) fakePeer // the peer that is tried first; the second always works
 		failsOver bool
 		code      codes.Code
-		tries     int32 // attempts at the first peer
+		tries     int32 // attempts at the first peer; gRPC itself repeats a refused stream once
 	}{
-		{"has no backend", func(t *testing.T, n *atomic.Int32) fakePeer { return answering(t, first, n, unsent) }, true, codes.OK, 1},
-		{"refuses every stream", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, refuse) }, true, codes.OK, 2},
-		{"sends GOAWAY with last stream 0", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, leave) }, true, codes.OK, 2},
-		{"breaks the stream", func(t *testing.T, n *atomic.Int32) fakePeer { return raw(t, first, n, breaks) }, false, codes.Internal, 1},
-		{"imitates the error of a refused stream", func(t *testing.T, n *atomic.Int32) fakePeer { return answering(t, first, n, lie) }, false, codes.Unavailable, 1},
+		{"has no backend", func(t *testing.T, n *atomic.Int32) fakePeer {
+			return grpcPeer(t, first, n, unsent)
+		}, true, codes.OK, 1},
+		{"refuses every stream", func(t *testing.T, n *atomic.Int32) fakePeer {
+			return rawPeer(t, first, n, refuse)
+		}, true, codes.OK, 2},
+		{"sends GOAWAY with last stream 0", func(t *testing.T, n *atomic.Int32) fakePeer {
+			return rawPeer(t, first, n, leave)
+		}, true, codes.OK, 2},
+		{"breaks the stream", func(t *testing.T, n *atomic.Int32) fakePeer {
+			return rawPeer(t, first, n, breaks)
+		}, false, codes.Internal, 1},
+		{"imitates the error of a refused stream", func(t *testing.T, n *atomic.Int32) fakePeer {
+			return grpcPeer(t, first, n, lie)
+		}, false, codes.Unavailable, 1},
 		{"is too busy", func(t *testing.T, n *atomic.Int32) fakePeer {
-			return answering(t, first, n, func(any, grpc.ServerStream) error { return status.Error(codes.ResourceExhausted, "no") })
+			return grpcPeer(t, first, n, func(any, grpc.ServerStream) error { return status.Error(codes.ResourceExhausted, "no") })
 		}, false, codes.ResourceExhausted, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var atFirst, atSecond atomic.Int32
-			conn := forwardTo(t, c.first(t, &atFirst), answering(t, second, &atSecond, echoAll))
+			conn := forwardTo(t, c.first(t, &atFirst), grpcPeer(t, second, &atSecond, echoAll))
 			got, by, err := say(conn, "one ", "two ", strings.Repeat("x", 100_000))
 			if status.Code(err) != c.code || atFirst.Load() != c.tries {
 				t.Errorf("got %v after %d attempts at the first peer, want %s after %d", err, atFirst.Load(), c.code, c.tries)
@@ -251,6 +266,7 @@ func TestForwardFailsOverOnlyUnseenCalls(t *testing.T) {
 	}
 }
 
+// A listener with one slot closes a second connection at once, and accepts another after the first is closed.
 func TestListenerClosesConnectionsOverTheLimit(t *testing.T) {
 	inner := listen(t)
 	l := &clientListener{Listener: inner, gate: newGate(nil), calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
@@ -267,6 +283,7 @@ func TestListenerClosesConnectionsOverTheLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// This Accept closes the second connection, and then blocks until the third arrives.
 	over := dial()
 	next := make(chan net.Conn, 1)
 	go func() {
@@ -286,6 +303,8 @@ func TestListenerClosesConnectionsOverTheLimit(t *testing.T) {
 	}
 }
 
+// Application keys and gRPC's end-to-end keys pass through a node. Hop-by-hop keys do not, nor do g2g's own in any
+// spelling.
 func TestWhichMetadataIsForwarded(t *testing.T) {
 	for key, want := range map[string]bool{
 		"a": true, "a-bin": true, "authorization": true, "x-g2g-peer-id": true, "g2gpeer": true, "grpc": true, "grpc-trace-bin": true,
@@ -303,6 +322,7 @@ func TestWhichMetadataIsForwarded(t *testing.T) {
 	}
 }
 
+// serviceOf returns "" for a malformed method, and for one that a backend could resolve to another service.
 func TestServiceOf(t *testing.T) {
 	for method, want := range map[string]string{
 		"/a.B/C": "a.B", "/B/C": "B", "/a.B/get_v1.2-ü$": "a.B",

@@ -100,27 +100,27 @@ type Change struct {
 // Prepare binds the ports that rules need. If it fails, nothing has changed.
 func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 	c := &Change{forwards: f, rules: rules}
-	free := map[string][]*port{}
+	available := map[string][]*port{}
 	for _, e := range *f.entries.Load() {
-		if e.port.failure() == nil { // a deleted socket is created again
-			free[e.port.key] = append(free[e.port.key], e.port)
+		if e.port.failure() == nil { // a Unix socket whose file was deleted is not reused
+			available[e.port.key] = append(available[e.port.key], e.port)
 		}
 	}
 	for _, rule := range rules {
 		key := portKey(rule)
-		if len(free[key]) == 0 {
+		if len(available[key]) == 0 {
 			l, err := f.config.Listen("tcp", rule.Address)
 			if err != nil {
 				c.Cancel()
 				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
 			}
 			file, _ := l.(socketFile)
-			free[key] = []*port{{key: key, socket: handoff.New(l), file: file, gate: newGate(f.config.Log.With("listen", rule.Address))}}
-			c.opened = append(c.opened, free[key][0])
+			available[key] = []*port{{key: key, socket: handoff.New(l), file: file, gate: newGate(f.config.Log.With("listen", rule.Address))}}
+			c.opened = append(c.opened, available[key][0])
 		}
-		c.ports = append(c.ports, free[key][0])
-		if key != rule.Address {
-			free[key] = free[key][1:]
+		c.ports = append(c.ports, available[key][0])
+		if key != rule.Address { // rules share a fixed port, but each rule with port 0 has its own
+			available[key] = available[key][1:]
 		}
 	}
 	return c, nil
@@ -143,6 +143,7 @@ func (c *Change) Commit(grace time.Duration) {
 		byPort[c.ports[i]] = append(byPort[c.ports[i]], rule)
 	}
 	f.draining = slices.DeleteFunc(f.draining, func(e entry) bool { return e.rule.Drained() })
+	// Build the new entries, and the table of forwards for each port.
 	next := make([]entry, len(c.rules))
 	tables := map[*port]map[string]*forward{}
 	for i, rule := range c.rules {
@@ -154,6 +155,7 @@ func (c *Change) Commit(grace time.Duration) {
 		}
 		tables[p][rule.Name()] = next[i].forward
 	}
+	// The first rule of a port gives the settings that apply to the whole port.
 	for p, table := range tables {
 		p.gate.set(byPort[p][0].Networks())
 		if p.file != nil {
@@ -176,17 +178,18 @@ func (c *Change) Commit(grace time.Duration) {
 			f.draining = append(f.draining, e)
 		}
 	}
+	// Apply the new allow lists to the calls in flight.
 	for _, e := range next {
 		e.rule.SetAllow(e.upstreams.current().list)
 	}
 	for _, e := range f.draining {
-		e.follow(next)
+		e.restrictTo(next)
 	}
 	f.restrictDialed()
 }
 
-// follow restricts a removed forward to the providers that the remaining forwards of its service allow.
-func (e entry) follow(remaining []entry) {
+// restrictTo restricts a removed forward to the providers that the remaining forwards of its service allow.
+func (e entry) restrictTo(remaining []entry) {
 	var lists []allow.List
 	for _, other := range remaining {
 		if other.service == e.service {
@@ -198,7 +201,8 @@ func (e entry) follow(remaining []entry) {
 	}
 }
 
-// forwardFor returns the port's forward for a rule, which is new unless service and protocol match.
+// forwardFor returns the port's existing forward for a rule's service, or a new one if there is none or the protocol
+// has changed.
 func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 	if p.server != nil && p.mode.tcp == rule.TCP() {
 		if kept := (*p.table.Load())[rule.Name()]; kept != nil {
@@ -216,7 +220,8 @@ func (f *Forwards) newForward(rule config.Passage) *forward {
 	}
 }
 
-// serve makes a port serve the forwards in table.
+// serve makes a port serve the forwards in table. If the mode has changed, a new server takes over the socket, and the
+// old server's calls can continue for grace.
 func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.Duration) {
 	if p.server != nil && p.mode == m {
 		p.table.Store(&table)
@@ -245,7 +250,8 @@ func (f *Forwards) retire(p *port, grace time.Duration) {
 	p.server = nil
 	f.stopping = append(slices.DeleteFunc(f.stopping, server.Stopped), s)
 	f.tasks.Go(func() {
-		defer time.AfterFunc(grace+time.Second, s.Stop).Stop() // the calls get their status first
+		// The extra second lets the rules end their calls with a status before the connections close.
+		defer time.AfterFunc(grace+time.Second, s.Stop).Stop()
 		s.GracefulStop()
 	})
 }
@@ -268,9 +274,9 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 	return list
 }
 
-// servers closes all ports, and returns the servers that may still have calls.
-func (f *Forwards) servers() []server {
-	f.dialer.list(true)
+// closePorts closes all ports, and returns the servers that may still have calls.
+func (f *Forwards) closePorts() []server {
+	f.dialer.list(true) // only to stop the dialer from opening more tunnels
 	all := append(slices.Clone(f.stopping), f.dialer.tunnelServer)
 	for _, e := range *f.entries.Load() {
 		_ = e.port.socket.Close()
@@ -284,7 +290,7 @@ func (f *Forwards) servers() []server {
 // GracefulStop closes all ports and waits for their calls to end.
 func (f *Forwards) GracefulStop() {
 	var all sync.WaitGroup
-	for _, s := range f.servers() {
+	for _, s := range f.closePorts() {
 		all.Go(s.GracefulStop)
 	}
 	all.Wait()
@@ -292,7 +298,7 @@ func (f *Forwards) GracefulStop() {
 
 // Stop closes all ports and ends their calls.
 func (f *Forwards) Stop() {
-	for _, s := range f.servers() {
+	for _, s := range f.closePorts() {
 		s.Stop()
 	}
 }

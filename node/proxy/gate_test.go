@@ -24,6 +24,8 @@ type connFrom struct {
 
 func (c connFrom) RemoteAddr() net.Addr { return c.from }
 
+// A gate admits only addresses within its source networks, also in IPv4-mapped form or with a zone. Loopback is no
+// exception.
 func TestGateMatchesSources(t *testing.T) {
 	g := newGate(slog.New(slog.DiscardHandler))
 	g.set(config.Passage{Sources: "172.17.0.0/16 10.0.0.1 fe80::/64"}.Networks())
@@ -58,8 +60,9 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler),
 		})
 		t.Cleanup(f.Close)
-		// greeted applies sources and connects. A gRPC port greets with its HTTP/2 settings.
-		greeted := func(sources string) (net.Conn, error) {
+		// reloadAndConnect applies sources, connects from 127.0.0.1 and reads one byte. That byte comes from the
+		// backend on a TCP port, and from the HTTP/2 settings on a gRPC port.
+		reloadAndConnect := func(sources string) (net.Conn, error) {
 			change, err := f.Prepare([]config.Passage{{Service: "db", Address: "127.0.0.1:0", Protocol: protocol, Sources: sources}})
 			if err != nil {
 				t.Fatal(err)
@@ -68,19 +71,19 @@ func TestForwardServesOnlyItsSources(t *testing.T) {
 			conn, err := net.Dial("tcp", f.Status()[0].Bound)
 			if err == nil {
 				t.Cleanup(func() { _ = conn.Close() })
-				_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // less than a gRPC port waits for a handshake
+				_ = conn.SetDeadline(time.Now().Add(5 * time.Second)) // expires before a gRPC port gives up on the handshake
 				_, err = conn.Read(make([]byte, 1))
 			}
 			return conn, err
 		}
-		open, err := greeted("127.0.0.0/8")
+		established, err := reloadAndConnect("127.0.0.0/8")
 		if err != nil {
 			t.Fatalf("%s: %v", protocol, err)
 		}
-		if _, err := greeted("127.0.0.2"); err == nil {
+		if _, err := reloadAndConnect("127.0.0.2"); err == nil {
 			t.Errorf("%s: a connection from outside the sources was served", protocol)
 		}
-		if _, err := io.ReadAll(open); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := io.ReadAll(established); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: the open connection was not reset: %v", protocol, err)
 		}
 	}

@@ -23,8 +23,9 @@ import (
 
 // The tests in this file fail if a version of gRPC changes something undocumented that g2g relies on.
 
+// gRPC's server stream still has the methods SendCompress, RecvCompress and WriteStatus.
 func TestUndocumentedStreamMethods(t *testing.T) {
-	peer := answering(t, first, new(atomic.Int32), func(_ any, in grpc.ServerStream) error {
+	peer := grpcPeer(t, first, new(atomic.Int32), func(_ any, in grpc.ServerStream) error {
 		ctx := in.Context()
 		if s, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string }); !ok || s.SendCompress() != gzip.Name {
 			t.Error("SendCompress does not name the compressor")
@@ -32,6 +33,7 @@ func TestUndocumentedStreamMethods(t *testing.T) {
 		if inflight.Compression(ctx) != gzip.Name {
 			t.Error("RecvCompress does not name the compressor")
 		}
+		// Aborter closes the connection, which calls this function, only if it cannot use WriteStatus.
 		conn := inflight.NewTracker(inflight.Config{}).Open(inflight.Local, func() { t.Error("WriteStatus is missing or failed") })
 		defer conn.Closed()
 		conn.Aborter(ctx)(status.New(codes.Aborted, "aborted"))
@@ -42,8 +44,10 @@ func TestUndocumentedStreamMethods(t *testing.T) {
 	}
 }
 
+// gRPC's errors for an oversized message, a failed dial and a refused stream still have the texts that the proxy
+// matches.
 func TestErrorTextsOfGRPC(t *testing.T) {
-	peer := answering(t, first, new(atomic.Int32), echoAll)
+	peer := grpcPeer(t, first, new(atomic.Int32), echoAll)
 	err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("long"), new(wrapperspb.StringValue), grpc.MaxCallRecvMsgSize(1))
 	if err == nil || !strings.Contains(explainSize(err).Error(), "proxy.max_message") {
 		t.Errorf("explainSize does not recognize %v", err)

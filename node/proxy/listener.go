@@ -44,14 +44,16 @@ func (c *Accepted) Caller() (pki.Member, pki.Roles) {
 	return c.caller, c.listener.members.CurrentRoles(c.caller.Chain)
 }
 
-// Read withholds what is left of the data of a caller that has since lost access.
+// Read reads from the connection. After the caller has stopped writing, Read fails if the caller has lost access, so
+// that the program does not get the data that is still buffered.
 func (c *Accepted) Read(b []byte) (int, error) {
-	if c.ended() && !c.allowed() { // until its end, the route's rule watches the connection
+	if c.ended() && !c.allowed() { // while the tunnel is open, the route's rule enforces the allow list
 		return 0, c.failure("read", fmt.Errorf("%w: the caller has lost access", syscall.ECONNRESET))
 	}
 	return c.pipe.Read(b)
 }
 
+// allowed reports whether the listener's current allow list admits the caller.
 func (c *Accepted) allowed() bool {
 	l := c.listener
 	return l.members == nil || l.members.Authorize(*l.list.Load(), c.caller.Chain) == nil
@@ -111,7 +113,8 @@ func (l *Listener) Close() error {
 
 // Fail makes Accept return err, unless it has failed already, and resets the waiting connections.
 func (l *Listener) Fail(err error) {
-	for l.cancel(err); ; {
+	l.cancel(err)
+	for {
 		select {
 		case c := <-l.queue:
 			newSocket(c).close()
@@ -125,13 +128,13 @@ func (l *Listener) Fail(err error) {
 func (l *Listener) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
 	ours, theirs := newPipe(Addr{ID: caller.ID}, l.addr)
 	select {
-	case l.queue <- &Accepted{theirs, caller, l}:
+	case l.queue <- &Accepted{pipe: theirs, caller: caller, listener: l}:
 	case <-l.ctx.Done():
 	case <-ctx.Done():
 		return nil, errConnectTimeout
 	}
 	if l.ctx.Err() != nil {
-		l.Fail(nil)
+		l.Fail(nil) // resets the connection, in case it was queued after the listener had failed
 		return nil, net.ErrClosed
 	}
 	return ours, nil
@@ -152,12 +155,13 @@ func (r *Routes) Unlisten(service string) {
 
 var errProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
 
-// endWhenIdle calls end once stopping has ended, p is idle and nothing is undelivered, unless ctx ends first.
-// A node cannot know when a program has finished with a connection, and many libraries keep idle ones.
+// endWhenIdle waits until the stopping context ends, and then calls end once p has been idle for idleTime and has
+// nothing undelivered. It gives up if ctx ends first. A node cannot know when a program has finished with a
+// connection, and many libraries keep idle ones.
 func endWhenIdle(ctx, stopping context.Context, p *pipe, undelivered func() bool, end func()) (stop func() bool) {
 	return context.AfterFunc(stopping, func() {
-		for d := p.idle(); (d < idleTime || undelivered()) && ctx.Err() == nil; d = p.idle() {
-			chans.Sleep(ctx, idleTime-d%idleTime)
+		for idleFor := p.idle(); (idleFor < idleTime || undelivered()) && ctx.Err() == nil; idleFor = p.idle() {
+			chans.Sleep(ctx, idleTime-idleFor%idleTime)
 		}
 		if ctx.Err() == nil {
 			end()

@@ -24,7 +24,7 @@ type loopback struct {
 // Loopback returns a connection to these routes for the member that self returns.
 func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, error) {
 	r.self.once.Do(func() {
-		var current atomic.Pointer[net.Conn]
+		var current atomic.Pointer[net.Conn] // the latest pipe, which the tracker closes to free memory
 		l := NewListener(context.Background(), Addr{}, nil, func() {})
 		load := r.config.Calls.Open(inflight.Embedded, func() { _ = (*current.Load()).Close() })
 		budget := r.config.Calls.Budget()

@@ -50,7 +50,7 @@ func sizeOf(md metadata.MD) (size int) {
 			if strings.HasSuffix(key, "-bin") {
 				n = base64.RawStdEncoding.EncodedLen(n)
 			}
-			size += len(key) + n + 32
+			size += len(key) + n + 32 // HTTP/2 adds 32 bytes per field
 		}
 	}
 	return size
@@ -65,6 +65,7 @@ func headersTooLarge(what string, size int) error {
 func fitTrailers(trailer metadata.MD, err error) (metadata.MD, error) {
 	s := status.Convert(err)
 	size := sizeOf(trailer)
+	// The status message is sent as a trailer too.
 	for _, c := range []byte(s.Message()) {
 		size++
 		if c < ' ' || c > '~' || c == '%' {
@@ -90,6 +91,7 @@ func truncate(text string, n int) string {
 	return strings.ToValidUTF8(text, "")
 }
 
+// passes reports whether a metadata key may pass through a node.
 func passes(key string) bool {
 	key = strings.ToLower(key)
 	switch {

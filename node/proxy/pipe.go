@@ -46,6 +46,7 @@ type deadline struct {
 	passed bool
 }
 
+// newPipe returns the two ends of a pipe, whose local addresses are a and b.
 func newPipe(a, b net.Addr) (atA, atB *pipe) {
 	there, back := new(flow), new(flow)
 	there.changed.L, back.changed.L = &there.mu, &back.mu
@@ -84,6 +85,7 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 	f := p.in
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	// An empty read does not block, but it fails on a closed pipe.
 	if len(b) > 0 || f.readerClosed {
 		err = f.await()
 	}
@@ -110,12 +112,14 @@ func (p *pipe) take() (*[]byte, error) {
 	return f.pop(), nil
 }
 
+// pop removes and returns the first chunk. The caller holds the lock.
 func (f *flow) pop() *[]byte {
 	first := f.chunks[0]
 	f.chunks, f.offset = append(f.chunks[:0], f.chunks[1:]...), 0
 	return first
 }
 
+// Write copies b into the pipe, and blocks while the pipe is full.
 func (p *pipe) Write(b []byte) (n int, err error) {
 	f := p.out
 	f.mu.Lock()
@@ -131,17 +135,17 @@ func (p *pipe) Write(b []byte) (n int, err error) {
 			err = os.ErrDeadlineExceeded
 		case f.end != nil || f.readerClosed:
 			err = syscall.EPIPE
-		case !f.writing:
+		case !f.writing: // become the owner
 			f.writing = true
 			owner = true
-		case owner && last >= 0 && len(*f.chunks[last]) < chunkSize:
+		case owner && last >= 0 && len(*f.chunks[last]) < chunkSize: // fill the last chunk
 			chunk := *f.chunks[last]
 			copied := copy(chunk[len(chunk):chunkSize], b[n:])
 			*f.chunks[last] = chunk[:len(chunk)+copied]
 			n += copied
 			f.moved = time.Now()
 			f.drained = false
-		case owner && len(f.chunks) < pipeChunks:
+		case owner && len(f.chunks) < pipeChunks: // add a chunk
 			chunk := mem.DefaultBufferPool().Get(chunkSize)
 			*chunk = (*chunk)[:0]
 			f.chunks = append(f.chunks, chunk)
@@ -173,7 +177,8 @@ func (p *pipe) CloseWrite() (err error) {
 		if p.out.writerClosed {
 			err = net.ErrClosed
 		}
-		p.out.end, p.out.moved = cmp.Or(p.out.end, io.EOF), time.Now()
+		p.out.end = cmp.Or(p.out.end, io.EOF)
+		p.out.moved = time.Now()
 	})
 	return p.failure("close", err)
 }
@@ -190,7 +195,7 @@ func (p *pipe) Close() (err error) {
 		p.out.end = cmp.Or(p.out.end, end)
 		p.out.moved = time.Now()
 		p.out.writerClosed = true
-		p.out.set(&p.out.writeBy, time.Time{})
+		p.out.resetDeadline(&p.out.writeBy, time.Time{})
 	})
 	p.closeRead()
 	return p.failure("close", err)
@@ -199,10 +204,12 @@ func (p *pipe) Close() (err error) {
 // closeRead discards unread data, and makes the writes of the other end fail.
 func (p *pipe) closeRead() {
 	p.in.update(func() {
-		for p.in.readerClosed, p.in.drained = true, true; len(p.in.chunks) > 0; {
+		p.in.readerClosed = true
+		p.in.drained = true
+		for len(p.in.chunks) > 0 {
 			mem.DefaultBufferPool().Put(p.in.pop())
 		}
-		p.in.set(&p.in.readBy, time.Time{})
+		p.in.resetDeadline(&p.in.readBy, time.Time{})
 	})
 }
 
@@ -227,31 +234,33 @@ func (p *pipe) SetWriteDeadline(t time.Time) error {
 	return p.setDeadline(p.out, &p.out.writeBy, &p.out.writerClosed, t)
 }
 
+// setDeadline sets the deadline d of the flow f, unless closed shows that this end has closed that direction.
 func (p *pipe) setDeadline(f *flow, d *deadline, closed *bool, t time.Time) (err error) {
 	f.update(func() {
 		if *closed {
 			err = net.ErrClosed
 		} else {
-			f.set(d, t)
+			f.resetDeadline(d, t)
 		}
 	})
 	return p.failure("set", err)
 }
 
-// set replaces one of f's deadlines. The caller holds the lock.
-func (f *flow) set(d *deadline, at time.Time) {
+// resetDeadline replaces one of f's deadlines. The caller holds the lock.
+func (f *flow) resetDeadline(d *deadline, at time.Time) {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
 	*d = deadline{passed: !at.IsZero() && time.Until(at) <= 0}
 	if !at.IsZero() && !d.passed {
 		var timer *time.Timer
+		// The timer can fire after the deadline has been replaced, so it checks that it is still current.
 		timer = time.AfterFunc(time.Until(at), func() { f.update(func() { d.passed = d.passed || d.timer == timer }) })
 		d.timer = timer
 	}
 }
 
-// ended reports whether the other end has stopped writing.
+// ended reports whether the other end has stopped writing while this end can still read.
 func (p *pipe) ended() bool {
 	p.in.mu.Lock()
 	defer p.in.mu.Unlock()

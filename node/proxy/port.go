@@ -41,7 +41,7 @@ type port struct {
 type mode struct{ tcp, connections bool }
 
 func modeOf(rule config.Passage) mode {
-	return mode{rule.TCP(), rule.Balance == config.BalanceConnection}
+	return mode{tcp: rule.TCP(), connections: rule.Balance == config.BalanceConnection}
 }
 
 // A socketFile is the listener of a Unix socket.
@@ -127,6 +127,8 @@ func (s *grpcServer) Stop() {
 
 func (s *grpcServer) Stopped() bool { return s.stopped.Load() }
 
+// handle passes a call to the port's forward for its service. It answers health checks itself if they are not
+// forwarded.
 func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	method, _ := grpc.Method(in.Context())
 	service, table := serviceOf(method), *s.table.Load()
@@ -150,6 +152,7 @@ type clientListener struct {
 	slots chan struct{}
 }
 
+// Accept returns the next connection that the gate admits and for which a slot is free. Closing it frees the slot.
 func (l *clientListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -157,7 +160,7 @@ func (l *clientListener) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		leave := l.gate.admit(conn)
-		if leave == nil {
+		if leave == nil { // the gate has reset the connection
 			continue
 		}
 		if !chans.TrySend(l.slots, struct{}{}) {
@@ -175,6 +178,7 @@ func (l *clientListener) Accept() (net.Conn, error) {
 	}
 }
 
+// A clientConn is the connection of a local gRPC client. It reports the bytes that it writes to the tracker.
 type clientConn struct {
 	net.Conn
 	load    *inflight.Conn

@@ -29,16 +29,17 @@ func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 	}
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
-	for last := servingStatus(-1); ; {
-		now := s.serving(in.Context(), request.GetService())
-		if !watch && now == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
+	// Check sends the status once, and Watch whenever it changes. No status equals -1, so the first is always sent.
+	for lastSent := servingStatus(-1); ; {
+		current := s.serving(in.Context(), request.GetService())
+		if !watch && current == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
 			return status.Error(codes.NotFound, "this port does not forward the service")
 		}
-		if now != last {
-			if err := in.SendMsg(&grpc_health_v1.HealthCheckResponse{Status: now}); err != nil || !watch {
+		if current != lastSent {
+			if err := in.SendMsg(&grpc_health_v1.HealthCheckResponse{Status: current}); err != nil || !watch {
 				return err
 			}
-			last = now
+			lastSent = current
 		}
 		select {
 		case <-ticker.C:
@@ -57,6 +58,7 @@ func (s *grpcServer) serving(ctx context.Context, service string) servingStatus 
 	defer cancel()
 	result := grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
 	for name, f := range *s.table.Load() {
+		// Skip the forward unless it is the named one, or the name is empty and it is not auxiliary to other services.
 		if service != name && (service != "" || len(f.upstreams.current().siblings) > 0) {
 			continue
 		}
@@ -68,6 +70,8 @@ func (s *grpcServer) serving(ctx context.Context, service string) servingStatus 
 	return result
 }
 
+// connected reports whether the forward has a connection to a provider. It connects if necessary, and waits until ctx
+// ends at most.
 func (f *forward) connected(ctx context.Context) bool {
 	up := f.upstreams.acquire()
 	defer f.upstreams.release(up)

@@ -26,8 +26,12 @@ import (
 // unless a node answered it with the trailer inflight.Unsent.
 type reach struct {
 	inflight.Attempt
-	handed, heard, unsent, denied atomic.Bool
-	gzip, plain                   atomic.Bool // the response uses gzip, and its latest message does not
+	handed atomic.Bool // the request headers were handed to a connection
+	heard  atomic.Bool // headers or trailers have arrived
+	unsent atomic.Bool // the trailers include inflight.Unsent
+	denied atomic.Bool // the forward's allow list excludes the chosen peer
+	gzip   atomic.Bool // the response uses gzip
+	plain  atomic.Bool // the latest message of the response is not compressed
 
 	// header, if not nil, gets a value once the response's header is recorded. gRPC returns the header to
 	// the caller before it reports it here.
@@ -56,7 +60,8 @@ var refusals = []string{
 	"the connection is draining",
 }
 
-// picked is called for each of gRPC's attempts. A reload may have excluded the peer just before.
+// picked records the peer that the balancer chose for one of gRPC's attempts. It checks the forward's allow list
+// again, because a reload may have excluded the peer just before.
 func (r *reach) picked(peer pki.ID) {
 	r.peer.Store(&peer)
 	if r.call != nil && r.call.SetPeer(peer) != nil {
@@ -82,7 +87,8 @@ func (r *reach) refused(err error) bool {
 	return s.Code() == codes.Unavailable && !r.heard.Load() && slices.Contains(refusals, s.Message())
 }
 
-// allowed fails if the chosen peer must not get the call's messages. The call has been ended then.
+// allowed returns an error if the allow list excludes the chosen peer, which then must not get the call's messages. In
+// that case, picked has already aborted the call.
 func (r *reach) allowed() error {
 	if r.denied.Load() {
 		return status.Error(codes.PermissionDenied, "the provider is not allowed")
@@ -90,8 +96,9 @@ func (r *reach) allowed() error {
 	return nil
 }
 
-// verify applies the allow list to the chain in the handshake of a stream on a connection that all callers of
-// one peer share. The node may know another chain of that peer, or none.
+// verify checks the forward's allow list against the chain that the peer presented in the handshake of conn. It
+// applies only to a connection that all callers of one peer share, for which the node may know another chain of that
+// peer, or none.
 func (r *reach) verify(conn grpc.ClientConnInterface, stream grpc.ClientStream) error {
 	shared, ok := conn.(interface {
 		ChainOf(context.Context) (pki.Chain, bool)
@@ -117,8 +124,8 @@ func (r *reach) usesGzip(ctx context.Context) bool {
 	return r.gzip.Load()
 }
 
-// name adds the ID of the peer that may have seen the call to md, and returns md.
-func (r *reach) name(md metadata.MD) metadata.MD {
+// addPeerID adds the ID of the peer that may have seen the call to md, and returns md.
+func (r *reach) addPeerID(md metadata.MD) metadata.MD {
 	if id := r.peer.Load(); id != nil && r.handed.Load() {
 		md[PeerID] = []string{id.String()}
 	}
@@ -131,9 +138,9 @@ const maxTries = 5
 // tries lists the peers that refused a call.
 type tries []pki.ID
 
-// more records a refusal and reports whether another peer may be tried. A balancer that has no other
-// peer chooses one of the same again.
-func (t *tries) more(seen *reach, providers int) bool {
+// recordRefusal adds the peer of a refused attempt, and reports whether another peer may be tried. If the peer is
+// already listed, no other is left, because the balancer repeats a peer only then.
+func (t *tries) recordRefusal(seen *reach, providers int) bool {
 	peer := seen.peer.Load()
 	if peer == nil || slices.Contains(*t, *peer) {
 		return false
@@ -154,7 +161,7 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		return
 	}
 	switch event := event.(type) {
-	case *stats.Begin:
+	case *stats.Begin: // gRPC starts an attempt, perhaps a retry
 		r.handed.Store(false)
 		r.heard.Store(false)
 		r.unsent.Store(false)
@@ -176,7 +183,8 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	}
 }
 
-// answered records a response. The first one from a backend proves that the forward's path works.
+// answered records that headers or trailers have arrived. Unless they are a refusal, the first of them proves that the
+// forward's path works, so its remembered failure is cleared.
 func (r *reach) answered() {
 	if !r.heard.Swap(true) && !r.unsent.Load() && r.up != nil && r.up.failure.Load() != nil {
 		r.up.failure.Store(nil)

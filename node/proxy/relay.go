@@ -52,10 +52,10 @@ func (r *relay) close() { r.source.close() }
 func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
-	responses, reading := flowctl.Outbound()
+	responses, readerOption := flowctl.Outbound()
 	responses.Split()
 	r.source.call.Watch(inflight.Response, responses)
-	options := append(make([]grpc.CallOption, 0, 6), rawCodec, reading, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
+	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
 	if r.subtype != "" {
 		options = append(options, grpc.CallContentSubtype(r.subtype))
 	}
@@ -84,15 +84,16 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 	in, call := r.source.in, r.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	if header != nil {
-		r.source.settle()
+		r.source.settle() // the call was accepted, so it will not be tried again
 		header = strip(header)
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
-		if !seen.usesGzip(in.Context()) || grpc.SetSendCompressor(in.Context(), "gzip") != nil { // the caller may not accept it
+		// Compress the response if it arrived compressed and the caller accepts gzip.
+		if !seen.usesGzip(in.Context()) || grpc.SetSendCompressor(in.Context(), "gzip") != nil {
 			_ = grpc.SetSendCompressor(in.Context(), encoding.Identity)
 		}
-		if err := in.SendHeader(seen.name(header)); err != nil {
+		if err := in.SendHeader(seen.addPeerID(header)); err != nil {
 			return nil, err
 		}
 	}
@@ -102,8 +103,8 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			return nil, err // the stream has not ended, so it has no trailers
 		} else if err != nil {
 			trailer := strip(out.Trailer())
-			if header == nil {
-				trailer = seen.name(trailer)
+			if header == nil { // there were no headers to carry the peer's ID
+				trailer = seen.addPeerID(trailer)
 			}
 			if errors.Is(err, io.EOF) {
 				err = nil
@@ -111,7 +112,9 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			return trailer, explainSize(err)
 		}
 		m := f.message()
-		if f.piece.Total == 0 && seen.gzip.Load() && seen.plain.Load() { // the backend may have left it uncompressed to protect a secret
+		// A message that arrived uncompressed in a gzip stream stays so. The backend may have left it uncompressed to
+		// protect a secret.
+		if f.piece.Total == 0 && seen.gzip.Load() && seen.plain.Load() {
 			prepared, err := codec.Uncompressed(&f)
 			if err != nil { // possible only with another version of gRPC
 				f.free()
@@ -145,6 +148,7 @@ func explainSize(err error) error {
 		return err
 	}
 	s := status.Convert(err)
+	// Add the hint only once, and not to a status with details, which the new error would lose.
 	if text := s.Message(); strings.HasPrefix(text, "grpc: ") && strings.Contains(text, "larger than max") &&
 		!strings.HasSuffix(text, hint) && len(s.Details()) == 0 {
 		return status.Error(codes.ResourceExhausted, text+hint)
@@ -155,12 +159,13 @@ func explainSize(err error) error {
 // serviceOf returns the service in a method name of the form /service/method, or "" if it has
 // another form. That includes a method that a backend could resolve to another service's path.
 func serviceOf(method string) string {
-	rest, slash := strings.CutPrefix(method, "/")
+	rest, hasSlash := strings.CutPrefix(method, "/")
 	service, name, _ := strings.Cut(rest, "/")
-	if !slash || name == "" || name[0] == '.' || strings.ContainsFunc(name, specialInPath) {
+	if !hasSlash || name == "" || name[0] == '.' || strings.ContainsFunc(name, specialInPath) {
 		return ""
 	}
 	return service
 }
 
+// specialInPath reports whether a server may treat r as a separator, an escape or a control character in a path.
 func specialInPath(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\%?#;`, r) }

@@ -32,9 +32,13 @@ func (h *headerRecorder) SendHeader(metadata.MD) error {
 	return io.EOF
 }
 
+// gRPC returns a response header to the caller before it reports the header's compression to the stats handler. The
+// relay must wait for that report before it passes the header on.
 func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		in, seen := new(headerRecorder), &reach{backend: true, header: make(chan struct{}, 1)}
+		in := new(headerRecorder)
+		seen := &reach{backend: true, header: make(chan struct{}, 1)}
+		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
 		Reach().HandleRPC(seen.watch(t.Context()), &stats.OutHeader{})
 		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1).relayResponse(answeredCall{}, nil, seen)
 		synctest.Wait()

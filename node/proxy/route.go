@@ -132,6 +132,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	}
 }
 
+// open creates the route for a rule, and starts its health checks unless they are disabled.
 func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
@@ -181,8 +182,9 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if rt == nil { // the caller may not have learned yet that the route is gone
 		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", method))
 	}
-	tunnel := method == tunnelMethod(service)
-	if tunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
+	isTunnel := method == tunnelMethod(service)
+	// Answer a test of the path. One with the wrong protocol continues, and is refused below like a call.
+	if isTunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
 		return r.answerCheck(rt, in, caller)
 	}
 	abort := conn.Aborter(ctx)
@@ -191,17 +193,17 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return unsent(in, err)
 	}
 	call.Watch(inflight.Request, flowctl.Inbound(ctx))
-	if tunnel {
+	if isTunnel {
 		ended := call.AuditTunnel(ctx)
 		defer func() { ended(err) }()
 	}
-	whole := tunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
+	isWholeConn := isTunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
 	switch {
-	case whole && rt.Balance == config.BalanceConnection:
+	case isWholeConn && rt.Balance == config.BalanceConnection:
 		err = r.connection(rt, in, call, caller)
-	case tunnel && rt.TCP() && !whole:
+	case isTunnel && rt.TCP() && !isWholeConn:
 		err = r.tunnel(rt, in, call, caller, abort)
-	case tunnel:
+	case isTunnel:
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))
 	case rt.TCP():
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries TCP, not gRPC", service))
@@ -212,12 +214,13 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	return call.End(err)
 }
 
+// relay passes one gRPC call to the route's backend, with the caller's identity in its headers.
 func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
 	ctx := in.Context()
 	if err := rt.admit(ctx); err != nil {
 		return r.unreachable(rt, in, err)
 	}
-	conn, err := rt.backend.acquire(ctx, rt.patience(ctx))
+	conn, err := rt.backend.acquire(ctx, rt.connectTimeout(ctx))
 	if timedOut(err) {
 		return r.unreachable(rt, in, err)
 	} else if err != nil {
@@ -226,7 +229,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	defer conn.release()
 	relay := newRelay(in, call, method, r.config.MaxMessage)
 	defer relay.close()
-	relay.source.settle()
+	relay.source.settle() // a route has only one backend, so it keeps no messages for a retry
 	relay.headers[PeerID] = []string{caller.ID.String()}
 	relay.headers[PeerMode] = []string{caller.Mode().String()}
 	if !call.Roles.IsZero() {
@@ -234,11 +237,12 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	}
 	seen := reach{backend: true}
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
-	seen.unsent.Store(false) // only nodes can say that a call was not sent
+	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
 	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)
 	}
 	if seen.heard.Load() && ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded {
+		// The backend has answered in time, which outweighs a health check that times out.
 		rt.served.Add(1)
 	}
 	in.SetTrailer(trailer)

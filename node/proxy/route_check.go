@@ -35,7 +35,8 @@ func (r *Routes) Check(ctx context.Context, service string) string {
 	return ""
 }
 
-// checkNow tests the backend. A failure starts the health checks of a TCP route.
+// checkNow tests the backend at once, with at most maxChecks tests in progress. A gRPC route with health checks calls
+// the health service, and any other route only connects. A failure starts the health checks of a TCP route.
 func (r *route) checkNow(ctx context.Context) error {
 	if r.listener != nil {
 		return r.listener.ctx.Err()
@@ -52,7 +53,7 @@ func (r *route) checkNow(ctx context.Context) error {
 		if err := r.checkGRPC(limited); !errors.Is(err, errCheckTimeout) || r.checked.Load().health() != Healthy || r.rule.Running() == 0 {
 			return err
 		}
-		return nil // busy, as far as the regular checks can tell
+		return nil // the test timed out, but the backend has calls and passed its last regular check, so it is only busy
 	}
 	err := r.checkTCP(limited)
 	r.noteDial(ctx, err)

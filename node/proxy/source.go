@@ -26,17 +26,17 @@ type source struct {
 	keepFirst  bool        // the first message is kept even if memory is scarce, unless it arrives in pieces
 	settled    atomic.Bool // no other stream will be tried
 
-	mu       sync.Mutex // held while sending, which keeps the messages in order
-	attached sync.Cond  // signals a change of out or closed
-	out      grpc.ClientStream
-	cancel   context.CancelFunc // of out
-	kept     []*frame
-	size     int // of the kept messages that count toward maxKept
-	keptSize int
-	started  bool
-	ended    bool // the caller has sent its last message
-	closed   bool
-	err      error
+	mu          sync.Mutex // held while sending, which keeps the messages in order
+	attached    sync.Cond  // signals a change of out or closed
+	out         grpc.ClientStream
+	cancel      context.CancelFunc // of out
+	kept        []*frame
+	countedSize int // of the kept messages that count toward maxKept
+	keptSize    int // of all kept messages
+	started     bool
+	ended       bool // the caller has sent its last message
+	closed      bool
+	err         error
 }
 
 // attach replays the kept messages on out and sends later ones there.
@@ -79,6 +79,7 @@ func (s *source) close() {
 	s.attached.Signal()
 }
 
+// run copies the caller's messages until the caller ends its side or no more are wanted.
 func (s *source) run() {
 	for {
 		f := new(frame)
@@ -92,7 +93,8 @@ func (s *source) run() {
 	}
 }
 
-// send passes one message on, and reports whether more are wanted.
+// send passes one message on, and reports whether more are wanted. It blocks while no stream is attached. It keeps the
+// message for a replay, unless the kept messages become too large, which settles the call.
 func (s *source) send(f *frame) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,17 +108,18 @@ func (s *source) send(f *frame) bool {
 	fits := s.call.Budget().CanKeep(int64(f.data.Len()))
 	exempt := len(s.kept) == 0 && (s.keepFirst || fits) // a unary request of any size can be retried
 	if !exempt {
-		s.size += f.data.Len() + frameOverhead
+		s.countedSize += f.data.Len() + frameOverhead
 	}
-	scarce := s.size > minKept && s.size <= maxKept && !fits
-	if s.size > maxKept || scarce {
+	scarce := s.countedSize > minKept && s.countedSize <= maxKept && !fits
+	if s.countedSize > maxKept || scarce {
 		s.settled.Store(true)
 	}
 	s.call.Sending(inflight.Request, f.data.Len())
 	err := s.out.SendMsg(f.message())
 	s.call.Sent(inflight.Request)
 	if scarce {
-		s.out.Context() // makes gRPC give up its own retry, and release the messages too
+		// As a side effect, Context makes gRPC give up its own retry and release its copies of the messages.
+		s.out.Context()
 	}
 	s.kept = append(s.kept, f)
 	s.keptSize += f.data.Len()
@@ -125,7 +128,7 @@ func (s *source) send(f *frame) bool {
 		return err == nil
 	}
 	s.call.Keep(s.keptSize)
-	return true
+	return true // even after an error, because the next stream may take the call
 }
 
 // end half-closes the stream if the caller is done, and cancels it if the caller failed.
@@ -141,7 +144,7 @@ func (s *source) end(err error) {
 	}
 }
 
-// settle commits the call to its current stream.
+// settle commits the call to its current stream, and releases the kept messages. It does not block.
 func (s *source) settle() {
 	if !s.settled.Swap(true) && s.mu.TryLock() { // a send that holds the lock releases them itself
 		s.release()

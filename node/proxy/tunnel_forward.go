@@ -60,7 +60,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		for _, f := range *s.table.Load() { // there is one
+		for _, f := range *s.table.Load() { // a TCP port has exactly one forward
 			if err != nil {
 				f.logFailure(err)
 				chans.Sleep(s.ctx, acceptPause)
@@ -94,8 +94,8 @@ func (f *forward) logFailure(err error) {
 }
 
 // tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
-// It reports the outcome of each attempt to tried.
-func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, tried func(*reach, error)) error {
+// It reports the outcome of each attempt to onAttempt.
+func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, onAttempt func(*reach, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.close()
@@ -106,10 +106,11 @@ func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker
 	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
 		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 		defer stopWaiting()
-		opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait)) // so that the last attempt is not held beyond that
+		// The tunnel must outlive maxWait, so its context only passes that deadline on to the balancer.
+		opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait))
 		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
 			again, err := f.connect(opening, s, conn, seen)
-			tried(seen, err)
+			onAttempt(seen, err)
 			return again, err
 		}))
 	}
@@ -130,6 +131,8 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 // errStuck means that a tunnel was requested during an outage, on a connection that TCP has not resumed yet.
 var errStuck = errors.New("the connection is stuck")
 
+// connectOnce opens a stream to one provider, waits until the provider has connected to its backend, and then carries
+// the tunnel to its end. It reports whether the tunnel never opened, so that it may be tried again.
 func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
@@ -143,12 +146,13 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 		}
 	})
 	seen.Tunnel = true
-	responses, reading := flowctl.Outbound()
+	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec, reading)
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec, readerOption)
 	if err == nil {
 		err = cmp.Or(seen.allowed(), seen.verify(conn, out))
 	}
+	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.
 	if seen.Last.Load() && timeout.Stop() {
 		limit = acceptTime + time.Second
 		timeout.Reset(limit)
@@ -188,11 +192,11 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 		defer close(sent)
 		err := s.send(out)
 		switch {
-		case isSocketError(err):
+		case isSocketError(err): // the connection of the client broke
 			cancel()
-		case err != nil:
+		case err != nil: // the stream has ended
 			s.refuseWrites()
-		default:
+		default: // the client has half-closed; end the stream once it no longer reads either
 			select {
 			case <-s.left:
 				_ = out.CloseSend()
@@ -207,8 +211,8 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 		<-sent
 	}()
 	err := s.receive(out, inflight.Response)
-	gone := isSocketError(err)
-	if gone { // the backend should still get what the client sent before it left
+	clientGone := isSocketError(err)
+	if clientGone { // the backend should still get what the client sent before it left
 		s.leave()
 		err = nil
 	}
@@ -218,7 +222,7 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil
-	case gone:
+	case clientGone:
 		return status.Error(codes.Canceled, "the client closed the connection")
 	case wasReset(err):
 		return status.Error(codes.Aborted, "the connection was reset")

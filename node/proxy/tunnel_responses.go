@@ -16,8 +16,9 @@ import (
 // resetSize is at least the limit on headers that any node announces for application calls.
 const resetSize = 32 << 10
 
-// A responseStream is the provider's end of a tunnel. gRPC sends a status only after the queued messages,
-// which wait for as long as the caller does not read, so it tracks the queue and can bypass it.
+// A responseStream is the provider's end of a tunnel. gRPC sends a status only after the queued messages, which wait
+// for as long as the caller does not read. A responseStream therefore tracks that queue, and can bypass it with a
+// reset.
 type responseStream struct {
 	grpc.ServerStream
 	queued queueMark
@@ -58,8 +59,8 @@ func (s *responseStream) flush() {
 	}
 }
 
-// reset drops the queued messages and sends RST_STREAM. A gRPC server does that only instead of sending
-// trailers that exceed the client's limit.
+// reset drops the queued messages and sends RST_STREAM. gRPC has no API for that, but a server resets a stream whose
+// trailers exceed the client's limit, so reset sets an oversized trailer.
 func (s *responseStream) reset(abort func(*status.Status)) {
 	s.SetTrailer(metadata.Pairs(reservedPrefix+"reset", strings.Repeat("0", resetSize)))
 	abort(status.New(codes.Aborted, "the connection was reset"))

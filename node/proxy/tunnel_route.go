@@ -26,7 +26,8 @@ func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" 
 // the backend is connected.
 func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) error {
 	ctx := in.Context()
-	dialing, cancel := context.WithTimeout(ctx, rt.patience(ctx))
+	dialing, cancel := context.WithTimeout(ctx, rt.connectTimeout(ctx))
+	// A slow connection starts the health checks, even while this caller keeps waiting.
 	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
 	conn, err := rt.connect(dialing, caller)
 	slow.Stop()
@@ -40,8 +41,8 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	s.call = call
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
-	var sent atomic.Bool
-	program, _ := conn.(*pipe)
+	var sent atomic.Bool       // all of the program's data has been passed to gRPC
+	program, _ := conn.(*pipe) // nil unless the backend is a Listener in this process
 	if program != nil {
 		undelivered := func() bool { return program.ended() && !sent.Load() }
 		call.WatchDelivery(undelivered)
@@ -58,12 +59,13 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	}
 	call.Connected()
 	out := newResponseStream(in)
+	// A goroutine copies the caller's data to the backend, while this one copies the backend's data to the caller.
 	received := make(chan error, 1)
 	go func() {
 		err := s.receive(in, inflight.Request)
 		received <- err
 		if err == nil {
-			_ = in.RecvMsg(new(frame)) // returns when the client is gone, or when this handler has
+			_ = in.RecvMsg(new(frame)) // returns when the client is gone, or when this handler has returned
 		}
 		if !isSocketError(err) {
 			s.close()
@@ -86,6 +88,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	return nil
 }
 
+// connect opens a connection to the route's listener or backend.
 func (r *route) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
 	if r.listener != nil {
 		return r.listener.connect(ctx, caller)
@@ -109,10 +112,10 @@ func localProxyHeader() []byte { return append([]byte(proxySignature), proxyLoca
 func proxyHeader(source, target net.Addr, caller pki.Member, roles pki.Roles) []byte {
 	from, _ := netip.ParseAddrPort(source.String())
 	to, _ := netip.ParseAddrPort(target.String())
-	a, b := from.Addr().As16(), to.Addr().As16()
-	family, body := byte(proxyTCP6), append(a[:], b[:]...)
+	fromIP, toIP := from.Addr().As16(), to.Addr().As16()
+	family, body := byte(proxyTCP6), append(fromIP[:], toIP[:]...)
 	if from.Addr().Unmap().Is4() && to.Addr().Unmap().Is4() {
-		family, body = proxyTCP4, append(a[12:], b[12:]...)
+		family, body = proxyTCP4, append(fromIP[12:], toIP[12:]...)
 	}
 	body = binary.BigEndian.AppendUint16(body, from.Port())
 	body = binary.BigEndian.AppendUint16(body, to.Port())
@@ -124,6 +127,7 @@ func proxyHeader(source, target net.Addr, caller pki.Member, roles pki.Roles) []
 	return appendSized(append([]byte(proxySignature), proxyRelay, family), body)
 }
 
+// appendSized appends the length of value in two bytes, and then value.
 func appendSized(b, value []byte) []byte {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(value))), value...) //nolint:gosec // at most 3 KiB
 }

@@ -31,7 +31,8 @@ type tunnel struct {
 	address string // of the forward
 }
 
-// tcpRoute serves a route to backend as the peer id.
+// tcpRoute starts a provider with the given ID, whose TCP route "db" follows rule. It treats every caller as the
+// member with the ID {9}.
 func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Server, *inflight.Tracker) {
 	calls := inflight.NewTracker(inflight.Config{})
 	routes := NewRoutes(RoutesConfig{
@@ -52,14 +53,15 @@ func tcpRoute(t *testing.T, id pki.ID, rule config.Passage) (fakePeer, *grpc.Ser
 	return dialPeer(t, id, l.Addr().String()), server, calls
 }
 
-// newTunnel starts a tunnel for a route. Its forward tries the peers in before first.
-func newTunnel(t *testing.T, rule config.Passage, before ...fakePeer) *tunnel {
+// newTunnel starts a backend, a route with the settings in rule, and a forward. The forward tries the peers in
+// triedFirst before that route.
+func newTunnel(t *testing.T, rule config.Passage, triedFirst ...fakePeer) *tunnel {
 	u := &tunnel{T: t, backend: listen(t)}
 	rule.Address = u.backend.Addr().String()
 	var peer fakePeer
 	peer, u.server, u.calls = tcpRoute(t, second, rule)
 	u.address = serveForward(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolTCP},
-		&roundRobin{peers: append(before, peer), flags: view.OfferTCP})
+		&roundRobin{peers: append(triedFirst, peer), flags: view.OfferTCP})
 	return u
 }
 
@@ -97,6 +99,7 @@ func (u *tunnel) awaitIdle() {
 	}
 }
 
+// randomBytes returns up to 2 MiB of random data. The upper bound is a random power of two, so small sizes are common.
 func randomBytes(random *rand.Rand) []byte {
 	b := make([]byte, random.IntN(1<<random.IntN(22)))
 	_, _ = rand.NewChaCha8([32]byte{byte(len(b))}).Read(b)
@@ -111,6 +114,7 @@ func TestTunnelCarriesBothDirections(t *testing.T) {
 		if i%2 == 0 {
 			a, b = b, a
 		}
+		// pass sends data and a half-close in one direction, and checks that exactly that arrives.
 		pass := func(from, to *net.TCPConn, data []byte) {
 			go func() {
 				_, _ = from.Write(data)
@@ -122,7 +126,8 @@ func TestTunnelCarriesBothDirections(t *testing.T) {
 		}
 		var both sync.WaitGroup
 		there, back := randomBytes(random), randomBytes(random)
-		if both.Go(func() { pass(a, b, there) }); i%4 < 2 {
+		both.Go(func() { pass(a, b, there) })
+		if i%4 < 2 { // in half of the rounds, one direction ends before the other starts
 			both.Wait()
 		}
 		pass(b, a, back)
@@ -141,15 +146,16 @@ func TestBrokenTunnelIsNeverACleanEnd(t *testing.T) {
 		if i%2 == 0 {
 			reader, writer = writer, reader
 		}
+		// Pass one byte, so that the tunnel is open before it breaks.
 		if _, err := writer.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := reader.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
-		if i%3 == 0 {
+		if i%3 == 0 { // break the link between the nodes
 			u.server.Stop()
-		} else {
+		} else { // reset one end while data is on its way there
 			_, _ = reader.Write(make([]byte, 1+random.IntN(64<<10)))
 			_ = writer.SetLinger(0)
 			_ = writer.Close()
@@ -160,7 +166,8 @@ func TestBrokenTunnelIsNeverACleanEnd(t *testing.T) {
 	}
 }
 
-// The kernel reports a reset once. If a write gets it, the next read returns EOF.
+// The kernel reports a reset once. If a write gets it, the next read returns EOF. The socket must still report an
+// error instead of passing on a half-close.
 func TestResetThatAWriteConsumed(t *testing.T) {
 	l := listen(t)
 	conn, err := net.Dial("tcp", l.Addr().String())
@@ -173,11 +180,11 @@ func TestResetThatAWriteConsumed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	newSocket(other).close()
+	newSocket(other).close() // resets the connection
 	for err == nil {
 		err = s.write(net.Buffers{make([]byte, 1)})
 	}
-	if err := s.send(nil); !isSocketError(err) {
+	if err := s.send(nil); !isSocketError(err) { // it must not send anything, so it needs no stream
 		t.Errorf("got %v, want a socket error", err)
 	}
 }
@@ -191,6 +198,7 @@ func TestTunnelEndsWhenItsClientIsGone(t *testing.T) {
 	if got, err := io.ReadAll(server); string(got) != "goodbye" || err != nil {
 		t.Errorf("got %q, %v; want \"goodbye\"", got, err)
 	}
+	// The backend writes until the tunnel closes its connection.
 	for err := error(nil); err == nil; {
 		_, err = server.Write(make([]byte, 1000))
 	}
@@ -203,22 +211,24 @@ func TestBreakUnblocksAWriter(t *testing.T) {
 	for _, breakLink := range []bool{true, false} {
 		u := newTunnel(t, config.Passage{})
 		client, server := u.open()
+		// The backend echoes, and the client does not read.
 		go func() { _, _ = io.Copy(server, struct{ io.Reader }{server}) }()
-		write := func(patience time.Duration) (err error) {
+		writeUntilError := func(timeout time.Duration) (err error) {
 			block := make([]byte, 64<<10)
 			for i := 0; i < 1000 && err == nil; i++ {
-				_ = client.SetWriteDeadline(time.Now().Add(patience))
+				_ = client.SetWriteDeadline(time.Now().Add(timeout))
 				_, err = client.Write(block)
 			}
 			return err
 		}
-		_ = write(300 * time.Millisecond)
+		_ = writeUntilError(300 * time.Millisecond) // fills both directions
 		if breakLink {
 			u.server.Stop()
 		} else {
-			_, _ = server.SetLinger(0), server.Close()
+			_ = server.SetLinger(0) // makes Close reset the connection
+			_ = server.Close()
 		}
-		err := write(time.Minute)
+		err := writeUntilError(time.Minute)
 		if err == nil {
 			_, err = io.Copy(io.Discard, client)
 		}
@@ -250,6 +260,8 @@ func TestProxyHeader(t *testing.T) {
 		t.Fatalf("got %q, %v; want a header of at least 28 bytes", got, err)
 	}
 	id, mode := pki.ID{9}.String(), pki.Member{}.Mode().String()
+	// The header has the signature, the command, the address family and a length. Then come two IPv4 addresses, two
+	// ports that the test cannot predict, and a type, length and value each for the ID and the mode.
 	want := "\r\n\r\n\x00\r\nQUIT\n\x21\x11\x00" + string(rune(12+3+len(id)+3+len(mode))) + "\x7f\x00\x00\x01\x7f\x00\x00\x01" + string(got[24:28]) +
 		"\xe0\x00" + string(rune(len(id))) + id + "\xe1\x00" + string(rune(len(mode))) + mode + "data"
 	if string(got) != want {

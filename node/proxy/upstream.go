@@ -66,7 +66,7 @@ type Search struct {
 func Searches(service pki.Selector, list config.AllowList) (searches []Search) {
 	ids, everyone := list.IDs()
 	if everyone {
-		ids = []pki.ID{{}}
+		ids = []pki.ID{{}} // the zero ID stands for any provider
 	}
 	for _, id := range ids {
 		searches = append(searches, Search{Service: service, Peer: id})
@@ -116,7 +116,8 @@ func auxiliary(service string) bool {
 	return service == healthService || strings.HasPrefix(service, "grpc.reflection.")
 }
 
-func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *upstream {
+// newUpstream returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.
+func newUpstream(c ForwardsConfig, rule config.Passage, portRules []config.Passage) *upstream {
 	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers, rolesCommand: c.RolesCommand}
 	u.use = ForCalls
 	if rule.TCP() {
@@ -125,12 +126,13 @@ func newUpstream(c ForwardsConfig, rule config.Passage, port []config.Passage) *
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	u.draining, u.drain = context.WithCancel(context.Background())
 	if auxiliary(rule.Name()) {
-		u.siblings = slices.DeleteFunc(slices.Clone(port), func(p config.Passage) bool { return auxiliary(p.Name()) })
+		u.siblings = slices.DeleteFunc(slices.Clone(portRules), func(p config.Passage) bool { return auxiliary(p.Name()) })
 	}
 	return u
 }
 
-// conn creates the connection on first use, because the node may not have joined a network before.
+// conn returns the load-balanced connection. It is created on first use, because the node may not have joined a
+// network when the forward is configured.
 func (u *upstream) conn() (*grpc.ClientConn, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -153,6 +155,7 @@ func (u *upstream) close() {
 	}
 }
 
+// target returns the gRPC target of the service, with its tag filter and balancing strategy.
 func (u *upstream) target() string {
 	target := client.Scheme + ":///" + u.Service
 	switch {
@@ -166,7 +169,8 @@ func (u *upstream) target() string {
 
 // selection describes the providers that the forward uses.
 func (u *upstream) selection() Selection {
-	s, rules := Selection{Target: u.target(), Keep: u.keeps}, u.siblings
+	s := Selection{Target: u.target(), Keep: u.keeps}
+	rules := u.siblings // for reflection and health, search for the servers of the other services on the port
 	if len(rules) == 0 {
 		rules = []config.Passage{u.Passage}
 	}
@@ -185,11 +189,14 @@ func (u *upstream) selection() Selection {
 	return s
 }
 
-func (u *upstream) verdict(p gossip.Place) error { return u.list.Check(u.calls.Provider(p.ID)) }
+// checkAllowed returns why the forward's allow list excludes a provider, or nil.
+func (u *upstream) checkAllowed(p gossip.Place) error { return u.list.Check(u.calls.Provider(p.ID)) }
 
-func (u *upstream) keeps(p gossip.Place) bool { return u.verdict(p) == nil && u.suits(p) }
+// keeps reports whether a provider may get calls.
+func (u *upstream) keeps(p gossip.Place) bool { return u.checkAllowed(p) == nil && u.suits(p) }
 
-// suits reports whether a provider has the right protocol and, if that matters, the right server.
+// suits reports whether a provider has the right protocol. If the forward has siblings, the provider must also be an
+// allowed provider of one of them.
 func (u *upstream) suits(p gossip.Place) bool {
 	if offerOf(p, u.Name()).Has(view.OfferTCP) != u.TCP() {
 		return false
@@ -206,10 +213,11 @@ func (u *upstream) providers() []gossip.Place {
 	return slices.DeleteFunc(slices.Clone(u.network.Serving(u.Service)), func(p gossip.Place) bool { return !u.keeps(p) })
 }
 
+// allowsNobody reports whether the allow list is set but empty.
 func (u *upstream) allowsNobody() bool { return u.Allow == config.Allow() }
 
-// excluded returns a provider that only the allow list keeps out, if there is no other. It
-// prefers one that is in the list but evicted.
+// excluded returns a provider that only the allow list keeps out, if no provider may get calls. It prefers one that is
+// in the list but evicted. If the caller has chosen the list, it returns only such a one.
 func (u *upstream) excluded() (id pki.ID, ok bool) {
 	for _, p := range u.network.Serving(u.Service) {
 		if u.keeps(p) {
@@ -233,7 +241,7 @@ func (u *upstream) hint() string {
 	}
 	for _, p := range u.network.Order() {
 		switch o := offerOf(p, u.Name()); {
-		case o.Name == "" || errors.Is(u.verdict(p), allow.ErrNotListed):
+		case o.Name == "" || errors.Is(u.checkAllowed(p), allow.ErrNotListed):
 		case o.Has(view.OfferTCP) != u.TCP():
 			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
 		case o.Has(view.OfferUnhealthy):
@@ -255,6 +263,7 @@ func (s *upstreams) current() *upstream {
 	return s.now
 }
 
+// acquire returns the current upstream, which stays open until the caller releases it.
 func (s *upstreams) acquire() *upstream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,12 +271,13 @@ func (s *upstreams) acquire() *upstream {
 	return s.now
 }
 
+// release undoes acquire. It closes an upstream that has been replaced and has no users left.
 func (s *upstreams) release(u *upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u.users--
 	if u.users == 0 && u != s.now {
-		go u.close() // waits for the resolver, which may be waiting for the caller
+		go u.close() // in a goroutine, because it waits for the resolver, which may be waiting for the caller
 	}
 }
 
