@@ -17,7 +17,7 @@ const (
 
 	// Each of these is a divisor of the memory limit.
 	initialShare = 1024 // the initial window of one stream
-	messageShare = 8    // the messages that a proxy holds whole, and again those that it keeps for a retry
+	messageShare = 8    // the messages that a proxy holds whole; those that it keeps for a retry get as much again
 
 	// Windows may grow by half of the memory less overhead, or by an eighth if that is more. The overhead
 	// is for the heap of the node itself and for the fixed buffers of streams, which do not scale down.
@@ -64,12 +64,15 @@ func (b *Budget) Keep(n int64) { b.kept.Add(n) }
 // CanKeep reports whether n more bytes of kept requests are within the budget.
 func (b *Budget) CanKeep(n int64) bool { return b.kept.Load()+n <= b.memory.Load()/messageShare }
 
-// growthFor returns by how much a window may exceed its initial size, given by how much it does now. That
-// is half of what the others leave, so busy streams converge on equal windows and a new one finds capacity.
+// growthFor returns by how many bytes the window of a stream may exceed its initial size. own is the growth that the
+// stream already has. The result is half of what the other streams leave, so that busy streams converge on equal
+// windows and a new one finds capacity.
 func (b *Budget) growthFor(own int64, rtt time.Duration) int64 {
 	part := float64(min(max(rtt, nearRTT), farRTT)) / float64(farRTT)
 	memory := b.memory.Load()
-	return max(0, int64(part*float64(max(memory/2-overhead, memory/8)))-(b.growth.Load()-own)) / 2
+	available := int64(part * float64(max(memory/2-overhead, memory/8)))
+	usedByOthers := b.growth.Load() - own
+	return max(0, available-usedByOthers) / 2
 }
 
 // Fits reports whether n more bytes of messages are within the budget.

@@ -39,6 +39,7 @@ var (
 	}()
 )
 
+// A raw is a message that is sent as it is.
 type raw []byte
 
 func (m *raw) Encode() (mem.BufferSlice, error) { return mem.BufferSlice{mem.SliceBuffer(*m)}, nil }
@@ -63,7 +64,8 @@ type link struct {
 
 // newLink connects a client and a server over an in-memory network with the given round-trip time.
 func newLink(t *testing.T, b *Budget, rtt time.Duration) *link {
-	l, measured := &link{t: t}, func(context.Context) time.Duration { return rtt }
+	l := &link{t: t}
+	measured := func(context.Context) time.Duration { return rtt }
 	network := memnet.New(func(_, _ netip.Addr) time.Duration { return rtt / 2 })
 	server := grpc.NewServer(append(b.ServerOptions(testWindow, measured), grpc.ForceServerCodecV2(codec.Codec{}),
 		grpc.StaticConnWindowSize(4*testWindow), grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
@@ -85,9 +87,11 @@ func newLink(t *testing.T, b *Budget, rtt time.Duration) *link {
 	return l
 }
 
-// transfer runs send at one end of a new stream and receive at the other, until the receiver returns.
+// transfer runs send at one end of a new stream and receive at the other, until the receiver returns. With upload, the
+// client sends; otherwise, the server does.
 func (l *link) transfer(upload bool, send func(stream), receive func(stream, *Reader)) {
-	method, received := fmt.Sprint("/a.B/", l.opened.Add(1)), make(chan struct{})
+	method := fmt.Sprint("/a.B/", l.opened.Add(1))
+	received := make(chan struct{})
 	l.handlers.Store(method, func(in stream, r *Reader) {
 		if upload {
 			defer close(received)
@@ -162,8 +166,10 @@ func TestWindowsStayWithinTheBudget(t *testing.T) {
 				var all sync.WaitGroup
 				for i := range uint64(streams) {
 					sizes, pauses := rand.New(rand.NewPCG(seed, 2*i+1)), rand.New(rand.NewPCG(seed, 2*i+2))
-					data, largest := content[i:][:random.IntN(6<<20)], 4<<10<<random.IntN(9)
+					data := content[i:][:random.IntN(6<<20)]
+					largest := 4 << 10 << random.IntN(9) // messages of up to 4 KiB to 1 MiB
 					all.Go(func() {
+						// Every second stream is an upload, and every third one may get its messages in pieces.
 						l.transfer(i%2 == 0, sendAll(data, func() int { return sizes.IntN(largest) }), func(s stream, r *Reader) {
 							readers.Store(r, nil)
 							defer readers.Delete(r)
@@ -171,6 +177,7 @@ func TestWindowsStayWithinTheBudget(t *testing.T) {
 								r.Split()
 							}
 							receiveAll(t, s, data, func(m raw) {
+								// About once per MiB, the reader changes the budget and pauses, so that data piles up.
 								if pauses.IntN(1<<20) >= len(m) {
 									return
 								}
@@ -204,26 +211,33 @@ func TestWindowFollowsTheReader(t *testing.T) {
 	for _, upload := range []bool{false, true} {
 		t.Run(fmt.Sprint("upload=", upload), func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				const rtt, first, fast, slow = 100 * time.Millisecond, 31 << 15, 12 << 20, 22 << 20
+				const rtt = 100 * time.Millisecond
+				// The checks are made after these numbers of bytes have been read.
+				const (
+					firstRoundTrip = 31 << 15 // just under the initial window of 1 MiB
+					endOfFast      = 12 << 20 // from here on, the reader takes one message per round trip
+					afterSlow      = 22 << 20
+				)
 				b := NewBudget(0)
 				newLink(t, b, rtt).transfer(upload, sendAll(content, func() int { return 32 << 10 }), func(s stream, r *Reader) {
 					read := 0
 					receiveAll(t, s, content, func(m raw) {
-						switch read += len(m); {
-						case read == first:
+						read += len(m)
+						switch {
+						case read == firstRoundTrip:
 							if growth := b.growth.Load(); growth < testWindow*3/4 {
 								t.Errorf("the first round trip opened the window by only %d bytes", growth)
 							}
-						case read == fast:
-							time.Sleep(time.Second)
+						case read == endOfFast:
+							time.Sleep(time.Second) // lets the sender fill the window
 							if n, _ := r.Unread(); n < testWindow/2 || n > testWindow {
 								t.Errorf("a fast reader that stops has %d bytes unread", n)
 							}
-						case read == slow:
+						case read == afterSlow:
 							if n, _ := r.Unread(); n > int64(b.Initial(testWindow)) || b.growth.Load() != 0 {
 								t.Errorf("a slow reader has %d bytes unread, and has reserved %d", n, b.growth.Load())
 							}
-						case read > fast:
+						case read > endOfFast:
 							time.Sleep(rtt)
 						}
 					})
@@ -237,9 +251,11 @@ func TestWindowFollowsTheReader(t *testing.T) {
 // A stream cannot give its window back while it is idle, so near ones must leave the growth to distant ones.
 func TestIdleNearStreamsLeaveMemoryForDistantOnes(t *testing.T) {
 	b := NewBudget(0)
+	// A thousand streams with an RTT of 1 ms take all the growth that they can get.
 	for range 1000 {
 		b.growth.Add(min(testWindow, b.growthFor(0, time.Millisecond)))
 	}
+	// Fifty distant streams must still get a full window each.
 	for i := range 50 {
 		if got := b.growthFor(0, farRTT); got < testWindow {
 			t.Fatalf("distant stream %d may grow by only %d bytes", i, got)
@@ -253,12 +269,15 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 	sizes := []int{0, 1, pieceSize, pieceSize + 1, 3 * pieceSize, 0, 1 << 20, 7}
 	for _, full := range []bool{false, true} {
 		testutil.Bubble(t, func(t *testing.T) {
-			b, queued, pieces := NewBudget(64<<20), int64(0), 0
+			b := NewBudget(64 << 20)
+			pieces := 0
+			queued := int64(0)
 			if full {
 				queued = 64 << 20
 			}
 			b.Queue(queued)
 			l := newLink(t, b, time.Millisecond)
+			// The server echoes each message or piece as it arrives.
 			l.handlers.Store("/a.B/Echo", func(in stream, r *Reader) {
 				r.Split()
 				for m := new(raw); in.RecvMsg(m) == nil; m = new(raw) {
@@ -273,11 +292,13 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 			out := testutil.Must(l.conn.NewStream(t.Context(), bidirectional, "/a.B/Echo"))
 			for _, size := range sizes {
 				sent, echoed := raw(content[size:][:size]), raw{}
-				if _, err := out.SendMsg(&sent), out.RecvMsg(&echoed); err != nil || !slices.Equal(sent, echoed) {
+				_ = out.SendMsg(&sent) // RecvMsg reports any error
+				if err := out.RecvMsg(&echoed); err != nil || !slices.Equal(sent, echoed) {
 					t.Fatalf("a message of %d bytes came back as %d bytes: %v", size, len(echoed), err)
 				}
 			}
-			if _, err := out.CloseSend(), out.RecvMsg(new(raw)); !errors.Is(err, io.EOF) || (pieces > 0) != full {
+			_ = out.CloseSend()
+			if err := out.RecvMsg(new(raw)); !errors.Is(err, io.EOF) || (pieces > 0) != full {
 				t.Errorf("got %d pieces with full=%t and error %v; want pieces only with a full budget, and io.EOF",
 					pieces, full, err)
 			}
@@ -287,6 +308,8 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 	}
 }
 
+// If gRPC's private fields are missing, a reader does not attach and no window is resized. This package's own wrapper
+// types stand in for the streams of such a version of gRPC.
 func TestUnknownStreamsAreLeftAlone(t *testing.T) {
 	var r Reader
 	r.attach(t.Context(), &path{budget: NewBudget(0)}, serverParser(new(serverStream)))

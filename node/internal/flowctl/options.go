@@ -20,13 +20,13 @@ type path struct {
 // ServerOptions makes the windows of a server's streams follow the budget, up to limit. They must come
 // before any other stream interceptor. A nil rtt means that the clients are near.
 func (b *Budget) ServerOptions(limit int32, rtt RTT) []grpc.ServerOption {
-	p := &path{b, limit, rtt}
+	p := &path{budget: b, limit: limit, rtt: rtt}
 	return []grpc.ServerOption{grpc.StaticStreamWindowSize(b.Initial(limit)), grpc.ChainStreamInterceptor(p.serve)}
 }
 
 // DialOptions is like [Budget.ServerOptions], but its options must come after any other stream interceptor.
 func (b *Budget) DialOptions(limit int32, rtt RTT) []grpc.DialOption {
-	p := &path{b, limit, rtt}
+	p := &path{budget: b, limit: limit, rtt: rtt}
 	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(b.Initial(limit)), grpc.WithChainStreamInterceptor(p.call)}
 }
 
@@ -57,6 +57,8 @@ type serverStream struct {
 
 func (s *serverStream) Context() context.Context { return s.ctx }
 
+// serve is the stream interceptor of a server. It attaches a Reader to the stream, and puts it in the handler's
+// context.
 func (p *path) serve(server any, in grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	s := &serverStream{ServerStream: in}
 	s.ctx = context.WithValue(in.Context(), readerKey{}, &s.reader)
@@ -71,6 +73,8 @@ type clientStream struct {
 	started bool
 }
 
+// call is the stream interceptor of a client. It gives the stream the Reader from [Outbound] if the call has that
+// option, and a new one otherwise.
 func (p *path) call(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	out, err := open(ctx, desc, conn, method, options...)
 	if err != nil {

@@ -50,11 +50,12 @@ type messageReader interface {
 // A parserSlot is the field in which a parser holds its messageReader.
 type parserSlot struct{ reflect.Value }
 
+// serverParser returns the slot of a server stream's parser. The slot is invalid if gRPC lacks the field.
 func serverParser(s grpc.ServerStream) parserSlot {
 	return parserSlot{field(reflect.ValueOf(s), "p", "r")}
 }
 
-// clientParser requires that the stream's headers have arrived.
+// clientParser is like serverParser, for a client stream whose headers have arrived.
 func clientParser(s grpc.ClientStream) parserSlot {
 	return parserSlot{field(reflect.ValueOf(s), "ClientStream", "attempt", "parser", "r")}
 }
@@ -79,10 +80,17 @@ type inFlow struct {
 	limit, pendingData, pendingUpdate *uint32
 }
 
+// inFlowOf returns the flow control state of a stream, or the zero inFlow if gRPC's type is not the expected one.
 func inFlowOf(stream messageReader) *inFlow {
-	const fields = 5 // another one could take part in the calculation
+	// If a version of gRPC adds a field, it may compute the window differently, and resizing would be unsafe.
+	const fields = 5
 	fc := field(reflect.ValueOf(stream), "Stream", "fc")
-	f := inFlow{fieldOf[sync.Mutex](fc, "mu"), fieldOf[uint32](fc, "limit"), fieldOf[uint32](fc, "pendingData"), fieldOf[uint32](fc, "pendingUpdate")}
+	f := inFlow{
+		mu:            fieldOf[sync.Mutex](fc, "mu"),
+		limit:         fieldOf[uint32](fc, "limit"),
+		pendingData:   fieldOf[uint32](fc, "pendingData"),
+		pendingUpdate: fieldOf[uint32](fc, "pendingUpdate"),
+	}
 	if f.mu == nil || f.limit == nil || f.pendingData == nil || f.pendingUpdate == nil || fc.NumField() != fields {
 		return new(inFlow)
 	}
@@ -103,6 +111,7 @@ func (f *inFlow) resize(n int64) int64 {
 	return n
 }
 
+// unread returns the bytes that have arrived but not been read. The zero inFlow does not know that number.
 func (f *inFlow) unread() (n int64, known bool) {
 	if f.mu == nil {
 		return 0, false
@@ -130,7 +139,7 @@ var canSendPieces = sync.OnceValue(func() bool {
 // gets a header, which announces the whole message. The caller keeps its own reference to the bytes.
 func (p Piece) Prepare(bytes mem.BufferSlice) *grpc.PreparedMsg {
 	m := new(grpc.PreparedMsg)
-	header, data, payload, _ := preparedFields(m) // there are no pieces without them
+	header, data, payload, _ := preparedFields(m) // a Reader makes pieces only if canSendPieces has found the fields
 	bytes.Ref()                                   // SendMsg frees data
 	*data, *payload = bytes, bytes
 	if p.first {

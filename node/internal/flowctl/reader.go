@@ -32,11 +32,11 @@ type Reader struct {
 	stream   messageReader
 	attached atomic.Bool
 
-	window     *inFlow // nil until it is first resized
-	rtt        time.Duration
-	recent     float64 // bytes read, decaying with the RTT
-	resized    time.Time
-	unreported int64 // bytes read since then
+	window          *inFlow // nil until it is first resized
+	rtt             time.Duration
+	recent          float64 // bytes read, decaying with the RTT
+	resized         time.Time
+	readSinceResize int64 // bytes
 
 	split    bool
 	outbound bool  // it reads responses, which count toward the budget as a backlog once they are passed on
@@ -85,8 +85,9 @@ type hook Reader
 // ReadMessageHeader reads the header of the next message, or makes one up for the next piece.
 func (h *hook) ReadMessageHeader(header []byte) error {
 	r := (*Reader)(h)
-	if r.left == 0 {
+	if r.left == 0 { // a new message begins
 		if r.outbound && r.previous != 0 {
+			// The previous response has been passed on, and now counts as backlog instead.
 			r.previous = 0
 			r.reserve(&r.messages, &r.path.budget.messages, 0)
 		}
@@ -104,6 +105,7 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 		}
 		r.piece.Total, r.left = int(size), int(size)
 	}
+	// Present the next piece to the parser as an uncompressed message of its own.
 	n := min(r.left, pieceSize)
 	r.piece.first = r.left == r.piece.Total
 	r.left -= n
@@ -115,8 +117,8 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 // Read reads the n bytes of a message or piece.
 func (h *hook) Read(n int) (mem.BufferSlice, error) {
 	r := (*Reader)(h)
-	r.unreported += int64(headerSize + n)
-	if r.unreported >= resizeEvery {
+	r.readSinceResize += int64(headerSize + n)
+	if r.readSinceResize >= resizeEvery {
 		r.resize()
 	}
 	return r.stream.Read(n)
@@ -125,16 +127,18 @@ func (h *hook) Read(n int) (mem.BufferSlice, error) {
 // holdWhole reports whether to read a message whole, and reserves the memory for that. The previous
 // message counts too, because gRPC queues it while this one is read.
 func (r *Reader) holdWhole(size int64, compressed bool) bool {
-	b, large := r.path.budget, size
+	b := r.path.budget
+	reserved := size // zero for a message that is small or is split
 	if size <= max(pieceSize, b.initial/4) {
-		large = 0
+		reserved = 0
 	}
-	whole := large == 0 || compressed || size > math.MaxInt32 || b.Fits(r.previous+large-r.messages)
+	// A compressed message cannot be split, and gRPC rejects one beyond MaxInt32 itself.
+	whole := reserved == 0 || compressed || size > math.MaxInt32 || b.Fits(r.previous+reserved-r.messages)
 	if !whole {
-		large = 0
+		reserved = 0
 	}
-	r.reserve(&r.messages, &b.messages, r.previous+large)
-	r.previous = large
+	r.reserve(&r.messages, &b.messages, r.previous+reserved)
+	r.previous = reserved
 	return whole
 }
 
@@ -142,7 +146,7 @@ func (r *Reader) holdWhole(size int64, compressed bool) bool {
 func (r *Reader) resize() {
 	initial := int64(r.path.budget.Initial(r.path.limit))
 	now := time.Now()
-	if initial == int64(r.path.limit) {
+	if initial == int64(r.path.limit) { // the window cannot grow
 		return
 	}
 	if r.window == nil {
@@ -152,16 +156,17 @@ func (r *Reader) resize() {
 		}
 	}
 	// The count decays over one RTT plus jitter, so it approximates the bandwidth-delay product.
-	r.recent = r.recent*math.Exp(-float64(now.Sub(r.resized))/float64(r.rtt+readJitter)) + float64(r.unreported)
+	r.recent = r.recent*math.Exp(-float64(now.Sub(r.resized))/float64(r.rtt+readJitter)) + float64(r.readSinceResize)
 	r.resized = now
-	r.unreported = 0
-	wanted := max(0, min(int64(headroom*r.recent), int64(r.path.limit))-initial)
-	if change := min(wanted, r.path.budget.growthFor(r.growth, r.rtt)) - r.growth; change != 0 {
+	r.readSinceResize = 0
+	wantedGrowth := max(0, min(int64(headroom*r.recent), int64(r.path.limit))-initial)
+	if change := min(wantedGrowth, r.path.budget.growthFor(r.growth, r.rtt)) - r.growth; change != 0 {
 		r.reserve(&r.growth, &r.path.budget.growth, r.growth+r.window.resize(change))
 	}
 }
 
-// reserve sets one of the stream's reservations to n, and updates the budget's total.
+// reserve sets the stream's reservation own to n, and applies the difference to the budget's total. The first
+// reservation arranges for release to run when the stream ends.
 func (r *Reader) reserve(own *int64, total *atomic.Int64, n int64) {
 	if n == *own {
 		return
@@ -178,6 +183,7 @@ func (r *Reader) reserve(own *int64, total *atomic.Int64, n int64) {
 	}
 }
 
+// release returns the stream's reservations to the budget. Later ones no longer count toward it.
 func (r *Reader) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -105,7 +105,7 @@ type Observer interface {
 
 // Responded records that the backend has accepted a tunnel or sent a message.
 func (a *Attempt) Responded() {
-	if a.Probe.Load() && a.Probe.Swap(false) {
+	if a.Probe.Load() && a.Probe.Swap(false) { // the load spares most messages an atomic write
 		a.Observer.Responded()
 	}
 }

@@ -17,6 +17,7 @@ func (c *Call) Audit(ctx context.Context) {
 	if last, _ := c.conn.audited.Load(c.rule); last == c.Roles {
 		return
 	}
+	// Of several concurrent calls, only the one that changes the entry logs.
 	if last, _ := c.conn.audited.Swap(c.rule, c.Roles); last != c.Roles {
 		c.logUse(ctx, "service called")
 	}
@@ -29,7 +30,7 @@ func (c *Call) AuditTunnel(ctx context.Context) (ended func(error)) {
 	return func(err error) {
 		trail := c.rule.tracker.config.Trail
 		received, sent := c.BytesReceived.Load(), c.BytesSent.Load()
-		if !written {
+		if !written { // the start was only counted, so the end adds its bytes to that count
 			trail.AddBytes(k, received, sent)
 			return
 		}
@@ -39,9 +40,13 @@ func (c *Call) AuditTunnel(ctx context.Context) (ended func(error)) {
 	}
 }
 
+// logUse writes an audit record with the caller's roles and address, unless the trail does not admit it. It returns
+// the key of the record, and whether it was written.
 func (c *Call) logUse(ctx context.Context, action string) (k audit.Key, written bool) {
-	k, trail := audit.Key{Action: action, Peer: c.peer, Service: c.rule.service}, c.rule.tracker.config.Trail
-	if written = trail.Admit(k); written {
+	k = audit.Key{Action: action, Peer: c.peer, Service: c.rule.service}
+	trail := c.rule.tracker.config.Trail
+	written = trail.Admit(k)
+	if written {
 		from, _ := peer.FromContext(ctx) // every inbound call has one
 		trail.Write(k, slog.String("roles", c.Roles.String()), slog.String("address", from.Addr.String()))
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Only the first call on a connection is logged, which AllocsPerRun makes as its warm-up. Later ones do not allocate.
 func TestAuditOfAKnownCallerDoesNotAllocate(t *testing.T) {
 	tracker := NewTracker(Config{})
 	call := &Call{rule: tracker.NewRule(Server, "a.B", allow.All), conn: tracker.Open(Member, func() {})}

@@ -34,6 +34,8 @@ func (c *Conn) Queued(n int) { c.addBacklog(int64(n), int64(n)) }
 // cancels the messages that gRPC dropped instead of writing.
 func (c *Conn) Written(n int) { c.Queued(-n) }
 
+// addBacklog adds n bytes to the connection's backlog, and certain bytes to the part of the backlog that counts toward
+// the budget. Both may be negative.
 func (c *Conn) addBacklog(n, certain int64) {
 	c.backlog.add(n)
 	if change := c.certain.add(certain); change != 0 {
@@ -46,8 +48,9 @@ func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 	queued, certain := int64(size), int64(size)
 	s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ SendCompress() string })
 	if ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
-		if certain = 0; !c.rule.tracker.config.OwnsHeap {
-			queued = 0 // its size is unknown, and there is no heap size to correct a guess
+		certain = 0 // gRPC compresses the message, so the size that it queues is unknown
+		if !c.rule.tracker.config.OwnsHeap {
+			queued = 0 // the heap includes the application's data, so its size cannot correct a guess that is too high
 		}
 	}
 	c.conn.addBacklog(queued, certain)
@@ -62,8 +65,9 @@ func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 	return nil
 }
 
-// dropResponses accounts for the data that gRPC drops when the caller no longer wants it. The budget gets
-// back the most that this can be, because it would miss any remainder for as long as the connection lasts.
+// dropResponses takes out of the backlog the responses that gRPC drops when the caller cancels. The budget gets back
+// the most that gRPC can have queued for the call, because any bytes left over would stay reserved for as long as the
+// connection lasts.
 func (c *Call) dropResponses() {
 	if last := c.queued.Load(); last > 0 {
 		c.conn.addBacklog(-last, -last-writeQuota)

@@ -24,7 +24,8 @@ func (c *Call) InTransit(n int) {
 	c.rule.tracker.mu.Lock()
 	defer c.rule.tracker.mu.Unlock()
 	if c.conn.kind == Member {
-		transit := max(0, time.Until(c.conn.arrival)) + time.Duration(min(n, maxInTransit))*time.Second/slowestRate
+		earlierData := max(0, time.Until(c.conn.arrival))
+		transit := earlierData + time.Duration(min(n, maxInTransit))*time.Second/slowestRate
 		c.conn.arrival = time.Now().Add(min(transit, maxTransit))
 	}
 }

@@ -22,10 +22,10 @@ const Grants = "g2g-grants-bin"
 // domain of package refusal, in which released nodes take every reason for a loss of membership.
 const roleDomain = "g2g.roles"
 
-// judgeCaller returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents
-// count too, because they may not have spread yet. The caller holds the lock, which judgeCaller may
+// authorize returns a caller's roles, and why the rule refuses it, or nil. The grants that it presents
+// count too, because they may not have spread yet. The caller holds the lock, which authorize may
 // release for a while.
-func (r *Rule) judgeCaller(ctx context.Context, from pki.Member, mayWait bool) (pki.Roles, *status.Status) {
+func (r *Rule) authorize(ctx context.Context, from pki.Member, mayWait bool) (pki.Roles, *status.Status) {
 	t := r.tracker
 	catchingUp, why := r.hold(ctx, from, mayWait)
 	if why != nil {
@@ -33,7 +33,7 @@ func (r *Rule) judgeCaller(ctx context.Context, from pki.Member, mayWait bool) (
 	}
 	if presented := metadata.ValueFromIncomingContext(ctx, Grants); len(presented) > 0 && t.config.Learn != nil {
 		t.mu.Unlock()
-		t.config.Learn(ctx, from.Chain, []byte(presented[len(presented)-1])) // the node adds its own last
+		t.config.Learn(ctx, from.Chain, []byte(presented[len(presented)-1])) // the caller's node appends its value last
 		t.mu.Lock()
 	}
 	m := t.config.Identify(from.ID, from.Chain)
@@ -44,22 +44,25 @@ func (r *Rule) judgeCaller(ctx context.Context, from pki.Member, mayWait bool) (
 	return m.Roles, r.denial(m)
 }
 
-// hold delays a new call while the node catches up on the records that govern it, and reports whether
-// the grants are still in doubt afterward. The call waits for those only if mayWait is set and it has no
-// other provider to try. The caller holds the lock, which hold may release for a while.
+// hold delays a new call while the node catches up on the records that govern it, and reports whether the node is
+// still catching up afterward. The call also waits for the grants of roles, but only if mayWait is set, the allow list
+// needs them, and the call has no other provider to try. The caller holds the lock, which hold may release for a
+// while.
 func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchingUp bool, why *status.Status) {
 	t := r.tracker
 	if t.config.CatchingUp == nil || !t.config.CatchingUp() {
 		return false, nil
 	}
-	waits := mayWait && (r.side == Client || len(metadata.ValueFromIncomingContext(ctx, Last)) > 0)
+	waitsForRoles := mayWait && (r.side == Client || len(metadata.ValueFromIncomingContext(ctx, Last)) > 0)
+	// The allow list needs roles if it cannot decide about the caller without them.
 	needsRoles := r.denial(allow.Member{ID: from.ID, Unsynchronized: true}).Code() == codes.Unavailable
 	t.mu.Unlock()
 	defer t.mu.Lock()
 	defer t.held.Add(-1)
+	// A call beyond the limit on held calls fails at once.
 	err := allow.ErrUnsynchronized
 	if t.held.Add(1) <= MaxPerMember {
-		err = t.config.AwaitRecords(ctx, from, needsRoles && waits)
+		err = t.config.AwaitRecords(ctx, from, needsRoles && waitsForRoles)
 	}
 	if err != nil {
 		return true, status.Newf(codes.Unavailable, "%s: %v", r.service, err)
@@ -67,9 +70,11 @@ func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchin
 	return t.config.CatchingUp(), nil
 }
 
-// denial says why the rule refuses m, or returns nil. The caller holds the lock.
+// denial returns why the rule refuses m, or nil. If the allow list names roles, a detail of the status holds the
+// first; see [RequiredRole]. The caller holds the lock.
 func (r *Rule) denial(m allow.Member) *status.Status {
 	list := r.list
+	// The member must also pass one of the other lists. If it passes none, the first of them gives the reason.
 	if len(r.others) > 0 && !slices.ContainsFunc(r.others, func(l allow.List) bool { return l.Check(m) == nil }) {
 		list = r.others[0]
 	}

@@ -18,7 +18,8 @@ const (
 	// leastHeld spares a call that holds less than it takes to run one, because ending it would free nothing.
 	leastHeld = 4 << 10
 
-	// largeBacklog is held against a local client even if compression may have made it smaller.
+	// largeBacklog is the backlog from which a local client counts as holding memory, even if compression may have
+	// made its messages smaller.
 	largeBacklog = 8 << 20
 
 	// maxUnexplained is how many checks in a row must find no stalled calls that explain the excess
@@ -48,6 +49,7 @@ func (t *Tracker) watch() {
 	}
 }
 
+// check enforces the memory limit once. It schedules the next check if there are calls or the limit is exceeded.
 func (t *Tracker) check() {
 	limit, heap := t.memory.Load(), t.config.heap(false)
 	over := limit > 0 && heap > limit && t.enforce(limit)
@@ -92,12 +94,15 @@ type estimate struct {
 	held, backlog, calls int64 // the backlog is that which held does not include
 }
 
+// estimate returns how much memory each connection holds in stalled calls, kept requests and backlog.
 func (t *Tracker) estimate() (e estimate) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cutoff := time.Now().Add(-stallTime).UnixNano()
 	for conn := range t.conns {
 		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
+		// Only a local client is blamed for its backlog, because the connection of a member is shared by many
+		// programs.
 		if conn.kind == Local && (conn.certain.Load() >= t.config.Window || h.backlog >= largeBacklog) {
 			h.held = h.backlog
 		}
@@ -131,7 +136,8 @@ func (c *Call) unread() int64 {
 	return requests + responses
 }
 
-// potential returns the most memory that the calls can be blamed for.
+// potential returns the most memory that the calls can be blamed for. If the node owns the heap, the bound is
+// generous, because the size of the heap limits it. Otherwise, only what the calls are known to hold counts.
 func (t *Tracker) potential(e estimate) int64 {
 	if t.config.OwnsHeap {
 		return 4 * (e.held + e.backlog + e.calls*(t.config.Window+t.config.MaxMessage))
@@ -142,16 +148,17 @@ func (t *Tracker) potential(e estimate) int64 {
 // enforce reports whether the limit is exceeded even after a garbage collection. If so, it ends calls
 // or connections, or waits for a later check to do that.
 func (t *Tracker) enforce(limit int64) bool {
-	if t.potential(t.estimate()) <= limit {
+	if t.potential(t.estimate()) <= limit { // spares the garbage collection
 		return false
 	}
-	used := t.config.heap(true)
+	used := t.config.heap(true) // collects garbage first
 	e := t.estimate()
 	used = min(used, t.potential(e))
 	if used <= limit {
 		return false
 	}
 	if e.held >= used/4 {
+		// The holders explain the excess. Free enough to get an eighth below the limit.
 		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
 		return true
 	}
@@ -159,17 +166,20 @@ func (t *Tracker) enforce(limit int64) bool {
 	if t.unexplained < maxUnexplained {
 		return true
 	}
-	// Only closing frees what gRPC has queued, or what a caller has sent of a message without end.
+	// Close the connection with the largest backlog or, if backlogs are small, with the most calls. Only closing frees
+	// the responses that gRPC has queued, and the incomplete messages that a caller has sent.
 	weight := func(h *holder) int64 { return h.calls }
 	if e.backlog >= used/4 {
 		weight = func(h *holder) int64 { return h.backlog }
 	}
-	slices.MaxFunc(e.holders, func(a, b *holder) int { return cmp.Compare(weight(a), weight(b)) }).conn.close()
+	heaviest := slices.MaxFunc(e.holders, func(a, b *holder) int { return cmp.Compare(weight(a), weight(b)) })
+	heaviest.conn.close()
 	t.config.Shed(0, 1)
 	return true
 }
 
-// shed ends calls and local connections whose estimates add up to excess, and returns their numbers.
+// shed ends calls and local connections whose estimates add up to excess, and returns their numbers. Each step takes
+// the largest holder, and ends its oldest stalled call or, if that would not help, closes it.
 func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	for excess > 0 {
 		h := slices.MaxFunc(all, compareHolders)
@@ -183,7 +193,7 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 		}
 		s := h.stalled[0]
 		t.mu.Lock()
-		abort, ok := s.call.condemn(errMemory)
+		abort, ok := s.call.markAborted(errMemory)
 		t.mu.Unlock()
 		if ok {
 			abort()

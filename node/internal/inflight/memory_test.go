@@ -15,7 +15,10 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const testWindow, testLimit = 8, 100
+const (
+	testWindow = 8   // bytes that the tracker assumes a stalled call to hold
+	testLimit  = 100 // the memory limit, in bytes
+)
 
 // A client is a connection whose calls each hold some of a fake heap until they end.
 type client struct {
@@ -35,6 +38,7 @@ type fixture struct {
 }
 
 // withFixture runs f in virtual time. It then ends all calls, and checks that the tracker has released everything.
+// ownsHeap is false for a node that shares its heap with an application.
 func withFixture(t *testing.T, ownsHeap bool, f func(s *fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := &fixture{T: t}
@@ -53,38 +57,47 @@ func withFixture(t *testing.T, ownsHeap bool, f func(s *fixture)) {
 			conn.Closed()
 			conn.Queued(1) // a handler can outlive its connection
 		}
+		// Messages may use an eighth of the limit, so exactly that much fits if nothing is reserved.
 		if b := s.tracker.Budget(); !b.Fits(testLimit/8) || b.Fits(testLimit/8+1) {
 			t.Error("closed connections have not returned exactly their backlogs to the budget")
 		}
 	})
 }
 
-// open adds a client with calls that hold size bytes each, and backlog bytes that only closing frees.
-func (s *fixture) open(calls int, size int64, stalled bool, backlog int) *client {
+// A workload describes the calls of one client.
+type workload struct {
+	calls   int
+	size    int64 // bytes of the heap that each call holds
+	stalled bool  // each call is blocked in sending a response
+	backlog int   // bytes of queued responses, which only closing the connection frees
+}
+
+// open adds a client with a workload, and lets the tracker check its memory for a second.
+func (s *fixture) open(w workload) *client {
 	c := &client{}
 	c.conn = s.tracker.Open(s.kind, func() {
 		c.closed.Store(true)
-		s.heap.Add(-c.calls.Swap(0)*size - int64(backlog))
+		s.heap.Add(-c.calls.Swap(0)*w.size - int64(w.backlog))
 		c.conn.Closed()
 	})
-	c.conn.Queued(backlog)
-	s.heap.Add(int64(backlog))
-	for range calls {
+	c.conn.Queued(w.backlog)
+	s.heap.Add(int64(w.backlog))
+	for range w.calls {
 		call, err := s.rule.Begin(context.Background(), c.conn, pki.Member{}, func(why *status.Status) {
 			if why.Code() == codes.ResourceExhausted {
 				c.aborted.Add(1)
 				c.calls.Add(-1)
-				s.heap.Add(-size)
+				s.heap.Add(-w.size)
 			}
 		})
 		if err != nil {
 			s.Fatal(err)
 		}
-		if stalled {
+		if w.stalled {
 			call.Sending(Response, 0)
 		}
 		c.calls.Add(1)
-		s.heap.Add(size)
+		s.heap.Add(w.size)
 		s.ends = append(s.ends, func() { _ = call.End(nil) })
 	}
 	time.Sleep(time.Second)
@@ -99,21 +112,30 @@ func (s *fixture) expectUnharmed(clients ...*client) {
 	}
 }
 
+// Whichever way a client exceeds the memory limit, the heap returns below the limit, and other clients are unharmed.
 func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
 	for name, cause := range map[string]func(s *fixture) *client{
-		"streams that are not read":     func(s *fixture) *client { return s.open(30, testWindow, true, 0) },
-		"responses that are not read":   func(s *fixture) *client { return s.open(1, 0, false, 2*testLimit) },
-		"a few messages that never end": func(s *fixture) *client { return s.open(20, 12, false, 0) },
+		"streams that are not read": func(s *fixture) *client {
+			return s.open(workload{calls: 30, size: testWindow, stalled: true})
+		},
+		"responses that are not read": func(s *fixture) *client {
+			return s.open(workload{calls: 1, backlog: 2 * testLimit})
+		},
+		"a few messages that never end": func(s *fixture) *client {
+			return s.open(workload{calls: 20, size: 12})
+		},
 		"a member that reads no responses": func(s *fixture) *client {
 			s.kind = Member
-			return s.open(1, 0, false, 2*testLimit)
+			return s.open(workload{calls: 1, backlog: 2 * testLimit})
 		},
-		"messages that never end": func(s *fixture) *client { return s.open(100, 2, false, 0) },
+		"messages that never end": func(s *fixture) *client {
+			return s.open(workload{calls: 100, size: 2})
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, true, func(s *fixture) {
-				busy := s.open(15, 0, false, 0)
-				slow := s.open(2, testWindow, true, 0) // stalled for longer than the cause
+				busy := s.open(workload{calls: 15})
+				slow := s.open(workload{calls: 2, size: testWindow, stalled: true}) // stalled for longer than the cause
 				cause(s)
 				s.expectUnharmed(busy, slow)
 				if s.heap.Load() > testLimit {
@@ -124,43 +146,49 @@ func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
 	}
 }
 
-// A member's connection also carries the calls of clients that do read.
+// Over the limit, a member's stalled calls are ended but its connection stays open, because that connection also
+// carries the calls of clients that do read.
 func TestMemberConnectionOutlivesItsStalledCalls(t *testing.T) {
 	withFixture(t, true, func(s *fixture) {
 		s.kind = Member
-		if c := s.open(12, testWindow, true, 60); c.closed.Load() || c.aborted.Load() == 0 {
+		if c := s.open(workload{calls: 12, size: testWindow, stalled: true, backlog: 60}); c.closed.Load() || c.aborted.Load() == 0 {
 			t.Errorf("got %d aborted calls and closed=%t, want aborted calls on an open connection",
 				c.aborted.Load(), c.closed.Load())
 		}
 	})
 }
 
+// The 90 stalled calls hold one byte each. They continue, although the tracker estimates a whole window for each.
 func TestStalledCallsWithinTheLimitContinue(t *testing.T) {
-	withFixture(t, true, func(s *fixture) { s.expectUnharmed(s.open(90, 1, true, 0)) })
+	withFixture(t, true, func(s *fixture) { s.expectUnharmed(s.open(workload{calls: 90, size: 1, stalled: true})) })
 }
 
-// The heap of an application that embeds a node says nothing about the node's calls.
+// The heap of an application that embeds a node says nothing about the node's calls. Calls are ended only if their own
+// estimates exceed the limit.
 func TestApplicationHeapIsNotBlamedOnCalls(t *testing.T) {
 	withFixture(t, false, func(s *fixture) {
 		s.heap.Store(100 * testLimit)
-		busy, slow := s.open(500, 0, false, 0), s.open(2, testWindow, true, 0)
+		busy := s.open(workload{calls: 500})
+		slow := s.open(workload{calls: 2, size: testWindow, stalled: true})
 		s.expectUnharmed(busy, slow)
-		stuck := s.open(30, testWindow, true, 0)
+		stuck := s.open(workload{calls: 30, size: testWindow, stalled: true})
 		s.expectUnharmed(busy, slow)
-		if (stuck.calls.Load()+2)*testWindow > testLimit {
+		if (stuck.calls.Load()+2)*testWindow > testLimit { // slow has the other two stalled calls
 			t.Errorf("%d stalled calls remain, more than fit within the memory limit", stuck.calls.Load())
 		}
 	})
 }
 
-// Ending all stalled calls does not free enough, and another call keeps a small request for a retry.
+// A call that only keeps a small request for a retry is not ended, even if ending all stalled calls does not free
+// enough.
 func TestCallThatHoldsLittleIsSpared(t *testing.T) {
 	withFixture(t, true, func(s *fixture) {
-		small := s.open(1, 0, false, 0)
+		small := s.open(workload{calls: 1})
 		for call := range small.conn.tracked {
 			call.Keep(1)
 		}
-		cause := s.open(testLimit/testWindow-1, testWindow, true, 0)
+		// The stalled calls fit within the limit, until the heap grows for two checks by memory that no call holds.
+		cause := s.open(workload{calls: testLimit/testWindow - 1, size: testWindow, stalled: true})
 		s.heap.Add(testLimit)
 		time.Sleep(2 * checkEvery)
 		s.heap.Add(-testLimit)

@@ -27,7 +27,7 @@ var cannotFailOver = metadata.NewIncomingContext(context.Background(), metadata.
 func (c *Call) Judge() (pki.Roles, *status.Status) {
 	c.rule.tracker.mu.Lock()
 	defer c.rule.tracker.mu.Unlock()
-	return c.rule.judgeCaller(cannotFailOver, pki.Member{ID: c.peer, Chain: c.chain}, true)
+	return c.rule.authorize(cannotFailOver, pki.Member{ID: c.peer, Chain: c.chain}, true)
 }
 
 // Observe counts a header block within a whole connection: whether it begins a call, and its status.
@@ -35,7 +35,7 @@ func (c *Call) Observe(begins bool, code codes.Code) {
 	t := c.rule.tracker
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if begins && c.used {
+	if begins && c.used { // Begin has counted the first call
 		c.rule.stats.Calls++
 	}
 	c.used = c.used || begins

@@ -29,6 +29,7 @@ func (r recentPeers) note(peer pki.ID, at time.Time) {
 	}
 }
 
+// prune forgets the peers that were last noted more than recentTime ago.
 func (r recentPeers) prune() {
 	maps.DeleteFunc(r, func(_ pki.ID, at time.Time) bool { return time.Since(at) > recentTime })
 }

@@ -62,8 +62,9 @@ func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort fun
 	r.stats.Calls++
 	var why *status.Status
 	if r.side == Server {
-		c.Roles, why = r.judgeCaller(ctx, from, true)
+		c.Roles, why = r.authorize(ctx, from, true)
 	} else {
+		// A forward has no provider yet, so SetPeer applies its allow list later.
 		_, why = r.hold(ctx, from, true)
 	}
 	if why != nil {
@@ -132,6 +133,7 @@ func (r *Rule) deny(peer pki.ID, why *status.Status) error {
 	return why.Err()
 }
 
+// removed returns the status for the calls of a rule that has retired.
 func (r *Rule) removed() *status.Status {
 	return status.Newf(codes.Unavailable, "%s: the route or forward was removed", r.service)
 }
@@ -141,23 +143,23 @@ func (r *Rule) removed() *status.Status {
 func (r *Rule) SetAllow(list allow.List, others ...allow.List) {
 	r.tracker.mu.Lock()
 	r.list, r.others = list, others
-	denied := condemnDenied(r.calls)
+	denied := markDenied(r.calls)
 	r.tracker.mu.Unlock()
 	for _, end := range denied {
 		end()
 	}
 }
 
-// condemnDenied condemns the calls that their rules do not allow. The caller holds the lock, and calls
-// the results after releasing it.
-func condemnDenied(calls map[*Call]struct{}) (denied []func()) {
+// markDenied marks as aborted the calls that their rules do not allow, and returns a function for each that ends it
+// and reports the denial. The caller holds the lock, and calls the functions after releasing it.
+func markDenied(calls map[*Call]struct{}) (denied []func()) {
 	for c := range calls {
 		peer := c.peer
 		why := c.denial()
 		if why == nil {
 			continue
 		}
-		if abort, ok := c.condemn(why); ok {
+		if abort, ok := c.markAborted(why); ok {
 			denied = append(denied, func() {
 				abort()
 				_ = c.rule.deny(peer, why)
@@ -200,11 +202,12 @@ func (r *Rule) Running() int {
 	return len(r.calls)
 }
 
+// abortAll ends all calls in flight, once the grace period of a retired rule is over.
 func (r *Rule) abortAll() {
 	var aborts []func()
 	r.tracker.mu.Lock()
 	for c := range r.calls {
-		if abort, ok := c.condemn(r.removed()); ok {
+		if abort, ok := c.markAborted(r.removed()); ok {
 			aborts = append(aborts, abort)
 		}
 	}
@@ -214,7 +217,9 @@ func (r *Rule) abortAll() {
 	}
 }
 
-// takeDrained returns what to call after releasing the lock, which the caller holds.
+// takeDrained returns the callback of Retire if the rule has just drained, and releases the rule's statistics then.
+// Otherwise, it returns a function that does nothing. The caller holds the lock, and calls the result after releasing
+// it.
 func (r *Rule) takeDrained() func() {
 	drained := r.drained
 	if drained == nil || len(r.calls) > 0 {

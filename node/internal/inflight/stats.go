@@ -36,6 +36,7 @@ type stats struct {
 	rules int
 }
 
+// fail counts a call that ended with code, unless that is OK.
 func (s *stats) fail(code codes.Code) {
 	if code > codes.Unauthenticated { // a backend can send any number
 		code = codes.Unknown
@@ -45,6 +46,7 @@ func (s *stats) fail(code codes.Code) {
 	}
 }
 
+// observe adds a duration to the latency histogram.
 func (s *stats) observe(d time.Duration) {
 	i, _ := slices.BinarySearch(Buckets[:], d.Seconds())
 	s.Latency[i]++

@@ -7,7 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// A backend that sends "grpc-status: -1" causes this code, which is negative as a 32-bit int.
+// A status code beyond the defined ones counts as Unknown. A backend that sends "grpc-status: -1" causes the code
+// MaxUint32, which would be a negative index if it were converted to a 32-bit int.
 func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 	var s stats
 	s.fail(math.MaxUint32)

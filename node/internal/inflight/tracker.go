@@ -137,7 +137,7 @@ func (t *Tracker) Recheck() {
 	var denied []func()
 	t.mu.Lock()
 	for conn := range t.conns {
-		denied = append(denied, condemnDenied(conn.tracked)...)
+		denied = append(denied, markDenied(conn.tracked)...)
 	}
 	t.mu.Unlock()
 	for _, end := range denied {
@@ -184,6 +184,7 @@ func (c *Conn) Closed() {
 	c.tracker.mu.Lock()
 	defer c.tracker.mu.Unlock()
 	delete(c.tracker.conns, c)
+	// A gauge of -1 ignores later changes, from handlers that outlive the connection.
 	c.backlog.Store(-1)
 	c.tracker.config.Budget.Queue(-max(0, c.certain.Swap(-1)))
 }
@@ -287,7 +288,7 @@ func (c *Call) SetVerifiedPeer(id pki.ID, chain pki.Chain) error {
 		r.tracker.mu.Unlock()
 		return nil
 	}
-	abort, ok := c.condemn(why)
+	abort, ok := c.markAborted(why)
 	r.tracker.mu.Unlock()
 	if ok {
 		abort()
@@ -325,11 +326,12 @@ func (c *Call) End(err error) error {
 		t.lastUsed = time.Now()
 	}
 	if r.side == Client && status.Code(err) != codes.PermissionDenied {
+		// The provider counts as in use; see RecentPeers.
 		r.recent.note(c.peer, c.began)
 	}
 	r.stats.Running--
 	code := status.Code(err)
-	disconnected := c.multiplexed && (code == codes.Canceled || code == codes.Unknown) // not a failure
+	disconnected := c.multiplexed && (code == codes.Canceled || code == codes.Unknown) // the usual end of a whole connection
 	if !disconnected {
 		r.stats.fail(code)
 	}
@@ -342,9 +344,9 @@ func (c *Call) End(err error) error {
 	return err
 }
 
-// condemn marks the call as ended by the tracker, unless it is already. The caller holds the lock,
-// and calls the result after releasing it.
-func (c *Call) condemn(why *status.Status) (abort func(), ok bool) {
+// markAborted records why the tracker ends the call, and returns the function that ends it. It reports false if the
+// call is marked already. The caller holds the lock, and calls the function after releasing it.
+func (c *Call) markAborted(why *status.Status) (abort func(), ok bool) {
 	if c.aborted != nil {
 		return nil, false
 	}

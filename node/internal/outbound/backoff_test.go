@@ -14,7 +14,8 @@ import (
 
 var errLogin = errors.New("p: 407 Proxy Authentication Required")
 
-// reachesProxy reports whether a dial reaches the proxy, which returns answer after 10 ms.
+// reachesProxy dials address through a fake proxy, and reports whether the backoff let the dial through. The proxy
+// returns answer after 10 ms.
 func (b *Backoff) reachesProxy(password, address string, answer error) (asked bool) {
 	_, _ = b.Do(testutil.Must(parse("http://u:"+password+"@p:1")), address, func() (net.Conn, error) {
 		<-time.After(10 * time.Millisecond)
@@ -24,11 +25,13 @@ func (b *Backoff) reachesProxy(password, address string, answer error) (asked bo
 	return asked
 }
 
+// With a wrong password, dials to all peers share one backoff. A corrected password takes effect at once.
 func TestFailedLoginsBackOff(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const peers = 20
 		var b Backoff
 		var logins atomic.Int32
+		// Dial every peer once per second, for five minutes.
 		for range 300 {
 			var dials sync.WaitGroup
 			for peer := range peers {
@@ -41,6 +44,7 @@ func TestFailedLoginsBackOff(t *testing.T) {
 			dials.Wait()
 			<-time.After(time.Second)
 		}
+		// The first round reaches the proxy once for each peer. After that, the delay doubles from 2 s to a minute.
 		if retries := logins.Load() - peers; retries < 5 || retries > 10 {
 			t.Errorf("got %d retries in five minutes, want 5 to 10", retries)
 		}
@@ -50,9 +54,11 @@ func TestFailedLoginsBackOff(t *testing.T) {
 	})
 }
 
+// A proxy that refuses some destinations, even with the error of a failed login, does not block dials to others.
 func TestRefusedDestinationBlocksNoOther(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var b Backoff
+		// Many addresses are refused with 403, and one address again and again with 407.
 		for i := range 10 {
 			b.reachesProxy("right", fmt.Sprint(i), errors.New("p: 403 Forbidden"))
 			b.reachesProxy("right", "forbidden", errLogin)
@@ -60,6 +66,7 @@ func TestRefusedDestinationBlocksNoOther(t *testing.T) {
 		if !b.reachesProxy("right", "relay", nil) {
 			t.Error("a dial to a new address was held back")
 		}
+		// Once many addresses get 407, all back off except the one that worked last.
 		for i := range 10 {
 			b.reachesProxy("right", fmt.Sprint(i), errLogin)
 		}

@@ -30,7 +30,10 @@ const (
 	Setting         = "outbound.proxy"
 	fromEnvironment = "env"    // the setting's value that selects the proxy variables
 	maxReply        = 16 << 10 // bytes in the header of an HTTP proxy's response
-	maxRejected     = 3        // addresses whose logins must fail before all wait; some proxies refuse a destination that way
+
+	// maxRejected is for how many addresses the login must fail before dials to other addresses back off too. One is
+	// not enough, because some proxies refuse a destination with the error of a failed login.
+	maxRejected = 3
 )
 
 // ErrDown means that the proxy itself could not be reached.
@@ -58,6 +61,8 @@ func Redact(text string) string {
 	return text
 }
 
+// parse validates a proxy URL, and adds the default port of its scheme. Its errors do not quote the text, which may
+// contain a password.
 func parse(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	switch {
@@ -77,7 +82,9 @@ func parse(text string) (*url.URL, error) {
 // Select returns the proxy for host:port under a setting, or nil to connect directly. Loopback and
 // link-local addresses never have a proxy, because they would mean another machine there.
 func Select(setting, address string) (*url.URL, error) {
-	rules := httpproxy.Config{HTTPSProxy: "any"} // it would ignore an invalid URL and go direct
+	// Package httpproxy only decides whether the address is exempt. It gets a placeholder, because it would ignore
+	// an invalid URL and select a direct connection.
+	rules := httpproxy.Config{HTTPSProxy: "any"}
 	if setting == fromEnvironment {
 		setting, rules.NoProxy = Variable(), getenv("NO_PROXY")
 	}
@@ -132,7 +139,8 @@ func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, err
 		request = requestHTTP
 	}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	if err = request(raw, via.User, address); !stop() {
+	err = request(raw, via.User, address)
+	if !stop() { // ctx has ended and closed the connection
 		err = errors.New("no response")
 	}
 	if err != nil {
@@ -149,7 +157,7 @@ func LoginFailed(err error) bool { return err != nil && loginFailure.MatchString
 type Backoff struct {
 	mu       sync.Mutex
 	proxy    string          // the URL that the other fields describe
-	good     string          // the address of the last success; it waits only once it is rejected itself
+	good     string          // the address of the last success, which backs off only if its own login fails
 	rejected map[string]bool // the addresses whose login has failed since then
 	err      error           // of the last failed login
 	delay    time.Duration
@@ -157,7 +165,9 @@ type Backoff struct {
 	retrying bool
 }
 
-// Do calls dial, which connects to address through via, or repeats the error of a recent failed login.
+// Do calls dial, which connects to address through via. If the login has failed recently for that address, or for
+// several others, Do allows only one retry at a time, after a growing delay. In between, it returns the error of the
+// last failed login without dialing.
 func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -173,6 +183,7 @@ func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)
 	b.mu.Unlock()
 	conn, err := dial()
 	b.mu.Lock()
+	// A success or a change of the proxy URL starts over.
 	if err == nil || b.proxy != via.String() {
 		b.proxy = via.String()
 		b.good = address
@@ -199,16 +210,17 @@ func requestHTTP(c net.Conn, user *url.Userinfo, address string) error {
 		request += "Proxy-Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)) + "\r\n"
 	}
 	_, err := io.WriteString(c, request+"\r\n")
+	// The header ends with an empty line.
 	var reply []byte
 	for err == nil && len(reply) < maxReply && !bytes.HasSuffix(reply, []byte("\n\r\n")) && !bytes.HasSuffix(reply, []byte("\n\n")) {
 		reply = append(reply, 0)
 		_, err = io.ReadFull(c, reply[len(reply)-1:])
 	}
 	var minor, code int
-	switch _, malformed := fmt.Sscanf(string(reply), "HTTP/1.%d %d", &minor, &code); {
-	case malformed == nil && code/100 != 2:
+	switch _, scanErr := fmt.Sscanf(string(reply), "HTTP/1.%d %d", &minor, &code); {
+	case scanErr == nil && code/100 != 2:
 		return fmt.Errorf("%d %s", code, http.StatusText(code))
-	case err == nil && (malformed != nil || len(reply) == maxReply):
+	case err == nil && (scanErr != nil || len(reply) == maxReply):
 		return errors.New("invalid HTTP response")
 	}
 	return err
@@ -224,7 +236,7 @@ func requestSOCKS(c net.Conn, user *url.Userinfo, address string) error {
 	if err == nil {
 		_, err = d.Dial("tcp", address)
 	}
-	return cmp.Or(errors.Unwrap(err), err) // without the addresses
+	return cmp.Or(errors.Unwrap(err), err) // the outer error only adds addresses
 }
 
 // A conn is a connection through a proxy.
@@ -233,13 +245,13 @@ type conn struct {
 	to target
 }
 
-// Proxied tells package transport that the socket ends at a proxy, and not at the peer.
+// Proxied marks the connection, so that package transport knows that the socket ends at a proxy, and not at the peer.
 func (conn) Proxied() {}
 
 // RemoteAddr returns the address that was dialed. The proxy's must not be taken for the peer's.
 func (c conn) RemoteAddr() net.Addr { return c.to }
 
-// Dial hands package proxy the connection that is already open.
+// Dial implements [proxy.Dialer]. It returns the connection that is already open, for the SOCKS5 handshake.
 func (c conn) Dial(string, string) (net.Conn, error) { return c.Conn, nil }
 
 type target string

@@ -14,6 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
+// Select returns the configured proxy, or that of the environment for "env". It returns nil for an address in
+// no_proxy, and for loopback and link-local addresses.
 func TestSelect(t *testing.T) {
 	for _, name := range []string{"HTTPS_PROXY", "https_proxy", "ALL_PROXY", "NO_PROXY"} {
 		t.Setenv(name, "")
@@ -49,7 +51,9 @@ func TestInvalidProxyIsRefusedAndHidden(t *testing.T) {
 		if shown := fmt.Sprint(Check(text), Redact(text), err, CheckEnvironment("env")); Check(text) == "" || strings.Contains(shown, "secret") {
 			t.Errorf("%s was accepted, or its password was revealed: %s", text, shown)
 		}
-		if (err == nil || CheckEnvironment("env") == nil) && strings.Contains(text, "://") || CheckEnvironment("") != nil {
+		// A variable without a scheme gets http://, which can make it valid. An empty setting ignores the variable.
+		accepted := err == nil || CheckEnvironment("env") == nil
+		if (accepted && strings.Contains(text, "://")) || CheckEnvironment("") != nil {
 			t.Errorf("%s in the environment is accepted", text)
 		}
 	}
@@ -73,17 +77,21 @@ func scripted(t *testing.T, script ...string) func(context.Context, string) (net
 	}
 }
 
+// Dial performs the handshake of an HTTP or SOCKS5 proxy, and leaves the bytes that follow it ("hello") unread. If the
+// handshake fails, the error ends with the expected cause and does not reveal the password.
 func TestDial(t *testing.T) {
 	const (
 		connect = "CONNECT vm.example:443 HTTP/1.1\r\nHost: vm.example:443\r\nProxy-Authorization: Basic dTpzZWNyZXRA\r\n\r\n"
+		// These are SOCKS5 messages: the authentication methods that the client offers, its login, its request for
+		// vm.example:443, and the bound address at the end of a reply.
 		methods = "\x05\x02\x00\x02"
 		login   = "\x01\x01u\x07secret@"
 		request = "\x05\x01\x00\x03\x0avm.example\x01\xbb"
 		bound   = "\x00\x01\x00\x00\x00\x00\x00\x00"
 	)
 	for _, c := range []struct {
-		scheme, failure string
-		script          []string
+		scheme, failure string   // failure is the end of the expected error, or "" for success
+		script          []string // alternately what the proxy expects and what it sends
 	}{
 		{"http", "", []string{connect, "HTTP/1.0 200 OK\r\nVia: x\r\n\r\nhello"}},
 		{"http", "", []string{connect, "HTTP/1.1 200\n\nhello"}},
@@ -116,11 +124,13 @@ func TestDial(t *testing.T) {
 			if _, err := io.ReadFull(conn, got); string(got) != "hello" || conn.RemoteAddr().String() != "vm.example:443" {
 				t.Errorf("%s: read %q from %s, error %v; want hello from vm.example:443", c.scheme, got, conn.RemoteAddr(), err)
 			}
-			conn.(interface{ Proxied() }).Proxied()
+			conn.(interface{ Proxied() }).Proxied() // panics if the marker method is missing
 		})
 	}
 }
 
+// If the proxy itself refuses the connection, the error does not wrap ECONNREFUSED, which would mean that the peer is
+// down.
 func TestProxyRefusalIsNotBlamedOnThePeer(t *testing.T) {
 	via, _ := parse("http://p:1")
 	_, err := Dial(t.Context(), func(context.Context, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }, via, "192.0.2.1:443")

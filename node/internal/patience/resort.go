@@ -18,7 +18,8 @@ const (
 	Patient
 )
 
-// Tries reports whether the caller sends new calls to the peer as a last resort.
+// Tries reports whether the caller sends new calls to the peer as a last resort. An impatient caller needs both a sign
+// of life and no verdict that the peer is dead. For a patient caller, either is enough.
 func (c Caller) Tries(d Doubt) bool {
 	if c == Impatient {
 		return d.Alive && !d.Dead

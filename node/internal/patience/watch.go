@@ -7,8 +7,8 @@ const (
 	// a connection is stuck and not merely slow.
 	overtake = 2 * time.Second
 
-	// settle is how long an alternative must have worked if there was none before. After an outage, all
-	// providers return within this time, and the first must not cost the others their sessions.
+	// settle is how long an alternative must have worked if there was none before. After an outage, all providers
+	// return within this time, and the first to return must not end the connections to the others.
 	settle = 5 * time.Second
 )
 
@@ -80,19 +80,21 @@ func (w *Watch) Next(now time.Time, f Facts) (a Action) {
 	if w.ends(now, f) {
 		return Action{End: true}
 	}
-	since, certain := w.stuckSince(now, f)
-	stuck := !since.IsZero() && f.Answered.After(since)
+	stuckSince, certain := w.stuckSince(now, f)
+	stuck := !stuckSince.IsZero() && f.Answered.After(stuckSince)
 	a.Restart = stuck && certain
 	a.Redial = !w.replaced && (stuck || f.Vanished)
 	w.replaced = w.replaced || a.Redial
+	// Probe a doubted peer to learn when it returns. Probe any other to learn whether the connection is stuck.
 	if f.Doubted {
 		a.Probe = f.Awaited && (f.Busy || !w.replaced)
 	} else {
-		a.Probe = !since.IsZero() && !stuck
+		a.Probe = !stuckSince.IsZero() && !stuck
 	}
 	return a
 }
 
+// observe updates the record of the current silence from the facts. A read from the connection starts a new silence.
 func (w *Watch) observe(now time.Time, f Facts) {
 	s := &w.silence
 	if !f.LastRead.Equal(s.began) {
@@ -101,10 +103,10 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	if s.called.IsZero() && f.LastCall.After(s.began) {
 		s.called = f.LastCall
 	}
-	due := s.began.Add(Ping)
-	busyWhenDue := f.Busy && now.After(due)
-	if s.pinged.IsZero() && (busyWhenDue || f.LastCall.After(due)) {
-		s.pinged = latest(due, f.LastCall) // an idle connection is pinged with its next call
+	pingDue := s.began.Add(Ping)
+	busyWhenDue := f.Busy && now.After(pingDue)
+	if s.pinged.IsZero() && (busyWhenDue || f.LastCall.After(pingDue)) {
+		s.pinged = latest(pingDue, f.LastCall) // an idle connection is pinged with its next call
 	}
 	if s.outage.IsZero() && (f.Doubted || f.Deaf) {
 		s.outage = now
@@ -126,24 +128,26 @@ func (w *Watch) observe(now time.Time, f Facts) {
 func (w *Watch) ends(now time.Time, f Facts) bool {
 	s := &w.silence
 	otherProvider := f.Alternative && now.Sub(w.alone) >= settle
-	elsewhere := f.Detour || otherProvider
-	failsOver := elsewhere && f.DiedAt.After(s.began) // a connection that has worked since the verdict stays
+	canGoElsewhere := f.Detour || otherProvider
+	failsOver := canGoElsewhere && f.DiedAt.After(s.began) // a connection that has worked since the verdict stays
 	lostAccess := f.Removed && !f.DiedAt.IsZero()
 	if lostAccess || failsOver {
 		return true
 	}
+	// In all other cases, the connection stays until a ping has gone unanswered for PingTimeout.
 	if s.pinged.IsZero() || now.Sub(s.pinged) < PingTimeout {
 		return false
 	}
 	switch {
 	case f.Left:
 		return true
-	case f.Doubted && elsewhere && now.Sub(s.deaf) >= settle:
+	case f.Doubted && canGoElsewhere && now.Sub(s.deaf) >= settle:
 		return true
 	case s.outage.IsZero() && f.Answered.After(s.pinged):
 		return true // only this connection is broken
 	case !s.over.IsZero():
-		// TCP doubles its pauses, so two more retransmissions take up to three times as long as the outage did.
+		// The outage is over, so wait for TCP to retransmit. It doubles its pauses, so two more retransmissions take
+		// up to three times as long as the outage did.
 		return now.Sub(s.over) >= 3*s.over.Sub(s.began) || now.Sub(s.pinged) >= ResumeLimit-Ping
 	}
 	return now.Sub(s.pinged) >= Limit-Ping
@@ -157,7 +161,9 @@ func (w *Watch) stuckSince(now time.Time, f Facts) (since time.Time, certain boo
 		return latest(s.outage, s.began.Add(overtake)), true
 	case !s.pinged.IsZero() && now.Sub(s.pinged) >= overtake:
 		return s.pinged, true
-	case !s.called.IsZero() && now.Sub(s.called) >= PingTimeout && f.Sole: // or each slow call could get a connection of its own
+	case !s.called.IsZero() && now.Sub(s.called) >= PingTimeout && f.Sole:
+		// Only the owner's sole connection is replaced on this evidence. Otherwise, each call to a slow backend could
+		// get a connection of its own.
 		return s.called.Add(PingTimeout), false
 	}
 	return time.Time{}, false

@@ -9,8 +9,9 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func at(second int) time.Time { return start.Add(time.Duration(second) * time.Second) }
 
-// simulate checks a connection once per second after its last byte, and returns the seconds at which it is first
-// replaced and ended, or 0. The peer answers each probe at once unless Doubted or Deaf is set.
+// simulate checks a silent connection with open calls once per second after its last byte. Each time, change can
+// adjust the facts. It returns the seconds at which the connection is first replaced and ended, with 0 for never. The
+// peer answers each probe at once unless Doubted or Deaf is set.
 func simulate(change func(second int, f *Facts)) (replaced, ended int) {
 	var w Watch
 	var answered time.Time
@@ -41,6 +42,8 @@ func deadFrom(verdict, second int, f *Facts) {
 	}
 }
 
+// Each row describes what happens while a connection is silent, and gives the seconds after which it is replaced and
+// ended, with 0 for never. 30 s is Ping plus PingTimeout, 70 s is Limit, and 90 s is ResumeLimit.
 func TestWhenASilentConnectionIsReplacedAndEnded(t *testing.T) {
 	for _, c := range []struct {
 		name            string
@@ -76,8 +79,13 @@ func TestWhenASilentConnectionIsReplacedAndEnded(t *testing.T) {
 	}
 }
 
+// A held call gives up just before its deadline or the end of Hold (10 s), whichever comes first.
 func TestHoldEndsBeforeTheDeadline(t *testing.T) {
-	for _, c := range []struct{ deadline, limit time.Time }{{time.Time{}, at(10)}, {at(3), at(3)}, {at(60), at(10)}} {
+	for _, c := range []struct{ deadline, limit time.Time }{
+		{deadline: time.Time{}, limit: at(10)},
+		{deadline: at(3), limit: at(3)},
+		{deadline: at(60), limit: at(10)},
+	} {
 		if got := HoldUntil(start, c.deadline); !got.Before(c.limit) || c.limit.Sub(got) > time.Second/2 {
 			t.Errorf("with the deadline %s: got %s, want just before %s", c.deadline, got, c.limit)
 		}
