@@ -26,16 +26,16 @@ func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
 // the first sibling with at least two more entries than c's branch. A member that admits thousands
 // of nodes, directly or indirectly, therefore displaces its own descendants first.
 func (v *View) victimFor(c *Contact) *Entry {
-	t, p := &v.tree, pathOf(c)
+	parent, p := &v.tree, pathOf(c)
 	for depth := range p.depth {
-		own := t.child(p.keys[depth])
-		largest := t.largest(own)
+		own := parent.child(p.keys[depth])
+		largest := parent.largest(own)
 		switch {
-		case largest == nil:
+		case largest == nil: // the tree has no entries at this depth
 			return nil
 		case largest == own:
-			t = own
-		case largest.size <= own.count()+1:
+			parent = own
+		case largest.size <= own.count()+1: // a replacement would not make the branches more even
 			return nil
 		default:
 			return largest.pickVictim()
@@ -44,11 +44,11 @@ func (v *View) victimFor(c *Contact) *Entry {
 	return nil
 }
 
-// pickVictim returns the entry to drop from t, searching upward from its deepest large branch. It
-// returns nil if every entry is protected.
+// pickVictim returns the entry to drop from t. It starts at the branch that deepest returns, and moves up
+// toward t until it finds an unprotected entry. It returns nil if every entry of t is protected.
 func (t *branch) pickVictim() *Entry {
-	for d := t.deepest(); ; d = d.parent {
-		if victim := d.firstToDrop(nil); victim != nil || d == t {
+	for searched := t.deepest(); ; searched = searched.parent {
+		if victim := searched.firstToDrop(nil); victim != nil || searched == t {
 			return victim
 		}
 	}
@@ -62,8 +62,8 @@ func (t *branch) firstToDrop(victim *Entry) *Entry {
 			victim = e
 		}
 	}
-	for o := t.firstChild; o != nil; o = o.sibling {
-		victim = o.firstToDrop(victim)
+	for child := t.firstChild; child != nil; child = child.sibling {
+		victim = child.firstToDrop(victim)
 	}
 	return victim
 }
@@ -99,6 +99,7 @@ func (v *View) Squeeze(c *Contact) (dropped pki.ID, ok bool) {
 // nearest returns the entry to drop from the deepest branch on c's path that has an unprotected
 // entry, or nil.
 func (v *View) nearest(c *Contact) *Entry {
+	// Protected peers cannot be dropped, so they are left out of the branch sizes during the search.
 	v.adjustProtected(-1)
 	defer v.adjustProtected(1)
 	own, p := &v.tree, pathOf(c)
@@ -112,12 +113,12 @@ func (v *View) nearest(c *Contact) *Entry {
 	return own.deepest().firstToDrop(nil)
 }
 
-// adjustProtected adds by to the branch sizes for each active or pinned peer.
-func (v *View) adjustProtected(by int) {
+// adjustProtected adds delta to the size of every branch on the path of each active or pinned peer.
+func (v *View) adjustProtected(delta int) {
 	for _, e := range v.entries {
 		if e.protected() {
 			for t := e.book.admission.branch; t != nil; t = t.parent {
-				t.size += by
+				t.size += delta
 			}
 		}
 	}
@@ -131,6 +132,7 @@ type path struct {
 	depth int
 }
 
+// pathOf returns the path of c's admission chain.
 func pathOf(c *Contact) (p path) {
 	p.depth = c.Chain.Depth()
 	for i := range p.depth {
@@ -176,26 +178,31 @@ func (t *branch) insert(p path, e *Entry) {
 
 // remove takes e, whose chain must end at t, out of the tree and prunes empty branches.
 func (t *branch) remove(e *Entry) {
-	at := &t.first
-	for *at != e {
-		at = &(*at).book.admission.sibling
+	// Unlink e from the list of the entries that end at t.
+	link := &t.first
+	for *link != e {
+		link = &(*link).book.admission.sibling
 	}
-	*at, e.book.admission = e.book.admission.sibling, admission{}
+	*link = e.book.admission.sibling
+	e.book.admission = admission{}
+
+	// Shrink every branch from t up to the root.
 	for t.size--; t.parent != nil; t.size-- {
-		last := t
-		if t = t.parent; last.size == 0 {
-			t.removeChild(last)
+		child := t
+		t = t.parent
+		if child.size == 0 {
+			t.removeChild(child)
 		}
 	}
 }
 
 // removeChild unlinks a child of t.
-func (t *branch) removeChild(gone *branch) {
-	at := &t.firstChild
-	for *at != gone {
-		at = &(*at).sibling
+func (t *branch) removeChild(child *branch) {
+	link := &t.firstChild
+	for *link != child {
+		link = &(*link).sibling
 	}
-	*at = gone.sibling
+	*link = child.sibling
 }
 
 // child returns the child with the given key, or nil.
@@ -220,10 +227,10 @@ func (t *branch) count() int {
 // and then to the lowest key.
 func (t *branch) largest(preferred *branch) *branch {
 	best := preferred
-	for o := t.firstChild; o != nil; o = o.sibling {
-		winsTie := o.size == best.count() && best != preferred && o.key < best.key
-		if o.size > best.count() || winsTie {
-			best = o
+	for child := t.firstChild; child != nil; child = child.sibling {
+		winsTie := child.size == best.count() && best != preferred && child.key < best.key
+		if child.size > best.count() || winsTie {
+			best = child
 		}
 	}
 	return best

@@ -14,31 +14,38 @@ import (
 func TestVictimMatchesReferenceModel(t *testing.T) {
 	testenv.Long(t)
 	g, random := newNetwork(), seeded(1)
+
+	// Build a random admission tree of 40 members below the root.
 	ids, chains := []*pki.Identity{g.root}, []pki.Chain{g.chain}
 	for i := range 40 {
-		by := random.IntN(len(chains))
-		if chains[by].Depth() == pki.MaxDepth {
-			by = 0
+		nominator := random.IntN(len(chains))
+		if chains[nominator].Depth() == pki.MaxDepth {
+			nominator = 0
 		}
 		ids = append(ids, identity(i))
-		chains = append(chains, g.admit(ids[by], chains[by], identity(i).Key(), pki.Server))
+		chains = append(chains, g.admit(ids[nominator], chains[nominator], identity(i).Key(), pki.Server))
 	}
+
+	// Offer 4,000 records to the view, and compare its choices with the reference before each.
 	v, now := New(g.root.ID()), start
-	found := 0
+	displacements := 0
 	for n := range 4000 {
 		now = now.Add(10 * time.Millisecond)
-		c := invented(n, chains[int(float64(len(chains))*random.Float64()*random.Float64())], now)
+		// The product of two draws favors the first chains, so the branches differ in size.
+		chain := chains[int(float64(len(chains))*random.Float64()*random.Float64())]
+		c := fakeRecord(n, chain, now)
 		checkNearest(t, v, c, 1+n%16)
 		if v.Full() {
 			if got, want := v.victimFor(c), referenceVictim(v, c); got != want {
 				t.Fatalf("record %d: victimFor = %v, want %v", n, got, want)
 			} else if got != nil {
-				found++
+				displacements++
 			}
 		}
 		if v.Judge(now, c) == Newer {
 			v.Put(now, c)
 		}
+		// After every third record, a random entry may be dropped, declared dead or revived.
 		if e := v.Entries()[random.IntN(len(v.Entries()))]; n%3 == 0 {
 			switch random.IntN(3) {
 			case 0:
@@ -54,17 +61,17 @@ func TestVictimMatchesReferenceModel(t *testing.T) {
 			}
 		}
 	}
-	if found < 100 {
-		t.Errorf("only %d records displaced an entry of the full view, want at least 100 for a meaningful test", found)
+	if displacements < 100 {
+		t.Errorf("only %d records displaced an entry of the full view, want at least 100 for a meaningful test", displacements)
 	}
 }
 
-// checkNearest marks one in every so many entries as active, and compares the entry that nearest would drop for c with the
-// reference implementation.
-func checkNearest(t *testing.T, v *View, c *Contact, every int) {
+// checkNearest temporarily marks one entry in activeOneIn as active, and compares the entry that nearest would drop for c
+// with the reference implementation.
+func checkNearest(t *testing.T, v *View, c *Contact, activeOneIn int) {
 	t.Helper()
 	for i, e := range v.entries {
-		e.Active = i%every == every/2
+		e.Active = i%activeOneIn == activeOneIn/2
 	}
 	if got, want := v.nearest(c), referenceNearest(v, c); got != want {
 		t.Fatalf("nearest(%s) = %v, want %v", c.Name, got, want)
@@ -106,12 +113,14 @@ func referenceVictim(v *View, c *Contact) *Entry {
 		if key == own {
 			continue
 		}
+		// The victim comes from another branch. Descend to its deepest part with several entries.
 		for depth++; len(group) > 1; depth++ {
 			if key, size = referenceLargest(group, depth, 0); size <= 1 {
 				break
 			}
 			group = referenceBranch(group, depth, key)
 		}
+		// Unheard entries go first, and then the one with the oldest heartbeat.
 		return slices.MinFunc(group, func(a, b *Entry) int {
 			if (a.State == Unheard) != (b.State == Unheard) {
 				return map[bool]int{true: -1, false: 1}[a.State == Unheard]
@@ -142,7 +151,8 @@ func referenceLargest(group []*Entry, depth int, preferred uint64) (key uint64, 
 	}
 	key, size = preferred, sizes[preferred]
 	for k, n := range sizes {
-		if n > size || n == size && key != preferred && k < key {
+		winsTie := n == size && key != preferred && k < key
+		if n > size || winsTie {
 			key, size = k, n
 		}
 	}

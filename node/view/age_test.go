@@ -14,6 +14,7 @@ func TestAge(t *testing.T) {
 	v := New(pki.ID{})
 	c := w.contact(1)
 	e := put(t, v, start, c)
+	// receive delivers a heartbeat with a claimed age at start+at, and checks the age that the entry then reports.
 	receive := func(at time.Duration, sequence uint64, claim time.Duration, want time.Duration) {
 		t.Helper()
 		b := w.beat(sequence)
@@ -44,25 +45,30 @@ func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 	c := w.contact(1)
 	for seed := range uint64(50) {
 		r := seeded(seed)
-		views, lag := make([]*View, 6), make([]time.Duration, 6)
+		views := make([]*View, 6)
+		lag := make([]time.Duration, 6) // the most by which each node may underestimate the age
 		for i := range views {
 			views[i] = New(pki.ID{byte(i + 1)})
 			put(t, views[i], start, c)
 		}
-		now, published := start, []time.Time{{}}
+		now := start
+		published := []time.Time{{}} // when each heartbeat was produced, by sequence number from 1
 		for range 200 {
+			// Node 0 receives a new heartbeat, without delay, in the first step and in a quarter of the others.
 			if r.IntN(4) == 0 || len(published) == 1 {
 				published = append(published, now)
 				views[0].Advance(now, c.ID, 1, w.beat(uint64(len(published)-1)))
 				lag[0] = 0
 			}
+
+			// One random node forwards its heartbeat to another, unless the receiver has a newer one.
 			now = now.Add(time.Duration(r.IntN(1000)) * time.Millisecond)
 			from, to := r.IntN(len(views)), r.IntN(len(views))
-			source, held := views[from].Get(c.ID), views[to].Get(c.ID)
-			if source.BeatSequence > 0 && source.BeatSequence >= held.BeatSequence {
+			source, target := views[from].Get(c.ID), views[to].Get(c.ID)
+			if source.BeatSequence > 0 && source.BeatSequence >= target.BeatSequence {
 				b, transit := source.Beat(now), time.Duration(r.IntN(100))*time.Millisecond
 				if to > 0 { // node 0 is the origin, so it has no lag
-					if source.BeatSequence > held.BeatSequence {
+					if source.BeatSequence > target.BeatSequence {
 						lag[to] = 0
 					}
 					lag[to] = max(lag[to], lag[from]+transit)
@@ -70,12 +76,14 @@ func TestRelayedHeartbeatAgeIsBounded(t *testing.T) {
 				now = now.Add(transit)
 				views[to].Advance(now, c.ID, 1, b)
 			}
+
+			// Every node's estimate must be within its bounds.
 			for i, v := range views {
 				e := v.Get(c.ID)
-				truth := now.Sub(published[e.BeatSequence])
-				if age := e.Age(now); e.BeatSequence > 0 && (age > truth || age < truth-lag[i]) {
+				trueAge := now.Sub(published[e.BeatSequence])
+				if age := e.Age(now); e.BeatSequence > 0 && (age > trueAge || age < trueAge-lag[i]) {
 					t.Fatalf("seed %d: node %d, heartbeat %d: got age %s, want between %s and %s less than that",
-						seed, i, e.BeatSequence, age, truth, lag[i])
+						seed, i, e.BeatSequence, age, trueAge, lag[i])
 				}
 			}
 		}

@@ -19,4 +19,7 @@ func (b budget) refilled(now time.Time) float64 {
 }
 
 // spend takes one token.
-func (b *budget) spend(now time.Time) { b.left, b.at = b.refilled(now)-1, now }
+func (b *budget) spend(now time.Time) {
+	b.left = b.refilled(now) - 1
+	b.at = now
+}

@@ -24,21 +24,25 @@ type claims struct {
 	ordered [claimsKept]uint8 // indexes into latest, sorted by value
 }
 
+// add records a reported age and updates the median. Once claimsKept ages are stored, it replaces the
+// oldest.
 func (c *claims) add(claim time.Duration) {
-	place := uint8(c.count % claimsKept)
-	last := min(int(c.count), claimsKept-1)
-	at := last
+	slot := uint8(c.count % claimsKept)
+	lastRank := min(int(c.count), claimsKept-1)
+	rank := lastRank
 	if c.count >= claimsKept {
-		at = slices.Index(c.ordered[:], place) // the oldest claim, which is overwritten
+		rank = slices.Index(c.ordered[:], slot) // the oldest claim, which is overwritten
 	}
-	c.latest[place] = claim
+	c.latest[slot] = claim
 	c.count++
-	for ; at > 0 && c.latest[c.ordered[at-1]] > claim; at-- {
-		c.ordered[at] = c.ordered[at-1]
+
+	// Move the free position in c.ordered down or up to where the new claim belongs.
+	for ; rank > 0 && c.latest[c.ordered[rank-1]] > claim; rank-- {
+		c.ordered[rank] = c.ordered[rank-1]
 	}
-	for ; at < last && c.latest[c.ordered[at+1]] < claim; at++ {
-		c.ordered[at] = c.ordered[at+1]
+	for ; rank < lastRank && c.latest[c.ordered[rank+1]] < claim; rank++ {
+		c.ordered[rank] = c.ordered[rank+1]
 	}
-	c.ordered[at] = place
-	c.median = c.latest[c.ordered[(last+1)/2]]
+	c.ordered[rank] = slot
+	c.median = c.latest[c.ordered[(lastRank+1)/2]]
 }

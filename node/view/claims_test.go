@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// An entry's usual heartbeat delay is the median of the latest claimsKept claimed ages that were relied on.
+// An entry's usual gossip delay, solicited.median, is the median of the latest claimsKept claimed ages for which Relied was
+// called.
 func TestUsualDelayIsMedianOfClaimedAges(t *testing.T) {
 	for seed := range uint64(20) {
 		r := seeded(seed)

@@ -22,6 +22,7 @@ type Version struct {
 // bytes with the salt, using the finalizer of Appleby's MurmurHash3.
 func SaltedHash(salt uint64, id pki.ID) uint32 { return saltedHash(salt, id.Prefix()) }
 
+// saltedHash is SaltedHash for the prefix of an ID.
 func saltedHash(salt, prefix uint64) uint32 {
 	x := salt ^ prefix
 	x ^= x >> 33
@@ -32,9 +33,10 @@ func saltedHash(salt, prefix uint64) uint32 {
 	return uint32(x) //nolint:gosec // 32 bits are meant
 }
 
-// Digest returns the versions in the view and, at the same indexes, their entries. The local node
-// comes first, with a nil entry. Client-mode members and peers that have been dead for longer than
-// Forget are omitted. Digest reuses the given slices if they are large enough.
+// Digest returns the versions in the view and, at the same indexes, their entries. The local node, whose
+// record is own and whose heartbeat sequence number is beat, comes first, with a nil entry. Client-mode
+// members and peers that have been dead for longer than Forget are omitted. Digest reuses the slices
+// versions and held if they are large enough.
 //
 // At most limit versions are returned, and whole reports whether that is all of them. If they may
 // not fit, the salt selects the starting point.
@@ -46,7 +48,7 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 	if len(v.entries) >= limit {
 		i = int(salt % uint64(len(v.entries))) //nolint:gosec // below their number
 	}
-	i--
+	i-- // the loop increments i first, and wraps around at the end
 	for range v.entries {
 		i++
 		if i == len(v.entries) {
@@ -115,7 +117,8 @@ func (x *index) slot(digest []Version, hash uint32) *uint16 {
 // fill indexes digest. If a hash repeats, the last occurrence wins.
 func (x *index) fill(digest []Version) {
 	digest = digest[:min(len(digest), MaxLongDigest)]
-	x.slots = sized(x.slots, max(1024, 2<<bits.Len(uint(len(digest)))))
+	size := 2 << bits.Len(uint(len(digest))) // a power of two, more than twice the number of hashes
+	x.slots = sized(x.slots, max(1024, size))
 	clear(x.slots)
 	for i := range digest {
 		s := x.slot(digest, digest[i].Hash)
@@ -146,7 +149,8 @@ func (r *Reader) match() []int {
 	if len(r.positions) == len(r.v.entries) && r.changes == r.v.changes {
 		return r.positions
 	}
-	r.positions, r.changes = sized(r.positions, len(r.v.entries)), r.v.changes
+	r.positions = sized(r.positions, len(r.v.entries))
+	r.changes = r.v.changes
 	for k, prefix := range r.v.prefixes {
 		r.positions[k] = r.position(prefix)
 	}
@@ -191,10 +195,12 @@ func (r *Reader) Lacks() bool {
 			return true
 		}
 	}
+	// The local node has no entry, but it is not an unknown member.
 	if r.position(r.v.self.Prefix()) >= 0 {
 		known++
 	}
-	return known < r.index.keys && r.v.servers < r.v.size
+	listsUnknown := known < r.index.keys
+	return listsUnknown && r.v.servers < r.v.size
 }
 
 // LimitUnknown limits the number of records that Delta returns for members missing from the digest.
@@ -210,16 +216,16 @@ type Delta struct {
 }
 
 // Delta returns what the digest lacks about the local node (own) and the server-mode peers that
-// have not fallen. The result has at most beats heartbeats, newest first, and at most contacts
-// records that total at most bytes. The scan begins at start, which should be random so that no
-// record is starved.
+// have not fallen. The result has at most maxBeats heartbeats, newest first, and at most maxContacts
+// records that total at most bytesLeft. The scan begins at the entry with index start, which should be
+// random so that no record is starved.
 //
 // The record of a graceful leave is included for as long as the view keeps it. So is the record of
 // the digest's sender, at index 0, in either mode and whether it is newer or older. A newer one
 // shows a node restored from a backup where to continue, and an older one shows it that its updates
 // were not accepted. Expired records are omitted, because a receiver with a different clock might
 // reject the whole message.
-func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start int) Delta {
+func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLeft, start int) Delta {
 	d := Delta{Beats: r.delta.Beats[:0], Places: r.delta.Places[:0], Low: r.delta.Low[:0]}
 	fresh := r.fresh[:0]
 	entries := r.v.entries
@@ -252,10 +258,10 @@ func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start 
 		switch {
 		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
 		case !listed, newerRecord, isSender && !sameRecord:
-			if len(d.Contacts) < contacts && len(d.Beats) < beats && bytes >= e.Size() {
+			if len(d.Contacts) < maxContacts && len(d.Beats) < maxBeats && bytesLeft >= e.Size() {
 				d.add(now, e, len(r.digest)+len(d.Contacts))
 				d.Contacts = append(d.Contacts, e.Contact)
-				bytes -= e.Size()
+				bytesLeft -= e.Size()
 				if !listed {
 					unlisted++
 				}
@@ -267,9 +273,11 @@ func (r *Reader) Delta(now time.Time, own *Entry, beats, contacts, bytes, start 
 		}
 	}
 	r.fresh = fresh
-	for _, k := range r.latest(now) {
-		if len(d.Beats) < beats {
-			d.add(now, fresh[k%MaxLongDigest].entry, fresh[k%MaxLongDigest].position)
+	// The remaining capacity goes to heartbeats whose records the sender already has.
+	for _, key := range r.latest(now) {
+		if len(d.Beats) < maxBeats {
+			f := fresh[key%MaxLongDigest]
+			d.add(now, f.entry, f.position)
 		}
 	}
 	r.delta = d
@@ -295,6 +303,7 @@ func (r *Reader) latest(now time.Time) []uint64 {
 	return order
 }
 
+// add appends the latest heartbeat of e, if it has one. position identifies its record; see Delta.Places.
 func (d *Delta) add(now time.Time, e *Entry, position int) {
 	if e.BeatSequence == 0 {
 		return

@@ -34,7 +34,7 @@ func TestSaltedHashCollisionsDependOnSalt(t *testing.T) {
 		t.Errorf("got %d collisions among %d IDs, want at most 4", len(collisions), len(ids))
 	}
 	for _, pair := range collisions {
-		if SaltedHash(77, pair[0]) == SaltedHash(77, pair[1]) {
+		if SaltedHash(77, pair[0]) == SaltedHash(77, pair[1]) { // 77 is a salt that the search did not use
 			t.Error("two IDs collide under two salts")
 		}
 	}
@@ -50,26 +50,26 @@ func randomID(r *rand.Rand) (id pki.ID) {
 	return id
 }
 
-// A cell describes one peer in two views: that of the responder, which builds the delta, and that of the caller, which sends
-// the digest.
-type cell struct {
-	sent, asked uint64 // record sequence at the responder and at the caller; 0 for none
-	beat, known uint64 // heartbeat sequence at the responder and at the caller
-	state       State
-	client      bool
+// A peerCase describes one peer in two views: that of the responder, which builds the delta, and that of the caller, which
+// sends the digest.
+type peerCase struct {
+	responderRecord, callerRecord uint64 // sequence numbers of the member record; 0 for none
+	responderBeat, callerBeat     uint64 // sequence numbers of the heartbeat
+	state                         State  // at the responder
+	client                        bool
 }
 
 // lacks is the reference rule for what the responder sends about the peer: "contact" (its member record), "beat" (its
 // heartbeat) or nothing.
-func (c cell) lacks() string {
+func (c peerCase) lacks() string {
 	switch {
-	case c.sent == 0 || c.client || c.state == Dead || c.state == Unheard:
+	case c.responderRecord == 0 || c.client || c.state == Dead || c.state == Unheard:
 		return ""
-	case c.asked == 0 && c.state == Left:
+	case c.callerRecord == 0 && c.state == Left:
 		return ""
-	case c.asked < c.sent:
+	case c.callerRecord < c.responderRecord:
 		return "contact"
-	case c.asked == c.sent && c.beat > c.known && c.state != Left:
+	case c.callerRecord == c.responderRecord && c.responderBeat > c.callerBeat && c.state != Left:
 		return "beat"
 	}
 	return ""
@@ -78,15 +78,19 @@ func (c cell) lacks() string {
 // With limits too high to matter, Delta matches the reference rule for random sets of peers.
 func TestDelta(t *testing.T) {
 	g := newNetwork()
-	var cells []cell
-	for _, sent := range []uint64{0, 5, math.MaxUint32, math.MaxUint32 + 2} {
-		for _, asked := range []uint64{0, 4, 5, 6, math.MaxUint32, math.MaxUint32 + 1, math.MaxUint32 + 2} {
-			if sent != 0 && asked != 0 && max(sent, asked)-min(sent, asked) > math.MaxInt32 {
+
+	// List the combinations of versions and states. Sequences near MaxUint32 wrap around in a digest.
+	var cases []peerCase
+	for _, responderRecord := range []uint64{0, 5, math.MaxUint32, math.MaxUint32 + 2} {
+		for _, callerRecord := range []uint64{0, 4, 5, 6, math.MaxUint32, math.MaxUint32 + 1, math.MaxUint32 + 2} {
+			apart := max(responderRecord, callerRecord) - min(responderRecord, callerRecord)
+			if responderRecord != 0 && callerRecord != 0 && apart > math.MaxInt32 {
 				continue // too far apart for serial number arithmetic
 			}
 			for state := Unheard; state <= Left; state++ {
 				for _, beats := range [][2]uint64{{0, 0}, {1, 0}, {2, 2}, {2, 3}} {
-					cells = append(cells, cell{sent, asked, beats[0], beats[1], state, len(cells)%5 == 0})
+					client := len(cases)%5 == 0
+					cases = append(cases, peerCase{responderRecord, callerRecord, beats[0], beats[1], state, client})
 				}
 			}
 		}
@@ -95,12 +99,14 @@ func TestDelta(t *testing.T) {
 	for i := range writers {
 		writers[i] = g.writer(i, pki.Server)
 	}
+
+	// Each round gives every peer a random case, and compares the delta with the reference rule.
 	r := seeded(2)
 	for range 100 {
-		peers := map[pki.ID]cell{}
+		peers := map[pki.ID]peerCase{}
 		responder, caller := New(pki.ID{1}), New(pki.ID{2})
 		for _, w := range writers {
-			c := cells[r.IntN(len(cells))]
+			c := cases[r.IntN(len(cases))]
 			peers[w.id.ID()] = c
 			c.fill(w, responder, caller)
 		}
@@ -117,7 +123,7 @@ func TestDelta(t *testing.T) {
 }
 
 // fill adds the peer to both views, bypassing Judge.
-func (c cell) fill(w *writer, responder, caller *View) {
+func (c peerCase) fill(w *writer, responder, caller *View) {
 	mode := pki.Server
 	if c.client {
 		mode = pki.Client
@@ -127,15 +133,16 @@ func (c cell) fill(w *writer, responder, caller *View) {
 		e.BeatSequence = beat
 		v.setState(e, state)
 	}
-	if c.sent > 0 {
-		add(responder, c.sent, c.beat, c.state)
+	if c.responderRecord > 0 {
+		add(responder, c.responderRecord, c.responderBeat, c.state)
 	}
-	if c.asked > 0 {
-		add(caller, c.asked, c.known, Alive)
+	if c.callerRecord > 0 {
+		add(caller, c.callerRecord, c.callerBeat, Alive)
 	}
 }
 
-// summarizeDelta returns what d contains for each peer, in the terms of cell.lacks.
+// summarizeDelta returns what d contains for each peer, in the terms of peerCase.lacks. held lists the entries of the
+// digest. A heartbeat that does not match the record sent with it yields a text that no rule expects.
 func summarizeDelta(d Delta, held []*Entry) map[pki.ID]string {
 	contents := map[pki.ID]string{}
 	for i, b := range d.Beats {
@@ -155,24 +162,29 @@ func summarizeDelta(d Delta, held []*Entry) map[pki.ID]string {
 func TestDeltaIsBounded(t *testing.T) {
 	g := newNetwork()
 	responder, caller := New(pki.ID{1}), New(pki.ID{2})
+
+	// The responder knows 40 peers, heard a second apart. The caller has the records of 20, but no heartbeats.
 	for i := range 40 {
 		w := g.writer(i, pki.Server)
 		for _, v := range []*View{responder, caller}[:1+i%2] {
 			put(t, v, start, w.contact(1))
 		}
-		hear(t, responder, start.Add(time.Duration(i)*time.Second), w.contact(1), w.beat(1), Revived)
+		expectHeartbeat(t, responder, start.Add(time.Duration(i)*time.Second), w.contact(1), w.beat(1), Revived)
 	}
-	digest, held, _ := caller.Digest(7, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
+
+	const salt, maxBeats, maxRecords = 7, 10, 3
+	digest, held, _ := caller.Digest(salt, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
 	sent := map[pki.ID]bool{}
-	for at := range 40 {
-		d := responder.Read(7, digest).Delta(start.Add(time.Minute), nil, 10, 3, 1<<20, at)
-		if len(d.Contacts) != 3 || len(d.Beats) != 10 || len(d.Places) != 10 || len(d.Low) != 10 {
+	for scanStart := range 40 {
+		d := responder.Read(salt, digest).Delta(start.Add(time.Minute), nil, maxBeats, maxRecords, 1<<20, scanStart)
+		if len(d.Contacts) != maxRecords || len(d.Beats) != maxBeats || len(d.Places) != maxBeats || len(d.Low) != maxBeats {
 			t.Fatalf("got %d records and %d heartbeats, want 3 and 10", len(d.Contacts), len(d.Beats))
 		}
 		for _, c := range d.Contacts {
 			sent[c.ID] = true
 		}
-		for i := 3; i < 9; i++ {
+		// The first heartbeats accompany the records. The others must be sorted.
+		for i := maxRecords; i < maxBeats-1; i++ {
 			if a, b := responder.Get(held[d.Places[i]].ID), responder.Get(held[d.Places[i+1]].ID); a.Seen.Before(b.Seen) {
 				t.Error("an older heartbeat precedes a fresher one")
 			}
@@ -181,7 +193,7 @@ func TestDeltaIsBounded(t *testing.T) {
 	if len(sent) != 20 {
 		t.Errorf("40 deltas contained %d distinct records, want 20", len(sent))
 	}
-	if d := responder.Read(7, digest).Delta(start, nil, 0, 3, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
+	if d := responder.Read(salt, digest).Delta(start, nil, 0, maxRecords, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
 		t.Error("a delta with a limit of 0 heartbeats is not empty")
 	}
 }
@@ -190,35 +202,38 @@ func TestDeltaIsBounded(t *testing.T) {
 // reports an older version of its own record receives the stored one, even if it is considered dead.
 func TestDeltaIncludesOwnRecords(t *testing.T) {
 	g := newNetwork()
-	w, caller := g.writer(1, pki.Server), g.writer(2, pki.Server)
-	v := New(w.id.ID())
+	responder, caller := g.writer(1, pki.Server), g.writer(2, pki.Server)
+	v := New(responder.id.ID())
 	put(t, v, start, caller.contact(5))
 	v.setState(v.Get(caller.id.ID()), Dead)
 	for _, c := range []struct {
 		now    time.Time
 		own    *Contact
-		digest []Version
-		want   string
+		digest []Version // a Version is {hash, record, heartbeat}; the first one is that of the sender
+		want   string    // the owners of the records, in any order: "own" is the responder, "asker" the caller
 	}{
-		{start, w.contact(9), nil, "own"},
-		{start, w.contact(9, left), nil, "own"},
-		{start.Add(73 * time.Hour), w.contact(9), nil, ""},
-		{start, w.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 5, 0}}, "own"},
-		{start, w.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 4, 0}}, "own asker"},
-		{start, w.contact(9), []Version{{SaltedHash(0, w.id.ID()), 9, 1}, {SaltedHash(0, caller.id.ID()), 4, 0}}, ""},
+		{start, responder.contact(9), nil, "own"},
+		{start, responder.contact(9, left), nil, "own"},
+		{start.Add(73 * time.Hour), responder.contact(9), nil, ""}, // records expire after 72 hours
+		{start, responder.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 5, 0}}, "own"},
+		{start, responder.contact(9), []Version{{SaltedHash(0, caller.id.ID()), 4, 0}}, "own asker"},
+		// The responder's record is up to date, and the dead peer is not the sender, because it is not first.
+		{start, responder.contact(9), []Version{{SaltedHash(0, responder.id.ID()), 9, 1}, {SaltedHash(0, caller.id.ID()), 4, 0}}, ""},
 	} {
-		own := OwnEntry(c.own, w.beat(1), start)
+		own := OwnEntry(c.own, responder.beat(1), start)
 		d := v.Read(0, c.digest).Delta(c.now, &own, 9, 9, 1<<20, 0)
 		var got []string
 		for _, sent := range d.Contacts {
-			got = append(got, map[pki.ID]string{w.id.ID(): "own", caller.id.ID(): "asker"}[sent.ID])
+			got = append(got, map[pki.ID]string{responder.id.ID(): "own", caller.id.ID(): "asker"}[sent.ID])
 		}
-		if slices.Sort(got); strings.Join(got, " ") != c.want && strings.Join(got, " ") != strings.Join(reversed(c.want), " ") {
+		slices.Sort(got)
+		if strings.Join(got, " ") != c.want && strings.Join(got, " ") != strings.Join(reversed(c.want), " ") {
 			t.Errorf("the delta has the records %q, want %q", got, c.want)
 		}
 	}
 }
 
+// reversed returns the words of s in reverse order.
 func reversed(s string) []string {
 	words := strings.Fields(s)
 	slices.Reverse(words)
@@ -228,32 +243,34 @@ func reversed(s string) []string {
 // Lacks is true only if the digest lists a newer record, or an unknown peer while the view has capacity for it.
 func TestLacks(t *testing.T) {
 	g := newNetwork()
-	w, self, other := g.writer(1, pki.Server), g.writer(2, pki.Server), g.writer(3, pki.Server)
+	w, self, unknown := g.writer(1, pki.Server), g.writer(2, pki.Server), g.writer(3, pki.Server)
 	v := New(self.id.ID())
-	put(t, v, start, w.contact(math.MaxUint32))
-	at := func(w *writer, sequence uint32) Version { return Version{SaltedHash(3, w.id.ID()), sequence, 0} }
+	put(t, v, start, w.contact(math.MaxUint32)) // the view's only record
+	version := func(w *writer, sequence uint32) Version { return Version{SaltedHash(3, w.id.ID()), sequence, 0} }
 	for _, c := range []struct {
 		digest []Version
 		want   bool
 	}{
 		{nil, false},
-		{[]Version{at(w, math.MaxUint32)}, false},
-		{[]Version{at(w, math.MaxUint32-1)}, false},
-		{[]Version{at(w, 0)}, true},        // one ahead, after wrapping around
-		{[]Version{at(w, 1<<31-2)}, true},  // the furthest ahead that serial number arithmetic allows
-		{[]Version{at(w, 1<<31-1)}, false}, // one further counts as behind
-		{[]Version{at(w, math.MaxUint32), at(self, 1)}, false},
-		{[]Version{at(other, 1)}, true},
-		{[]Version{at(w, math.MaxUint32), at(w, math.MaxUint32)}, false},
+		{[]Version{version(w, math.MaxUint32)}, false},
+		{[]Version{version(w, math.MaxUint32-1)}, false},
+		{[]Version{version(w, 0)}, true},                                 // one ahead, after wrapping around
+		{[]Version{version(w, 1<<31-2)}, true},                           // the furthest ahead that serial number arithmetic allows
+		{[]Version{version(w, 1<<31-1)}, false},                          // one further counts as behind
+		{[]Version{version(w, math.MaxUint32), version(self, 1)}, false}, // the local node is not an unknown peer
+		{[]Version{version(unknown, 1)}, true},
+		{[]Version{version(w, math.MaxUint32), version(w, math.MaxUint32)}, false}, // nor is a repeated one
 	} {
 		if got := v.Read(3, c.digest).Lacks(); got != c.want {
 			t.Errorf("Lacks for digest %v = %t, want %t", c.digest, got, c.want)
 		}
 	}
+
+	// Fill the view.
 	for i := range MaxServers {
-		v.Put(start, invented(i, g.chain, start))
+		v.Put(start, fakeRecord(i, g.chain, start))
 	}
-	if v.Read(3, []Version{at(other, 1)}).Lacks() {
+	if v.Read(3, []Version{version(unknown, 1)}).Lacks() {
 		t.Error("Lacks = true for an unknown peer although the view is full")
 	}
 }
@@ -262,13 +279,16 @@ func TestLacks(t *testing.T) {
 func TestDeltaIsBoundedInBytes(t *testing.T) {
 	g := newNetwork()
 	v := New(pki.ID{1})
+
+	// The view holds five live peers, whose records have the same size.
 	size := 0
 	for i := range 5 {
 		w := g.writer(i, pki.Server)
 		c := w.contact(1)
 		c.Sealed.Payload = make([]byte, 1000)
 		v.Put(start, c)
-		if size = c.Size(); size < 1000 {
+		size = c.Size()
+		if size < 1000 {
 			t.Fatalf("Size = %d, want at least the 1000 bytes of the payload", size)
 		}
 		v.Advance(start, c.ID, uint16(c.Sequence), w.beat(1))
@@ -277,7 +297,8 @@ func TestDeltaIsBoundedInBytes(t *testing.T) {
 		}
 	}
 	for want := range 6 {
-		d := v.Read(1, []Version{{Hash: 1}}).Delta(start, nil, 10, 10, want*size+size-1, 2)
+		maxBytes := want*size + size - 1 // one byte short of another record
+		d := v.Read(1, []Version{{Hash: 1}}).Delta(start, nil, 10, 10, maxBytes, 2)
 		if len(d.Contacts) != want || d.More != (want < 5) {
 			t.Errorf("got %d records, want %d; More = %t, want true only if some were left out", len(d.Contacts), want, d.More)
 		}
@@ -290,12 +311,14 @@ func TestDeltaLimitsUnknownPeers(t *testing.T) {
 	known := g.writer(0, pki.Server)
 	newer := known.contact(2)
 	put(t, v, start, newer)
-	hear(t, v, start, newer, known.beat(1), Revived)
+	expectHeartbeat(t, v, start, newer, known.beat(1), Revived)
 	for i := range 3 {
 		w := g.writer(1+i, pki.Server)
 		put(t, v, start, w.contact(1))
-		hear(t, v, start, w.contact(1), w.beat(1), Revived)
+		expectHeartbeat(t, v, start, w.contact(1), w.beat(1), Revived)
 	}
+
+	// The digest lists an older record of the known peer, and none of the three others.
 	r := v.Read(7, []Version{{Hash: SaltedHash(7, newer.ID), Contact: 1}})
 	if d := r.Delta(start, nil, 9, 9, 1<<20, 0); len(d.Contacts) != 4 {
 		t.Errorf("without a limit: got %d records, want 4", len(d.Contacts))
@@ -314,13 +337,15 @@ func TestDeltaLimitsUnknownPeers(t *testing.T) {
 // them are not indexed. Well-spread hashes are all indexed.
 func TestCollidingDigestHashesHaveBoundedCost(t *testing.T) {
 	v := New(pki.ID{})
+	// The first spacing is odd, which spreads the hashes over all slots. The second is the number of slots.
 	for _, apart := range []uint32{2654435761, 1 << 13} {
 		digest := make([]Version, MaxLongDigest)
 		for i := range digest {
 			digest[i].Hash = uint32(i) * apart
 		}
 		colliding := apart == 1<<13
-		if keys := v.Read(1, digest).index.keys; colliding && keys > 2*maxProbes || !colliding && keys != len(digest) {
+		keys := v.Read(1, digest).index.keys
+		if (colliding && keys > 2*maxProbes) || (!colliding && keys != len(digest)) {
 			t.Errorf("hashes %d apart: %d of %d were indexed, want all if they are spread and at most 2*maxProbes if they collide",
 				apart, keys, len(digest))
 		}

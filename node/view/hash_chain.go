@@ -28,6 +28,7 @@ type Link [16]byte
 
 // next returns the link one step closer to the anchor.
 func (l Link) next(id pki.ID, incarnation uint64) Link {
+	// The hash covers a domain label, the ID, the incarnation and the link.
 	var b [len("g2g/ladder/v1") + 32 + 8 + 16]byte
 	n := copy(b[:], "g2g/ladder/v1")
 	n += copy(b[n:], id[:])
@@ -115,6 +116,7 @@ func (c *Contact) Proved(b Beat) {
 func (p *proofs) at(b Beat) *proof { return &p[b.Sequence%uint64(len(p))] }
 
 // verifyLink reports whether the link of b hashes to the last verified link, and so to the anchor.
+// b must be newer than the stored heartbeat.
 func (e *Entry) verifyLink(b Beat) bool {
 	if e.shared != nil && *e.shared.proofs.at(b) == (proof{b.Sequence, b.Link}) {
 		return true

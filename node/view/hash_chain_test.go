@@ -11,25 +11,27 @@ import (
 
 // Ladder.Link matches a reference hash chain that is computed link by link.
 func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
+	const incarnation = 3
 	id := identity(1).ID()
-	top := bytes.Repeat([]byte{7}, 16)
-	l := testutil.Must(NewLadder(bytes.NewReader(top), id, 3))
+	top := bytes.Repeat([]byte{7}, 16) // the random input, which becomes the last link
+	l := testutil.Must(NewLadder(bytes.NewReader(top), id, incarnation))
 	link := Link(top)
 	for k := uint64(LadderLength); k > 0; k-- {
 		if got := l.Link(k); got != link {
 			t.Fatalf("link %d is not the hash of link %d", k, k+1)
 		}
-		link = link.next(id, 3)
+		link = link.next(id, incarnation)
 	}
 	if link != l.Anchor() {
 		t.Error("link 1 hashed once is not the anchor")
 	}
-	for _, k := range []uint64{1, 63, 64, 65, 4095, LadderLength} {
-		if l.Link(k).steps(id, 3, k) != l.Anchor() {
+	for _, k := range []uint64{1, 63, 64, 65, 4095, LadderLength} { // at the ends and around a checkpoint
+		if l.Link(k).steps(id, incarnation, k) != l.Anchor() {
 			t.Errorf("link %d hashed %d times is not the anchor", k, k)
 		}
 	}
-	if _, err := NewLadder(bytes.NewReader(top[:15]), id, 3); err == nil || err.Error() != "generate heartbeat hash chain: unexpected EOF" {
+	_, err := NewLadder(bytes.NewReader(top[:15]), id, incarnation)
+	if err == nil || err.Error() != "generate heartbeat hash chain: unexpected EOF" {
 		t.Errorf("NewLadder with too few random bytes: got error %v, want an unexpected EOF", err)
 	}
 }
@@ -38,17 +40,17 @@ func TestEveryLinkLeadsToTheAnchor(t *testing.T) {
 func TestHeartbeatVerdicts(t *testing.T) {
 	g := newNetwork()
 	w, other := g.writer(1, pki.Server), g.writer(2, pki.Server)
-	next := g.writer(1, pki.Server)
-	next.nextIncarnation()
-	wrong := w.beat(6)
-	wrong.Link[0] ^= 1
-	long := w.beat(LadderLength)
-	long.Sequence++
+	restarted := g.writer(1, pki.Server)
+	restarted.nextIncarnation()
+	wrongLink := w.beat(6)
+	wrongLink.Link[0] ^= 1
+	pastEnd := w.beat(LadderLength)
+	pastEnd.Sequence++
 	shifted := Beat{Sequence: 7, Link: w.ladder.Link(6)}
 	for _, c := range []struct {
 		name string
 		id   pki.ID
-		low  uint16
+		low  uint16 // sequence number of the heartbeat's member record
 		beat Beat
 		want BeatVerdict
 	}{
@@ -57,20 +59,20 @@ func TestHeartbeatVerdicts(t *testing.T) {
 		{"same", w.id.ID(), 1, w.beat(5), Known},
 		{"older", w.id.ID(), 1, w.beat(4), Known},
 		{"none", w.id.ID(), 1, Beat{}, Known},
-		{"past the end of the hash chain", w.id.ID(), 1, long, Known},
-		{"wrong link", w.id.ID(), 1, wrong, FalseLink},
+		{"past the end of the hash chain", w.id.ID(), 1, pastEnd, Known},
+		{"wrong link", w.id.ID(), 1, wrongLink, FalseLink},
 		{"link of another sequence", w.id.ID(), 1, shifted, FalseLink},
 		{"of another peer", w.id.ID(), 1, other.beat(6), FalseLink},
-		{"of another incarnation", w.id.ID(), 1, next.beat(6), FalseLink},
+		{"of another incarnation", w.id.ID(), 1, restarted.beat(6), FalseLink},
 		{"of another record with the same chain", w.id.ID(), 2, w.beat(6), Advanced},
 		{"of another record, too far ahead to try", w.id.ID(), 2, w.beat(6 + maxTrialSteps), Unheld},
-		{"of another record with another chain", w.id.ID(), 2, next.beat(6), Unheld},
+		{"of another record with another chain", w.id.ID(), 2, restarted.beat(6), Unheld},
 		{"of a peer that is not held", other.id.ID(), 1, other.beat(6), Unheld},
 	} {
 		v := New(pki.ID{})
 		contact := w.contact(1)
 		put(t, v, start, contact)
-		hear(t, v, start, contact, w.beat(5), Revived)
+		expectHeartbeat(t, v, start, contact, w.beat(5), Revived)
 		now := start.Add(time.Second)
 		if got := v.Advance(now, c.id, c.low, c.beat); got != c.want {
 			t.Errorf("%s: Advance = %d, want %d", c.name, got, c.want)
@@ -90,33 +92,44 @@ func TestReplayedHeartbeatsDoNotRevivePeer(t *testing.T) {
 	c := w.contact(1)
 	put(t, v, start, c)
 	for k := range uint64(9) {
-		hear(t, v, start, c, w.beat(k+1), [2]BeatVerdict{Revived, Advanced}[min(k, 1)])
+		want := Advanced
+		if k == 0 {
+			want = Revived // the first heartbeat of an unheard peer
+		}
+		expectHeartbeat(t, v, start, c, w.beat(k+1), want)
 	}
+
+	// An hour later, the peer is dropped, and its record and heartbeats 1 to 9 are replayed.
 	now := start.Add(time.Hour)
 	v.Drop(c.ID)
 	put(t, v, now, c)
 	for k := range uint64(9) {
-		hear(t, v, now, c, w.beat(k+1), Known)
+		expectHeartbeat(t, v, now, c, w.beat(k+1), Known)
 	}
 	v.Expire(now)
 	if e := v.Get(c.ID); e.State != Unheard {
 		t.Errorf("state after the replay = %s, want Unheard", e.State)
 	}
-	hear(t, v, now, c, w.beat(10), Revived)
+	expectHeartbeat(t, v, now, c, w.beat(10), Revived)
 }
 
 // Heartbeats are verified against the anchor of the current record. A peer that publishes two anchors for one incarnation
 // therefore cannot make the members that relay its heartbeats look like forgers.
 func TestHeartbeatsVerifyAgainstCurrentAnchor(t *testing.T) {
 	g := newNetwork()
+	// twin has the same identity and incarnation as w, but another hash chain.
 	w, twin := g.writer(1, pki.Server), g.writer(1, pki.Server)
-	twin.ladder = testutil.Must(NewLadder(bytes.NewReader(make([]byte, 16)), twin.id.ID(), twin.inc))
+	twin.ladder = testutil.Must(NewLadder(bytes.NewReader(make([]byte, 16)), twin.id.ID(), twin.incarnation))
 	v := New(pki.ID{})
 	put(t, v, start, w.contact(1))
-	hear(t, v, start, w.contact(1), w.beat(5), Revived)
+	expectHeartbeat(t, v, start, w.contact(1), w.beat(5), Revived)
+
+	// A record with the other anchor restarts verification, so heartbeat 1 is new after heartbeat 5.
 	put(t, v, start, twin.contact(2))
-	hear(t, v, start, twin.contact(2), twin.beat(1), Advanced)
+	expectHeartbeat(t, v, start, twin.contact(2), twin.beat(1), Advanced)
+
+	// The tombstone holds twin's heartbeat 1, which does not apply to the first anchor.
 	v.Drop(w.id.ID())
 	put(t, v, start, w.contact(3))
-	hear(t, v, start, w.contact(3), w.beat(1), Revived)
+	expectHeartbeat(t, v, start, w.contact(3), w.beat(1), Revived)
 }

@@ -12,43 +12,47 @@ import (
 func TestMemberRecordVerdicts(t *testing.T) {
 	g := newNetwork()
 	w, self := g.writer(1, pki.Server), g.writer(2, pki.Server)
-	second := func(c *Contact) { c.NotAfter++ } // different content with the same sequence
-	later := func(c *Contact) { c.Incarnation++ }
-	epoch := func(n uint64) func(*Contact) { return func(c *Contact) { c.MinEpoch = n } }
-	held := func(v *View) { put(t, v, start, w.contact(10, later, epoch(5))) }
+
+	// These functions change a record. Its sequence number is the first argument of contact.
+	otherPayload := func(c *Contact) { c.NotAfter++ } // different content with the same sequence
+	restarted := func(c *Contact) { c.Incarnation++ }
+	minEpoch := func(n uint64) func(*Contact) { return func(c *Contact) { c.MinEpoch = n } }
+	expiresAt := func(at time.Time) func(*Contact) { return func(c *Contact) { c.NotAfter = at.Unix() } }
+
+	// These functions prepare the view: it holds record 10, has dropped that record, or has used up the rate limit.
+	held := func(v *View) { put(t, v, start, w.contact(10, restarted, minEpoch(5))) }
 	dropped := func(v *View) { held(v); v.Drop(w.id.ID()) }
 	burst := func(v *View) {
 		for i := range uint64(recordBurst) {
-			put(t, v, start, w.contact(10+i, later, epoch(5)))
+			put(t, v, start, w.contact(10+i, restarted, minEpoch(5)))
 		}
 	}
-	ends := func(at time.Time) func(*Contact) { return func(c *Contact) { c.NotAfter = at.Unix() } }
 	for _, c := range []struct {
 		name    string
 		before  func(*View)
-		after   time.Duration
+		after   time.Duration // the time that passes before Judge is called
 		contact *Contact
 		want    Verdict
 	}{
 		{"first of a peer", nil, 0, w.contact(1), Newer},
 		{"own", nil, 0, self.contact(99), Own},
-		{"expired, within the tolerance", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance))), Newer},
-		{"expired", nil, 0, w.contact(1, ends(start.Add(-pki.Tolerance-time.Second))), Old},
-		{"held: same", held, 0, w.contact(10, later, epoch(5)), Same},
-		{"held: higher sequence", held, 0, w.contact(11, later, epoch(5)), Newer},
-		{"held: lower sequence", held, 0, w.contact(9, later, epoch(5)), Old},
-		{"held: higher sequence, earlier incarnation", held, 0, w.contact(11, epoch(5)), Old},
-		{"held: higher sequence, lower epoch", held, 0, w.contact(11, later, epoch(4)), Newer},
-		{"held: equal sequence, other bytes", held, 0, w.contact(10, later, epoch(5), second), Conflict},
-		{"held: same, but expired", held, 80 * time.Hour, w.contact(10, later, epoch(5)), Old},
-		{"dropped: the same may come back", dropped, 0, w.contact(10, later, epoch(5)), Newer},
-		{"dropped: lower sequence", dropped, 0, w.contact(9, later, epoch(5)), Old},
-		{"dropped: earlier incarnation", dropped, 0, w.contact(11, epoch(5)), Old},
-		{"dropped: lower epoch", dropped, 0, w.contact(11, later, epoch(4)), Newer},
-		{"dropped: higher sequence", dropped, 0, w.contact(11, later, epoch(6)), Newer},
-		{"after a burst", burst, 0, w.contact(20, later, epoch(5)), Hasty},
-		{"after a burst, almost in time", burst, recordSpacing - 1, w.contact(20, later, epoch(5)), Hasty},
-		{"after a burst, in time", burst, recordSpacing, w.contact(20, later, epoch(5)), Newer},
+		{"expired, within the tolerance", nil, 0, w.contact(1, expiresAt(start.Add(-pki.Tolerance))), Newer},
+		{"expired", nil, 0, w.contact(1, expiresAt(start.Add(-pki.Tolerance-time.Second))), Old},
+		{"held: same", held, 0, w.contact(10, restarted, minEpoch(5)), Same},
+		{"held: higher sequence", held, 0, w.contact(11, restarted, minEpoch(5)), Newer},
+		{"held: lower sequence", held, 0, w.contact(9, restarted, minEpoch(5)), Old},
+		{"held: higher sequence, earlier incarnation", held, 0, w.contact(11, minEpoch(5)), Old},
+		{"held: higher sequence, lower epoch", held, 0, w.contact(11, restarted, minEpoch(4)), Newer},
+		{"held: equal sequence, other bytes", held, 0, w.contact(10, restarted, minEpoch(5), otherPayload), Conflict},
+		{"held: same, but expired", held, 80 * time.Hour, w.contact(10, restarted, minEpoch(5)), Old},
+		{"dropped: the same may come back", dropped, 0, w.contact(10, restarted, minEpoch(5)), Newer},
+		{"dropped: lower sequence", dropped, 0, w.contact(9, restarted, minEpoch(5)), Old},
+		{"dropped: earlier incarnation", dropped, 0, w.contact(11, minEpoch(5)), Old},
+		{"dropped: lower epoch", dropped, 0, w.contact(11, restarted, minEpoch(4)), Newer},
+		{"dropped: higher sequence", dropped, 0, w.contact(11, restarted, minEpoch(6)), Newer},
+		{"after a burst", burst, 0, w.contact(20, restarted, minEpoch(5)), Hasty},
+		{"after a burst, almost in time", burst, recordSpacing - 1, w.contact(20, restarted, minEpoch(5)), Hasty},
+		{"after a burst, in time", burst, recordSpacing, w.contact(20, restarted, minEpoch(5)), Newer},
 	} {
 		v := New(self.id.ID())
 		if c.before != nil {
@@ -75,44 +79,55 @@ func TestStates(t *testing.T) {
 			t.Fatalf("got entry %+v, want state %s and reason %q", e, want, reason)
 		}
 	}
+	// wait advances the clock, and returns the peers that expire.
 	wait := func(d time.Duration) []pki.ID {
 		now = now.Add(d)
 		return v.Expire(now)
 	}
+
+	// The peer is unheard until its first heartbeat.
 	put(t, v, now, c)
 	expectState(Unheard, "")
 	if gone := wait(UnheardLife); len(gone) > 0 {
 		t.Errorf("Expire dropped an unheard peer too early: %v", gone)
 	}
-	hear(t, v, now, c, w.beat(1), Revived)
+	expectHeartbeat(t, v, now, c, w.beat(1), Revived)
 	expectState(Alive, "")
 	wait(time.Hour)
 	expectState(Alive, "") // the view does not detect staleness itself
+
+	// Only SetLate ends the state Late; a heartbeat does not.
 	v.SetLate(now, c.ID, true)
 	expectState(Late, "")
-	hear(t, v, now, c, w.beat(2), Advanced)
+	expectHeartbeat(t, v, now, c, w.beat(2), Advanced)
 	expectState(Late, "")
 	v.SetLate(now, c.ID, false)
 	expectState(Alive, "")
+
+	// Only a newer heartbeat revives a dead peer.
 	v.Convict(now, c.ID, "stalled")
 	expectState(Dead, "stalled")
-	hear(t, v, now, c, w.beat(2), Known)
+	expectHeartbeat(t, v, now, c, w.beat(2), Known)
 	expectState(Dead, "stalled")
-	hear(t, v, now, c, w.beat(3), Revived)
+	expectHeartbeat(t, v, now, c, w.beat(3), Revived)
 	expectState(Alive, "")
 	v.Convict(now, c.ID, "silent")
 	expectState(Dead, "silent")
+
+	// After a leave, it takes a newer record to bring the peer back.
 	c = w.contact(2, left)
 	put(t, v, now, c)
 	expectState(Left, "")
-	hear(t, v, now, c, w.beat(4), Known)
+	expectHeartbeat(t, v, now, c, w.beat(4), Known)
 	expectState(Left, "")
 	w.nextIncarnation()
 	c = w.contact(3)
 	put(t, v, now, c)
 	expectState(Unheard, "")
-	hear(t, v, now, c, w.beat(1), Revived)
+	expectHeartbeat(t, v, now, c, w.beat(1), Revived)
 	expectState(Alive, "")
+
+	// A peer that left and an unheard peer expire.
 	put(t, v, now, w.contact(4, left))
 	wait(Forget)
 	expectState(Left, "")
@@ -131,12 +146,13 @@ func TestStates(t *testing.T) {
 // them.
 func TestConflictingRecordsSettleInAnyOrder(t *testing.T) {
 	w := newNetwork().writer(1, pki.Server)
+	// All three records have sequence 7. a and b differ in their payload, and later in its incarnation too.
 	a := w.contact(7)
 	b := w.contact(7, func(c *Contact) { c.NotAfter++ })
 	w.nextIncarnation()
 	later := w.contact(7)
 	for _, pair := range [][2]*Contact{{a, b}, {a, later}, {b, later}} {
-		var kept [2]*Contact
+		var kept [2]*Contact // by the record that arrived first
 		for i := range pair {
 			v := New(pki.ID{})
 			put(t, v, start, pair[i])
@@ -145,17 +161,19 @@ func TestConflictingRecordsSettleInAnyOrder(t *testing.T) {
 				v.Settle(start, other)
 			}
 			kept[i] = v.Get(a.ID).Contact
-			hear(t, v, start, kept[i], Beat{}, Known)
+			expectHeartbeat(t, v, start, kept[i], Beat{}, Known)
 		}
 		if kept[0] != kept[1] {
 			t.Errorf("one view keeps %s, the other %s", kept[0].Sealed.Payload, kept[1].Sealed.Payload)
 		}
 	}
+
+	// A record from a later incarnation wins, and brings its hash chain with it.
 	v := New(pki.ID{})
 	put(t, v, start, a)
-	hear(t, v, start, a, Beat{}, Known)
+	expectHeartbeat(t, v, start, a, Beat{}, Known)
 	v.Settle(start, later)
-	hear(t, v, start, later, w.beat(1), Revived) // heartbeats verify against the kept record
+	expectHeartbeat(t, v, start, later, w.beat(1), Revived) // heartbeats verify against the kept record
 }
 
 // The view remembers a peer's minimum epoch after dropping the peer, so its revoked certificates stay revoked.
@@ -181,15 +199,22 @@ func TestDigestOmitsDeadPeersKeptPastForget(t *testing.T) {
 	v.Keep(time.Hour)
 	c := w.contact(1)
 	put(t, v, start, c)
-	hear(t, v, start, c, w.beat(1), Revived)
+	expectHeartbeat(t, v, start, c, w.beat(1), Revived)
 	v.Convict(start, c.ID, "silent")
 	for _, after := range []struct {
 		time             time.Duration
 		listed, inDigest bool
-	}{{Forget, true, true}, {Forget + time.Second, true, false}, {time.Hour, true, false}, {time.Hour + time.Second, false, false}} {
+	}{
+		{Forget, true, true},
+		{Forget + time.Second, true, false},
+		{time.Hour, true, false},
+		{time.Hour + time.Second, false, false},
+	} {
 		v.Expire(start.Add(after.time))
-		digest, _, _ := v.Digest(1, invented(0, w.chain, start), 0, MaxDigest, nil, nil)
-		if listed, inDigest := v.Get(c.ID) != nil, len(digest) == 2; listed != after.listed || inDigest != after.inDigest {
+		digest, _, _ := v.Digest(1, fakeRecord(0, w.chain, start), 0, MaxDigest, nil, nil)
+		listed := v.Get(c.ID) != nil
+		inDigest := len(digest) == 2 // the local node is always in it
+		if listed != after.listed || inDigest != after.inDigest {
 			t.Errorf("after %s: got listed %t and in the digest %t, want %t and %t",
 				after.time, listed, inDigest, after.listed, after.inDigest)
 		}

@@ -19,24 +19,27 @@ type peerModel struct {
 func TestVersionsNeverGoBack(t *testing.T) {
 	g := newNetwork()
 	writers := make([]*writer, 5)
-	contacts, incarnations := make([][]*Contact, len(writers)), make([][]*Ladder, len(writers))
+	contacts := make([][]*Contact, len(writers))
+	ladders := make([][]*Ladder, len(writers)) // by writer, and then by incarnation from 1
+
+	// Each writer has 12 records in three incarnations. The minimum epoch rises, and every fifth record is a leave.
 	for i := range writers {
 		w := g.writer(i, pki.Server)
 		writers[i] = w
-		incarnations[i] = []*Ladder{nil}
+		ladders[i] = []*Ladder{nil}
 		epoch := uint64(0)
 		for s := range uint64(12) {
 			if s%4 == 0 {
 				if s > 0 {
 					w.nextIncarnation()
 				}
-				incarnations[i] = append(incarnations[i], w.ladder)
+				ladders[i] = append(ladders[i], w.ladder)
 			}
 			epoch += s % 2
 			contacts[i] = append(contacts[i], w.contact(s+1, func(c *Contact) { c.MinEpoch, c.Left = epoch, s%5 == 4 }))
 		}
 	}
-	taken := 0
+	accepted := 0
 	for seed := range uint64(200) {
 		r := seeded(seed)
 		v, model, now := New(pki.ID{}), make([]peerModel, len(writers)), start
@@ -48,58 +51,71 @@ func TestVersionsNeverGoBack(t *testing.T) {
 			i := r.IntN(len(writers))
 			m, id := &model[i], writers[i].id.ID()
 			switch r.IntN(10) {
-			default:
-				b := 1 + r.Uint64N(9)
+			default: // a heartbeat
+				sequence := 1 + r.Uint64N(9)
 				e := v.Get(id)
 				if e == nil {
 					break
 				}
-				beat := Beat{Sequence: b, Link: incarnations[i][e.Incarnation].Link(b)}
+				beat := Beat{Sequence: sequence, Link: ladders[i][e.Incarnation].Link(sequence)}
 				before := e.BeatSequence
 				verdict := v.Advance(now, id, uint16(e.Sequence), beat)
-				if advanced := verdict == Advanced || verdict == Revived || e.BeatSequence > before; advanced != (b > m.beat[e.Incarnation]) {
+				advanced := verdict == Advanced || verdict == Revived || e.BeatSequence > before
+				wantAdvanced := sequence > m.beat[e.Incarnation]
+				if advanced != wantAdvanced {
 					t.Fatalf("seed %d: heartbeat %d of incarnation %d: got verdict %d, which is wrong after heartbeat %d",
-						seed, b, e.Incarnation, verdict, m.beat[e.Incarnation])
+						seed, sequence, e.Incarnation, verdict, m.beat[e.Incarnation])
 				}
-				m.beat[e.Incarnation] = max(b, m.beat[e.Incarnation])
+				m.beat[e.Incarnation] = max(sequence, m.beat[e.Incarnation])
 				if verdict == Revived {
 					v.Revive(now, id)
 				}
-			case 0, 1, 2, 3, 4:
+			case 0, 1, 2, 3, 4: // a member record
 				c := contacts[i][r.IntN(len(contacts[i]))]
 				verdict := v.Judge(now, c)
-				if verdict != Hasty && (verdict == Newer) != m.takes(v.Get(id), c) {
+				// The model has no rate limit, so it says nothing about a Hasty verdict.
+				if verdict != Hasty && (verdict == Newer) != m.accepts(v.Get(id), c) {
 					t.Fatalf("seed %d: record %d of incarnation %d, epoch %d: got verdict %s, which disagrees with model %+v",
 						seed, c.Sequence, c.Incarnation, c.MinEpoch, verdict, *m)
 				}
 				if verdict == Newer {
-					taken++
+					accepted++
 					v.Put(now, c)
-					m.known, m.sequence, m.incarnation, m.minEpoch = true, c.Sequence, c.Incarnation, max(m.minEpoch, c.MinEpoch)
+					m.known = true
+					m.sequence = c.Sequence
+					m.incarnation = c.Incarnation
+					m.minEpoch = max(m.minEpoch, c.MinEpoch)
 				}
 			case 5:
 				v.Drop(id)
 			case 6:
 				v.Expire(now)
 			}
+
+			// After every step, the view agrees with the model.
 			if m.known && v.MinEpochs()[id] != m.minEpoch {
 				t.Fatalf("seed %d: got minimum epoch %d, want that of model %+v", seed, v.MinEpochs()[id], *m)
 			}
-			if e := v.Get(id); e != nil && (e.Sequence != m.sequence || e.BeatSequence != m.beat[e.Incarnation] || e.State == Alive && len(m.beat) == 0) {
+			e := v.Get(id)
+			if e == nil {
+				continue
+			}
+			aliveWithoutHeartbeat := e.State == Alive && len(m.beat) == 0
+			if e.Sequence != m.sequence || e.BeatSequence != m.beat[e.Incarnation] || aliveWithoutHeartbeat {
 				t.Fatalf("seed %d: got record %d, heartbeat %d and state %s, which disagree with model %+v",
 					seed, e.Sequence, e.BeatSequence, e.State, *m)
 			}
 		}
 		checkBounds(t, v)
 	}
-	if taken < 1000 {
-		t.Errorf("%d records were accepted, want at least 1000 for a meaningful test", taken)
+	if accepted < 1000 {
+		t.Errorf("%d records were accepted, want at least 1000 for a meaningful test", accepted)
 	}
 }
 
-// takes reports whether the view should accept c: it is newer than all earlier records, or it repeats the latest record of a
+// accepts reports whether the view should accept c: it is newer than all earlier records, or it repeats the latest record of a
 // peer that was dropped.
-func (m *peerModel) takes(held *Entry, c *Contact) bool {
+func (m *peerModel) accepts(held *Entry, c *Contact) bool {
 	if !m.known {
 		return true
 	}

@@ -12,12 +12,12 @@ func TestSharedProofs(t *testing.T) {
 	alone, shared := w.contact(1), w.contact(1)
 	shared.Share()
 	random := seeded(1)
-	shared.Proved(w.beat(7)) // a genuine heartbeat
-	alone.Proved(w.beat(7))
+	shared.Proved(w.beat(7)) // caches a genuine heartbeat
+	alone.Proved(w.beat(7))  // does nothing, because the record is not shared
 	for range 50 {
-		one, other := New(pki.ID{}), New(pki.ID{})
-		put(t, one, start, alone)
-		put(t, other, start, shared)
+		aloneView, sharedView := New(pki.ID{}), New(pki.ID{})
+		put(t, aloneView, start, alone)
+		put(t, sharedView, start, shared)
 		for sequence := uint64(1); sequence < 40; sequence += 1 + random.Uint64N(3) {
 			b := w.beat(sequence)
 			if random.IntN(3) == 0 {
@@ -26,13 +26,14 @@ func TestSharedProofs(t *testing.T) {
 			if random.IntN(5) == 0 {
 				b = Beat{Sequence: sequence, Link: w.beat(1 + random.Uint64N(40)).Link} // a link from a random position in the same hash chain
 			}
-			want, got := one.Advance(start, alone.ID, uint16(alone.Sequence), b), other.Advance(start, shared.ID, uint16(shared.Sequence), b)
+			want := aloneView.Advance(start, alone.ID, uint16(alone.Sequence), b)
+			got := sharedView.Advance(start, shared.ID, uint16(shared.Sequence), b)
 			if got != want {
 				t.Fatalf("heartbeat %d: got verdict %d with the shared cache, want %d as without it", sequence, got, want)
 			}
 			if want == Revived {
-				one.Revive(start, alone.ID)
-				other.Revive(start, shared.ID)
+				aloneView.Revive(start, alone.ID)
+				sharedView.Revive(start, shared.ID)
 			}
 		}
 	}

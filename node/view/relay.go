@@ -25,7 +25,8 @@ func Paths(addresses []string, relays []Relay) []string {
 	if len(relays) == 0 {
 		return addresses
 	}
-	public := slices.IndexFunc(addresses, func(a string) bool { return IsPublic(a) && a[0] != '[' })
+	isPublicIPv4 := func(a string) bool { return IsPublic(a) && a[0] != '[' } // an IPv6 host is in brackets
+	public := slices.IndexFunc(addresses, isPublicIPv4)
 	var paths, others []string
 	for i, a := range addresses {
 		if i == 0 || i == public {

@@ -29,7 +29,16 @@ func (v *View) Drop(id pki.ID) {
 		v.lost = append(v.lost, e)
 	}
 	v.remove(i)
-	t := tombstone{e.Sequence, e.Incarnation, e.Anchor, e.BeatSequence, e.heartbeats.link, e.book.minEpoch, e.Seen.Sub(e.FirstSeen) >= longLivedAfter}
+	t := tombstone{
+		sequence:    e.Sequence,
+		incarnation: e.Incarnation,
+		anchor:      e.Anchor,
+		beat:        e.BeatSequence,
+		link:        e.heartbeats.link,
+		minEpoch:    e.book.minEpoch,
+		longLived:   e.Seen.Sub(e.FirstSeen) >= longLivedAfter,
+	}
+	// A peer that was dropped before moves to the end of its queue, and stays long-lived if it was.
 	if before, known := v.tombstones[id]; known {
 		q := v.queue(before.longLived)
 		k := slices.Index(*q, id)

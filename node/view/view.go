@@ -65,7 +65,10 @@ func New(self pki.ID) *View {
 
 // Keep sets how long dead peers stay listed; zero means Forget. After Forget, they are left out of
 // digests, because peers that have dropped them would ask for them.
-func (v *View) Keep(dead time.Duration) { v.keep, v.nextExpiry = cmp.Or(dead, Forget), time.Time{} }
+func (v *View) Keep(dead time.Duration) {
+	v.keep = cmp.Or(dead, Forget)
+	v.nextExpiry = time.Time{} // so that the next Expire checks every entry
+}
 
 // Unlist hides a dead or left peer until its state changes, and reports whether it was listed. The
 // record stays until Forget has passed, so that what other nodes still say about the peer is not news.
@@ -81,7 +84,7 @@ func (v *View) Unlist(e *Entry) bool {
 
 // Size sets the limit on server-mode peers, clamped to between MaxServers and MostServers.
 func (v *View) Size(servers int) {
-	if servers <= 0 || !testhook.SmallViews {
+	if servers <= 0 || !testhook.SmallViews { // only tests may go below MaxServers
 		servers = max(servers, MaxServers)
 	}
 	v.size = min(servers, MostServers)
@@ -90,7 +93,8 @@ func (v *View) Size(servers int) {
 // Bound returns the limit on server-mode peers.
 func (v *View) Bound() int { return v.size }
 
-// Lost returns the dead peers that were dropped or unlisted by dead.keep since the last call.
+// Lost returns the dead peers that were dropped, or unlisted because the time set by Keep had passed,
+// since the last call.
 func (v *View) Lost() []*Entry {
 	lost := v.lost
 	v.lost = nil
@@ -112,6 +116,7 @@ func (v *View) Get(id pki.ID) *Entry {
 	return nil
 }
 
+// find returns the index at which id is, or would be, in v.entries, and whether it is there.
 func (v *View) find(id pki.ID) (int, bool) {
 	return Find(v.prefixes, id, func(i int) pki.ID { return v.ids[i] })
 }
@@ -139,6 +144,7 @@ func (v *View) insert(i int, e *Entry) {
 	v.account(e, 1)
 }
 
+// remove deletes the entry at index i without leaving a tombstone.
 func (v *View) remove(i int) {
 	v.account(v.entries[i], -1)
 	v.entries[i].listing.gone = true
@@ -185,7 +191,9 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	case c.Sequence == e.Sequence && c.same(e.Contact):
 		return Same
 	case c.Sequence == e.Sequence:
-		if victim, ok := v.findSlot(c); e.needsSlot(c) && (!ok || victim != nil) {
+		victim, ok := v.findSlot(c)
+		noFreeSlot := !ok || victim != nil
+		if e.needsSlot(c) && noFreeSlot {
 			return Full // a conflicting record never displaces another peer
 		}
 		return Conflict
@@ -204,7 +212,7 @@ func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
 	switch {
 	case c.Left && e.State != Left: // one graceful leave per accepted record is exempt
 		return false
-	case c.Incarnation > e.Incarnation: // no heartbeat can be verified without it, so it may borrow a token
+	case c.Incarnation > e.Incarnation: // a restarted peer may borrow a token, because its heartbeats need c
 		return tokens < 0
 	}
 	return tokens < 1
@@ -219,6 +227,7 @@ func (e *Entry) needsSlot(c *Contact) bool {
 	return e.State != Dead && e.Mode != c.Mode
 }
 
+// classifyUnknown is Judge for a peer that has no entry, but may have a tombstone.
 func (v *View) classifyUnknown(c *Contact) Verdict {
 	t, known := v.tombstones[c.ID]
 	if known && (c.Sequence < t.sequence || c.Incarnation < t.incarnation) {
@@ -238,21 +247,28 @@ func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 		if e.needsSlot(c) {
 			dropped = v.freeSlot(c)
 		}
-		if !c.Left {
+		if !c.Left { // a graceful leave costs no token
 			e.book.budget.spend(now)
 		}
 		v.replace(now, e, c)
 		return e, dropped
 	}
 	dropped = v.freeSlot(c)
-	e = &Entry{Seen: now, FirstSeen: now, Since: now, Instead: !dropped.IsZero(), heartbeats: heartbeats{link: c.Anchor}, book: bookkeeping{budget: budget{recordBurst - 1, now}}}
+	e = &Entry{
+		Seen:       now,
+		FirstSeen:  now,
+		Since:      now,
+		Instead:    !dropped.IsZero(),
+		heartbeats: heartbeats{link: c.Anchor},
+		book:       bookkeeping{budget: budget{recordBurst - 1, now}}, // c has used one token
+	}
 	e.setRecord(c)
 	t, known := v.tombstones[c.ID]
 	if known && t.incarnation == c.Incarnation && t.anchor == c.Anchor {
 		e.BeatSequence, e.heartbeats.link = t.beat, t.link // a replayed heartbeat must not count as new
 	}
 	e.book.minEpoch = max(c.MinEpoch, t.minEpoch)
-	i, _ := v.find(c.ID)
+	i, _ := v.find(c.ID) // searched again, because freeSlot may have shifted the entries
 	v.insert(i, e)
 	v.scheduleExpiry(e)
 	if c.Left {
@@ -277,6 +293,7 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 		e.BeatSequence = 0
 		e.heartbeats.link = c.Anchor
 	}
+	// The new record may have another mode or admission chain, so e is counted anew.
 	v.account(e, -1)
 	e.Instead = false
 	e.setRecord(c)
@@ -285,9 +302,10 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 	switch {
 	case c.Left && e.State != Left:
 		v.setState(e, Left)
-		e.Since, e.Reason = now, ""
+		e.Since = now
+		e.Reason = ""
 		v.trimFallen()
-	case !c.Left && (e.State == Left || e.State == Evicted): // an evicted peer has returned with a valid chain
+	case !c.Left && (e.State == Left || e.State == Evicted): // the peer has rejoined, with a valid chain if it was evicted
 		v.setState(e, Unheard)
 		e.Since = now
 		e.Seen = now
@@ -299,7 +317,8 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 
 // setState changes the state of e and keeps the counts consistent.
 func (v *View) setState(e *Entry, s State) {
-	e.listing.past, e.listing.hidden = false, false
+	e.listing.past = false
+	e.listing.hidden = false
 	if e.State.Fallen() == s.Fallen() {
 		e.State = s
 		return
@@ -309,14 +328,14 @@ func (v *View) setState(e *Entry, s State) {
 	v.account(e, 1)
 }
 
-// account adds e to the counts and the admission tree if by is 1, or removes it if by is -1. It
-// ignores fallen entries.
-func (v *View) account(e *Entry, by int) {
+// account adds e to the counts and the admission tree if delta is 1, or removes it if delta is -1.
+// It ignores fallen entries.
+func (v *View) account(e *Entry, delta int) {
 	switch {
 	case e.State.Fallen():
 	case e.Mode != pki.Server:
-		v.clients += by
-	case by > 0:
+		v.clients += delta
+	case delta > 0:
 		v.servers++
 		v.tree.insert(pathOf(e.Contact), e)
 	default:
@@ -363,7 +382,7 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 		if e.Steps(low, b) == 0 || !e.verifyLink(b) {
 			return Unheld
 		}
-	case b.Sequence == e.BeatSequence && b.Age < e.heartbeats.claimed:
+	case b.Sequence == e.BeatSequence && b.Age < e.heartbeats.claimed: // the same heartbeat, with a lower reported age
 		e.heartbeats.claimed = max(0, b.Age)
 		return Known
 	case b.Sequence <= e.BeatSequence || b.Sequence > LadderLength:
@@ -395,7 +414,7 @@ func (e *Entry) Steps(low uint16, b Beat) uint64 {
 		return 0
 	}
 	steps := b.Sequence - e.BeatSequence
-	if !e.holdsRecord(low) && steps > maxTrialSteps {
+	if !e.holdsRecord(low) && steps > maxTrialSteps { // too costly to try for what may be another hash chain
 		return 0
 	}
 	return steps
@@ -419,7 +438,8 @@ func (v *View) SetLate(now time.Time, id pki.ID, late bool) {
 func (v *View) Convict(now time.Time, id pki.ID, reason string) {
 	e := v.Get(id)
 	v.setState(e, Dead)
-	e.Since, e.Reason = now, reason
+	e.Since = now
+	e.Reason = reason
 	v.scheduleExpiry(e)
 	v.trimFallen()
 }
@@ -427,11 +447,12 @@ func (v *View) Convict(now time.Time, id pki.ID, reason string) {
 // Evict marks a peer evicted. It stays listed for Forget after the last call of Evict.
 func (v *View) Evict(now time.Time, id pki.ID) {
 	e := v.Get(id)
-	fallen := e.State.Fallen()
+	alreadyFallen := e.State.Fallen()
 	v.setState(e, Evicted)
-	e.Since, e.Reason = now, ""
+	e.Since = now
+	e.Reason = ""
 	v.scheduleExpiry(e)
-	if !fallen {
+	if !alreadyFallen {
 		v.trimFallen()
 	}
 }
@@ -447,16 +468,18 @@ func (v *View) Expire(now time.Time) (gone []pki.ID) {
 	if !now.After(v.nextExpiry) {
 		return nil
 	}
-	v.nextExpiry = now.Add(UnheardLife)
+	v.nextExpiry = now.Add(UnheardLife) // the scan lowers it if an entry expires sooner
 	for _, e := range v.entries {
 		end, expires := v.expiry(e)
 		switch {
 		case !expires || !now.After(end):
 			v.scheduleExpiry(e)
 		case e.State == Dead && !e.listing.hidden && v.keep < Forget:
+			// The listing ends early, but the record stays until Forget has passed.
 			v.Unlist(e)
 			v.lost = append(v.lost, e)
 		case e.State == Dead && !e.listing.hidden && !e.listing.past && v.keep > Forget:
+			// The peer stays listed, but digests omit it from now on.
 			e.listing.past = true
 			v.scheduleExpiry(e)
 		default:
@@ -504,6 +527,7 @@ func (v *View) Revive(now time.Time, id pki.ID) (from State, dropped pki.ID, ok 
 		dropped = v.freeSlot(e.Contact)
 	}
 	v.setState(e, Alive)
-	e.Since, e.Reason = now, ""
+	e.Since = now
+	e.Reason = ""
 	return from, dropped, true
 }

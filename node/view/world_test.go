@@ -27,6 +27,7 @@ type testNetwork struct {
 	chain   pki.Chain // of root
 }
 
+// newNetwork returns a network whose founder has admitted one root. Every call returns the same network.
 func newNetwork() testNetwork {
 	founder, root := identity(-1), identity(-2)
 	genesis := testutil.Must(pki.Found(bytes.NewReader(make([]byte, 16)), founder, "test", start))
@@ -41,13 +42,14 @@ func (g testNetwork) admit(by *pki.Identity, chain pki.Chain, key pki.Key, mode 
 
 // A writer produces the member records and heartbeats of one member.
 type writer struct {
-	id     *pki.Identity
-	chain  pki.Chain
-	mode   pki.Mode
-	inc    uint64
-	ladder *Ladder
+	id          *pki.Identity
+	chain       pki.Chain
+	mode        pki.Mode
+	incarnation uint64
+	ladder      *Ladder
 }
 
+// writer returns the writer of identity n, which the root has admitted, in its first incarnation.
 func (g testNetwork) writer(n int, mode pki.Mode) *writer {
 	id := identity(n)
 	w := &writer{id: id, chain: g.admit(g.root, g.chain, id.Key(), mode), mode: mode}
@@ -57,9 +59,9 @@ func (g testNetwork) writer(n int, mode pki.Mode) *writer {
 
 // nextIncarnation starts a new incarnation with a new hash chain.
 func (w *writer) nextIncarnation() {
-	w.inc++
-	seed := fmt.Appendf(nil, "%16x", w.inc)
-	w.ladder = testutil.Must(NewLadder(bytes.NewReader(seed), w.id.ID(), w.inc))
+	w.incarnation++
+	seed := fmt.Appendf(nil, "%16x", w.incarnation)
+	w.ladder = testutil.Must(NewLadder(bytes.NewReader(seed), w.id.ID(), w.incarnation))
 }
 
 // contact returns a member record with the given sequence and changes. Its payload is derived from the changed fields, so
@@ -67,7 +69,7 @@ func (w *writer) nextIncarnation() {
 func (w *writer) contact(sequence uint64, changes ...func(*Contact)) *Contact {
 	c := &Contact{
 		ID: w.id.ID(), Key: w.id.Key(), Name: "n", Mode: w.mode, Sequence: sequence, NotAfter: start.Add(72 * time.Hour).Unix(),
-		Incarnation: w.inc, Anchor: w.ladder.Anchor(), Period: time.Second, Chain: w.chain,
+		Incarnation: w.incarnation, Anchor: w.ladder.Anchor(), Period: time.Second, Chain: w.chain,
 	}
 	for _, change := range changes {
 		change(c)
@@ -76,10 +78,12 @@ func (w *writer) contact(sequence uint64, changes ...func(*Contact)) *Contact {
 	return c
 }
 
+// beat returns the heartbeat with the given sequence number from the writer's current hash chain.
 func (w *writer) beat(sequence uint64) Beat {
 	return Beat{Sequence: sequence, Link: w.ladder.Link(sequence)}
 }
 
+// left is a change for writer.contact that turns the record into a graceful leave.
 func left(c *Contact) { c.Left = true }
 
 // put adds c to the view, and stops the test unless Judge returns Newer.
@@ -92,8 +96,9 @@ func put(t *testing.T, v *View, now time.Time, c *Contact) *Entry {
 	return e
 }
 
-// hear passes a heartbeat to the view and checks the verdict. If that is Revived, it revives the peer.
-func hear(t *testing.T, v *View, now time.Time, c *Contact, b Beat, want BeatVerdict) {
+// expectHeartbeat passes a heartbeat of record c to the view, and stops the test unless the verdict is want. If the verdict
+// is Revived, it also revives the peer.
+func expectHeartbeat(t *testing.T, v *View, now time.Time, c *Contact, b Beat, want BeatVerdict) {
 	t.Helper()
 	got := v.Advance(now, c.ID, uint16(c.Sequence), b)
 	if got != want {
@@ -104,9 +109,9 @@ func hear(t *testing.T, v *View, now time.Time, c *Contact, b Beat, want BeatVer
 	}
 }
 
-// invented returns a fabricated member record, whose ID has no key and whose chain belongs to another member. View checks
-// neither, so tests can create 100,000 records without signing them.
-func invented(n int, chain pki.Chain, now time.Time) *Contact {
+// fakeRecord returns a fabricated member record with sequence 1, whose ID depends only on n. The ID has no key, and the chain
+// belongs to another member. View checks neither, so tests can create 100,000 records without signing them.
+func fakeRecord(n int, chain pki.Chain, now time.Time) *Contact {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(n))
 	id := pki.ID(sha256.Sum256(b[:]))
@@ -116,9 +121,10 @@ func invented(n int, chain pki.Chain, now time.Time) *Contact {
 	}
 }
 
+// seeded returns a deterministic random number generator.
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
-// Advance passes a heartbeat to the entry of a peer.
-func (v *View) Advance(now time.Time, id pki.ID, low uint16, b Beat) BeatVerdict {
-	return v.Get(id).Advance(now, low, b)
+// Advance passes a heartbeat to the entry of a peer. recordSequence is that of the heartbeat's member record.
+func (v *View) Advance(now time.Time, id pki.ID, recordSequence uint16, b Beat) BeatVerdict {
+	return v.Get(id).Advance(now, recordSequence, b)
 }
