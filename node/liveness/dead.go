@@ -24,16 +24,18 @@ type history struct {
 // declareDead marks a suspect dead, records the evidence and notifies the node.
 func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason) {
 	e := s.entry
-	f := j.history(e.ID)
-	f.verdict, f.silent = j.verdictOn(now, s, why), j.SilentSince(e)
-	f.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
-	f.since, f.incarnation = s.since, e.Incarnation
+	hist := j.history(e.ID)
+	hist.verdict = j.verdictOn(now, s, why)
+	hist.silent = j.SilentSince(e)
+	hist.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
+	hist.since = s.since
+	hist.incarnation = e.Incarnation
 	j.detector.Fell(e.ID)
 	text := fmt.Sprintf("%s, no heartbeat for %s", s.describe(why), tenths(e.Age(now)))
 	j.clearSuspicion(e.ID)
 	j.cfg.View.Convict(now, e.ID, why.String())
 	hint := s.hint(why == stale.Stalled)
-	if hint.Stalled {
+	if hint.Stalled { // conclude has already reported a silent server
 		j.report(now, hint)
 	}
 	j.repeat(now, e, hint)
@@ -51,26 +53,30 @@ func (s *suspicion) describe(why stale.Reason) string {
 	return "silent: not responding"
 }
 
+// tenths rounds d to tenths of a second, for messages.
 func tenths(d time.Duration) time.Duration { return d.Round(time.Second / 10) }
 
+// history returns a peer's history, creating it if there is none.
 func (j *Detector) history(id pki.ID) *history {
-	f := j.histories[id]
-	if f == nil {
-		f = &history{}
-		j.histories[id] = f
+	hist := j.histories[id]
+	if hist == nil {
+		hist = &history{}
+		j.histories[id] = hist
 	}
-	return f
+	return hist
 }
 
 // Returns reports whether a newly received heartbeat revives a dead or unheard peer. A heartbeat
 // from before the failure was merely delayed, and does not count.
 func (j *Detector) Returns(now time.Time, e *view.Entry) bool {
 	if limit := j.limitOf(e); limit > 0 && e.Age(now) > limit {
-		return false
+		return false // the heartbeat is already overdue
 	}
-	f := j.histories[e.ID]
-	if e.State != view.Dead || f == nil {
+	hist := j.histories[e.ID]
+	if e.State != view.Dead || hist == nil {
 		return true
 	}
-	return (f.incarnation != e.Incarnation || e.Born().After(f.since.Add(refuteSlack))) && f.past.Returns(now)
+	restarted := hist.incarnation != e.Incarnation
+	producedSince := e.Born().After(hist.since.Add(refuteSlack))
+	return (restarted || producedSince) && hist.past.Returns(now)
 }

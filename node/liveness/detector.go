@@ -31,7 +31,7 @@ const (
 	refuteSlack   = 500 * time.Millisecond // a heartbeat seems younger than it is by its path's latency
 	maxProbing    = 32                     // suspects probed concurrently
 	fewSuspects   = 4                      // more at once point to the failure of a relay
-	relayRecovery = 15 * time.Second       // how long the edges of a restarted relay take to return
+	relayRecovery = 15 * time.Second       // how long the members behind a restarted relay take to return
 	probeSpacing  = time.Second
 	probeSoon     = 500 * time.Millisecond  // probe interval after an answer without progress
 	checkSoon     = 200 * time.Millisecond  // check interval while there are suspects
@@ -88,7 +88,7 @@ type Config struct {
 type Detector struct {
 	Health
 	Recipients func(active []pki.ID) []pki.ID // if set, orders or extends the peers that may receive a report
-	Quiet      time.Duration                  // this node's pace if it is quiet, or 0
+	Quiet      time.Duration                  // the time between this node's routine calls if it is quiet, or 0
 
 	cfg         Config
 	detector    *stale.Detector
@@ -136,6 +136,7 @@ func (j *Detector) Forget(id pki.ID) {
 	delete(j.histories, id)
 }
 
+// latest returns the later of two times.
 func latest(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a

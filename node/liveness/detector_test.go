@@ -7,13 +7,17 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// stops makes the peer fail completely, stalls stops only its heartbeats, and recovers undoes both.
-func (p *peer) stops()  { p.works, p.calls, p.answers = false, false, false }
-func (p *peer) stalls() { p.works = false }
+// stops makes the peer fail completely. Calls to it time out.
+func (p *peer) stops() { p.beats, p.calls, p.answers = false, false, false }
 
-func (p *peer) recovers() { p.works, p.calls, p.answers, p.refuses = true, true, true, false }
+// stalls stops only the peer's heartbeats. It still calls and answers.
+func (p *peer) stalls() { p.beats = false }
 
-// There is a scenario for each row of the state table in the documentation of Detector.
+// recovers makes the peer healthy again.
+func (p *peer) recovers() { p.beats, p.calls, p.answers, p.refuses = true, true, true, false }
+
+// There is a scenario for each row of the state table in the documentation of Detector. In each, p (named p0) is the peer
+// under test, other (p1) is a healthy member, and all peers but p must stay alive.
 func TestStates(t *testing.T) {
 	for name, scenario := range map[string]func(w *world, p, other *peer){
 		"a call to it fails": func(w *world, p, _ *peer) {
@@ -28,7 +32,8 @@ func TestStates(t *testing.T) {
 		"its latest heartbeat is overdue": func(w *world, p, _ *peer) {
 			p.stops()
 			for range 100 {
-				if w.run(100 * time.Millisecond); w.state(p) != "alive" {
+				w.run(100 * time.Millisecond)
+				if w.state(p) != "alive" {
 					break
 				}
 			}
@@ -44,13 +49,13 @@ func TestStates(t *testing.T) {
 			w.expectState(p, "suspect")
 			w.run(50 * time.Millisecond)
 			if !w.did("probe p0") || !w.did("suspect p0") || w.did("suspect p0 to p1") {
-				w.t.Errorf("got actions %v, want a probe and a report to all but the member that suspected it", w.reported)
+				w.t.Errorf("got actions %v, want a probe and a report to all but the member that suspected it", w.actions)
 			}
 		},
 		"two calls failed": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
-			w.run(2*timeout - 400*time.Millisecond)
+			w.run(2*timeout - 400*time.Millisecond) // the call and then a probe, with half the timeout, fail
 			w.expectState(p, "suspect")
 			if !w.did("suspect p0") {
 				w.t.Error("the suspicion was not reported")
@@ -80,7 +85,7 @@ func TestStates(t *testing.T) {
 		"it called this node": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
-			w.run(2*timeout - 400*time.Millisecond)
+			w.run(2*timeout - 400*time.Millisecond) // the call and then a probe, with half the timeout, fail
 			if failures, _ := w.detector.Against(p.id); failures < enough {
 				w.t.Fatalf("got %d failed calls, want at least %d", failures, enough)
 			}
@@ -97,7 +102,7 @@ func TestStates(t *testing.T) {
 		"two calls failed, and nothing of it was heard": func(w *world, p, _ *peer) {
 			p.stops()
 			w.call(p)
-			w.run(1500 * time.Millisecond)
+			w.run(1500 * time.Millisecond) // within the grace period
 			w.expectState(p, "suspect")
 			w.run(3 * time.Second)
 			w.expectState(p, "dead silent")
@@ -132,7 +137,7 @@ func TestStates(t *testing.T) {
 			w.expectNoVerdict()
 		},
 		"a firewall rejects calls to it": func(w *world, p, _ *peer) {
-			p.closed = w.now.Add(-10 * time.Second) // it has made progress since
+			p.closed = w.now.Add(-10 * time.Second) // a connection closed long ago, and the peer has made progress since
 			p.answers, p.refuses = false, true
 			for range 30 {
 				w.call(p)
@@ -147,7 +152,7 @@ func TestStates(t *testing.T) {
 			w.run(8 * time.Second)
 			w.expectState(p, "dead stalled")
 			if !w.did("late p0") || !w.did("suspect p0") {
-				w.t.Errorf("got actions %v, want it marked late and reported first", w.reported)
+				w.t.Errorf("got actions %v, want it marked late and reported first", w.actions)
 			}
 		},
 		"it produces a new heartbeat after its death": func(w *world, p, _ *peer) {
@@ -193,7 +198,8 @@ func TestStates(t *testing.T) {
 func TestFlappingPeerReturnsLater(t *testing.T) {
 	w := newWorld(t, 6)
 	p := w.peers[0]
-	returns := func() (took time.Duration) {
+	// failAndRecover stops the peer until it is declared dead, and returns how long it then takes to be alive again.
+	failAndRecover := func() (took time.Duration) {
 		p.stops()
 		w.call(p)
 		for w.state(p) != "dead silent" {
@@ -205,7 +211,9 @@ func TestFlappingPeerReturnsLater(t *testing.T) {
 		}
 		return took
 	}
-	first, _, third := returns(), returns(), returns()
+	first := failAndRecover()
+	failAndRecover()
+	third := failAndRecover()
 	if first > 2*time.Second || third < 10*time.Second || third > time.Minute {
 		t.Errorf("the peer returned after %s the first time and %s the third, want at most 2s and 10s to 1m", first, third)
 	}
@@ -214,14 +222,16 @@ func TestFlappingPeerReturnsLater(t *testing.T) {
 // Calls to an unreachable or relayed peer can fail while it is healthy, so one late heartbeat must
 // not get it declared dead.
 func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
-	for name, hide := range map[string]func(w *world, e *view.Entry){
+	for name, makeIndirect := range map[string]func(w *world, e *view.Entry){
 		"unreachable": func(w *world, e *view.Entry) { e.Unreachable, e.UnreachedAt = true, w.now.Add(-time.Minute) },
 		"relayed":     func(_ *world, e *view.Entry) { e.Relays = []view.Relay{{Address: "198.51.100.1:1"}} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 5)
 			p := w.peers[0]
-			hide(w, w.view.Get(p.id))
+			makeIndirect(w, w.view.Get(p.id))
+
+			// The peer refuses calls and its heartbeat becomes overdue, but a second later it is still only a suspect.
 			p.stops()
 			p.refuses = true
 			for i := 0; i < 100 && w.state(p) == "alive"; i++ {
@@ -229,15 +239,21 @@ func TestIndirectPeerSurvivesALateHeartbeat(t *testing.T) {
 			}
 			w.run(time.Second)
 			w.expectState(p, "suspect")
+
+			// The late heartbeat clears the suspicion.
 			w.beat(p, 0)
 			w.run(100 * time.Millisecond)
 			w.expectState(p, "alive")
+
+			// Without further heartbeats, the peer is declared dead.
 			w.run(10 * time.Second)
 			w.expectState(p, "dead silent")
 		})
 	}
 }
 
+// Twelve peers behind one relay go silent together, as when the relay restarts. The node probes only a few of them during
+// relayRecovery, and declares all of them dead if they stay silent.
 func TestManyRelayedSuspectsWaitForGossip(t *testing.T) {
 	w := newWorld(t, 40)
 	relayed := w.peers[28:]

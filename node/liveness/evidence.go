@@ -15,6 +15,8 @@ import (
 func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, seen time.Time) {
 	if j.usesThreshold(e) {
 		j.detector.Beat(e.ID, e.Incarnation, e.BeatSequence, e.Born())
+		// An age that spans an outage of this node, or that slow gossip has raised, is no sample of the
+		// usual age.
 		if seen.After(j.outageEnd) && j.slackOf(e) == 0 {
 			j.detector.Completed(e.ID, age)
 		}
@@ -26,7 +28,7 @@ func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, s
 		j.clearSuspicion(e.ID)
 	}
 	if e.State == view.Late && !j.overdue(now, e) {
-		j.late(now, e, false)
+		j.setLate(now, e, false)
 	}
 }
 
@@ -41,10 +43,10 @@ func (j *Detector) clearedByHeartbeat(now time.Time, s *suspicion, e *view.Entry
 	return noEvidence && !j.overdue(now, e)
 }
 
-// Reported handles a member's report that a peer has failed. If named is set, the hint came with a
-// gossip exchange and needs no refutation, because the response carries the latest heartbeats. The
-// work that false reports can cause is rate limited.
-func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, named bool) {
+// Reported handles a member's report that a peer has failed. If inExchange is set, the hint came with a
+// gossip exchange and needs no refutation, because the response carries the latest heartbeats. The work
+// that false reports can cause is rate limited.
+func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, inExchange bool) {
 	if !Monitored(e) || j.Starting(now) {
 		return
 	}
@@ -52,11 +54,12 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, n
 	exited := h.Exited && h.Incarnation == e.Incarnation
 	justSeen := now.Sub(e.Direct.Shown) < probeSpacing
 	justRefuted := s != nil && now.Sub(s.reportedAlive) < refuteTime
-	// A timeout takes longer than these intervals, but a process can exit right after a call.
+	// A reporter needs longer than these intervals to see a timeout, so the sign of life is the newer
+	// evidence. An exit is different, because a process can exit right after a call.
 	recentlyAlive := (justSeen || justRefuted) && !exited
 	running := OneWay(e) || recentlyAlive
 	if running && !h.Stalled && !j.overdue(now, e) {
-		if !named {
+		if !inExchange {
 			j.refute(now, from, e.ID)
 		}
 		return
@@ -73,6 +76,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, n
 	if j.awaitsGossip(now, s) {
 		return
 	}
+	// The sender joins the reporters, which come first in s.members.
 	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
 		s.members = slices.Insert(s.members, s.reporters, from)
 		s.reporters++
@@ -101,7 +105,7 @@ func (j *Detector) SignOfLife(now time.Time, e *view.Entry, called bool) {
 		return // the member's report predates the exit
 	}
 	e.Direct.Shown = now
-	if s == nil || s.failures+s.reporters == 0 {
+	if s == nil || s.failures+s.reporters == 0 { // there is no evidence to refute
 		return
 	}
 	if now.Sub(s.reportedAlive) < probeSpacing {
@@ -126,20 +130,21 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 		return
 	}
 	s.probing = false
-	stuck := j.stuck(now, e, reported)
-	pastThreshold := stuck > 0 || j.overdue(now, e)
+	excessAge := j.stuck(now, e, reported)
+	pastThreshold := excessAge > 0 || j.overdue(now, e)
 	// The peer answered after begun, so this age excludes the time that the answer took to arrive.
 	missedPeriod := j.cfg.Strict || ownAge(begun, e, reported) > e.Period
 	switch {
 	case !Monitored(e):
 		j.clearSuspicion(e.ID)
-	case !pastThreshold || !missedPeriod:
+	case !pastThreshold || !missedPeriod: // the peer is making progress
 		j.clearSuspicion(e.ID)
 		for _, id := range s.members[:min(s.reporters, maxRefutedTo)] {
 			j.refute(now, id, e.ID)
 		}
-	case begun.After(j.outageEnd) && !j.Outdated(now, begun):
-		j.noteStall(now, s, s.stalled && stuck > probeSoon)
+	case begun.After(j.outageEnd) && !j.Outdated(now, begun): // the answer is reliable evidence of a stall
+		proved := s.stalled && excessAge > probeSoon
+		j.noteStall(now, s, proved)
 	}
 }
 
@@ -147,11 +152,12 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
 func (j *Detector) noteStall(now time.Time, s *suspicion, proved bool) {
+	// The suspect answered, so the evidence that it is silent no longer holds.
 	s.failures = 0
 	s.calls = 0
 	s.refused = false
 	s.exited = false
-	j.late(now, s.entry, true)
+	j.setLate(now, s.entry, true)
 	s.answers++
 	if s.answers >= enough || proved {
 		s.since = now
@@ -178,7 +184,7 @@ func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
 		j.probe(now, s)
 		return
 	}
-	s.probed = now
+	s.probed = now // this call serves as the first probe
 	j.noteStall(now, s, false)
 }
 
@@ -188,8 +194,9 @@ func ownAge(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
 	return max(reported.Age, now.Sub(e.Seen))
 }
 
-// stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That
-// threshold is lower than the usual one, because the age includes no gossip delay.
+// stuck returns how far a peer's self-reported heartbeat age exceeds the direct threshold. That threshold
+// is lower than the usual one, because the age includes no gossip delay. The result is negative within the
+// threshold, and 0 if the report cannot be assessed.
 func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Beat) time.Duration {
 	if !Monitored(e) || e.BeatSequence != reported.Sequence || !j.Sees(now) {
 		return 0
@@ -197,7 +204,8 @@ func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Beat) time.
 	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
 }
 
-func (j *Detector) late(now time.Time, e *view.Entry, late bool) {
+// setLate marks a peer late or alive, and notifies the node if that changes its state.
+func (j *Detector) setLate(now time.Time, e *view.Entry, late bool) {
 	if late == (e.State == view.Late) {
 		return
 	}

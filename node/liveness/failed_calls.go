@@ -21,13 +21,14 @@ type Call struct {
 	Hidden bool      // the peer may lack a working relay, so members may be unable to reach it and refute
 }
 
-// Failed records a failed call.
+// Failed records a failed call. If the failure can be trusted, the peer becomes a suspect, and is probed
+// again or declared dead, depending on the evidence.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e := j.cfg.View.Get(c.To)
 	s := j.suspicion(c.To)
-	routine := c.Probe && s == nil
-	requested := c.Probe && s != nil && !c.Begun.Before(s.probed)
-	if requested {
+	routineProbe := c.Probe && s == nil
+	suspectProbe := c.Probe && s != nil && !c.Begun.Before(s.probed)
+	if suspectProbe {
 		s.probing = false
 	}
 	if !Monitored(e) {
@@ -37,14 +38,16 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	if expected || !j.Counts(now, c) {
 		return
 	}
-	// Suspects cause control probes. Without those, a quiet network may send nothing during a routine
-	// probe, such as a ring probe, so silence does not show that this node is cut off.
+	// wasConnected takes silence during a probe as a sign that this node is cut off. That holds only if a
+	// control probe was sent, which only suspects cause. A quiet network may send nothing during a routine
+	// probe, such as a ring probe, so such a probe counts as an ordinary call.
 	otherSuspects := slices.ContainsFunc(j.suspects, func(o *suspicion) bool { return o != s })
-	if !requested && !otherSuspects {
+	if !suspectProbe && !otherSuspects {
 		c.Probe = false
 	}
 	s = j.suspect(now, e)
 	s.calls++
+	// A closed connection indicates an exit, unless the peer has produced a heartbeat since.
 	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {
 		s.exit()
 	}
@@ -54,7 +57,7 @@ func (j *Detector) Failed(now time.Time, c Call) {
 			j.startGrace(now, s, c)
 		}
 		s.refused = true
-		s.failures = enough
+		s.failures = enough // one refusal counts as much as repeated timeouts
 		s.failed = now
 		if !s.exited {
 			j.sendControl(now, s.id) // a refusal is too quick for the control probe that probe schedules
@@ -64,18 +67,19 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		if s.failures == 1 {
 			j.startGrace(now, s, c)
 		}
-		slowProbe := routine && now.Sub(c.Begun) > longProbe
+		slowProbe := routineProbe && now.Sub(c.Begun) > longProbe
 		noRecentFailure := now.Sub(j.lastFailed) > rareFailure
 		if slowProbe && noRecentFailure && !s.indirect && !j.Overloaded() {
 			j.report(now, s.hint(false)) // so that the members' slow probes overlap with this node's second
 		}
-		s.failed, j.lastFailed = now, now
+		s.failed = now
+		j.lastFailed = now
 	}
 	j.conclude(now, s)
 	undecided := j.suspicion(c.To) == s && s.failures < enough
 	failedInstantly := c.Probe && now.Sub(c.Begun) < checkSoon
 	if undecided && !failedInstantly {
-		j.probe(now, s) // if probes fail instantly, Look retries them, to avoid a busy loop
+		j.probe(now, s) // if probes fail instantly, Check retries them, to avoid a busy loop
 	}
 }
 
@@ -104,7 +108,7 @@ func (j *Detector) Closed(now time.Time, id pki.ID) {
 func (s *suspicion) exit() {
 	if !s.exited {
 		s.exited = true
-		s.members = s.members[:s.reporters]
+		s.members = s.members[:s.reporters] // so that the members that this node notified are notified again
 	}
 }
 

@@ -25,8 +25,8 @@ func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
 }
 
-// graceEnd returns when the suspect's grace period ends. Each term prevents false verdicts that
-// TestVerdicts or TestOutcomes in package sim counts.
+// graceEnd returns when the suspect's grace period ends. Each extension below prevents false verdicts,
+// which TestVerdicts or TestOutcomes in package sim counts.
 func (s *suspicion) graceEnd() time.Time {
 	length := refuteTime
 	if s.grace.far {

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
+// The grace period lasts refuteTime, and longer in each situation that delays a refutation.
 func TestGraceEnd(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -18,7 +19,8 @@ func TestGraceEnd(t *testing.T) {
 		{"quiet peer", func(s *suspicion) {
 			s.entry.Interval = time.Minute
 			s.entry.Period = time.Minute
-		}, 62 * time.Second},
+		}, 62 * time.Second}, // refuteTime plus one interval of the peer
+		// Refutations get probeSpacing from when calls arrive again.
 		{"this node is called again", func(s *suspicion) { s.grace.reopened = start.Add(5 * time.Second) }, 6 * time.Second},
 		{"one-way peer", func(s *suspicion) {
 			s.entry.Unreachable = true

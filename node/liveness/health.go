@@ -67,13 +67,13 @@ func (h *Health) Busy(now time.Time) bool { return h.Starting(now) || h.Strained
 // Strained reports whether the driver is running late.
 func (h *Health) Strained() bool { return h.strain > strainAllowed }
 
-// Strains records how late the driver is. A delay long enough to count as a pause is ignored,
-// because a paused process recovers at once.
-func (h *Health) Strains(now time.Time, by time.Duration) {
-	h.overload.noteTurn(now, by)
+// Strains records how late the driver is. The strain is the largest recent delay, and decays over time. A
+// delay long enough to count as a pause is ignored, because a paused process recovers at once.
+func (h *Health) Strains(now time.Time, late time.Duration) {
+	h.overload.noteTurn(now, late)
 	h.strain = time.Duration(float64(h.strain) * math.Exp2(-now.Sub(h.ran).Seconds()/strainHalfLife.Seconds()))
-	if !Overslept(by) {
-		h.strain = max(h.strain, by)
+	if !Overslept(late) {
+		h.strain = max(h.strain, late)
 	}
 }
 
@@ -107,14 +107,15 @@ func (h *Health) wasConnected(now time.Time, c Call) bool {
 	if h.heard.After(c.Begun.Add(heardAfter)) {
 		return true
 	}
-	atOnce := now.Sub(c.Begun) < controlDelay
+	failedInstantly := now.Sub(c.Begun) < controlDelay
 	if c.Probe {
 		if h.failingSince.IsZero() {
 			h.failingSince = now
 		}
-		h.cutOff = h.cutOff || !atOnce || now.Sub(h.failingSince) >= probeSoon
+		// A probe that timed out in silence shows an outage at once. Instant failures must persist.
+		h.cutOff = h.cutOff || !failedInstantly || now.Sub(h.failingSince) >= probeSoon
 	}
-	return atOnce && !h.cutOff
+	return failedInstantly && !h.cutOff
 }
 
 // answered records an answer. It keeps the two peers whose answered calls began most recently.
@@ -126,6 +127,7 @@ func (h *Health) answered(from pki.ID, begun time.Time) {
 	case !begun.Before(a[1].begun):
 		a[1] = answer{from, begun}
 	}
+	// Keep the more recent call first.
 	if a[1].begun.After(a[0].begun) {
 		a[0], a[1] = a[1], a[0]
 	}
@@ -133,7 +135,9 @@ func (h *Health) answered(from pki.ID, begun time.Time) {
 
 // answeredSince reports whether a peer other than except answered a call that began at or after t.
 func (h *Health) answeredSince(t time.Time, except pki.ID) bool {
-	return slices.ContainsFunc(h.answers[:], func(a answer) bool { return !a.from.IsZero() && a.from != except && !a.begun.Before(t) })
+	return slices.ContainsFunc(h.answers[:], func(a answer) bool {
+		return !a.from.IsZero() && a.from != except && !a.begun.Before(t)
+	})
 }
 
 // Overslept reports whether a delay of the driver is long enough to count as a pause.

@@ -14,25 +14,25 @@ func TestNoVerdictDuringLocalProblems(t *testing.T) {
 				for _, p := range w.peers {
 					w.call(p)
 				}
-				w.sleeps(10 * time.Second)
+				w.suspend(10 * time.Second)
 				w.run(time.Second)
 			}
 		},
 		"it was cut off": func(w *world) {
-			w.cut = true
+			w.cutOff = true
 			w.run(time.Minute)
-			w.cut = false
+			w.cutOff = false
 		},
 		"its machine had no network": func(w *world) {
-			w.cut, w.noNetwork = true, true
+			w.cutOff, w.noNetwork = true, true
 			w.run(time.Minute)
-			w.cut, w.noNetwork = false, false
+			w.cutOff, w.noNetwork = false, false
 		},
 		"it was cut off except for brief moments": func(w *world) {
 			for range 20 {
-				w.cut = true
+				w.cutOff = true
 				w.run(2 * time.Second)
-				w.cut = false
+				w.cutOff = false
 				w.run(30 * time.Millisecond)
 			}
 		},
@@ -40,6 +40,7 @@ func TestNoVerdictDuringLocalProblems(t *testing.T) {
 			p := w.peers[0]
 			p.stops()
 			w.call(p)
+			// The driver is late by twice strainAllowed until the call has timed out.
 			for range 11 {
 				w.detector.Strains(w.now, 80*time.Millisecond)
 				w.run(timeout / 10)
@@ -52,16 +53,18 @@ func TestNoVerdictDuringLocalProblems(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 6)
-			w.ring(w.peers[5])
+			w.ring(w.peers[5]) // routine probes, which fail during an outage
 			scenario(w)
 			w.expectNoVerdict()
 			w.run(20 * time.Second)
 			w.expectNoVerdict()
-			for _, reported := range w.reported {
-				if reported[:4] == "dead" {
-					t.Errorf("got the verdict %q, want none", reported)
+			for _, action := range w.actions {
+				if action[:4] == "dead" {
+					t.Errorf("got the verdict %q, want none", action)
 				}
 			}
+
+			// A real failure is still detected.
 			p := w.peers[0]
 			p.stops()
 			w.run(8 * time.Second)
@@ -75,6 +78,7 @@ func TestNoVerdictDuringLocalProblems(t *testing.T) {
 func TestQuietNetworkIsNoOutage(t *testing.T) {
 	for _, suspected := range []bool{false, true} {
 		w := newWorld(t, 6)
+		// Nothing is sent in either direction.
 		w.quiet = true
 		for _, o := range w.peers {
 			o.calls = false
@@ -82,9 +86,10 @@ func TestQuietNetworkIsNoOutage(t *testing.T) {
 		w.run(time.Second)
 		p := w.peers[0]
 		p.stops()
-		w.begin(p, true, timeout)
+		w.begin(p, true, timeout) // a routine probe, which will time out
 		w.run(timeout - controlDelay/2)
-		if suspected { // too late for its control probe to be answered in time
+		if suspected {
+			// Another call fails just before the probe does, too late for the resulting control probe to be answered.
 			w.detector.Failed(w.now, Call{To: p.id, Begun: w.now.Add(-timeout)})
 		}
 		w.run(timeout / 2)
@@ -95,14 +100,16 @@ func TestQuietNetworkIsNoOutage(t *testing.T) {
 	}
 }
 
-// A node that has other suspects sends control probes, so silence during a routine probe shows an outage.
+// A node that has other suspects sends control probes, so silence during a routine probe shows an outage. When the outage
+// ends, the node discards its suspicions.
 func TestSilenceWithSuspectsIsAnOutage(t *testing.T) {
 	w := newWorld(t, 6)
-	earlier, later := w.peers[0], w.now.Add(timeout)
-	w.detector.suspect(w.now, w.view.Get(earlier.id))
+	suspect := w.peers[0]
+	later := w.now.Add(timeout)
+	w.detector.suspect(w.now, w.view.Get(suspect.id))
 	w.detector.Failed(later, Call{To: w.peers[1].id, Begun: w.now, Probe: true})
-	w.detector.Heard(later, w.peers[2].id)
-	w.expectState(earlier, "alive")
+	w.detector.Heard(later, w.peers[2].id) // ends the outage
+	w.expectState(suspect, "alive")
 }
 
 // A node that has just started declares nobody dead, because failures may be due to its own startup or that of the whole
@@ -114,11 +121,12 @@ func TestNoVerdictAtTheStart(t *testing.T) {
 	w.kill(p)
 	w.call(p)
 	w.reportSuspect(w.peers[1], p, true)
-	w.run(settleIn - 1100*time.Millisecond)
+	w.run(settleIn - 1100*time.Millisecond) // until just before the startup ends
 	w.expectState(p, "alive")
 	w.run(5 * time.Second)
 	w.expectState(p, "dead silent")
 
+	// New peers prolong the startup, so two failures are detected only after it.
 	w = startWorld(t, 6)
 	p = w.peers[0]
 	w.run(time.Second)
@@ -138,7 +146,7 @@ func TestNoVerdictAtTheStart(t *testing.T) {
 func TestUncallableNodeWaits(t *testing.T) {
 	for _, callable := range []bool{true, false} {
 		w := startWorld(t, 6)
-		w.gossip = 500 * time.Millisecond
+		w.gossipDelay = 500 * time.Millisecond // slow gossip raises the threshold above the grace period
 		w.run(time.Minute)
 		for _, o := range w.peers {
 			o.calls = callable
@@ -155,7 +163,7 @@ func TestUncallableNodeWaits(t *testing.T) {
 		if dead := w.state(p) == "dead silent"; dead != callable {
 			t.Errorf("callable = %t: the peer is %s, want it dead only if the node is callable", callable, w.state(p))
 		}
-		w.run(bound.Limit + 2*time.Second) // and two more calls
+		w.run(bound.Limit + 2*time.Second) // past the threshold, with time for two more failed calls
 		w.expectState(p, "dead silent")
 	}
 }
@@ -163,17 +171,20 @@ func TestUncallableNodeWaits(t *testing.T) {
 // A process that is paused repeatedly counts as unhealthy. A single long pause does not.
 func TestRepeatedPausesCountAsHalted(t *testing.T) {
 	w := newWorld(t, 2)
+	// From the second pause on, pauses take up more than half of pauseWindow.
 	for i, want := range []bool{false, true, true} {
-		w.sleeps(3 * time.Second)
+		w.suspend(3 * time.Second)
 		if got := w.detector.Halted(w.now); got != want {
 			t.Errorf("after pause %d: Halted = %t, want %t", i+1, got, want)
 		}
 		w.run(time.Second)
 	}
-	if w.run(10 * time.Second); w.detector.Halted(w.now) {
+	w.run(10 * time.Second)
+	if w.detector.Halted(w.now) {
 		t.Error("Halted = true after 10s without a pause")
 	}
-	if w.sleeps(time.Hour); w.detector.Halted(w.now) {
+	w.suspend(time.Hour)
+	if w.detector.Halted(w.now) {
 		t.Error("Halted = true after a single pause")
 	}
 }
@@ -184,8 +195,9 @@ func TestCallsThatFailAtOnce(t *testing.T) {
 		w := newWorld(t, 6)
 		w.noNetwork = true
 		for _, p := range w.peers {
-			p.calls, p.works = callable, callable
+			p.calls, p.beats = callable, callable
 		}
+		// In these 10 s, a tight loop would probe in every 10 ms step, which is 1,000 times.
 		for range 100 {
 			w.call(w.peers[0])
 			w.run(100 * time.Millisecond)

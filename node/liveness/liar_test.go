@@ -15,6 +15,7 @@ import (
 func TestFalseHintsAreRateLimited(t *testing.T) {
 	w := newWorld(t, 40)
 	liar := w.peers[39]
+	// For 60 s, the liar reports all other peers, alternately as silent and as stalled.
 	for i := range 300 {
 		for _, p := range w.peers[:39] {
 			w.reportSuspect(liar, p, i%2 > 0)
@@ -22,7 +23,7 @@ func TestFalseHintsAreRateLimited(t *testing.T) {
 		w.run(200 * time.Millisecond)
 		w.expectNoVerdict()
 	}
-	// Each probe of a suspect causes at most one control probe.
+	// The rate limit bounds the suspicions in 60 s. Each causes a probe and at most one control probe.
 	if most := 2 * (hintBurst + 60*hintRate); w.probes > most || w.probes == 0 {
 		t.Errorf("got %d probes, want 1 to %d", w.probes, most)
 	}
@@ -33,6 +34,8 @@ func TestHintsAboutASlowPeer(t *testing.T) {
 	w := newWorld(t, 6)
 	p, liar := w.peers[0], w.peers[1]
 	p.stalls()
+
+	// The liar reports a stall as soon as the peer is overdue, and the peer recovers 100 ms later.
 	for !w.detector.overdue(w.now, w.view.Get(p.id)) {
 		w.run(10 * time.Millisecond)
 	}
@@ -54,8 +57,9 @@ func TestFalseSignsOfLifeExpireAtThreshold(t *testing.T) {
 	bound, _ := w.detector.Judgement()
 	p.stops()
 	died := w.now
-	w.run(1100 * time.Millisecond)
+	w.run(1100 * time.Millisecond) // a hint is ignored within probeSpacing of a call from the peer
 	w.reportSuspect(w.peers[1], p, false)
+	// The member keeps claiming to reach the peer. The verdict may take the threshold plus a few failed calls.
 	for w.state(p) != "dead silent" {
 		w.detector.SignOfLife(w.now, w.view.Get(p.id), false)
 		w.run(100 * time.Millisecond)
@@ -63,9 +67,11 @@ func TestFalseSignsOfLifeExpireAtThreshold(t *testing.T) {
 			t.Fatalf("the peer is still %s after %s, with a threshold of %s", w.state(p), w.now.Sub(died), bound.Limit)
 		}
 	}
+
+	// The node forwards the claim to aliveFanOut peers, at most once per probeSpacing and only until the threshold.
 	reportedAlive := 0
-	for _, reported := range w.reported {
-		if reported == "refute p0" {
+	for _, action := range w.actions {
+		if action == "refute p0" {
 			reportedAlive++
 		}
 	}
@@ -80,6 +86,8 @@ func TestStateFromReportsIsBounded(t *testing.T) {
 	w := startWorld(t, view.MaxServers)
 	w.run(20 * time.Second)
 	j := w.detector
+
+	// Twenty members keep reporting every peer, and every peer is also reported alive.
 	for range 20 {
 		for i, p := range w.peers {
 			for _, from := range w.peers[:20] {
@@ -87,7 +95,10 @@ func TestStateFromReportsIsBounded(t *testing.T) {
 			}
 			j.SignOfLife(w.now, w.view.Get(p.id), false)
 		}
-		hints, refutations, sightings, named := len(j.outbox.hints), len(j.outbox.refutations), len(j.outbox.sightings), len(j.Named(w.now))
+		hints := len(j.outbox.hints)
+		refutations := len(j.outbox.refutations)
+		sightings := len(j.outbox.sightings)
+		named := len(j.Named(w.now))
 		if hints > MaxHints || refutations > maxRefutations || sightings > maxRefutations || named > maxNamed {
 			t.Fatalf("a limit is exceeded: %d hints, %d refutations and %d sightings are queued, and %d peers are named",
 				hints, refutations, sightings, named)
@@ -99,6 +110,8 @@ func TestStateFromReportsIsBounded(t *testing.T) {
 		}
 		w.run(100 * time.Millisecond)
 	}
+
+	// Dropping the peers discards their state.
 	for _, p := range w.peers {
 		w.Drop(w.now, w.view.Get(p.id))
 	}
@@ -119,7 +132,9 @@ func TestManyPeersFailAtOnce(t *testing.T) {
 		w.call(p)
 	}
 	w.probes = 0
-	if w.run(timeout + 10*time.Millisecond); w.probes > maxProbing+2 || w.probes == 0 {
+	w.run(timeout + 10*time.Millisecond)
+	// The margin of two allows for control probes.
+	if w.probes > maxProbing+2 || w.probes == 0 {
 		t.Errorf("got %d concurrent probes, want 1 to %d", w.probes, maxProbing+2)
 	}
 	for _, p := range failed {
@@ -149,7 +164,7 @@ func TestManyClientsFailAtOnce(t *testing.T) {
 		w.view.Revive(w.now, w.add(fmt.Sprint("c", i), pki.Client).ID)
 	}
 	w.run(2 * time.Second)
-	for _, p := range w.peers[6:] {
+	for _, p := range w.peers[6:] { // the clients
 		p.stops()
 	}
 	w.run(clientDead + 5*time.Second)
@@ -159,7 +174,8 @@ func TestManyClientsFailAtOnce(t *testing.T) {
 	if n := len(w.detector.Named(w.now)); n > 0 {
 		t.Errorf("exchanges name %d dead clients, want 0", n)
 	}
-	if w.detector.Prune(); len(w.detector.histories) > view.MaxFallen {
+	w.detector.Prune()
+	if len(w.detector.histories) > view.MaxFallen {
 		t.Errorf("%d histories are remembered, want at most %d", len(w.detector.histories), view.MaxFallen)
 	}
 }

@@ -18,9 +18,9 @@ const (
 
 	// In a full view, the heartbeats of most peers take a long path, so the threshold applies only
 	// to active peers. The others get at least farLimit.
-	farLimit  = 2 * time.Minute
-	quiet     = 5 * time.Second // an active peer that has not reported for this long is probed
-	turnEvery = time.Second     // interval between round-robin probes
+	farLimit      = 2 * time.Minute
+	activeSilence = 5 * time.Second // an active peer that has not reported for this long is probed
+	turnEvery     = time.Second     // interval between round-robin probes
 
 	// A heartbeat reaches every member within slackRounds exchanges, and one more for every peersPerRound peers.
 	slackRounds   = 6
@@ -54,8 +54,10 @@ func (j *Detector) Relax(now time.Time, interval time.Duration) {
 	if j.slack == 0 {
 		j.nextAges = now
 	}
-	j.relaxed, j.slack = now, interval*time.Duration(slackRounds+len(j.cfg.View.IDs())/peersPerRound)
-	if now.Sub(j.outageEnd) > j.slack { // otherwise, it may have missed a failure
+	rounds := slackRounds + len(j.cfg.View.IDs())/peersPerRound
+	j.relaxed = now
+	j.slack = interval * time.Duration(rounds)
+	if now.Sub(j.outageEnd) > j.slack { // soon after an outage, this node may have missed a failure
 		j.allWell = now
 	}
 }
@@ -63,14 +65,16 @@ func (j *Detector) Relax(now time.Time, interval time.Duration) {
 // Slack returns how much [Detector.Relax] adds to the threshold.
 func (j *Detector) Slack() time.Duration { return j.slack }
 
-// slackOf includes the time that a quiet peer's heartbeat may wait for a call.
+// slackOf returns how much slow gossip adds to a peer's threshold: the slack from Relax, plus the time
+// that a quiet peer's heartbeat may wait for a call.
 func (j *Detector) slackOf(e *view.Entry) time.Duration { return j.slack + 2*e.QuietPace() }
 
-// SilentSince estimates when a dead or unreachable peer failed. An idle network would soon have noticed, however old
-// the peer's latest heartbeat is.
+// SilentSince estimates when a dead or unreachable peer failed. That is usually when it produced its
+// latest heartbeat. Heartbeats travel slowly in an idle network, but a failure soon ends the idle period,
+// so the estimate is no earlier than shortly before the network was last idle.
 func (j *Detector) SilentSince(e *view.Entry) time.Time {
-	if f := j.histories[e.ID]; f != nil && e.State == view.Dead {
-		return latest(e.Born(), f.silent)
+	if hist := j.histories[e.ID]; hist != nil && e.State == view.Dead {
+		return latest(e.Born(), hist.silent)
 	}
 	if j.Quiet > 0 || !e.Server() {
 		return e.Born()
@@ -78,7 +82,8 @@ func (j *Detector) SilentSince(e *view.Entry) time.Time {
 	return latest(e.Born(), j.allWell.Add(-noticedWithin-e.QuietPace()))
 }
 
-// clientLimit scales a limit for a client-mode member if it or this node is quiet.
+// clientLimit scales a limit for a client-mode member if the member or this node is quiet. The limits
+// assume one call per second, so each second becomes one interval between the slower calls.
 func (j *Detector) clientLimit(e *view.Entry, limit time.Duration) time.Duration {
 	if pace := max(e.QuietPace(), j.Quiet); pace > 0 {
 		return time.Duration(limit.Seconds())*pace + e.Period
@@ -108,19 +113,23 @@ func (j *Detector) DirectLimit(e *view.Entry) time.Duration {
 	return 0
 }
 
+// overdue reports whether the age of the peer's latest heartbeat exceeds its threshold, if it has one.
 func (j *Detector) overdue(now time.Time, e *view.Entry) bool {
 	limit := j.limitOf(e)
 	return limit > 0 && e.Age(now) > limit
 }
 
 // Check checks heartbeat ages and probes suspects again. published is when this node produced its
-// latest heartbeat. Look returns the time until the next check if that must be soon, or else 0.
+// latest heartbeat. Check returns the time until the next check if that must be soon, or else 0.
 func (j *Detector) Check(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
 	}
-	if j.slack > 0 && j.Quiet == 0 && now.Sub(j.relaxed) > max(j.bound.Floor-j.bound.Slack, agesEvery) { // the old heartbeats have been replaced
-		j.slack, j.nextAges = 0, now
+	// The slack ends once normal gossip has had time to replace the heartbeats of the idle period.
+	catchUpTime := max(j.bound.Floor-j.bound.Slack, agesEvery)
+	if j.slack > 0 && j.Quiet == 0 && now.Sub(j.relaxed) > catchUpTime {
+		j.slack = 0
+		j.nextAges = now
 	}
 	if len(j.suspects) > 0 || !now.Before(j.nextAges) {
 		j.checkAges(now, published)
@@ -202,7 +211,7 @@ func (j *Detector) pastLimit(now time.Time, e *view.Entry) {
 		j.probe(now, j.suspect(now, e))
 	}
 	if e.Unreachable || j.cfg.Strict {
-		j.late(now, e, true)
+		j.setLate(now, e, true)
 	}
 }
 
@@ -217,7 +226,7 @@ func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	if silence > j.clientLimit(e, clientDead) {
 		return true
 	}
-	j.late(now, e, silence > j.clientLimit(e, clientLate))
+	j.setLate(now, e, silence > j.clientLimit(e, clientLate))
 	return false
 }
 
@@ -230,19 +239,23 @@ func extraPeriod(e *view.Entry) time.Duration {
 	return max(0, e.Period-time.Second)
 }
 
-// probeNext probes one peer of a full view in round-robin order. It considers active peers that
-// have been silent for quiet, and others that have been silent for farLimit. It drops one of the
-// others if the silence lasts twice that long.
+// probeNext probes one peer of a full view in round-robin order. It considers active peers that have been
+// silent for activeSilence, and other peers that have been silent for farLimit. If the chosen peer is not
+// active and has been silent for twice its threshold, it is dropped instead.
 func (j *Detector) probeNext(now time.Time) {
 	var next *view.Entry
 	for _, e := range j.cfg.View.Entries() {
 		wait := farLimit
 		if e.Active {
-			wait = quiet
+			wait = activeSilence
 		}
 		// The age comes first: it rules out most peers, and needs only the entry's first cache line.
-		if Monitored(e) && e.Age(now) >= wait && min(e.Age(now), now.Sub(e.Direct.Met)) >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil &&
-			(next == nil || e.Direct.Met.Before(next.Direct.Met)) {
+		if !Monitored(e) || e.Age(now) < wait {
+			continue
+		}
+		silence := min(e.Age(now), now.Sub(e.Direct.Met))
+		due := silence >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil
+		if due && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}
 	}

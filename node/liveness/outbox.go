@@ -84,7 +84,8 @@ func newOutbox() outbox { return outbox{budget: rate.NewLimiter(hintRate, hintBu
 // allowHint reports whether the rate limit lets another member's hint start a suspicion.
 func (s *outbox) allowHint(now time.Time) bool { return s.budget.AllowN(now, 1) }
 
-func (s *outbox) soon(now time.Time) {
+// scheduleFlush schedules the next batch, unless one is already scheduled.
+func (s *outbox) scheduleFlush(now time.Time) {
 	if s.next.IsZero() {
 		s.next = latest(now.Add(batchDelay), s.last.Add(batchSpacing))
 	}
@@ -93,25 +94,25 @@ func (s *outbox) soon(now time.Time) {
 // report queues a hint that a peer seems to have failed. It queues at most one per hintSpacing
 // unless the kind of failure changes.
 func (j *Detector) report(now time.Time, h Hint) {
-	f := j.history(h.ID)
-	recent := !f.reported.IsZero() && now.Sub(f.reported) < hintSpacing
-	newlyExited := h.Exited && !f.exited
-	repeated := recent && f.stalled == h.Stalled && !newlyExited
+	hist := j.history(h.ID)
+	recent := !hist.reported.IsZero() && now.Sub(hist.reported) < hintSpacing
+	newlyExited := h.Exited && !hist.exited
+	repeated := recent && hist.stalled == h.Stalled && !newlyExited
 	if j.cfg.Silent || len(j.outbox.hints) == MaxHints || repeated {
 		return
 	}
-	f.reported = now
-	f.stalled = h.Stalled
-	f.exited = h.Exited
+	hist.reported = now
+	hist.stalled = h.Stalled
+	hist.exited = h.Exited
 	j.outbox.hints = append(j.outbox.hints, h)
-	j.outbox.soon(now)
+	j.outbox.scheduleFlush(now)
 }
 
 // refute queues a report to the member to that its suspect id is alive.
 func (j *Detector) refute(now time.Time, to, id pki.ID) {
 	if !j.cfg.Silent && to != id && len(j.outbox.refutations) < maxRefutations {
 		j.outbox.refutations = append(j.outbox.refutations, refutation{to, id})
-		j.outbox.soon(now)
+		j.outbox.scheduleFlush(now)
 	}
 }
 
@@ -131,8 +132,9 @@ func (j *Detector) reportAlive(now time.Time, id pki.ID, called bool) {
 	}
 }
 
-// takeSightings removes the sightings that are due. It returns the peers among them that have not
-// answered a call in the meantime.
+// takeSightings removes the sightings that are due, and schedules a flush for the others. It returns the
+// peers of the removed sightings, except those that have answered a call in the meantime: other members
+// can reach them too, and need no report.
 func (j *Detector) takeSightings(now time.Time) (live []pki.ID) {
 	j.outbox.sightings = slices.DeleteFunc(j.outbox.sightings, func(c sighting) bool {
 		if now.Before(c.due) {
@@ -178,26 +180,28 @@ func (j *Detector) flush(now time.Time) {
 		}
 		return !e.State.Fallen() && j.suspicion(h.ID) == nil
 	})
+
+	// Send the sightings and the hints to the first few recipients of a random order.
 	active := slices.Clone(j.cfg.Node.Active())
 	j.cfg.Random.Shuffle(len(active), func(a, b int) { active[a], active[b] = active[b], active[a] })
 	if j.Recipients != nil {
 		active = j.Recipients(active)
 	}
-	suspected, refuted := 0, 0
+	hintsSent, sightingsSent := 0, 0
 	for _, id := range active {
 		if j.suspicion(id) != nil {
 			continue
 		}
-		if len(alive) > 0 && refuted < aliveFanOut {
+		if len(alive) > 0 && sightingsSent < aliveFanOut {
 			j.cfg.Node.Refute(now, id, alive)
-			refuted++
+			sightingsSent++
 		}
-		if suspected == hintFanOut {
+		if hintsSent == hintFanOut {
 			continue
 		}
 		if news := j.newsTo(id, hints); len(news) > 0 {
 			j.cfg.Node.Suspect(now, id, news)
-			suspected++
+			hintsSent++
 		}
 	}
 }
@@ -223,7 +227,8 @@ func (j *Detector) repeat(now time.Time, e *view.Entry, h Hint) {
 		return
 	}
 	v := verdict{h, now.Add(repeatFor)}
-	j.outbox.verdicts = append(slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID }), v)
+	others := slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID })
+	j.outbox.verdicts = append(others, v)
 	if len(j.outbox.verdicts) > view.MaxServers {
 		j.outbox.verdicts = j.outbox.verdicts[1:]
 	}
@@ -253,15 +258,17 @@ func (j *Detector) Named(now time.Time) (hints []Hint) {
 	return hints
 }
 
-// HintsFor returns the hints for the response to a member that sent the hints in said, so that one
+// HintsFor returns the hints for the response to a member that sent the hints in received, so that one
 // call carries news in both directions.
-func (j *Detector) HintsFor(now time.Time, to pki.ID, said []Hint) []Hint {
-	known := said
-	hints := slices.DeleteFunc(append(slices.Clone(j.outbox.hints), j.Named(now)...), func(h Hint) bool {
+func (j *Detector) HintsFor(now time.Time, to pki.ID, received []Hint) []Hint {
+	known := received
+	hints := append(slices.Clone(j.outbox.hints), j.Named(now)...)
+	// Keep one hint per peer, and none about the peers that the member has reported itself.
+	hints = slices.DeleteFunc(hints, func(h Hint) bool {
 		if slices.ContainsFunc(known, func(o Hint) bool { return o.ID == h.ID }) {
 			return true
 		}
-		known = append(known[:len(known):len(known)], h)
+		known = append(known[:len(known):len(known)], h) // copies, so that the caller's slice is not overwritten
 		return false
 	})
 	return j.newsTo(to, hints[:min(len(hints), maxNamed)])

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The score of delays, in which a single pause or two slow answers do not reach overloadBegins.
+// Parameters of the overload score, which is a decaying sum of delays. A single pause or two slow
+// answers do not reach overloadBegins.
 const (
 	overloadHalfLife = 10 * time.Second
 	overloadBegins   = time.Second
@@ -41,20 +42,20 @@ type overload struct {
 	nextProbe time.Time
 }
 
-// add changes the score.
-func (o *overload) add(now time.Time, by time.Duration) {
+// add decays the score to now, adds delta, and updates whether the node is overloaded.
+func (o *overload) add(now time.Time, delta time.Duration) {
 	if o.score > 0 {
 		o.score = time.Duration(float64(o.score) * math.Exp2(-now.Sub(o.scored).Seconds()/overloadHalfLife.Seconds()))
 	}
-	o.score = min(max(o.score+by, 0), overloadAtMost)
+	o.score = min(max(o.score+delta, 0), overloadAtMost)
 	o.scored = now
 	// Two thresholds keep the state from flapping.
 	stillOverloaded := o.active && o.score > overloadEnds
 	o.active = o.score > overloadBegins || stillOverloaded
 }
 
-// noteTurn records how late the driver is. [Detector.Slept] records a pause, which a request may notice
-// before the timer does.
+// noteTurn adds the driver's lateness to the score. It ignores a tolerated delay, and also a pause:
+// [Detector.Slept] records that, because a request may notice a pause before the timer does.
 func (o *overload) noteTurn(now time.Time, late time.Duration) {
 	if late <= strainAllowed || Overslept(late) {
 		late = 0
@@ -77,8 +78,8 @@ func (j *Detector) Overloaded() bool {
 	return j.overload.active && len(j.cfg.View.Entries()) > overloadPeers
 }
 
-// Outdated reports whether an answer is too old to show that its sender makes no progress. Only an
-// overloaded node waits that long.
+// Outdated reports whether the answer to a call that started at begun is too old to show that its sender
+// makes no progress. That applies only while this node is overloaded.
 func (j *Detector) Outdated(now, begun time.Time) bool {
 	return j.Overloaded() && now.Sub(begun) > probeSoon
 }
@@ -95,8 +96,8 @@ func (j *Detector) takeProbeTurn(now time.Time) bool {
 	return true
 }
 
-// allowProbe is takeProbeTurn for a suspect. In an overload, the one that has waited longest is next.
-// One whose process has exited never waits, because a refused connection costs little.
+// allowProbe is takeProbeTurn for a suspect. In an overload, the suspect that has waited longest is next.
+// A suspect whose process has exited never waits, because a refused connection costs little.
 func (j *Detector) allowProbe(now time.Time, s *suspicion) bool {
 	if s.exited || !j.Overloaded() {
 		return true

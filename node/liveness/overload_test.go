@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
-// runLate simulates some seconds in which the driver is late once a second.
-func (w *world) runLate(seconds int, by time.Duration) {
+// runLate simulates some seconds in which the driver is late once a second, by the given delay. A delay that is long enough
+// is also recorded as a pause.
+func (w *world) runLate(seconds int, delay time.Duration) {
 	for range seconds {
 		w.run(time.Second)
-		if w.detector.Strains(w.now, by); Overslept(by) {
+		w.detector.Strains(w.now, delay)
+		if Overslept(delay) {
 			for range 3 { // once for each request that has waited
 				w.detector.Slept(w.now.Add(-overslept-time.Millisecond), w.now)
 			}
@@ -20,7 +22,10 @@ func (w *world) runLate(seconds int, by time.Duration) {
 	}
 }
 
+// Only persistent delays in a view of more than overloadPeers count as an overload. The overload lasts for more than 5 s
+// after the delays stop, and for at most 31 s.
 func TestOverloadBeginsAndEnds(t *testing.T) {
+	// answers records one answer per second, of which one in slowOneIn is slow.
 	answers := func(w *world, seconds, slowOneIn int) {
 		for i := range seconds {
 			w.run(time.Second)
@@ -40,13 +45,16 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := startWorld(t, c.peers)
-			if c.scenario(w); w.detector.Overloaded() != c.want {
+			c.scenario(w)
+			if w.detector.Overloaded() != c.want {
 				t.Fatalf("Overloaded = %t, want %t", !c.want, c.want)
 			}
-			if w.runLate(5, 0); w.detector.Overloaded() != c.want {
+			w.runLate(5, 0)
+			if w.detector.Overloaded() != c.want {
 				t.Error("the overload ended before queued work could drain")
 			}
-			if w.runLate(26, 0); w.detector.Overloaded() {
+			w.runLate(26, 0)
+			if w.detector.Overloaded() {
 				t.Error("the overload outlasts its cause")
 			}
 		})
@@ -57,18 +65,21 @@ func TestOverloadBeginsAndEnds(t *testing.T) {
 func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	const stopped, seconds = 20, 90
 	w := newWorld(t, 2*stopped+1)
-	w.runLate(10, overslept)
+	w.runLate(10, overslept) // overloads the node
 	for _, p := range w.peers[:stopped] {
 		p.stops()
 	}
-	w.reported, w.probes = nil, 0
+	w.actions, w.probes = nil, 0
+
+	// While the overload lasts, p0 reports all other peers once a second.
 	for range seconds {
 		for _, p := range w.peers[1:] {
-			p.calls = false // which would refute the hint at once
+			p.calls = false // a call from the peer would refute the hint at once
 			w.reportSuspect(w.peers[0], p, false)
 		}
 		w.runLate(1, overslept)
 	}
+	// One probe and one control probe are allowed at the start, and then once per overloadSpacing.
 	if most := 2*int(seconds*time.Second/overloadSpacing) + 2; w.probes > most {
 		t.Errorf("%d probes, want at most %d", w.probes, most)
 	}
@@ -77,12 +88,13 @@ func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 			t.Errorf("%s was never probed", p.name)
 		}
 	}
-	for _, what := range w.reported {
+	for _, what := range w.actions {
 		if strings.HasPrefix(what, "suspect") {
 			t.Fatalf("got action %q, want no suspicion reported", what)
 		}
 	}
 
+	// After the overload, exactly the stopped peers are declared dead.
 	for _, p := range w.peers[stopped:] {
 		p.calls = true
 	}
@@ -96,9 +108,10 @@ func TestOverloadedNodeSpreadsNoSuspicion(t *testing.T) {
 	}
 }
 
+// An overloaded node probes a peer whose exit is reported without waiting for a turn, and declares it dead within a second.
 func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
 	w := newWorld(t, 20)
-	for _, p := range w.peers[2:8] { // which keep the node's turns for probes occupied
+	for _, p := range w.peers[2:8] { // these suspects use up the node's turns for probes
 		p.stops()
 	}
 	w.runLate(15, overslept)
@@ -108,24 +121,27 @@ func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
 	w.expectState(w.peers[0], "dead silent")
 }
 
-// When a whole machine was halted, every node's heartbeats resume some seconds after the last pause.
+// When a whole machine is paused repeatedly, all its nodes suspend their heartbeats until some seconds after the last pause.
+// The node must not declare those peers dead.
 func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {
 	w := newWorld(t, 6)
 	for _, p := range w.peers {
-		p.works = false
+		p.beats = false
 	}
 	for range 5 {
-		w.sleeps(4 * time.Second)
+		w.suspend(4 * time.Second)
 		w.run(150 * time.Millisecond)
 	}
+
+	// The peers resume their heartbeats when this node would.
 	for w.detector.Halted(w.now) {
 		w.run(100 * time.Millisecond)
 	}
 	for _, p := range w.peers {
-		p.works = true
+		p.beats = true
 	}
 	w.run(20 * time.Second)
-	if i := slices.IndexFunc(w.reported, func(what string) bool { return strings.HasPrefix(what, "dead") }); i >= 0 {
-		t.Errorf("got the verdict %q, want none", w.reported[i])
+	if i := slices.IndexFunc(w.actions, func(what string) bool { return strings.HasPrefix(what, "dead") }); i >= 0 {
+		t.Errorf("got the verdict %q, want none", w.actions[i])
 	}
 }

@@ -17,11 +17,14 @@ type pauses struct {
 	next     int
 }
 
-// note records a pause that began between ran and due and ended at now, if it may have lasted minPause.
+// note records a pause that ended at now, if it may have lasted minPause. The pause began between ran,
+// when the process last ran, and due, when it should have run next, so the midpoint counts as its start.
 func (h *pauses) note(ran, due, now time.Time) {
-	ran = latest(ran, h.to[(h.next+pausesKept-1)%pausesKept])
+	previousEnd := h.to[(h.next+pausesKept-1)%pausesKept]
+	ran = latest(ran, previousEnd) // pauses must not overlap
 	if now.Sub(ran) >= minPause {
-		h.from[h.next], h.to[h.next] = latest(ran, ran.Add(due.Sub(ran)/2)), now
+		h.from[h.next] = latest(ran, ran.Add(due.Sub(ran)/2))
+		h.to[h.next] = now
 		h.next = (h.next + 1) % pausesKept
 	}
 }

@@ -18,6 +18,8 @@ func TestDelayedMessageProvesNoStall(t *testing.T) {
 	sent := e.Seen
 	reported := view.Beat{Sequence: e.BeatSequence, Age: e.Period / 2}
 
+	// The report arrives a minute late, which makes the peer a suspect. As the answer to a call that began when the
+	// heartbeat was fresh, it clears the suspicion.
 	arrived := sent.Add(time.Minute)
 	w.detector.Met(arrived, e, reported)
 	w.expectState(p, "suspect")
@@ -33,7 +35,7 @@ func TestUnderstatedAgeHidesNoStall(t *testing.T) {
 	e := w.view.Get(p.id)
 	p.stalls()
 	w.run(time.Second)
-	reported := view.Beat{Sequence: e.BeatSequence}
+	reported := view.Beat{Sequence: e.BeatSequence} // claims an age of 0
 
 	later := w.now.Add(time.Minute)
 	w.detector.Met(later, e, reported)
@@ -51,6 +53,8 @@ func TestFullViewKeepsPeerWithLongPeriod(t *testing.T) {
 	e := w.view.Get(w.peers[0].id)
 	e.Active = false
 	e.Period = 5 * farLimit
+
+	// One period later, all other peers have fresh heartbeats, so only this one could be chosen for a probe.
 	later := e.Born().Add(e.Period)
 	for _, other := range w.view.Entries()[1:] {
 		other.Seen = later

@@ -30,6 +30,8 @@ func (j *Detector) Advance(now time.Time) {
 	}
 	j.control = time.Time{}
 	for _, s := range j.suspects {
+		// A pending probe needs a control probe, unless another peer has answered a call since the probe
+		// began, and some peer was heard well into the probe.
 		if s.probing && (!j.answeredSince(s.probed, s.id) || !j.heard.After(s.probed.Add(heardAfter))) {
 			j.sendControl(now, s.id) // one answer shows, for all suspects, that this node is connected
 			j.scheduleControl(now.Add(controlSpacing))
@@ -52,17 +54,21 @@ func (j *Detector) probe(now time.Time, s *suspicion) {
 	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || !j.allowProbe(now, s) {
 		return
 	}
-	s.probing, s.probed = true, now
+	s.probing = true
+	s.probed = now
 	j.cfg.Node.Probe(now, s.entry, s.failures > 0)
 	j.scheduleControl(now.Add(controlDelay))
 }
 
 // awaitsGossip reports whether to wait for a heartbeat instead of probing and reporting a relayed suspect.
-// After a relay's restart, handshakes between all its edges would use up its rate.
+// Many suspects at once suggest that a relay has restarted. If all the members behind it were probed, the
+// handshakes would use up the relay's rate limit.
 func (j *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
-	return len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0 && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
+	relayMayHaveFailed := len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0
+	return relayMayHaveFailed && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
 }
 
+// scheduleControl schedules a control probe for the given time, unless one is due earlier.
 func (j *Detector) scheduleControl(at time.Time) {
 	if j.control.IsZero() || at.Before(j.control) {
 		j.control = at
@@ -81,20 +87,21 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 		j.scheduleControl(next)
 		return
 	}
-	fits := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
-	known := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), fits)
-	if len(known) == 0 {
-		known = lists.Filter(j.cfg.View.Entries(), fits)
+	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
+	// Active peers are preferred, because calling them needs no handshake.
+	candidates := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
+	if len(candidates) == 0 {
+		candidates = lists.Filter(j.cfg.View.Entries(), usable)
 	}
-	if len(known) == 0 {
+	if len(candidates) == 0 {
 		return
 	}
 	j.lastControl = now
-	control := known[j.cfg.Random.IntN(len(known))]
+	target := candidates[j.cfg.Random.IntN(len(candidates))]
 	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {
-		j.cfg.Node.Suspect(now, control.ID, hints)
+		j.cfg.Node.Suspect(now, target.ID, hints)
 	} else {
-		j.cfg.Node.Probe(now, control, false)
+		j.cfg.Node.Probe(now, target, false)
 	}
 }
 
@@ -111,6 +118,8 @@ func (j *Detector) unanswered() (hints []Hint) {
 
 // Heard records an incoming call from a peer.
 func (j *Detector) Heard(now time.Time, from pki.ID) {
+	// After a gap without incoming calls, refutations may have been blocked, so they get more time; see
+	// graceEnd.
 	if now.Sub(j.called) > refuteTime {
 		for _, s := range j.suspects {
 			if s.failures > 0 {
@@ -123,6 +132,7 @@ func (j *Detector) Heard(now time.Time, from pki.ID) {
 	j.SignOfLife(now, j.cfg.View.Get(from), true)
 }
 
+// noteHeard records that a peer was heard, which ends an outage if this node was cut off.
 func (j *Detector) noteHeard(now time.Time) {
 	if j.cutOff { // suspicions formed while this node was cut off are meaningless
 		j.cutOff = false
@@ -145,7 +155,7 @@ func (j *Detector) HeardAnswer(now time.Time, from pki.ID, begun time.Time) {
 
 // Decide re-evaluates the suspects whose verdicts were waiting for an answer from another peer.
 func (j *Detector) Decide(now time.Time) {
-	for i := len(j.suspects) - 1; i >= 0; i-- {
+	for i := len(j.suspects) - 1; i >= 0; i-- { // backward, because conclude can remove suspects
 		if i < len(j.suspects) && j.suspects[i].failures >= enough && Monitored(j.suspects[i].entry) {
 			j.conclude(now, j.suspects[i])
 		}

@@ -25,13 +25,15 @@ type suspicion struct {
 	reportedAlive time.Time // when it was last reported alive to others
 	probed        time.Time
 	probing       bool
-	reporters     int
+	reporters     int      // number of members that reported it
 	members       []pki.ID // the reporters, followed by the members that this node notified
 }
 
 // gone reports whether the evidence is enough for a verdict without a grace period.
 func (s *suspicion) gone() bool { return s.refused && s.exited }
 
+// find returns the index at which a peer's suspicion is, or would be, in j.suspects, and whether it is
+// there.
 func (j *Detector) find(id pki.ID) (int, bool) {
 	return slices.BinarySearchFunc(j.suspects, id, func(s *suspicion, id pki.ID) int { return s.id.Compare(id) })
 }

@@ -33,11 +33,11 @@ type Verdict struct {
 
 // Verdict returns the evidence against a dead peer, or nil if the peer is not dead.
 func (j *Detector) Verdict(e *view.Entry) *Verdict {
-	f := j.histories[e.ID]
-	if f == nil || e.State != view.Dead {
+	hist := j.histories[e.ID]
+	if hist == nil || e.State != view.Dead {
 		return nil
 	}
-	v := f.verdict
+	v := hist.verdict
 	return &v
 }
 
@@ -53,10 +53,11 @@ func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verd
 	}
 	switch {
 	case why == stale.Stalled:
-		v.Cause, v.Limit = CauseStalled, j.Limit(e)
+		v.Cause = CauseStalled
+		v.Limit = j.Limit(e)
 	case s.gone():
 		v.Cause = CauseExited
-	case !j.unrefuted(now, s):
+	case !j.unrefuted(now, s): // the heartbeat age ended the grace period early
 		v.Cause = CauseOverdue
 	case s.refused:
 		v.Cause = CauseRefused

@@ -18,7 +18,7 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 	} {
 		t.Run(string(cause), func(t *testing.T) {
 			w := startWorld(t, 6)
-			w.gossip = 500 * time.Millisecond // slow gossip raises the threshold above the grace period
+			w.gossipDelay = 500 * time.Millisecond // slow gossip raises the threshold above the grace period
 			w.run(time.Minute)
 			p := w.peers[0]
 			e := w.view.Get(p.id)
@@ -29,10 +29,14 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 				t.Fatalf("no verdict; the peer is %s", w.state(p))
 			}
 			byAge := cause == CauseOverdue || cause == CauseStalled
-			if v.Cause != cause || !v.At.Equal(e.Since) || v.Age < e.Age(v.At) || v.Limit == 0 || v.Own == 0 ||
-				byAge && v.Age <= v.Limit || (v.Failures == 0) != (cause == CauseStalled) {
+			wrongFigures := !v.At.Equal(e.Since) || v.Age < e.Age(v.At) || v.Limit == 0 || v.Own == 0
+			wrongAge := byAge && v.Age <= v.Limit
+			wrongFailures := (v.Failures == 0) != (cause == CauseStalled) // only a stalled peer has no failed calls
+			if v.Cause != cause || wrongFigures || wrongAge || wrongFailures {
 				t.Errorf("got %+v for a peer that is dead since %s", v, e.Since)
 			}
+
+			// The verdict is gone once the peer is back.
 			p.recovers()
 			w.run(15 * time.Second)
 			if v := w.detector.Verdict(e); v != nil {
@@ -42,11 +46,12 @@ func TestVerdictKeepsEvidence(t *testing.T) {
 	}
 }
 
+// A client-mode member that stops calling is declared dead after clientDead, with the cause CauseNoCalls.
 func TestVerdictOnClient(t *testing.T) {
 	w := newWorld(t, 3)
 	e := w.add("client", pki.Client)
 	w.run(5 * time.Second)
-	w.peers[3].stops()
+	w.peers[3].stops() // the client
 	w.run(time.Minute)
 	if v := w.detector.Verdict(e); v == nil || v.Cause != CauseNoCalls || v.Limit != clientDead || v.Age <= v.Limit {
 		t.Errorf("got verdict %+v, want CauseNoCalls with an age above clientDead", v)
@@ -60,7 +65,7 @@ func TestOnlyPeerRefuses(t *testing.T) {
 	p.stops()
 	p.refuses = true
 	w.call(p)
-	w.run(2 * time.Second)
+	w.run(2 * time.Second) // within the grace period
 	w.expectState(p, "suspect")
 	w.run(time.Second)
 	w.expectState(p, "dead silent")

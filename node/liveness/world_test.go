@@ -21,20 +21,20 @@ const (
 
 // A world is one Detector with simulated peers. Nothing sleeps: time is a variable, and future events wait in a list.
 type world struct {
-	t         *testing.T
-	now       time.Time
-	view      *view.View
-	detector  *Detector
-	peers     []*peer
-	later     []event
-	gossip    time.Duration // step by which the delays of gossiped heartbeats vary
-	cut       bool          // the node can neither send nor receive
-	quiet     bool          // the node makes no exchanges
-	noNetwork bool          // every call fails instantly, as on a host without a network
-	reported  []string      // the detector's actions, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
-	probes    int
-	turn      int // selects the next peer to exchange with
-	nextCheck time.Time
+	t           *testing.T
+	now         time.Time
+	view        *view.View
+	detector    *Detector
+	peers       []*peer
+	later       []event
+	gossipDelay time.Duration // gossiped heartbeats are delayed by 0 to 9 times this
+	cutOff      bool          // the node can neither send nor receive
+	quiet       bool          // the node makes no exchanges
+	noNetwork   bool          // every call fails instantly, as on a host without a network
+	actions     []string      // the detector's actions, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
+	probes      int
+	turn        int // selects the next peer to exchange with
+	nextCheck   time.Time
 }
 
 type event struct {
@@ -42,13 +42,13 @@ type event struct {
 	do func()
 }
 
-// A peer is a simulated member. A healthy one works, calls and answers.
+// A peer is a simulated member. A healthy one produces heartbeats, calls the node and answers its calls.
 type peer struct {
 	name             string
 	id               pki.ID
 	ladder           *view.Ladder
 	sequence         uint64
-	works            bool // it produces heartbeats, which reach the node by gossip
+	beats            bool // it produces heartbeats, which reach the node by gossip
 	calls            bool // it calls the node once a second
 	answers, refuses bool
 	closed           time.Time // when its host closed its connections
@@ -59,14 +59,14 @@ func newWorld(t *testing.T, peers int) *world {
 	t.Helper()
 	w := startWorld(t, peers)
 	w.run(time.Minute)
-	w.reported, w.probes = nil, 0
+	w.actions, w.probes = nil, 0
 	return w
 }
 
-// startWorld returns a node that has just started.
+// startWorld returns a node that has just started, with the given number of healthy active peers, named p0, p1 and so on.
 func startWorld(t *testing.T, peers int) *world {
 	t.Helper()
-	w := &world{t: t, now: start, nextCheck: start, gossip: 150 * time.Millisecond, view: view.New(pki.ID{0xff})}
+	w := &world{t: t, now: start, nextCheck: start, gossipDelay: 150 * time.Millisecond, view: view.New(pki.ID{0xff})}
 	w.detector = New(Config{Self: pki.ID{0xff}, View: w.view, Node: w, Random: rand.New(rand.NewPCG(1, 1)), Period: time.Second}, start)
 	for i := range peers {
 		w.add(fmt.Sprint("p", i), pki.Server).Active = true
@@ -92,34 +92,38 @@ func (w *world) ring(p *peer) {
 	w.after(time.Second, func() { w.ring(p) })
 }
 
+// add adds a healthy peer to the world and to the view, where it is unheard until its first heartbeat.
 func (w *world) add(name string, mode pki.Mode) *view.Entry {
-	p := &peer{name: name, id: pki.ID{1}, works: true, calls: true, answers: true}
+	p := &peer{name: name, id: pki.ID{1}, beats: true, calls: true, answers: true}
 	binary.BigEndian.PutUint32(p.id[1:], uint32(len(w.peers)))
 	random := rand.NewChaCha8(p.id)
 	ladder, err := view.NewLadder(random, p.id, 1)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	p.ladder, w.peers = ladder, append(w.peers, p)
+	p.ladder = ladder
+	w.peers = append(w.peers, p)
 	e, _ := w.view.Put(w.now, &view.Contact{
 		ID: p.id, Name: name, Mode: mode, Sequence: 1, Incarnation: 1, Anchor: ladder.Anchor(), Period: time.Second,
 		NotAfter: start.Add(24 * time.Hour).Unix(),
 	})
-	w.after(time.Duration(len(w.peers)%10)*100*time.Millisecond, func() { w.lives(p) })
+	// The peers tick at different tenths of a second.
+	w.after(time.Duration(len(w.peers)%10)*100*time.Millisecond, func() { w.tick(p) })
 	return e
 }
 
+// after schedules do to run when d has passed.
 func (w *world) after(d time.Duration, do func()) { w.later = append(w.later, event{w.now.Add(d), do}) }
 
-// lives runs a peer's heartbeat and its call to the node, once a second.
-func (w *world) lives(p *peer) {
-	if p.works {
-		w.beat(p, time.Duration(p.sequence*7%10)*w.gossip)
+// tick runs a peer's heartbeat and its call to the node, once a second.
+func (w *world) tick(p *peer) {
+	if p.beats {
+		w.beat(p, time.Duration(p.sequence*7%10)*w.gossipDelay)
 	}
-	if p.calls && !w.cut {
+	if p.calls && !w.cutOff {
 		w.detector.Heard(w.now, p.id)
 	}
-	w.after(time.Second, func() { w.lives(p) })
+	w.after(time.Second, func() { w.tick(p) })
 }
 
 // beat produces a peer's next heartbeat, which reaches the node after age.
@@ -132,14 +136,15 @@ func (w *world) beat(p *peer, age time.Duration) {
 // hear handles a heartbeat as a node does.
 func (w *world) hear(p *peer, b view.Beat, age time.Duration) {
 	e := w.view.Get(p.id)
-	if e == nil || w.cut {
+	if e == nil || w.cutOff {
 		return
 	}
 	b.Age = age
-	before, seen := e.Completed(w.now), e.Seen
+	previousAge := e.Completed(w.now)
+	previousSeen := e.Seen
 	switch e.Advance(w.now, 1, b) {
 	case view.Advanced:
-		w.detector.Progressed(w.now, e, before, seen)
+		w.detector.Progressed(w.now, e, previousAge, previousSeen)
 	case view.Revived:
 		if w.detector.Returns(w.now, e) {
 			w.view.Revive(w.now, p.id)
@@ -154,7 +159,7 @@ func (w *world) hear(p *peer, b view.Beat, age time.Duration) {
 func (w *world) run(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(10 * time.Millisecond)
-		for {
+		for { // run the events that are due, including those that they schedule
 			i := slices.IndexFunc(w.later, func(e event) bool { return !e.at.After(w.now) })
 			if i < 0 {
 				break
@@ -184,18 +189,18 @@ func (w *world) call(p *peer) { w.begin(p, false, timeout) }
 func (w *world) begin(p *peer, probe bool, wait time.Duration) {
 	begun := w.now
 	fails := func() {
-		w.detector.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cut, Closed: p.closed})
+		w.detector.Failed(w.now, Call{To: p.id, Begun: begun, Probe: probe, Refused: p.refuses && !w.cutOff, Closed: p.closed})
 	}
 	switch {
 	case w.noNetwork:
 		w.after(time.Millisecond, fails)
-	case w.cut || !p.answers && !p.refuses:
+	case w.cutOff || (!p.answers && !p.refuses):
 		w.after(wait, fails)
 	case p.refuses:
 		w.after(roundTrip, fails)
 	default:
 		w.after(roundTrip, func() {
-			if w.cut {
+			if w.cutOff {
 				w.after(wait-roundTrip, fails)
 			} else {
 				w.answer(p, begun)
@@ -204,8 +209,8 @@ func (w *world) begin(p *peer, probe bool, wait time.Duration) {
 	}
 }
 
-// sleeps suspends the node for d. Events that become due wait until it resumes.
-func (w *world) sleeps(d time.Duration) {
+// suspend pauses the node for d. Events that become due wait until it resumes.
+func (w *world) suspend(d time.Duration) {
 	since := w.now
 	w.now = w.now.Add(d)
 	w.detector.Slept(since, w.now)
@@ -233,19 +238,20 @@ func (w *world) kill(p *peer) {
 	p.refuses, p.closed = true, w.now
 }
 
-// reportExit makes a member report that a peer's process has exited.
-func (w *world) reportExit(from, of *peer) {
-	e := w.view.Get(of.id)
+// reportExit makes the member from report that the process of suspect has exited.
+func (w *world) reportExit(from, suspect *peer) {
+	e := w.view.Get(suspect.id)
 	h := HintOf(e, false)
 	h.Exited = true
 	w.detector.Reported(w.now, from.id, e, h, false)
 }
 
-// reportSuspect makes a member report that it suspects a peer.
-func (w *world) reportSuspect(from, of *peer, stalled bool) {
-	w.detector.Reported(w.now, from.id, w.view.Get(of.id), HintOf(w.view.Get(of.id), stalled), false)
+// reportSuspect makes the member from report that suspect is stalled or, if stalled is false, silent.
+func (w *world) reportSuspect(from, suspect *peer, stalled bool) {
+	w.detector.Reported(w.now, from.id, w.view.Get(suspect.id), HintOf(w.view.Get(suspect.id), stalled), false)
 }
 
+// name returns the name of the peer with the given ID, or "another" if there is none.
 func (w *world) name(id pki.ID) string {
 	if i := slices.IndexFunc(w.peers, func(p *peer) bool { return p.id == id }); i >= 0 {
 		return w.peers[i].name
@@ -276,7 +282,7 @@ func (w *world) expectState(p *peer, state string) {
 }
 
 // did reports whether the detector has taken the given action.
-func (w *world) did(what string) bool { return slices.Contains(w.reported, what) }
+func (w *world) did(what string) bool { return slices.Contains(w.actions, what) }
 
 // expectNoVerdict fails the test if any peer is late or dead.
 func (w *world) expectNoVerdict() {
@@ -301,7 +307,7 @@ func (w *world) Active() (ids []pki.ID) {
 
 func (w *world) Probe(_ time.Time, e *view.Entry, failed bool) {
 	w.probes++
-	w.reported = append(w.reported, "probe "+e.Name)
+	w.actions = append(w.actions, "probe "+e.Name)
 	wait := timeout
 	if failed {
 		wait /= 2
@@ -318,7 +324,7 @@ func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 		w.t.Errorf("got %d hints in one message, want at most %d", len(hints), MaxHints)
 	}
 	for _, h := range hints {
-		w.reported = append(w.reported, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
+		w.actions = append(w.actions, "suspect "+w.name(h.ID), fmt.Sprintf("suspect %s to %s", w.name(h.ID), w.name(to)))
 	}
 	for _, p := range w.peers {
 		if p.id == to {
@@ -329,7 +335,7 @@ func (w *world) Suspect(_ time.Time, to pki.ID, hints []Hint) {
 
 func (w *world) Refute(_ time.Time, to pki.ID, live []pki.ID) {
 	for _, id := range live {
-		w.reported = append(w.reported, "refute "+w.name(id), fmt.Sprintf("refute %s to %s", w.name(id), w.name(to)))
+		w.actions = append(w.actions, "refute "+w.name(id), fmt.Sprintf("refute %s to %s", w.name(id), w.name(to)))
 	}
 }
 
@@ -339,5 +345,5 @@ func (w *world) Drop(_ time.Time, e *view.Entry) {
 }
 
 func (w *world) Judged(_ time.Time, e *view.Entry, _ string) {
-	w.reported = append(w.reported, e.State.String()+" "+e.Name)
+	w.actions = append(w.actions, e.State.String()+" "+e.Name)
 }

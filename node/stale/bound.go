@@ -26,6 +26,8 @@ type Age struct {
 	Suspect bool          // also past Own times the tolerance factor, so it should be probed
 }
 
+// allowed returns the age that the node may reach: its typical interval times the tolerance factor
+// stretch, plus its slack.
 func (a *Age) allowed(stretch float64) time.Duration {
 	return round(float64(a.Own)*stretch + float64(a.Slack))
 }
@@ -45,8 +47,10 @@ type Bound struct {
 // holds the local node and the peers to which the threshold applies, in any order.
 func (d *Detector) Limit(ages []Age) Bound {
 	if d.cfg.Strict {
-		return d.plain(ages)
+		return d.basicLimit(ages)
 	}
+
+	// The floor is the median of the allowed ages, but at least the configured minimum.
 	d.paces = d.paces[:0]
 	b := Bound{Stretch: d.tolerance(), Floor: d.cfg.Least}
 	for i := range ages {
@@ -59,11 +63,13 @@ func (d *Detector) Limit(ages []Age) Bound {
 	if len(ages) > 0 {
 		b.Floor = max(b.Floor, nth(d.paces, len(d.paces)/2))
 	}
-	list, cutoff := d.trust(ages, b.Floor)
-	b.N = list.n
-	b.Mean = round(list.mean)
-	b.StdDev = round(list.deviation())
-	b.Limit = max(b.Floor, round(list.limit()))
+
+	// The threshold comes from the trusted ages alone.
+	trusted, cutoff := d.trust(ages, b.Floor)
+	b.N = trusted.n
+	b.Mean = round(trusted.mean)
+	b.StdDev = round(trusted.deviation())
+	b.Limit = max(b.Floor, round(trusted.limit()))
 	for i := range ages {
 		a := &ages[i]
 		a.Trusted = a.Age <= cutoff
@@ -73,16 +79,17 @@ func (d *Detector) Limit(ages []Age) Bound {
 	return b
 }
 
-// plain applies the basic rule: the mean of all ages plus two standard deviations.
-func (d *Detector) plain(ages []Age) Bound {
-	var list moments
+// basicLimit applies the basic rule: the mean of all ages plus two standard deviations.
+func (d *Detector) basicLimit(ages []Age) Bound {
+	var all moments
 	for i := range ages {
-		list.add(ages[i].Age)
+		all.add(ages[i].Age)
 	}
-	b := Bound{Limit: round(list.limit()), Mean: round(list.mean), StdDev: round(list.deviation()), N: list.n}
+	b := Bound{Limit: round(all.limit()), Mean: round(all.mean), StdDev: round(all.deviation()), N: all.n}
 	for i := range ages {
 		a := &ages[i]
-		a.Own, a.Trusted = d.Own(a.ID, a.Period), true
+		a.Own = d.Own(a.ID, a.Period)
+		a.Trusted = true
 		a.Late = a.Age > b.Limit
 		a.Suspect = a.Late
 	}
@@ -93,27 +100,28 @@ func (d *Detector) plain(ages []Age) Bound {
 // cutoff. It takes all ages up to floor, and then each next older one while that is within the
 // threshold of those before it. The threshold therefore follows a general slowdown, but excludes
 // dead peers however many there are.
-func (d *Detector) trust(ages []Age, floor time.Duration) (list moments, cutoff time.Duration) {
-	cutoff, d.outside = floor, d.outside[:0]
+func (d *Detector) trust(ages []Age, floor time.Duration) (trusted moments, cutoff time.Duration) {
+	cutoff = floor
+	d.outside = d.outside[:0] // the ages above the floor
 	for i := range ages {
 		if ages[i].Age <= floor {
-			list.add(ages[i].Age)
+			trusted.add(ages[i].Age)
 		} else {
 			d.outside = append(d.outside, ages[i].Age)
 		}
 	}
-	if list.n == 0 {
-		return list, cutoff
+	if trusted.n == 0 {
+		return trusted, cutoff
 	}
 	slices.Sort(d.outside)
 	for _, age := range d.outside {
-		if age > round(list.limit()) {
+		if age > round(trusted.limit()) {
 			break
 		}
-		list.add(age)
+		trusted.add(age)
 		cutoff = age
 	}
-	return list, cutoff
+	return trusted, cutoff
 }
 
 // moments accumulates a mean and variance in a numerically stable way (Welford 1962).
@@ -130,6 +138,7 @@ func (m *moments) add(age time.Duration) {
 	m.squares += d * (float64(age) - m.mean)
 }
 
+// deviation returns the population standard deviation, or 0 if there are no ages.
 func (m *moments) deviation() float64 {
 	if m.n == 0 {
 		return 0
@@ -137,6 +146,7 @@ func (m *moments) deviation() float64 {
 	return math.Sqrt(m.squares / float64(m.n))
 }
 
+// limit returns the mean plus two standard deviations, in nanoseconds.
 func (m *moments) limit() float64 { return m.mean + deviations*m.deviation() }
 
 // round converts ns to the nearest Duration, so that an age exactly at the threshold does not
@@ -148,7 +158,8 @@ func round(ns float64) time.Duration {
 	return time.Duration(math.Round(ns))
 }
 
-func times(d time.Duration, by float64) time.Duration { return round(float64(d) * by) }
+// times returns d multiplied by factor. It saturates on overflow.
+func times(d time.Duration, factor float64) time.Duration { return round(float64(d) * factor) }
 
 // nth returns the k-th smallest element, counting from 0. It reorders s (Hoare's quickselect).
 func nth[T cmp.Ordered](s []T, k int) T {

@@ -19,6 +19,7 @@ type common struct {
 	changed bool
 }
 
+// addSample records a sample, replacing the oldest if the ring is full.
 func (c *common) addSample(age time.Duration) {
 	c.ages[c.next] = age
 	c.next = (c.next + 1) % commonSamples
@@ -29,7 +30,7 @@ func (c *common) addSample(age time.Duration) {
 // median returns the common interval. It is computed on demand, because most peers have their own.
 func (c *common) median() time.Duration {
 	if c.changed && c.count >= commonSamples/2 {
-		ages := c.ages
+		ages := c.ages // a copy, because nth reorders it
 		c.pace = nth(ages[:c.count], c.count/2)
 	}
 	c.changed = false

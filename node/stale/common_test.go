@@ -12,6 +12,7 @@ import (
 func TestCommonPace(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	newcomer := pki.ID{0xff}
+	// expectPace checks the newcomer's pace, given the interval that it declares.
 	expectPace := func(declared, want time.Duration) {
 		t.Helper()
 		if got := d.Own(newcomer, declared); got != want {
@@ -23,7 +24,7 @@ func TestCommonPace(t *testing.T) {
 	}
 	expectPace(time.Second, time.Second) // too few samples for a common pace
 	d.Completed(pki.ID{0xfe}, 4*time.Second)
-	expectPace(time.Second, 4*time.Second)
+	expectPace(time.Second, 4*time.Second) // the ring is half full
 	expectPace(0, 4*time.Second)
 	expectPace(time.Minute, time.Minute)
 	for i := range commonSamples {
@@ -37,6 +38,6 @@ func TestCommonPace(t *testing.T) {
 	for range commonSamples/2 - 1 {
 		d.Completed(pki.ID{1}, time.Hour) // outliers, fewer than half of the samples
 	}
-	d.Forget(newcomer)
+	d.Forget(newcomer) // so that the common pace applies again
 	expectPace(time.Second, 2*time.Second)
 }

@@ -66,7 +66,8 @@ func NewDetector(cfg Config) *Detector {
 func (d *Detector) Completed(id pki.ID, age time.Duration) {
 	at := d.track(id)
 	p := d.peers[at]
-	p.addSample(age, max(minShare, maxRatios/len(d.peers)))
+	quota := max(minShare, maxRatios/len(d.peers))
+	p.addSample(age, quota)
 	d.ages.note(at, &p.ratios)
 	d.common.addSample(age)
 }
@@ -84,7 +85,8 @@ func (d *Detector) track(id pki.ID) int {
 		at = len(d.peers)
 		d.index[id] = at
 		d.peers = append(d.peers, d.alloc(id))
-		d.ages.peaks, d.direct.peaks = append(d.ages.peaks, peak{}), append(d.direct.peaks, peak{})
+		d.ages.peaks = append(d.ages.peaks, peak{})
+		d.direct.peaks = append(d.direct.peaks, peak{})
 	}
 	return at
 }
@@ -110,6 +112,7 @@ func (d *Detector) Forget(id pki.ID) {
 	if !known {
 		return
 	}
+	// The last peer moves into the forgotten peer's position, here and in both pools.
 	last := len(d.peers) - 1
 	d.ages.forget(at)
 	d.direct.forget(at)
@@ -162,18 +165,19 @@ type peak struct {
 // note updates the peak of the peer at index at. Usually top is unaffected, so nothing needs to be
 // recomputed.
 func (l *pool) note(at int, s *ratios) {
-	was := l.peaks[at]
-	is := peak{s.top, int32(len(s.list))} //nolint:gosec // at most maxRatios
-	l.peaks[at] = is
-	if was.count == 0 && is.count > 0 {
+	before := l.peaks[at]
+	after := peak{s.top, int32(len(s.list))} //nolint:gosec // at most maxRatios
+	l.peaks[at] = after
+	if before.count == 0 && after.count > 0 {
 		l.peers++
 		l.changed = true
 	}
 	switch {
-	case was.top == l.top || (was.top < l.top) != (is.top <= l.top):
+	// The peer may have defined l.top, or has crossed it in either direction.
+	case before.top == l.top || (before.top < l.top) != (after.top <= l.top):
 		l.changed = true
-	case is.top <= l.top:
-		l.samples += int(is.count - was.count)
+	case after.top <= l.top:
+		l.samples += int(after.count - before.count)
 	}
 }
 
@@ -188,23 +192,24 @@ func (l *pool) forget(at int) {
 	l.changed = true
 }
 
-// tolerance returns the multiple of its typical interval that a peer's age may reach: factor times
-// the largest ratio seen, but no less than least. Whatever the distribution, a new ratio exceeds
-// the largest of n about once in n times. Until there are enough ratios, it returns first.
+// tolerance returns the multiple of its typical interval that a peer's age may reach: margin times the
+// largest ratio seen, but no less than least and no more than maxTolerance. Whatever the distribution, a
+// new ratio exceeds the largest of n about once in n times. Until there are enough ratios, it returns
+// initial.
 //
-// The tenth of the peers with the largest ratios is ignored (at least one peer, unless it is the
-// only one), so a few deliberately slow peers cannot raise the result.
-func (l *pool) tolerance(d *Detector, first, least, factor float64) float64 {
+// The tenth of the peers with the largest ratios is ignored (at least one peer, unless it is the only
+// one), so a few deliberately slow peers cannot raise the result.
+func (l *pool) tolerance(d *Detector, initial, least, margin float64) float64 {
 	if l.peers == 0 {
-		return first
+		return initial
 	}
 	if l.changed {
 		l.measure(d)
 	}
 	if l.samples < minRatios {
-		return first
+		return initial
 	}
-	return min(maxTolerance, max(least, factor*float64(l.top)))
+	return min(maxTolerance, max(least, margin*float64(l.top)))
 }
 
 // tolerance returns the tolerance factor for gossiped ages.
@@ -221,8 +226,10 @@ func (l *pool) measure(d *Detector) {
 		}
 	}
 	n := len(d.tops)
-	l.top = nth(d.tops, n-1-min(n-1, max(1, n/ignoredPart)))
-	l.samples, l.changed = 0, false
+	ignored := min(n-1, max(1, n/ignoredPart))
+	l.top = nth(d.tops, n-1-ignored)
+	l.samples = 0
+	l.changed = false
 	for i := range l.peaks {
 		if b := &l.peaks[i]; b.top <= l.top {
 			l.samples += int(b.count)

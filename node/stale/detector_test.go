@@ -12,13 +12,14 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// id returns the ID of peer i.
 func id(i int) (id pki.ID) {
 	binary.BigEndian.PutUint64(id[:], uint64(i)*0x9e3779b97f4a7c15)
 	return id
 }
 
-// list returns the given ages for peers 1, 2, ..., which all declare a period of one second.
-func list(ages ...time.Duration) []Age {
+// agesOf returns the given ages for peers 1, 2, ..., which all declare a period of one second.
+func agesOf(ages ...time.Duration) []Age {
 	var out []Age
 	for i, a := range ages {
 		out = append(out, Age{ID: id(i + 1), Age: a, Period: time.Second})
@@ -42,6 +43,7 @@ func jitter(random *rand.Rand) func(int) time.Duration {
 	}
 }
 
+// seconds converts a number of seconds to a Duration.
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // A peer's pace, its typical heartbeat interval, is the median of its latest samples.
@@ -52,7 +54,7 @@ func TestPaceIsMedianOfLatestSamples(t *testing.T) {
 		var all []time.Duration
 		for range 1 + random.IntN(100) {
 			age := time.Duration(random.IntN(20)) * 500 * time.Millisecond // exact in binary, and often equal
-			p.addSample(age, 1000)
+			p.addSample(age, 1000)                                         // a quota that keeps every ratio
 			all = append(all, age)
 		}
 		last := slices.Sorted(slices.Values(all[max(0, len(all)-paceSamples):]))
@@ -71,24 +73,28 @@ func TestPaceIsMedianOfLatestSamples(t *testing.T) {
 // Own returns the declared or default interval until there are enough samples, and never less than minPace.
 func TestOwnPace(t *testing.T) {
 	d := NewDetector(Config{Period: 3 * time.Second})
-	check := func(declared, want time.Duration) {
+	expectPace := func(declared, want time.Duration) {
 		t.Helper()
 		if got := d.Own(id(1), declared); got != want {
 			t.Errorf("own pace %s, want %s", got, want)
 		}
 	}
-	check(0, 3*time.Second)
-	check(-time.Second, 3*time.Second)
-	check(time.Second, time.Second)
-	check(time.Nanosecond, minPace)
+	expectPace(0, 3*time.Second) // Config.Period replaces a missing or negative declaration
+	expectPace(-time.Second, 3*time.Second)
+	expectPace(time.Second, time.Second)
+	expectPace(time.Nanosecond, minPace)
+
+	// The measured 2 s apply from the last of minPaceSamples on, until the peer is forgotten.
 	teach(d, 1, minPaceSamples-1, func(int) time.Duration { return 2 * time.Second })
-	check(time.Second, time.Second)
+	expectPace(time.Second, time.Second)
 	teach(d, 1, 1, func(int) time.Duration { return 2 * time.Second })
-	check(time.Second, 2*time.Second)
+	expectPace(time.Second, 2*time.Second)
 	d.Forget(id(1))
-	check(time.Second, time.Second)
+	expectPace(time.Second, time.Second)
+
+	// Even negative samples yield minPace.
 	teach(d, 1, minPaceSamples, func(int) time.Duration { return -time.Hour })
-	check(time.Second, minPace)
+	expectPace(time.Second, minPace)
 }
 
 // The tolerance factor (Stretch) is 1.25 times the largest ratio of an age to its peer's pace. The peer with the largest
@@ -96,34 +102,35 @@ func TestOwnPace(t *testing.T) {
 func TestToleranceFactorFollowsLargestRatio(t *testing.T) {
 	const n = 9
 	d := NewDetector(DefaultConfig())
-	even := func(int) time.Duration { return time.Second }
-	stretch := func(want float64) {
+	oneSecond := func(int) time.Duration { return time.Second }
+	expectStretch := func(want float64) {
 		t.Helper()
 		if got := d.Limit(nil).Stretch; math.Abs(got-want) > 1e-6 {
 			t.Errorf("stretch %v, want %v", got, want)
 		}
 	}
-	stretch(5)
-	teach(d, n, minPaceSamples+7, even)
-	stretch(5) // only 56 ratios without the ignored peer, so still the initial value
-	teach(d, n, 1, even)
-	stretch(1.5) // 1.25 is raised to the minimum
+	expectStretch(5) // initialTolerance
+	teach(d, n, minPaceSamples+7, oneSecond)
+	expectStretch(5) // only 56 ratios without the ignored peer, so still the initial value
+	teach(d, n, 1, oneSecond)
+	expectStretch(1.5) // 1.25 is raised to the minimum
 	d.Completed(id(1), 10*time.Second)
-	stretch(1.5) // one peer is ignored
+	expectStretch(1.5) // one peer is ignored
 	d.Completed(id(2), 2*time.Second)
-	stretch(2.5)
+	expectStretch(2.5) // 1.25 times peer 2's ratio of 2
 	d.Completed(id(2), 4*time.Second)
-	stretch(5)
+	expectStretch(5)
 	d.Completed(id(1), 100*time.Second)
-	stretch(5) // peer 1 is still the ignored one
+	expectStretch(5) // peer 1 is still the ignored one
 	d.Completed(id(3), 100*time.Second)
-	stretch(20) // the maximum
+	expectStretch(20) // the maximum
 	d.Forget(id(1))
-	stretch(5)
-	teach(d, n, maxRatios/7, even)
-	stretch(1.5) // the slow samples have been displaced
+	expectStretch(5) // peer 3 is now the ignored one
+	teach(d, n, maxRatios/7, oneSecond)
+	expectStretch(1.5) // the slow samples have been displaced
 }
 
+// With a single peer, that peer's largest ratio sets the tolerance factor: a ratio of 4 yields 1.25 x 4 = 5.
 func TestOnlyPeerIsNotIgnored(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	teach(d, 1, minPaceSamples+minRatios, func(int) time.Duration { return time.Second })
@@ -131,7 +138,8 @@ func TestOnlyPeerIsNotIgnored(t *testing.T) {
 	if got := d.Limit(nil).Stretch; got != 5 {
 		t.Errorf("stretch %v, want 5", got)
 	}
-	if d.Completed(id(1), time.Second); d.peers[0].top != 4 {
+	d.Completed(id(1), time.Second) // a normal sample does not lower the largest ratio
+	if d.peers[0].top != 4 {
 		t.Errorf("largest ratio = %v, want 4", d.peers[0].top)
 	}
 }
@@ -150,7 +158,8 @@ func TestFrequentPeerDoesNotDisplaceOthersRatios(t *testing.T) {
 	}
 	total := 0
 	for i, p := range d.peers {
-		if total += len(p.list); len(p.list) < 90 {
+		total += len(p.list)
+		if len(p.list) < 90 { // each of the 11 peers has a quota of maxRatios/11 = 93
 			t.Errorf("peer %d has %d ratios left, want at least 90", i+1, len(p.list))
 		}
 	}
@@ -159,6 +168,8 @@ func TestFrequentPeerDoesNotDisplaceOthersRatios(t *testing.T) {
 	}
 }
 
+// Peers are sampled and forgotten at random, and peer p always has an interval of p seconds. In the end, each remembered
+// peer still has its own pace, and a forgotten one has its declared interval of a minute.
 func TestForgetLeavesTheOthers(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	d := NewDetector(DefaultConfig())
@@ -189,6 +200,7 @@ func TestForgetLeavesTheOthers(t *testing.T) {
 	}
 }
 
+// nth returns the element that sorting would put at index k, also among duplicates.
 func TestNth(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 2000 {

@@ -38,15 +38,15 @@ type direct struct {
 	before              time.Duration // the interval before the last restart; 0 if unknown
 }
 
-// beat records a newer heartbeat, and reports whether it stored the pending ratio. A ratio is
-// stored only once a newer heartbeat follows it, so dead peers contribute none.
-func (d *direct) beat(incarnation uint64, b mark, share int) (stored bool) {
-	if incarnation != d.incarnation || b.sequence <= d.last.sequence {
+// beat records a newer heartbeat, and reports whether it stored the pending ratio, keeping at most quota
+// ratios. A ratio is stored only once a newer heartbeat follows it, so dead peers contribute none.
+func (d *direct) beat(incarnation uint64, b mark, quota int) (stored bool) {
+	if incarnation != d.incarnation || b.sequence <= d.last.sequence { // the peer has begun a new hash chain
 		d.restart()
 		d.incarnation = incarnation
 	}
 	if d.met > 0 && b.sequence > d.met {
-		d.add(d.ratio, share)
+		d.add(d.ratio, quota)
 		d.met = 0
 		stored = true
 	}
@@ -54,6 +54,7 @@ func (d *direct) beat(incarnation uint64, b mark, share int) (stored bool) {
 		d.first, d.middle = b, b
 	}
 	d.last = b
+	// Slide the window from first to last, so that the interval follows recent heartbeats.
 	if b.sequence-d.middle.sequence >= spanBeats {
 		d.first, d.middle = d.middle, b
 	}
@@ -87,13 +88,13 @@ type ratios struct {
 	top    float32           // the largest ratio; 0 if none
 }
 
-// add appends a ratio and keeps only the latest share.
-func (s *ratios) add(ratio float32, share int) {
+// add appends a ratio, and drops the oldest ones so that at most quota remain.
+func (s *ratios) add(ratio float32, quota int) {
 	if s.list == nil {
 		s.list = s.inline[:0]
 	}
-	if old := len(s.list) + 1 - share; old > 0 {
-		s.list = slices.Delete(s.list, 0, old)
+	if excess := len(s.list) + 1 - quota; excess > 0 {
+		s.list = slices.Delete(s.list, 0, excess)
 	}
 	s.list = append(s.list, ratio)
 	s.top = slices.Max(s.list)
@@ -106,7 +107,9 @@ func (d *Detector) Beat(id pki.ID, incarnation, sequence uint64, made time.Time)
 	}
 	at := d.track(id)
 	p := &d.peers[at].direct
-	if p.beat(incarnation, mark{made.Sub(d.began), sequence}, max(minShare, maxRatios/max(1, d.direct.peers))) {
+	quota := max(minShare, maxRatios/max(1, d.direct.peers))
+	stored := p.beat(incarnation, mark{made.Sub(d.began), sequence}, quota)
+	if stored {
 		d.direct.note(at, &p.ratios)
 	}
 }
@@ -120,7 +123,9 @@ func (d *Detector) Met(id pki.ID, sequence uint64, age, declared time.Duration) 
 	}
 	p := &d.peers[at].direct
 	if pace, known := p.pace(); known && sequence == p.last.sequence {
-		p.met, p.ratio = sequence, float32(float64(age)/float64(d.atLeast(pace, declared)))
+		// The ratio is pending until a newer heartbeat shows that the peer was healthy.
+		p.met = sequence
+		p.ratio = float32(float64(age) / float64(d.atLeast(pace, declared)))
 	}
 }
 
@@ -138,7 +143,8 @@ func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 	if d.cfg.Strict {
 		return forever
 	}
-	floor, before := directFloor*d.cfg.Least, time.Duration(0)
+	floor := directFloor * d.cfg.Least
+	var before time.Duration // the interval before the last restart
 	if at, known := d.index[id]; known {
 		p := &d.peers[at].direct
 		if pace, known := p.pace(); known {
@@ -149,12 +155,13 @@ func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 		}
 		before = p.before
 	}
+	// The peer's current interval is unknown, so allow for both its earlier and its declared one.
 	stretch := d.direct.tolerance(d, initialDirect, minDirect, directFactor)
 	return max(floor, times(before, stretch), times(d.atLeast(0, declared), max(initialDirect, stretch)))
 }
 
-// atLeast returns the longer of pace and the declared interval, which a peer may always use in
-// full.
+// atLeast returns the longest of pace, minPace and the declared interval, which a peer may always use in
+// full. Config.Period stands in for an interval that was not declared.
 func (d *Detector) atLeast(pace, declared time.Duration) time.Duration {
 	if declared <= 0 {
 		declared = d.cfg.Period

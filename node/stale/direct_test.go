@@ -9,62 +9,72 @@ import (
 
 var epoch = time.Unix(1_800_000_000, 0)
 
-// beats records n heartbeats of a peer, gap apart. After each, the peer reports the given age for it.
-func beats(d *Detector, peer, n int, gap, age time.Duration) {
-	at := d.peers[d.track(id(peer))].direct.last
+// beats records the next n heartbeats of a peer that declares an interval of 1 s, gap apart. After each, the peer reports
+// reportedAge for it.
+func beats(d *Detector, peer, n int, gap, reportedAge time.Duration) {
+	last := d.peers[d.track(id(peer))].direct.last
 	for i := range n {
-		sequence := at.sequence + uint64(i) + 1
+		sequence := last.sequence + uint64(i) + 1
 		d.Beat(id(peer), 1, sequence, epoch.Add(time.Duration(sequence)*gap))
-		d.Met(id(peer), sequence, age, time.Second)
+		d.Met(id(peer), sequence, reportedAge, time.Second)
 	}
 }
 
 // The measured heartbeat interval is exact, however many heartbeats the observer misses.
 func TestMeasuredIntervalIgnoresMissedHeartbeats(t *testing.T) {
+	// The peer produces a heartbeat every 4 s, and the observer sees one in step, starting with heartbeat 5.
 	for _, step := range []uint64{1, 3, 40} {
 		d := NewDetector(DefaultConfig())
-		for s := uint64(5); s < 500; s += step {
-			d.Beat(id(1), 7, s, epoch.Add(time.Duration(s)*4*time.Second))
-			at := &d.peers[0].direct
-			pace, known := at.pace()
-			if want := s-5 >= minSpan; known != want || known && pace != 4*time.Second {
+		for sequence := uint64(5); sequence < 500; sequence += step {
+			d.Beat(id(1), 7, sequence, epoch.Add(time.Duration(sequence)*4*time.Second))
+			measured := &d.peers[0].direct
+			pace, known := measured.pace()
+			wantKnown := sequence-5 >= minSpan
+			if known != wantKnown || (known && pace != 4*time.Second) {
 				t.Fatalf("step %d, heartbeat %d: got interval %s and known = %v, want 4s from minSpan heartbeats on",
-					step, s, pace, known)
+					step, sequence, pace, known)
 			}
-			if span := at.last.sequence - at.first.sequence; span >= 2*spanBeats+step {
+			if span := measured.last.sequence - measured.first.sequence; span >= 2*spanBeats+step {
 				t.Fatalf("step %d: the interval is measured over %d heartbeats, want fewer than %d", step, span, 2*spanBeats+step)
 			}
 		}
 	}
 }
 
-// This follows the threshold for self-reported ages as the detector learns about peers.
+// The threshold for self-reported ages is the peer's interval times a tolerance factor, which starts at 6 and then is twice
+// the largest ratio of a reported age to an interval. All peers declare an interval of 1 s.
 func TestDirectLimit(t *testing.T) {
 	d := NewDetector(DefaultConfig())
-	limit := func(peer int, want time.Duration) {
+	expectLimit := func(peer int, want time.Duration) {
 		t.Helper()
 		if got := d.Direct(id(peer), time.Second); got.Round(time.Millisecond) != want {
 			t.Errorf("Direct for peer %d = %s, want %s", peer, got, want)
 		}
 	}
-	limit(1, 6*time.Second) // only its declared interval is known
+	expectLimit(1, 6*time.Second) // only its declared interval is known
+
+	// Five peers have an interval of 4 s and report ages of 3 s.
 	for p := 1; p <= 5; p++ {
 		beats(d, p, 5*spanBeats, 4*time.Second, 3*time.Second)
 	}
-	limit(1, 8*time.Second) // a factor of 2 x 0.75 is raised to the minimum
+	expectLimit(1, 8*time.Second) // a factor of 2 x 0.75 is raised to the minimum
+
+	// Two of them report an age of three intervals.
 	beats(d, 2, 2, 4*time.Second, 12*time.Second)
-	limit(1, 8*time.Second) // one peer is ignored
+	expectLimit(1, 8*time.Second) // one peer is ignored
 	beats(d, 3, 2, 4*time.Second, 12*time.Second)
-	limit(1, 24*time.Second)
-	limit(9, 6*time.Second) // an unknown peer has only its declared interval
+	expectLimit(1, 24*time.Second) // a factor of 2 x 3
+	expectLimit(9, 6*time.Second)  // an unknown peer has only its declared interval
+
+	// Peer 4 speeds up, peer 1 restarts, and peer 5 dies and is forgotten.
 	beats(d, 4, 2*spanBeats, 100*time.Millisecond, 0)
-	limit(4, 6*time.Second) // at least the declared interval times the tolerance factor
+	expectLimit(4, 6*time.Second) // at least the declared interval times the tolerance factor
 	d.Beat(id(1), 2, 1, epoch.Add(time.Hour))
-	limit(1, 24*time.Second) // a new incarnation keeps the measured interval
+	expectLimit(1, 24*time.Second) // a new incarnation keeps the measured interval
 	d.Fell(id(5))
-	limit(5, 24*time.Second)
+	expectLimit(5, 24*time.Second) // so does a death
 	d.Forget(id(5))
-	limit(5, 6*time.Second)
+	expectLimit(5, 6*time.Second)
 	if got := NewDetector(Config{Strict: true, Period: time.Second}).Direct(id(1), time.Second); got != math.MaxInt64 {
 		t.Errorf("Direct under the basic rule = %s, want no limit", got)
 	}
@@ -78,6 +88,8 @@ func TestStalledPeersDoNotRaiseDirectLimit(t *testing.T) {
 		beats(d, p, 40, time.Second, time.Second/2)
 	}
 	before := d.Direct(id(1), time.Second)
+
+	// All peers but the first report ever higher ages for one heartbeat, are declared dead, and then return.
 	for p := 2; p <= n; p++ {
 		last := d.peers[d.index[id(p)]].direct.last.sequence
 		for age := time.Second; age < time.Hour; age *= 2 {
@@ -94,6 +106,7 @@ func TestStalledPeersDoNotRaiseDirectLimit(t *testing.T) {
 // A tenth of the peers (at least one) cannot move another peer's threshold by over 10% with false self-reported ages.
 func TestFalseSelfReportsDoNotMoveDirectLimit(t *testing.T) {
 	for n := 4; n <= 256; n = n*4/3 + 1 {
+		// limit returns the threshold of an honest peer if the first liars peers claim an hour in a third of their reports.
 		limit := func(liars int) time.Duration {
 			random := rand.New(rand.NewPCG(3, uint64(n)))
 			d := NewDetector(DefaultConfig())
@@ -115,6 +128,7 @@ func TestFalseSelfReportsDoNotMoveDirectLimit(t *testing.T) {
 	}
 }
 
+// Forgetting all peers discards their ratios of self-reported ages, so the threshold returns to its initial 6 s.
 func TestForgetDropsDirectRatios(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	for p := 1; p <= 20; p++ {
@@ -135,13 +149,13 @@ func TestForgetDropsDirectRatios(t *testing.T) {
 // A directPeer is a simulated peer that reports its own heartbeat age. If it seems stalled, the observer asks it twice more,
 // half a period apart.
 type directPeer struct {
-	next, born     float64
-	sequence, held uint64
+	next, born     float64  // when it produces its next heartbeat, and when it produced its latest
+	sequence, held uint64   // its latest heartbeat, and the latest that the observer has
 	flights        []flight // of the sequences after held, in order
 	since          uint64   // the heartbeat that seemed too old; 0 for none
-	again          float64
-	answers        int
-	fallen         bool
+	again          float64  // when the observer asks again
+	answers        int      // answers without progress
+	fallen         bool     // declared dead
 }
 
 // A directWorld simulates one observer and the peers that it calls.
@@ -151,14 +165,19 @@ type directWorld struct {
 	rhythm  rhythm
 	now     float64
 	peers   []directPeer
-	falsely int
+	falsely int // number of false verdicts
 }
 
+// at converts a simulated time in seconds.
 func (e *directWorld) at(t float64) time.Time { return epoch.Add(seconds(t)) }
 
+// hear delivers a heartbeat of peer i to the observer. A newer one clears any suspicion or verdict.
 func (e *directWorld) hear(i int, sequence uint64, born float64) {
 	if p := &e.peers[i]; sequence > p.held {
-		p.held, p.since, p.answers, p.fallen = sequence, 0, 0, false
+		p.held = sequence
+		p.since = 0
+		p.answers = 0
+		p.fallen = false
 		e.d.Beat(id(i), 1, sequence, e.at(born))
 	}
 }
@@ -177,14 +196,15 @@ func (e *directWorld) publish(i int) {
 	}
 }
 
-// meet makes the peer report its latest heartbeat. answer is set if the call is a probe of a suspect.
-func (e *directWorld) meet(i int, answer bool) {
+// meet makes the peer report its latest heartbeat. probe is set if the call is a probe of a suspect.
+func (e *directWorld) meet(i int, probe bool) {
 	p := &e.peers[i]
 	if p.sequence == 0 || p.fallen {
 		return
 	}
 	e.hear(i, p.sequence, p.born)
-	age, declared := seconds(e.now-p.born), seconds(e.rhythm.pace(i))
+	age := seconds(e.now - p.born)
+	declared := seconds(e.rhythm.pace(i))
 	if p.since == 0 {
 		e.d.Met(id(i), p.sequence, age, declared)
 	}
@@ -193,10 +213,12 @@ func (e *directWorld) meet(i int, answer bool) {
 	}
 	switch {
 	case p.since == 0:
-		p.since, p.again = p.sequence, e.now+0.5
-	case answer:
+		p.since = p.sequence
 		p.again = e.now + 0.5
-		if p.answers++; p.answers == 2 {
+	case probe:
+		p.again = e.now + 0.5
+		p.answers++
+		if p.answers == 2 {
 			p.fallen = true
 			e.falsely++
 			e.d.Fell(id(i))

@@ -55,10 +55,13 @@ func (p *Past) Fell(now, made time.Time, reason Reason, own time.Duration) {
 	if !p.failures[0].IsZero() && !made.After(p.failures[0]) {
 		return
 	}
-	half := max(minHalfLife, halfLifePaces*min(own, math.MaxInt64/halfLifePaces))
-	p.penalty = min(maxPenalty, 1+p.penalty*math.Exp2(-float64(now.Sub(p.failures[0]))/float64(half)))
-	if third := p.failures[1]; !third.IsZero() && float64(now.Sub(third)) <= flapWindow*float64(half) {
-		p.until = now.Add(times(half, math.Log2(p.penalty/reusePenalty)))
+	// The inner min prevents an overflow.
+	halfLife := max(minHalfLife, halfLifePaces*min(own, math.MaxInt64/halfLifePaces))
+	p.penalty = min(maxPenalty, 1+p.penalty*math.Exp2(-float64(now.Sub(p.failures[0]))/float64(halfLife)))
+	// If this is the third failure within the window, the peer waits until the penalty has decayed to
+	// reusePenalty.
+	if secondLatest := p.failures[1]; !secondLatest.IsZero() && float64(now.Sub(secondLatest)) <= flapWindow*float64(halfLife) {
+		p.until = now.Add(times(halfLife, math.Log2(p.penalty/reusePenalty)))
 	}
 	p.failures = [2]time.Time{now, p.failures[0]}
 }

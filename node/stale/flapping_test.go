@@ -30,20 +30,20 @@ func TestReturn(t *testing.T) {
 func TestThirdFailureDelaysReturn(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	for _, c := range []struct {
-		own      time.Duration
-		failures []float64 // seconds
-		waiting  float64   // seconds after the last, rounded up
+		own      time.Duration // the peer's interval; the half-life is twice that, but at least 10 s
+		failures []float64     // seconds
+		waiting  float64       // seconds after the last, rounded up
 	}{
 		{time.Second, []float64{0}, 0},
 		{time.Second, []float64{0, 1}, 0},
 		{time.Second, []float64{0, 0.1, 0.2}, 26}, // a penalty of 3 takes 2.6 half-lives to decay to 0.5
 		{time.Second, []float64{0, 30, 60}, 12},
-		{time.Second, []float64{0, 30, 61}, 0},
+		{time.Second, []float64{0, 30, 61}, 0}, // the first failure is just outside the window of six half-lives
 		{time.Second, []float64{0, 30, 61, 70}, 17},
 		{10 * time.Millisecond, []float64{0, 30, 60}, 12},
 		{10 * time.Second, []float64{0, 60, 120}, 24},
 		{10 * time.Second, []float64{0, 60, 121}, 0},
-		{time.Second, []float64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, 40},
+		{time.Second, []float64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, 40}, // maxPenalty limits the wait
 	} {
 		var p Past
 		var last time.Time
@@ -81,6 +81,7 @@ func TestRepeatedlySuspendedPeerStaysDead(t *testing.T) {
 	}
 }
 
+// A flapping peer with the largest possible interval gets a long wait, not one that overflows into the past.
 func TestHugeIntervalDoesNotOverflowWait(t *testing.T) {
 	var p Past
 	now := time.Unix(1e9, 0)

@@ -47,19 +47,20 @@ var rhythms = []rhythm{
 	}, fixedGap},
 }
 
+// fixedGap draws an interval between 0.9 and 1.1 periods.
 func fixedGap(r *rand.Rand) float64 { return 0.9 + 0.2*r.Float64() }
 
 // watched holds the true state of a peer, and what the observer knows about it.
 type watched struct {
-	next    float64 // when it produces its next heartbeat
-	flights []flight
-	born    float64 // when the observer's latest heartbeat of it was produced
-	came    float64 // when that arrived
-	gaps    []float64
-	dead    bool
-	fallen  bool // declared dead by the rule under test
-	suspect bool
-	other   map[int]bool // peers that the observer has exchanged with since it became suspect
+	next      float64 // when it produces its next heartbeat
+	flights   []flight
+	born      float64   // when the observer's latest heartbeat of it was produced
+	came      float64   // when that arrived
+	gaps      []float64 // the latest 100 intervals between arrivals
+	dead      bool      // it has really crashed
+	fallen    bool      // declared dead by the rule under test
+	suspect   bool
+	witnesses map[int]bool // peers that the observer has exchanged with since it became suspect
 }
 
 // A flight is a heartbeat on its way to the observer.
@@ -73,17 +74,19 @@ type rule struct {
 	completed func(peer int, age float64)
 }
 
+// A world is an observer, which is node 0, and its peers.
 type world struct {
-	now    float64
-	random *rand.Rand
-	rhythm rhythm
-	peers  []watched // 1 to n-1
-	rule   rule
-	rows   []Age
-	convicted,
-	falsely int
+	now       float64
+	random    *rand.Rand
+	rhythm    rhythm
+	peers     []watched // index 0 is the observer
+	rule      rule
+	rows      []Age
+	convicted int // number of verdicts
+	falsely   int // number of verdicts on live peers
 }
 
+// newWorld returns n nodes whose first heartbeats come at random times. The caller sets the rule.
 func newWorld(n int, seed uint64, r rhythm) *world {
 	w := &world{random: rand.New(rand.NewPCG(seed, uint64(n))), rhythm: r, peers: make([]watched, n)}
 	for i := range w.peers {
@@ -108,6 +111,7 @@ func (w *world) step() {
 	}
 }
 
+// publish produces the heartbeats of node i that are due. The observer's own take no time to arrive.
 func (w *world) publish(i int) {
 	p := &w.peers[i]
 	for ; !p.dead && p.next <= w.now; p.next += w.rhythm.pace(i) * w.rhythm.gap(w.random) {
@@ -134,7 +138,10 @@ func (w *world) arrive(i int) {
 		}
 		p.gaps = append(p.gaps, f.arrives-p.came)
 		p.gaps = p.gaps[max(0, len(p.gaps)-100):]
-		p.born, p.came, p.fallen, p.suspect = f.born, f.arrives, false, false
+		p.born = f.born
+		p.came = f.arrives
+		p.fallen = false
+		p.suspect = false
 	}
 }
 
@@ -143,16 +150,16 @@ func (w *world) exchange() {
 	if w.random.Float64() >= exchanges*checkEvery || len(w.peers) < 3 {
 		return
 	}
-	with := 1 + w.random.IntN(len(w.peers)-1)
-	for tries := 0; w.peers[with].fallen && tries < len(w.peers); tries++ {
-		with = 1 + with%(len(w.peers)-1)
+	callee := 1 + w.random.IntN(len(w.peers)-1)
+	for tries := 0; w.peers[callee].fallen && tries < len(w.peers); tries++ {
+		callee = 1 + callee%(len(w.peers)-1)
 	}
-	if w.peers[with].dead || w.peers[with].fallen {
+	if w.peers[callee].dead || w.peers[callee].fallen {
 		return
 	}
 	for i := range w.peers {
-		if p := &w.peers[i]; p.suspect && i != with {
-			p.other[with] = true
+		if p := &w.peers[i]; p.suspect && i != callee {
+			p.witnesses[callee] = true
 		}
 	}
 }
@@ -164,16 +171,16 @@ func (w *world) convict(i int) {
 	if p.fallen || !p.suspect {
 		return
 	}
-	want := 0
+	witnessesNeeded := 0
 	if w.rule.witnesses && len(w.peers) > 2 {
-		for j := 1; j < len(w.peers) && want < witnessCount; j++ {
+		for j := 1; j < len(w.peers) && witnessesNeeded < witnessCount; j++ {
 			if q := &w.peers[j]; j != i && !q.fallen && !q.suspect {
-				want++
+				witnessesNeeded++
 			}
 		}
-		want = max(1, want)
+		witnessesNeeded = max(1, witnessesNeeded)
 	}
-	if w.rule.witnesses && len(p.other) < want {
+	if w.rule.witnesses && len(p.witnesses) < witnessesNeeded {
 		return
 	}
 	p.fallen = true
@@ -186,16 +193,17 @@ func (w *world) convict(i int) {
 // doubt records whether a peer is suspect now.
 func (p *watched) doubt(suspect bool) {
 	if suspect && !p.suspect {
-		p.other = map[int]bool{}
+		p.witnesses = map[int]bool{}
 	}
 	p.suspect = suspect
 }
 
-// ours returns the rule of this package's Detector. If all is set, no peer is ignored for the tolerance factor.
-func ours(cfg Config, all bool) rule {
+// detectorRule returns the rule of this package's Detector. If ignoreNone is set, no peer is ignored for the tolerance
+// factor.
+func detectorRule(cfg Config, ignoreNone bool) rule {
 	d := NewDetector(cfg)
 	return rule{!cfg.Strict, func(w *world) {
-		if all {
+		if ignoreNone {
 			stretchByAll(d)
 		}
 		w.rows = w.rows[:0]
@@ -205,11 +213,11 @@ func ours(cfg Config, all bool) rule {
 			}
 		}
 		d.Limit(w.rows)
-		at := 0
+		row := 0
 		for i := range w.peers {
 			if p := &w.peers[i]; !p.fallen {
-				p.doubt(w.rows[at].Suspect)
-				at++
+				p.doubt(w.rows[row].Suspect)
+				row++
 			}
 		}
 	}, func(peer int, age float64) { d.Completed(id(peer), seconds(age)) }}
@@ -217,9 +225,12 @@ func ours(cfg Config, all bool) rule {
 
 // stretchByAll recomputes the tolerance factor without ignoring any peer.
 func stretchByAll(d *Detector) {
-	d.ages.top, d.ages.samples, d.ages.changed = 0, 0, false
+	d.ages.top = 0
+	d.ages.samples = 0
+	d.ages.changed = false
 	for _, p := range d.peers {
-		d.ages.top, d.ages.samples = max(d.ages.top, p.top), d.ages.samples+len(p.list)
+		d.ages.top = max(d.ages.top, p.top)
+		d.ages.samples += len(p.list)
 	}
 }
 
@@ -247,12 +258,13 @@ func phi(now float64, p *watched) bool {
 	return 0.5*math.Erfc((now-p.came-mean)/sd/math.Sqrt2) < 1e-8
 }
 
-// falsely returns how often a live peer is declared dead, per 1,000 node-periods.
-func falsely(n, runs int, r rhythm, make func() rule) float64 {
+// falseVerdictRate returns how often a live peer is declared dead, per 1,000 node-periods.
+func falseVerdictRate(n, runs int, r rhythm, newRule func() rule) float64 {
 	wrong := 0
 	for seed := range uint64(runs) {
 		w := newWorld(n, seed, r)
-		for w.rule = make(); w.now < runPeriods; {
+		w.rule = newRule()
+		for w.now < runPeriods {
 			w.step()
 		}
 		wrong += w.falsely
@@ -260,42 +272,46 @@ func falsely(n, runs int, r rhythm, make func() rule) float64 {
 	return 1000 * float64(wrong) / (float64(runs*(n-1)) * runPeriods)
 }
 
-// detection crashes k peers. It returns the median number of periods until each is declared dead, and the fraction detected
-// within 100 periods. The first k peers crash, so a rhythm's slow peer is among them.
-func detection(n, k, runs int, r rhythm, make func() rule) (median, found float64) {
-	var times []float64
+// detection crashes some of the peers of n nodes. It returns the median number of periods until each is declared dead, and
+// the fraction detected within 100 periods. The first peers crash, so a rhythm's slow peer is among them.
+func detection(n, crashed, runs int, r rhythm, newRule func() rule) (median, found float64) {
+	var delays []float64
 	for seed := range uint64(runs) {
 		w := newWorld(n, 1000+seed, r)
-		for w.rule = make(); w.now < crashAt; {
+		w.rule = newRule()
+		for w.now < crashAt {
 			w.step()
 		}
 		seen := map[int]bool{}
-		for i := 1; i <= k; i++ {
+		for i := 1; i <= crashed; i++ {
 			w.peers[i].dead = true
 		}
-		for len(seen) < k && w.now < crashAt+100 {
+		for len(seen) < crashed && w.now < crashAt+100 {
 			w.step()
-			for i := 1; i <= k; i++ {
+			for i := 1; i <= crashed; i++ {
 				if w.peers[i].fallen && len(w.peers[i].flights) == 0 && !seen[i] {
 					seen[i] = true
-					times = append(times, w.now-crashAt)
+					delays = append(delays, w.now-crashAt)
 				}
 			}
 		}
 	}
-	if len(times) == 0 {
+	if len(delays) == 0 {
 		return math.Inf(1), 0
 	}
-	slices.Sort(times)
-	return times[len(times)/2], float64(len(times)) / float64(k*runs)
+	slices.Sort(delays)
+	return delays[len(delays)/2], float64(len(delays)) / float64(crashed*runs)
 }
 
 // runsOf returns a number of runs that gives small networks about as many node-periods as larger ones.
 func runsOf(n int) int { return max(8, 200/n) }
 
-func plainRule() rule { return ours(Config{Strict: true, Period: time.Second}, false) }
-func ourRule() rule   { return ours(DefaultConfig(), false) }
-func allRule() rule   { return ours(DefaultConfig(), true) }
+// The rules to compare: the basic rule, the detector, the detector that ignores no peer, a fixed timeout of five periods,
+// and the phi accrual detector.
+
+func plainRule() rule { return detectorRule(Config{Strict: true, Period: time.Second}, false) }
+func ourRule() rule   { return detectorRule(DefaultConfig(), false) }
+func allRule() rule   { return detectorRule(DefaultConfig(), true) }
 func fixedRule() rule {
 	return each(func(now float64, p *watched) bool { return now-p.born > 5 })
 }
@@ -304,25 +320,30 @@ func phiRule() rule { return each(phi) }
 // crashes lists pairs of a network size and the number of peers that crash together.
 var crashes = [][2]int{{2, 1}, {3, 1}, {5, 1}, {5, 3}, {10, 5}, {10, 8}, {50, 1}, {50, 25}, {50, 45}}
 
-// falseTable renders the false positive rates, and checks that the detector's is below the phi accrual detector's.
-func falseTable(t *testing.T) string {
+// checkFalseVerdicts checks that the detector's false positive rate is below the phi accrual detector's. It returns a table
+// of the rates of all rules.
+func checkFalseVerdicts(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("Living peers convicted, in 1,000 node-periods:\n\n| gaps | plain, n = 10 / 50 | fixed 5, n = 50 | phi 8, n = 50 | g2g, n = 2 / 5 / 10 / 50 | g2g with all, n = 50 | own word, n = 2 / 5 / 10 / 50 |\n| --- | --- | --- | --- | --- | --- | --- |\n")
 	for _, r := range rhythms {
-		at := func(n int, make func() rule) string { return fmt.Sprintf("%.2f", falsely(n, runsOf(n), r, make)) }
-		stuck := func(n int) string { return fmt.Sprintf("%.2f", falselyStuck(n, runsOf(n), r)) }
-		ours, phi := falsely(50, runsOf(50), r, ourRule), falsely(50, runsOf(50), r, phiRule)
-		fmt.Fprintf(&b, "| %s | %s / %s | %s | %.2f | %s / %s / %s / %.2f | %s | %s / %s / %s / %s |\n", r.name, at(10, plainRule), at(50, plainRule), at(50, fixedRule),
-			phi, at(2, ourRule), at(5, ourRule), at(10, ourRule), ours, at(50, allRule), stuck(2), stuck(5), stuck(10), stuck(50))
-		if ours >= phi {
-			t.Errorf("%s: %.2f false verdicts, want fewer than the %.2f of the phi accrual detector", r.name, ours, phi)
+		rate := func(n int, newRule func() rule) string {
+			return fmt.Sprintf("%.2f", falseVerdictRate(n, runsOf(n), r, newRule))
+		}
+		directRate := func(n int) string { return fmt.Sprintf("%.2f", falselyStuck(n, runsOf(n), r)) }
+		ourRate, phiRate := falseVerdictRate(50, runsOf(50), r, ourRule), falseVerdictRate(50, runsOf(50), r, phiRule)
+		fmt.Fprintf(&b, "| %s | %s / %s | %s | %.2f | %s / %s / %s / %.2f | %s | %s / %s / %s / %s |\n", r.name,
+			rate(10, plainRule), rate(50, plainRule), rate(50, fixedRule), phiRate,
+			rate(2, ourRule), rate(5, ourRule), rate(10, ourRule), ourRate, rate(50, allRule),
+			directRate(2), directRate(5), directRate(10), directRate(50))
+		if ourRate >= phiRate {
+			t.Errorf("%s: %.2f false verdicts, want fewer than the %.2f of the phi accrual detector", r.name, ourRate, phiRate)
 		}
 	}
 	return b.String()
 }
 
-// detectionTable renders the detection times, and checks that the detector finds every crashed peer.
-func detectionTable(t *testing.T) string {
+// checkDetection checks that the detector finds every crashed peer, and returns a table of the detection times.
+func checkDetection(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("Periods from a crash to the conviction, median (n, how many died at once), and the part found by the plain rule:\n\n| gaps |")
 	for _, c := range crashes {
@@ -338,11 +359,11 @@ func detectionTable(t *testing.T) string {
 			}
 			fmt.Fprintf(&b, " %.1f |", median)
 		}
-		all, _ := detection(50, 1, 8, r, allRule)
-		median, _ := detection(50, 1, 8, r, phiRule)
-		_, few := detection(5, 1, 12, r, plainRule)
-		_, many := detection(50, 25, 4, r, plainRule)
-		fmt.Fprintf(&b, " %.1f | %.1f | %.0f %% | %.0f %% |\n", all, median, 100*few, 100*many)
+		medianWithAll, _ := detection(50, 1, 8, r, allRule)
+		medianOfPhi, _ := detection(50, 1, 8, r, phiRule)
+		_, foundAmongFew := detection(5, 1, 12, r, plainRule)
+		_, foundOfMany := detection(50, 25, 4, r, plainRule)
+		fmt.Fprintf(&b, " %.1f | %.1f | %.0f %% | %.0f %% |\n", medianWithAll, medianOfPhi, 100*foundAmongFew, 100*foundOfMany)
 	}
 	return b.String()
 }
@@ -351,5 +372,7 @@ func detectionTable(t *testing.T) string {
 // find all crashed peers, with fewer false positives than the phi accrual detector.
 func TestOneObserver(t *testing.T) {
 	testenv.Long(t)
-	t.Log("\n" + falseTable(t) + "\n" + detectionTable(t))
+	falseVerdicts := checkFalseVerdicts(t)
+	detectionTimes := checkDetection(t)
+	t.Log("\n" + falseVerdicts + "\n" + detectionTimes)
 }

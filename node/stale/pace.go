@@ -34,15 +34,15 @@ type pace struct {
 // settled reports whether there are enough samples to use own.
 func (p *pace) settled() bool { return p.count >= minPaceSamples }
 
-// addSample records a sample and keeps at most share ratios. It stores no ratio until the interval
+// addSample records a sample and keeps at most quota ratios. It stores no ratio until the interval
 // has settled, because the only divisor would be the peer's own declaration.
-func (p *pace) addSample(age time.Duration, share int) {
+func (p *pace) addSample(age time.Duration, quota int) {
 	if p.settled() {
 		ratio := float32(float64(age) / float64(p.own))
 		if age <= p.period { // a peer may always take this long, so it needs no tolerance
 			ratio = min(ratio, 1)
 		}
-		p.add(ratio, share)
+		p.add(ratio, quota)
 	}
 	if p.count == paceSamples {
 		p.unplace(p.next)
@@ -50,9 +50,11 @@ func (p *pace) addSample(age time.Duration, share int) {
 	p.ages[p.next] = float32(age.Seconds())
 	p.place(p.next)
 	p.next = (p.next + 1) % paceSamples
-	p.own = max(minPace, time.Duration(float64(p.ages[p.order[p.count/2]])*float64(time.Second)))
+	median := p.ages[p.order[p.count/2]]
+	p.own = max(minPace, time.Duration(float64(median)*float64(time.Second)))
 }
 
+// place inserts slot, an index into p.ages, at its sorted position in p.order.
 func (p *pace) place(slot uint8) {
 	at := p.count
 	for ; at > 0 && p.ages[p.order[at-1]] > p.ages[slot]; at-- {
@@ -62,6 +64,7 @@ func (p *pace) place(slot uint8) {
 	p.count++
 }
 
+// unplace removes slot from p.order.
 func (p *pace) unplace(slot uint8) {
 	at := slices.Index(p.order[:p.count], slot)
 	copy(p.order[at:p.count], p.order[at+1:p.count])

@@ -11,6 +11,7 @@ import (
 func TestDeclaredIntervalRaisesNoTolerance(t *testing.T) {
 	d := NewDetector(Config{Period: time.Second})
 	workers := []Age{{ID: pki.ID{1}, Period: 30 * time.Second}, {ID: pki.ID{2}, Period: 30 * time.Second}}
+	// Two workers declare 30 s. Most of their tasks take 1 s, but every tenth takes 25 s.
 	for task := range 100 {
 		length := time.Second
 		if task%10 == 9 {
@@ -19,7 +20,7 @@ func TestDeclaredIntervalRaisesNoTolerance(t *testing.T) {
 		for _, worker := range workers {
 			d.Completed(worker.ID, length)
 		}
-		d.Limit(workers)
+		d.Limit(workers) // records the declared intervals
 	}
 	if got := d.Limit(workers).Stretch; got != minTolerance {
 		t.Errorf("the tolerance factor is %g, want %g", got, minTolerance)

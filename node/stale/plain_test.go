@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// late returns how many of the ages are late under the basic rule (Config.Strict), which the tests call plain.
-func late(ages []Age) int {
+// countLate returns how many of the ages are late under the basic rule (Config.Strict), which the tests call plain.
+func countLate(ages []Age) int {
 	NewDetector(Config{Strict: true, Period: time.Second}).Limit(ages)
 	n := 0
 	for _, a := range ages {
@@ -25,11 +25,12 @@ func late(ages []Age) int {
 func crowd(n, k int, young, old time.Duration) []Age {
 	ages := make([]time.Duration, n)
 	for i := range ages {
-		if ages[i] = young; i < k {
+		ages[i] = young
+		if i < k {
 			ages[i] = old
 		}
 	}
-	return list(ages...)
+	return agesOf(ages...)
 }
 
 // One of n ages is at most sqrt(n-1) standard deviations above the mean. The basic rule therefore never detects a failure
@@ -41,7 +42,7 @@ func TestPlainOneOfFew(t *testing.T) {
 			if n >= 6 {
 				want = 1
 			}
-			if got := late(crowd(n, 1, 0, old)); got != want {
+			if got := countLate(crowd(n, 1, 0, old)); got != want {
 				t.Errorf("one of %d at %s: %d found, want %d", n, old, got, want)
 			}
 		}
@@ -70,7 +71,7 @@ func TestPlainManyAtOnce(t *testing.T) {
 				want = k
 			}
 			for _, old := range []time.Duration{10 * time.Second, 24 * time.Hour} {
-				if got := late(crowd(n, k, time.Second, old)); got != want {
+				if got := countLate(crowd(n, k, time.Second, old)); got != want {
 					t.Errorf("%d of %d at %s: %d found, want %d", k, n, old, got, want)
 				}
 			}
@@ -80,19 +81,20 @@ func TestPlainManyAtOnce(t *testing.T) {
 
 // The basic rule flags none of a set of evenly spread ages, but about 5% of exponentially distributed ones.
 func TestPlainFlagsHealthyPeers(t *testing.T) {
-	even, poisson := make([]time.Duration, 100), make([]time.Duration, 100)
+	even, exponential := make([]time.Duration, 100), make([]time.Duration, 100)
 	for i := range 100 {
 		even[i] = seconds((float64(i) + 0.5) / 100)
-		poisson[i] = seconds(-math.Log(1 - (float64(i)+0.5)/100))
+		exponential[i] = seconds(-math.Log(1 - (float64(i)+0.5)/100)) // quantiles of the exponential distribution
 	}
-	if got := late(list(even...)); got != 0 {
+	if got := countLate(agesOf(even...)); got != 0 {
 		t.Errorf("%d of 100 evenly spread ages are late, want 0", got)
 	}
-	if got := late(list(poisson...)); got < 4 || got > 6 {
+	if got := countLate(agesOf(exponential...)); got < 4 || got > 6 {
 		t.Errorf("%d of 100 exponential ages are late, want about 5", got)
 	}
 }
 
+// The basic rule's threshold is the mean plus two population standard deviations, for examples that are easy to verify.
 func TestPlainNumbers(t *testing.T) {
 	const s = time.Second
 	for _, c := range []struct {
@@ -104,7 +106,7 @@ func TestPlainNumbers(t *testing.T) {
 		{[]time.Duration{s, 3 * s}, Bound{Limit: 4 * s, Mean: 2 * s, StdDev: s, N: 2}},
 		{[]time.Duration{2 * s, 4 * s, 4 * s, 4 * s, 5 * s, 5 * s, 7 * s, 9 * s}, Bound{Limit: 9 * s, Mean: 5 * s, StdDev: 2 * s, N: 8}},
 	} {
-		if got := NewDetector(Config{Strict: true}).Limit(list(c.ages...)); got != c.want {
+		if got := NewDetector(Config{Strict: true}).Limit(agesOf(c.ages...)); got != c.want {
 			t.Errorf("Limit(%v) = %+v, want %+v", c.ages, got, c.want)
 		}
 	}

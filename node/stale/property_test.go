@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// learned returns a detector with 80 samples from draw for each peer, and a list of ages below one second.
+// learned returns a detector with 80 samples from draw for each of the peers 1 to n-1, and random ages below one second for
+// the observer, which is node 0, and those peers.
 func learned(n int, random *rand.Rand, draw func(int) time.Duration) (*Detector, []Age) {
 	d := NewDetector(DefaultConfig())
 	teach(d, n-1, 80, draw)
@@ -29,27 +30,31 @@ func TestAnyNumberOfDeadIsFound(t *testing.T) {
 	for n := 2; n <= 40; n++ {
 		for k := 1; k < n; k++ {
 			d, ages := learned(n, random, jitter(random))
-			crash := make([]time.Duration, n)
-			for i := range crash {
-				crash[i] = ages[i].Age
+			ageAtCrash := make([]time.Duration, n)
+			for i := range ageAtCrash {
+				ageAtCrash[i] = ages[i].Age
 			}
-			for at := time.Duration(0); at <= time.Hour; at = at*5/4 + 100*time.Millisecond {
+			// The last k nodes are dead, so their ages grow. The others keep ages below 1.1 s.
+			for sinceCrash := time.Duration(0); sinceCrash <= time.Hour; sinceCrash = sinceCrash*5/4 + 100*time.Millisecond {
 				for i := range ages {
 					ages[i].Age = time.Duration(random.Int64N(int64(1100 * time.Millisecond)))
 					if i >= n-k {
-						ages[i].Age = crash[i] + at
+						ages[i].Age = ageAtCrash[i] + sinceCrash
 					}
 				}
 				b := d.Limit(ages)
 				for i, a := range ages {
-					if dead := i >= n-k; !dead && a.Suspect || dead && !a.Suspect && a.Age > max(b.Limit, times(a.Own, b.Stretch)) {
+					dead := i >= n-k
+					falseAlarm := !dead && a.Suspect
+					missed := dead && !a.Suspect && a.Age > max(b.Limit, times(a.Own, b.Stretch))
+					if falseAlarm || missed {
 						t.Fatalf("%d of %d dead for %s: peer %d with age %s has the wrong Suspect = %v under %+v",
-							k, n, at, i, a.Age, a.Suspect, b)
+							k, n, sinceCrash, i, a.Age, a.Suspect, b)
 					}
 				}
 				// While their ages cross the floor, the dead peers can still raise the threshold for a second or two.
-				if at > 2*time.Second && b.Limit > 1800*time.Millisecond {
-					t.Fatalf("%d of %d peers dead for %s raised the threshold above 1.8s: %+v", k, n, at, b)
+				if sinceCrash > 2*time.Second && b.Limit > 1800*time.Millisecond {
+					t.Fatalf("%d of %d peers dead for %s raised the threshold above 1.8s: %+v", k, n, sinceCrash, b)
 				}
 			}
 		}
@@ -65,6 +70,7 @@ func TestOrderChangesNothing(t *testing.T) {
 		for i := range paces {
 			paces[i] = seconds(random.ExpFloat64())
 		}
+		// build returns a detector and ages from the same data each time, but with the peers in a new random order.
 		build := func() (*Detector, []Age) {
 			d, ages := NewDetector(DefaultConfig()), []Age(nil)
 			for i := range 60 {
@@ -78,17 +84,20 @@ func TestOrderChangesNothing(t *testing.T) {
 			return d, ages
 		}
 		d, ages := build()
-		want, found := d.Limit(ages), map[pki.ID]Age{}
+		want := d.Limit(ages)
+		wantAges := map[pki.ID]Age{}
 		for _, a := range ages {
-			found[a.ID] = a
+			wantAges[a.ID] = a
 		}
 		d, ages = build()
 		got := d.Limit(ages)
-		if (got.Mean-want.Mean).Abs() > 1 || (got.StdDev-want.StdDev).Abs() > 1 || (got.Limit-want.Limit).Abs() > 4 || got.N != want.N || got.Stretch != want.Stretch {
+		// Rounding may change the figures by a few nanoseconds.
+		beyondRounding := (got.Mean-want.Mean).Abs() > 1 || (got.StdDev-want.StdDev).Abs() > 1 || (got.Limit-want.Limit).Abs() > 4
+		if beyondRounding || got.N != want.N || got.Stretch != want.Stretch {
 			t.Errorf("the threshold changed with the order, from %+v to %+v", want, got)
 		}
 		for _, a := range ages {
-			if w := found[a.ID]; a != w {
+			if w := wantAges[a.ID]; a != w {
 				t.Errorf("a peer's result changed with the order, from %+v to %+v", w, a)
 			}
 		}
@@ -97,10 +106,10 @@ func TestOrderChangesNothing(t *testing.T) {
 
 // Scaling all times by one factor scales the threshold and changes no verdict.
 func TestScaleChangesNoVerdict(t *testing.T) {
-	for _, by := range []float64{1.0 / 64, 0.5, 2, 1024} {
+	for _, factor := range []float64{1.0 / 64, 0.5, 2, 1024} {
 		random := rand.New(rand.NewPCG(1, 0))
-		scale := func(a time.Duration) time.Duration { return times(a, by) }
-		cfg := Config{Period: 1}
+		scale := func(a time.Duration) time.Duration { return times(a, factor) }
+		cfg := Config{Period: 1} // no minimum threshold or default interval that would not scale
 		d, scaled := NewDetector(cfg), NewDetector(cfg)
 		for range 40 {
 			for p := range 30 {
@@ -109,19 +118,20 @@ func TestScaleChangesNoVerdict(t *testing.T) {
 				scaled.Completed(id(p), scale(age))
 			}
 		}
-		ages, other := make([]Age, 30), make([]Age, 30)
+		ages, scaledAges := make([]Age, 30), make([]Age, 30)
 		for range 100 {
 			for i := range ages {
 				ages[i] = Age{ID: id(i), Age: seconds(3 * random.ExpFloat64())}
-				other[i] = Age{ID: id(i), Age: scale(ages[i].Age)}
+				scaledAges[i] = Age{ID: id(i), Age: scale(ages[i].Age)}
 			}
-			b, c := d.Limit(ages), scaled.Limit(other)
-			if ratio := float64(c.Limit) / float64(b.Limit); ratio < by*0.9999 || ratio > by*1.0001 || b.N != c.N {
-				t.Fatalf("scaled by %v: %+v became %+v, want a proportional threshold", by, b, c)
+			bound, scaledBound := d.Limit(ages), scaled.Limit(scaledAges)
+			ratio := float64(scaledBound.Limit) / float64(bound.Limit)
+			if ratio < factor*0.9999 || ratio > factor*1.0001 || bound.N != scaledBound.N {
+				t.Fatalf("scaled by %v: %+v became %+v, want a proportional threshold", factor, bound, scaledBound)
 			}
 			for i, a := range ages {
-				if o := other[i]; a.Trusted != o.Trusted || a.Late != o.Late || a.Suspect != o.Suspect {
-					t.Fatalf("scaled by %v: %+v became %+v, want the same verdict", by, a, o)
+				if o := scaledAges[i]; a.Trusted != o.Trusted || a.Late != o.Late || a.Suspect != o.Suspect {
+					t.Fatalf("scaled by %v: %+v became %+v, want the same verdict", factor, a, o)
 				}
 			}
 		}
@@ -134,17 +144,18 @@ func TestShiftChangesNoPlainVerdict(t *testing.T) {
 	d := NewDetector(Config{Strict: true})
 	for range 100 {
 		shift := time.Duration(random.Int64N(int64(100 * 24 * time.Hour)))
-		ages, other := make([]Age, 2+random.IntN(300)), []Age(nil)
+		ages, shifted := make([]Age, 2+random.IntN(300)), []Age(nil)
 		for i := range ages {
 			ages[i] = Age{ID: id(i), Age: time.Duration(random.Int64N(1000)) * time.Millisecond}
 		}
 		for _, a := range ages {
 			a.Age += shift
-			other = append(other, a)
+			shifted = append(shifted, a)
 		}
-		b, c := d.Limit(ages), d.Limit(other)
-		if (c.Limit-b.Limit-shift).Abs() > 10*time.Microsecond || (c.StdDev-b.StdDev).Abs() > 10*time.Microsecond {
-			t.Fatalf("%d ages shifted by %s: %+v became %+v, want the same shift and deviation", len(ages), shift, b, c)
+		bound, shiftedBound := d.Limit(ages), d.Limit(shifted)
+		if (shiftedBound.Limit-bound.Limit-shift).Abs() > 10*time.Microsecond ||
+			(shiftedBound.StdDev-bound.StdDev).Abs() > 10*time.Microsecond {
+			t.Fatalf("%d ages shifted by %s: %+v became %+v, want the same shift and deviation", len(ages), shift, bound, shiftedBound)
 		}
 	}
 }
@@ -155,6 +166,7 @@ func TestLimitFollowsGeneralSlowdown(t *testing.T) {
 	for n := 30; n <= 256; n += 10 {
 		d, ages := learned(n, random, jitter(random))
 		for i := range ages {
+			// The ages are spread evenly up to five times the learned interval.
 			ages[i].Age = 5 * time.Second * time.Duration(i) / time.Duration(n)
 		}
 		b := d.Limit(ages)
@@ -170,6 +182,7 @@ func TestLimitFollowsGeneralSlowdown(t *testing.T) {
 func TestSlowOnPurposeMovesNoLimit(t *testing.T) {
 	for n := 4; n <= 256; n = n*4/3 + 1 {
 		for seed := range uint64(5) {
+			// limit returns the threshold if the first liars peers take 2 to 32 s for a quarter of their heartbeats.
 			limit := func(liars int) time.Duration {
 				random := rand.New(rand.NewPCG(seed, uint64(n)))
 				draw := jitter(random)
@@ -195,7 +208,7 @@ func TestFalseAgeMovesNoLimit(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	for n := 5; n <= 256; n = n*4/3 + 1 {
 		d, ages := learned(n, random, jitter(random))
-		honest := d.Limit(ages[:n-1]).Limit
+		honest := d.Limit(ages[:n-1]).Limit // without the last member, whose age the loop varies
 		for age := time.Duration(0); age < time.Hour; age = age*21/20 + time.Millisecond {
 			ages[n-1].Age = age
 			if moved := d.Limit(ages).Limit; moved > honest*11/10 || moved < honest*9/10 {
@@ -208,7 +221,7 @@ func TestFalseAgeMovesNoLimit(t *testing.T) {
 // Three of ten peers have an interval of ten seconds, either measured or only declared. They do not raise the threshold, and
 // become suspect only past their own interval times the tolerance factor.
 func TestSlowAmongQuick(t *testing.T) {
-	for _, rounds := range []int{0, 40} {
+	for _, rounds := range []int{0, 40} { // without samples, only the declared intervals are known
 		d := NewDetector(DefaultConfig())
 		pace := func(p int) time.Duration {
 			if p <= 3 {
@@ -222,13 +235,16 @@ func TestSlowAmongQuick(t *testing.T) {
 			ages = append(ages, Age{ID: id(p), Age: time.Second, Period: pace(p)})
 		}
 		stretch := d.Limit(ages).Stretch
-		edge := times(10*time.Second, stretch)
-		ages[0].Age, ages[1].Age, ages[9].Age = edge, edge+1, edge
+		slowLimit := times(10*time.Second, stretch)
+		ages[0].Age = slowLimit     // a slow peer at its limit
+		ages[1].Age = slowLimit + 1 // a slow peer just past it
+		ages[9].Age = slowLimit     // a fast peer
 		if b := d.Limit(ages); b.Floor != times(time.Second, stretch) || b.Limit != b.Floor {
 			t.Errorf("%d rounds: got %+v, want the floor of the fast peers", rounds, b)
 		}
+		// Those three are late, but the first is no suspect. The other peers are neither.
 		for i, want := range []bool{0: false, 1: true, 9: true} {
-			if a := ages[i]; a.Suspect != want || a.Late != (a.Age == edge || want) {
+			if a := ages[i]; a.Suspect != want || a.Late != (a.Age == slowLimit || want) {
 				t.Errorf("%d rounds: %+v, want suspect %v", rounds, a, want)
 			}
 		}
@@ -243,25 +259,27 @@ func TestFalseAgeAmongFew(t *testing.T) {
 		want float64
 	}{{2, 1.5}, {3, 1.276}, {4, 1.116}, {5, 1}, {6, 1}, {100, 1}} {
 		d := NewDetector(DefaultConfig())
-		most := 0.0
+		highestRatio := 0.0
 		for age := time.Duration(0); age < time.Minute; age += 10 * time.Millisecond {
-			ages := list(make([]time.Duration, c.n)...)
+			ages := agesOf(make([]time.Duration, c.n)...)
 			ages[0].Age = age
 			b := d.Limit(ages)
-			most = max(most, float64(b.Limit)/float64(b.Floor))
+			highestRatio = max(highestRatio, float64(b.Limit)/float64(b.Floor))
 		}
-		if math.Abs(most-c.want) > 0.001 {
-			t.Errorf("%d nodes: one of them raises the limit to %v of the floor, want %v", c.n, most, c.want)
+		if math.Abs(highestRatio-c.want) > 0.001 {
+			t.Errorf("%d nodes: one of them raises the limit to %v of the floor, want %v", c.n, highestRatio, c.want)
 		}
 	}
 }
 
+// Without ages, the threshold is Config.Least. If all ages are above the floor, none is trusted, and the threshold is the
+// floor: the initial tolerance factor of 5 times the declared second.
 func TestEmptyAndAllOld(t *testing.T) {
 	d := NewDetector(DefaultConfig())
 	if b := d.Limit(nil); b.Limit != 500*time.Millisecond || b.N != 0 {
 		t.Errorf("Limit without ages = %+v, want the minimum of 500ms", b)
 	}
-	ages := list(time.Hour, time.Hour, time.Hour)
+	ages := agesOf(time.Hour, time.Hour, time.Hour)
 	if b := d.Limit(ages); b.Limit != 5*time.Second || b.N != 0 || b.Mean != 0 || !ages[0].Suspect || ages[0].Trusted {
 		t.Errorf("only old ages: got %+v and %+v, want a threshold of 5s and an untrusted suspect", b, ages[0])
 	}
