@@ -85,15 +85,15 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 		}
 	}
 	t.cfg.Scratch.peers = peers
-	before := len(t.groups)
-	groups, c := t.grouping.Update(peers)
+	groupsBefore := len(t.groups)
+	groups, result := t.grouping.Update(peers)
 	t.groups = groups
-	if !c.Regrouped {
+	if !result.Regrouped {
 		return ""
 	}
-	change = fmt.Sprintf("latency groups: %d (was %d): %s", len(groups), before, labels(groups))
-	if len(c.Moved) > 0 {
-		change += "; moved: " + t.names(c.Moved)
+	change = fmt.Sprintf("latency groups: %d (was %d): %s", len(groups), groupsBefore, labels(groups))
+	if len(result.Moved) > 0 {
+		change += "; moved: " + t.names(result.Moved)
 	}
 	return change
 }
@@ -101,28 +101,32 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 // regroupSoon schedules an early regrouping for a newly measured peer. In a full view, where
 // hundreds of peers are still unmeasured, it waits for a regular round.
 func (t *Tracker) regroupSoon(now time.Time) {
-	in := regroupDelay(len(t.paths))
+	delay := regroupDelay(len(t.paths))
 	if t.cfg.View.Full() {
-		in = max(in, t.cfg.Rebuild)
+		delay = max(delay, t.cfg.Rebuild)
 	}
-	t.regroupBy(now.Add(in))
+	t.regroupBy(now.Add(delay))
 }
 
-// regroupProviders schedules a prompt regrouping that keeps the order within groups.
+// regroupProviders schedules a prompt regrouping for newly measured providers. It keeps the order within
+// groups.
 func (t *Tracker) regroupProviders(now time.Time) {
 	t.forProviders = true
 	t.regroupBy(now.Add(providerDelay))
 }
 
 // regroupBy schedules a regrouping for the given time, unless one is due earlier.
-func (t *Tracker) regroupBy(soon time.Time) {
-	t.nextRound, t.nextGroups = earliest(t.nextRound, soon), earliest(t.nextGroups, soon)
+func (t *Tracker) regroupBy(deadline time.Time) {
+	t.nextRound = earliest(t.nextRound, deadline)
+	t.nextGroups = earliest(t.nextGroups, deadline)
 }
 
 // regroupDelay returns how long a newly measured peer waits to be grouped, given the number of
 // measured peers.
 func regroupDelay(measured int) time.Duration {
-	return delayUnit * time.Duration(1+measured/peersPerUnit*max(1, measured/peersPerMultiple))
+	extraUnits := measured / peersPerUnit
+	multiple := max(1, measured/peersPerMultiple)
+	return delayUnit * time.Duration(1+extraUnits*multiple)
 }
 
 // Groups returns the groups of the last round, farthest first, without peers that have since gone.
@@ -156,7 +160,8 @@ func (t *Tracker) Paths(now time.Time) map[pki.ID]Path {
 	for _, e := range t.cfg.View.Entries() {
 		if estimate := t.Estimate(now, e); estimate.N > 0 {
 			sampleLife := now.Sub(t.oldest(now, e, t.paths[e.ID]))
-			out[e.ID] = Path{Estimate: estimate, Samples: t.paths[e.ID].samples.Since(now.Add(-sampleLife)), Counts: sampleLife, Group: letters[e.ID]}
+			samples := t.paths[e.ID].samples.Since(now.Add(-sampleLife))
+			out[e.ID] = Path{Estimate: estimate, Samples: samples, Counts: sampleLife, Group: letters[e.ID]}
 		}
 	}
 	return out

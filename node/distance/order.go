@@ -42,9 +42,17 @@ func (t *Tracker) Order(now time.Time) []Place {
 			continue // cannot happen: PeersChanged was called for a peer that left the view
 		}
 		place := Place{
-			ID: e.ID, Rank: p.Group, Name: e.Name, Estimate: t.Estimate(now, e), Addresses: e.Addresses, Services: e.Services, Serves: e.Serves, Features: e.Features,
-			Offers: e.AllOffers(), Relays: e.Relays,
-			Tags: pki.TagMap(e.Tags),
+			ID:        e.ID,
+			Rank:      p.Group,
+			Name:      e.Name,
+			Estimate:  t.Estimate(now, e),
+			Addresses: e.Addresses,
+			Services:  e.Services,
+			Serves:    e.Serves,
+			Features:  e.Features,
+			Offers:    e.AllOffers(),
+			Relays:    e.Relays,
+			Tags:      pki.TagMap(e.Tags),
 		}
 		if p.Group != order.Unmeasured {
 			place.Group, place.GroupLabel = t.letter(p.Group), t.groups[p.Group].LabelMS()
@@ -79,23 +87,24 @@ func (t *Tracker) Moves() string {
 	if !t.moved {
 		return ""
 	}
-	var now []pki.ID
+	var current []pki.ID
 	for _, e := range t.cfg.View.Entries() {
 		if eligible(e) {
-			now = append(now, e.ID)
+			current = append(current, e.ID)
 		}
 	}
-	in, out := without(now, t.listed), without(t.listed, now)
-	t.moved, t.listed = false, now
-	if len(in)+len(out) == 0 {
+	added, removed := without(current, t.listed), without(t.listed, current)
+	t.moved = false
+	t.listed = current
+	if len(added)+len(removed) == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("peers in query order: %d", len(now))
-	if len(in) > 0 {
-		text += "; added: " + t.names(in)
+	text := fmt.Sprintf("peers in query order: %d", len(current))
+	if len(added) > 0 {
+		text += "; added: " + t.names(added)
 	}
-	if len(out) > 0 {
-		text += "; removed: " + t.names(out)
+	if len(removed) > 0 {
+		text += "; removed: " + t.names(removed)
 	}
 	return text
 }
@@ -116,7 +125,7 @@ func eligible(e *view.Entry) bool {
 // arrange rebuilds the order from the groups and the eligible peers. Ungrouped peers come last.
 func (t *Tracker) arrange() {
 	t.stale = false
-	stacks := make([][]pki.ID, len(t.groups)+1)
+	stacks := make([][]pki.ID, len(t.groups)+1) // the extra one is for the ungrouped peers
 	grouped := make(map[pki.ID]bool, len(t.cfg.View.Entries()))
 	for i, g := range t.groups {
 		for _, p := range g.Members {
@@ -126,26 +135,27 @@ func (t *Tracker) arrange() {
 			}
 		}
 	}
-	last := len(t.groups)
+	ungrouped := len(t.groups)
 	for _, e := range t.cfg.View.Entries() {
 		if !grouped[e.ID] && eligible(e) {
-			stacks[last] = append(stacks[last], e.ID)
+			stacks[ungrouped] = append(stacks[ungrouped], e.ID)
 		}
 	}
 	switch {
 	case t.cfg.Stacks:
-		t.stack(stacks)
+		t.sortByArrival(stacks)
 	case t.shuffle:
 		order.Shuffle(stacks, t.cfg.Random)
 	default:
 		t.keepOrder(stacks)
-		slices.Reverse(stacks[last]) // the ungrouped peers are not a stack
+		slices.Reverse(stacks[ungrouped]) // the ungrouped peers are not a stack
 	}
 	t.shuffle = false
-	t.places = order.Append(order.Of(stacks[:last]), stacks[last])
+	t.places = order.Append(order.Of(stacks[:ungrouped]), stacks[ungrouped])
 }
 
-// keepOrder sorts each stack so that its members are taken in their present order.
+// keepOrder sorts each stack so that its members are taken in their present order. A stack is taken from
+// its end, so the earliest member goes last.
 func (t *Tracker) keepOrder(stacks [][]pki.ID) {
 	position := make(map[pki.ID]int, len(t.places))
 	for i, p := range t.places {
@@ -156,8 +166,8 @@ func (t *Tracker) keepOrder(stacks [][]pki.ID) {
 	}
 }
 
-// stack sorts the members of each group by when they were first seen.
-func (t *Tracker) stack(stacks [][]pki.ID) {
+// sortByArrival sorts the members of each group by when they were first seen.
+func (t *Tracker) sortByArrival(stacks [][]pki.ID) {
 	for _, s := range stacks {
 		slices.SortFunc(s, func(a, b pki.ID) int {
 			return cmp.Or(t.cfg.View.Get(a).FirstSeen.Compare(t.cfg.View.Get(b).FirstSeen), a.Compare(b))

@@ -14,7 +14,7 @@ const (
 	activeAtOnce  = 4                // active peers probed per call of Pings
 	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
-	idleSpacing   = 2 * time.Second  // the same for direct peers of an idle node, which has time to finish the job
+	idleSpacing   = 2 * time.Second  // replaces firstSpacing on an idle node with many peers, for those without relays
 	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
 	probePings    = 5                // samples per round-robin probe
 	busySpacing   = 5 * time.Second  // a busy node still measures this often
@@ -77,14 +77,15 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 	return pings
 }
 
-// spacing returns the time from a round-robin probe of e to the next one.
-func (t *Tracker) spacing(now time.Time, e *view.Entry, first bool) time.Duration {
-	switch many := t.roundRobin > maxKeptOpen; {
-	case first && many && len(e.Relays) == 0 && t.Idle:
+// spacing returns the time from a round-robin probe of e to the next one. unmeasured is set if e was never
+// probed before.
+func (t *Tracker) spacing(now time.Time, e *view.Entry, unmeasured bool) time.Duration {
+	switch needsHandshakes := t.roundRobin > maxKeptOpen; {
+	case unmeasured && needsHandshakes && len(e.Relays) == 0 && t.Idle:
 		return idleSpacing
-	case first:
+	case unmeasured:
 		return firstSpacing
-	case many && now.Sub(t.shifted) > steadySpacing:
+	case needsHandshakes && now.Sub(t.shifted) > steadySpacing:
 		return steadySpacing
 	}
 	return probeSpacing
@@ -97,7 +98,7 @@ func (t *Tracker) spacing(now time.Time, e *view.Entry, first bool) time.Duratio
 // Samples stay valid longer in a larger view, so the cost of replacing them does not grow with the
 // number of providers.
 func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (pings []Ping) {
-	var first, again []pki.ID
+	var unmeasured, renewals []pki.ID
 	for _, id := range ids {
 		e := t.cfg.View.Get(id)
 		if !eligible(e) {
@@ -110,15 +111,16 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 			t.regroupProviders(now)
 		}
 		switch {
-		case p.probing, now.Sub(p.dialed) < providerSpacing:
+		case p.probing, now.Sub(p.dialed) < providerSpacing: // a probe is in flight or too recent
 		case !measured:
-			first = append(first, id)
+			unmeasured = append(unmeasured, id)
 		case p.samples.Count(oldest.Add(renewAhead)) < samplesNeeded(p.samples.Estimate(oldest)):
-			again = append(again, id)
+			// Too few of its samples will still be valid in renewAhead.
+			renewals = append(renewals, id)
 		}
 	}
 	// Unmeasured providers go first, because the limit may cut the list short.
-	for _, id := range append(first, again...) {
+	for _, id := range append(unmeasured, renewals...) {
 		throttled := overloaded && len(t.urgent) >= overloadedAtOnce
 		if len(t.urgent) >= providersAtOnce || throttled {
 			break
@@ -141,6 +143,7 @@ func samplesNeeded(e latency.Estimate) int {
 	return providerSamples
 }
 
+// pingActive starts probes of up to activeAtOnce active peers that are due.
 func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {
 	for _, id := range active {
 		if p := t.path(id); !p.probing && now.Sub(p.probed) >= activeSpacing && len(pings) < activeAtOnce {
@@ -150,6 +153,8 @@ func (t *Tracker) pingActive(now time.Time, active []pki.ID) (pings []Ping) {
 	return pings
 }
 
+// pingUnreachable starts a probe of the first unreachable peer that is dialable and has none in flight,
+// and appends it to pings.
 func (t *Tracker) pingUnreachable(now time.Time, pings []Ping, dialable func(pki.ID) bool) []Ping {
 	for _, e := range t.cfg.View.Entries() {
 		if e.Unreachable && measurable(e) && dialable(e.ID) && !t.path(e.ID).probing {
@@ -209,7 +214,7 @@ func (t *Tracker) drawTurns() {
 		if !measurable(e) || e.Active {
 			continue
 		}
-		if e.QuietPace() > 0 && !t.Quiet {
+		if e.QuietPace() > 0 && !t.Quiet { // a quiet peer measures the RTT itself; see Tracker.Quiet
 			continue
 		}
 		t.roundRobin++
@@ -222,7 +227,8 @@ func (t *Tracker) drawTurns() {
 	t.cfg.Scratch.turns = all
 	t.cfg.Random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	slices.SortStableFunc(all, func(a, b turn) int { return a.probed.Compare(b.probed) })
-	t.turns = slices.Clone(all[:min(len(all), 1+t.roundRobin/peersPerTurn)])
+	batch := 1 + t.roundRobin/peersPerTurn
+	t.turns = slices.Clone(all[:min(len(all), batch)])
 }
 
 // Came schedules a newly heard peer ahead of those that were already measured. If all queued turns
@@ -235,11 +241,11 @@ func (t *Tracker) Came(e *view.Entry) {
 		return // it was measured before it left
 	}
 	t.roundRobin++ // until the next draw recounts
-	measured := slices.IndexFunc(t.turns, func(next turn) bool { return !next.probed.IsZero() })
+	firstMeasured := slices.IndexFunc(t.turns, func(next turn) bool { return !next.probed.IsZero() })
 	if len(t.turns) > t.cfg.View.Bound() {
 		t.turns = nil // force a new draw
-	} else if measured >= 0 {
-		t.turns = slices.Insert(t.turns, t.cfg.Random.IntN(measured+1), turn{id: e.ID})
+	} else if firstMeasured >= 0 {
+		t.turns = slices.Insert(t.turns, t.cfg.Random.IntN(firstMeasured+1), turn{id: e.ID})
 	}
 }
 

@@ -14,12 +14,15 @@ import (
 func TestProvidersStayMeasuredInAFullView(t *testing.T) {
 	const length = 3 * time.Hour
 	d := tracker(view.MaxServers, Config{})
-	providers, probes := ids(d.Order(start))[:2*providersAtOnce], 0
+	providers := ids(d.Order(start))[:2*providersAtOnce] // two batches of probes
+	probes := 0
 	for at, step := time.Duration(0), providerDelay; at < length; at += step {
 		now := start.Add(at)
 		if !now.Before(d.NextRound()) {
 			d.Round(now)
 		}
+		// After a second, all providers must be grouped, which puts them before the unmeasured peers in the order. The test
+		// then takes longer steps.
 		if at >= time.Second {
 			step = renewAhead / 3
 			for _, p := range d.Order(now)[:len(providers)] {
@@ -38,6 +41,8 @@ func TestProvidersStayMeasuredInAFullView(t *testing.T) {
 	}
 }
 
+// At most providersAtOnce probes are in flight, or overloadedAtOnce on an overloaded node. A failed probe frees its slot,
+// but is not repeated at once.
 func TestProviderProbesAreLimited(t *testing.T) {
 	d := tracker(100, Config{})
 	providers := ids(d.Order(start))
@@ -49,11 +54,13 @@ func TestProviderProbesAreLimited(t *testing.T) {
 	}
 	expect("overloaded", d.PingProviders(start, providers, true), overloadedAtOnce)
 	expect("not overloaded", d.PingProviders(start, providers, false), providersAtOnce-overloadedAtOnce)
-	d.Answered(start, providers[0], nil)
+	d.Answered(start, providers[0], nil) // this probe fails
 	expect("just failed", d.PingProviders(start, providers[:1], false), 0)
 	expect("one free slot", d.PingProviders(start, providers, false), 1)
 }
 
+// In a full view, a newly measured peer waits for a regular round. If it is a provider, it is grouped within providerDelay
+// instead, and needs no further probe.
 func TestMeasuredProviderIsGroupedAtOnce(t *testing.T) {
 	d := tracker(view.MaxServers, Config{})
 	d.Round(start)
@@ -64,8 +71,10 @@ func TestMeasuredProviderIsGroupedAtOnce(t *testing.T) {
 	}
 }
 
+// A provider whose RTTs vary widely is probed until it has latency.Kept samples, with latency.Enough from each probe.
 func TestNoisyProviderIsProbedMoreOften(t *testing.T) {
-	d, probes := tracker(1, Config{}), 0
+	d := tracker(1, Config{})
+	probes := 0
 	for now := start; now.Sub(start) < time.Minute; now = now.Add(time.Second) {
 		for _, p := range d.PingProviders(now, d.cfg.View.IDs(), false) {
 			d.Answered(now, p.To, []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 90 * time.Millisecond})
@@ -85,11 +94,14 @@ func TestMeasuringProvidersKeepsTheOrder(t *testing.T) {
 	for _, p := range d.PingProviders(start, before[:8], false) {
 		d.Answered(start, p.To, slices.Repeat([]time.Duration{time.Millisecond}, p.Count))
 	}
-	for _, shuffled := range []bool{false, true} {
+	// The first round is the early one that groups the providers, and the second is the regular one.
+	for _, wantShuffled := range []bool{false, true} {
 		now := d.NextRound()
 		d.Round(now)
-		if places := d.Order(now); places[0].Group != "A" || slices.Equal(ids(places), before) == shuffled || now.Sub(start) > rebuildEvery {
-			t.Errorf("after %s, want a shuffle: %t; got %v", now.Sub(start), shuffled, ids(places))
+		places := d.Order(now)
+		shuffled := !slices.Equal(ids(places), before)
+		if places[0].Group != "A" || shuffled != wantShuffled || now.Sub(start) > rebuildEvery {
+			t.Errorf("after %s, want a shuffle: %t; got %v", now.Sub(start), wantShuffled, ids(places))
 		}
 	}
 }

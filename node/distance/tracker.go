@@ -98,6 +98,7 @@ func New(cfg Config, now time.Time) *Tracker {
 	}
 }
 
+// path returns a peer's measurement state, creating it if there is none.
 func (t *Tracker) path(id pki.ID) *path {
 	p := t.paths[id]
 	if p == nil {
@@ -128,11 +129,14 @@ func (t *Tracker) Visited(now time.Time, id pki.ID, rtts []time.Duration) {
 	}
 }
 
+// add stores RTT samples of a peer in the view. It notes when they contradict the estimate, which keeps
+// the round-robin probes at their normal rate.
 func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
 	p := t.path(id)
 	if len(rtts) >= latency.Enough {
-		was, is := t.Estimate(now, t.cfg.View.Get(id)).Distance, slices.Min(rtts)
-		if was > 0 && (is-was).Abs() > max(was/4, minShift) {
+		estimated := t.Estimate(now, t.cfg.View.Get(id)).Distance
+		measured := slices.Min(rtts)
+		if estimated > 0 && (measured-estimated).Abs() > max(estimated/4, minShift) {
 			t.shifted = now
 		}
 	}
@@ -154,7 +158,8 @@ func (t *Tracker) Estimate(now time.Time, e *view.Entry) latency.Estimate {
 	return p.samples.Estimate(t.oldest(now, e, p))
 }
 
-// oldest returns the time of the oldest sample that counts. The latest probe counts until the next one.
+// oldest returns the time from which a peer's samples are valid. The samples of the latest probe stay
+// valid until the next one, however old they are.
 func (t *Tracker) oldest(now time.Time, e *view.Entry, p *path) time.Time {
 	return earliest(now.Add(-t.sampleLife(e)), p.sampled)
 }
@@ -176,6 +181,7 @@ func measurable(e *view.Entry) bool {
 	return e.Server() && e.State != view.Unheard && !e.State.Fallen()
 }
 
+// earliest returns the earlier of two times.
 func earliest(a, b time.Time) time.Time {
 	if a.Before(b) {
 		return a

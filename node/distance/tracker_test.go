@@ -16,7 +16,8 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// tracker returns a Tracker whose view holds the given number of live peers.
+// tracker returns a Tracker whose view holds the given number of live, unmeasured peers. They are numbered from 0, and were
+// first seen in that order.
 func tracker(peers int, cfg Config) *Tracker {
 	cfg.View, cfg.Random = view.New(pki.ID{}), rand.New(rand.NewPCG(1, 0))
 	t := New(cfg, start)
@@ -26,6 +27,7 @@ func tracker(peers int, cfg Config) *Tracker {
 	return t
 }
 
+// peer returns the ID of peer i.
 func peer(i int) (id pki.ID) {
 	binary.BigEndian.PutUint32(id[:], uint32(1+i*7919))
 	return id
@@ -46,6 +48,7 @@ func (t *Tracker) measured(now time.Time, i, n int, rtt time.Duration) {
 	t.Answered(now, peer(i), slices.Repeat([]time.Duration{rtt}, n))
 }
 
+// ids returns the IDs of the peers in places.
 func ids(places []Place) (out []pki.ID) {
 	for _, p := range places {
 		out = append(out, p.ID)
@@ -62,6 +65,7 @@ func (t *Tracker) probe(now time.Time) (out []pki.ID) {
 	return out
 }
 
+// The view holds only peer 0. Measurements of peer 9, from either side, leave no state after a round.
 func TestOnlyPeersOfTheViewAreKept(t *testing.T) {
 	d := tracker(1, Config{})
 	d.measured(start, 9, latency.Enough, time.Millisecond)
@@ -95,6 +99,7 @@ func TestPeerThatProbedUsIsProbedLast(t *testing.T) {
 func TestPeersAreProbedRoundRobin(t *testing.T) {
 	const peers = 100
 	d, now := tracker(peers, Config{}), start
+	// next advances the clock until a peer is probed, and returns that peer.
 	next := func() pki.ID {
 		for {
 			now = now.Add(time.Second)
@@ -103,19 +108,19 @@ func TestPeersAreProbedRoundRobin(t *testing.T) {
 			}
 		}
 	}
-	var first []pki.ID
+	var firstCycle []pki.ID
 	for range peers {
-		first = append(first, next())
+		firstCycle = append(firstCycle, next())
 	}
-	if all := slices.Clone(first); len(slices.Compact(slices.SortedFunc(slices.Values(all), pki.ID.Compare))) != peers {
+	if all := slices.Clone(firstCycle); len(slices.Compact(slices.SortedFunc(slices.Values(all), pki.ID.Compare))) != peers {
 		t.Fatal("a peer was probed twice before all were probed once")
 	}
-	if got := next(); got != first[0] {
-		t.Errorf("the second cycle begins with %v, want %v", got, first[0])
+	if got := next(); got != firstCycle[0] {
+		t.Errorf("the second cycle begins with %v, want %v", got, firstCycle[0])
 	}
-	d.Visited(now, first[1], []time.Duration{time.Millisecond})
-	if got := next(); got != first[2] {
-		t.Errorf("probed %v, want %v, skipping the peer that has just probed this node", got, first[2])
+	d.Visited(now, firstCycle[1], []time.Duration{time.Millisecond})
+	if got := next(); got != firstCycle[2] {
+		t.Errorf("probed %v, want %v, skipping the peer that has just probed this node", got, firstCycle[2])
 	}
 	d.join(peers, now)
 	if got := next(); got != peer(peers) {
@@ -126,29 +131,34 @@ func TestPeersAreProbedRoundRobin(t *testing.T) {
 // Active peers are pinged regularly, along with one other peer and one unreachable peer. A busy node pings less often.
 func TestPingScheduleOfActiveAndOtherPeers(t *testing.T) {
 	d := tracker(8, Config{})
+	// Peers 0 to 5 are active, peer 6 is unreachable, and peer 7 is neither. The two extra pings below go to peers 6 and 7.
 	active := []pki.ID{peer(0), peer(1), peer(2), peer(3), peer(4), peer(5)}
 	for _, id := range active {
 		d.cfg.View.Get(id).Active = true
 	}
 	d.cfg.View.Get(peer(6)).Unreachable = true
-	yes := func(pki.ID) bool { return true }
-	asked := func(after time.Duration, busy bool) int { return len(d.Pings(start.Add(after), active, busy, yes)) }
-	if n := asked(0, true); n != activeAtOnce+2 {
+	alwaysDialable := func(pki.ID) bool { return true }
+	countPings := func(after time.Duration, busy bool) int {
+		return len(d.Pings(start.Add(after), active, busy, alwaysDialable))
+	}
+	if n := countPings(0, true); n != activeAtOnce+2 {
 		t.Errorf("at the start: got %d pings, want %d", n, activeAtOnce+2)
 	}
-	if n := asked(busySpacing-1, true); n != 0 {
+	if n := countPings(busySpacing-1, true); n != 0 {
 		t.Errorf("busy, before busySpacing: got %d pings, want 0", n)
 	}
-	if n := asked(busySpacing-1, false); n != len(active)-activeAtOnce {
+	if n := countPings(busySpacing-1, false); n != len(active)-activeAtOnce {
 		t.Errorf("not busy: got %d pings, want the remaining %d active peers", n, len(active)-activeAtOnce)
 	}
+
+	// End all probes, so that the peers can be pinged again.
 	for _, id := range d.cfg.View.IDs() {
 		d.Answered(start, id, nil)
 	}
-	if n := asked(activeSpacing-1, false); n != 2 {
+	if n := countPings(activeSpacing-1, false); n != 2 {
 		t.Errorf("before active peers are due: got %d pings, want 2", n)
 	}
-	if n := asked(activeSpacing, false); n != activeAtOnce {
+	if n := countPings(activeSpacing, false); n != activeAtOnce {
 		t.Errorf("when active peers are due: got %d pings, want %d", n, activeAtOnce)
 	}
 }
@@ -162,10 +172,10 @@ func TestRegroupingSlowsWithMorePeers(t *testing.T) {
 			d.measured(start, i, latency.Enough, time.Millisecond)
 		}
 		d.Round(start)
-		// until runs rounds until the only group has want members, and returns how long that took.
-		until := func(now time.Time, want int) time.Duration {
+		// timeUntilGrouped runs rounds until the only group has want members, and returns how long that took.
+		timeUntilGrouped := func(now time.Time, want int) time.Duration {
 			for began := now; ; {
-				d.Changed()
+				d.Changed() // resets the flag
 				now = d.NextRound()
 				d.Round(now)
 				if !d.Changed() {
@@ -177,19 +187,23 @@ func TestRegroupingSlowsWithMorePeers(t *testing.T) {
 			}
 		}
 		d.measured(start, peers-1, 1, time.Millisecond) // too few samples to cause an early round
-		long := until(start, peers)
-		if want := time.Duration(1+peers/32) * time.Minute; long != want {
-			t.Errorf("%d peers are grouped again after %s, want %s", peers, long, want)
+		regular := timeUntilGrouped(start, peers)
+		// Every 32 peers (peersPerRound) add a round between regroupings.
+		if want := time.Duration(1+peers/32) * time.Minute; regular != want {
+			t.Errorf("%d peers are grouped again after %s, want %s", peers, regular, want)
 		}
-		now := start.Add(long)
+
+		// A new peer with enough samples is grouped sooner.
+		now := start.Add(regular)
 		d.join(peers, now)
 		d.measured(now, peers, latency.Enough, time.Millisecond)
-		if took := until(now, peers+1); took >= long {
-			t.Errorf("with %d peers, a new one was grouped after %s, want less than %s", peers, took, long)
+		if took := timeUntilGrouped(now, peers+1); took >= regular {
+			t.Errorf("with %d peers, a new one was grouped after %s, want less than %s", peers, took, regular)
 		}
 	}
 }
 
+// With Config.Stacks, unmeasured peers are in order of arrival, and the members of a group in reverse order, in every round.
 func TestStacksAreNotShuffled(t *testing.T) {
 	d := tracker(6, Config{Stacks: true})
 	want := []pki.ID{peer(0), peer(1), peer(2), peer(3), peer(4), peer(5)}
@@ -208,6 +222,8 @@ func TestStacksAreNotShuffled(t *testing.T) {
 	}
 }
 
+// The order lists grouped peers before unmeasured ones, and drops a peer that becomes unreachable. Moves and Changed report
+// each change once.
 func TestOrderFollowsTheView(t *testing.T) {
 	d := tracker(3, Config{})
 	d.measured(start, 0, latency.Enough, time.Millisecond)
@@ -232,6 +248,8 @@ func TestOrderFollowsTheView(t *testing.T) {
 func TestProbesFollowChangesOfRTT(t *testing.T) {
 	const peers = 40
 	d, now := tracker(peers, Config{}), start
+	// run answers all probes with rtt for the given time and counts them. It fails the test unless every estimate then
+	// equals rtt.
 	run := func(length, rtt time.Duration) (probes int) {
 		for end := now.Add(length); now.Before(end); now = now.Add(time.Second) {
 			for _, p := range d.Pings(now, nil, false, nil) {
@@ -246,9 +264,10 @@ func TestProbesFollowChangesOfRTT(t *testing.T) {
 		}
 		return probes
 	}
-	run(peers*firstSpacing, 10*time.Millisecond)
+	run(peers*firstSpacing, 10*time.Millisecond) // measures every peer once
 	if probes := run(time.Hour, 10*time.Millisecond); probes > int(time.Hour/steadySpacing) {
 		t.Errorf("%d probes in an hour without changes", probes)
 	}
+	// Once a probe notices that the RTT has changed, the probes speed up and correct all estimates in one cycle.
 	run(peers*probeSpacing+2*steadySpacing, 80*time.Millisecond)
 }

@@ -48,6 +48,7 @@ func (r *Scratch) assign(peers []Peer, floor float64) assignment {
 	return a
 }
 
+// groups returns the number of groups.
 func (a assignment) groups() int {
 	n := 0
 	for _, group := range a {
@@ -85,6 +86,7 @@ func (a assignment) meanLogs(peers []Peer, groups int) []float64 {
 	return groupMeans(a, peers, groups, math.Inf(1), Peer.log)
 }
 
+// nearest returns the index of the mean that is closest to x.
 func nearest(means []float64, x float64) int {
 	best := 0
 	for i, mean := range means {
@@ -98,45 +100,45 @@ func nearest(means []float64, x float64) int {
 // numbered renumbers the nonempty groups from 0, in order of increasing mean distance.
 func (a assignment) numbered(peers []Peer) assignment {
 	labels := a.labels(peers)
-	var held []int
+	var nonempty []int
 	for group := range labels {
 		if slices.Contains(a, group) {
-			held = append(held, group)
+			nonempty = append(nonempty, group)
 		}
 	}
-	slices.SortStableFunc(held, func(x, y int) int { return cmp.Compare(labels[x], labels[y]) })
+	slices.SortStableFunc(nonempty, func(x, y int) int { return cmp.Compare(labels[x], labels[y]) })
 	number := make([]int, len(labels))
-	for n, group := range held {
+	for n, group := range nonempty {
 		number[group] = n
 	}
 	return lists.Map(a, func(group int) int { return number[group] })
 }
 
-// merged repeatedly merges adjacent groups whose labels differ by less than Alike, or by less than
-// times their combined uncertainty. Within a site, it also merges those whose gap is less than
+// merged repeatedly merges adjacent groups whose labels differ by less than Alike, or by less than factor
+// times their combined uncertainty. Within a site, it also merges those whose gap is less than factor
 // times Floor, because uneven paths on a LAN are a continuum that is not worth dividing.
-func (a assignment) merged(peers []Peer, times float64) assignment {
+func (a assignment) merged(peers []Peer, factor float64) assignment {
 	out := slices.Clone(a)
 	for {
 		labels := out.labels(peers)
-		unsure := groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
-		near := -1
-		for group := 1; group < len(labels) && near < 0; group++ {
-			// Without the bound, jitter would merge a continuum of regions, one after another.
-			noise := time.Duration(times * min(unsure[group]+unsure[group-1], float64(MaxWaiting)))
+		uncertainties := groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
+		toMerge := -1 // the first group to merge into the group before it
+		for group := 1; group < len(labels) && toMerge < 0; group++ {
+			// Without the limit of MaxWaiting, jitter would merge a continuum of regions, one after another.
+			noise := time.Duration(factor * min(uncertainties[group]+uncertainties[group-1], float64(MaxWaiting)))
 			apart := labels[group] - labels[group-1]
 			switch {
 			case apart < max(Alike, noise): // the labels are indistinguishable
-				near = group
-			case apart < sameSite && out.gap(peers, group) < times*Floor: // a continuum within a site
-				near = group
+				toMerge = group
+			case apart < sameSite && out.gap(peers, group) < factor*Floor: // a continuum within a site
+				toMerge = group
 			}
 		}
-		if near < 0 {
+		if toMerge < 0 {
 			return out
 		}
 		for i, group := range out {
-			if group >= near {
+			if group >= toMerge {
 				out[i] = group - 1
 			}
 		}
@@ -187,6 +189,7 @@ func (a assignment) strays(peers []Peer, floor float64) []bool {
 			continue
 		}
 		apart := func(i, j int) bool { return peers[j].log()-peers[i].log() > strayFloors*floor }
+		// Only the nearest and the farthest member can be apart from all the others.
 		out[m[0]] = out[m[0]] || apart(m[0], m[1])
 		out[m[last]] = out[m[last]] || apart(m[last-1], m[last])
 	}
@@ -216,16 +219,17 @@ func (a assignment) same(b assignment, counts func(int) bool) bool {
 // movedBetween reports for each peer whether it was separated from the largest part of its old
 // group. Merging groups moves no peer.
 func movedBetween(from, to assignment) []bool {
-	common := make([][]int, from.groups())
+	overlap := make([][]int, from.groups()) // number of peers, by old group and then by new group
 	for i, group := range from {
-		if common[group] == nil {
-			common[group] = make([]int, to.groups())
+		if overlap[group] == nil {
+			overlap[group] = make([]int, to.groups())
 		}
-		common[group][to[i]]++
+		overlap[group][to[i]]++
 	}
 	moved := make([]bool, len(from))
 	for i, group := range from {
-		moved[i] = to[i] != slices.Index(common[group], slices.Max(common[group]))
+		largestPart := slices.Index(overlap[group], slices.Max(overlap[group]))
+		moved[i] = to[i] != largestPart
 	}
 	return moved
 }

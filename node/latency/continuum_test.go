@@ -16,12 +16,13 @@ func globe(r *rand.Rand, n int) (rtts []float64) {
 	return rtts
 }
 
-// sampled measures each path n times. Queueing adds a mean of wait milliseconds and of jitter times the RTT.
-func sampled(r *rand.Rand, rtts []float64, n int, wait, jitter float64) (peers []Peer) {
+// sampled returns peers with n samples of each of the rtts, in milliseconds. Queueing adds an exponential delay to each
+// sample, with a mean of waitMS plus jitter times the RTT.
+func sampled(r *rand.Rand, rtts []float64, n int, waitMS, jitter float64) (peers []Peer) {
 	for i, rtt := range rtts {
 		var s Samples
 		for range n {
-			s.Add(epoch, time.Duration((rtt+(wait+jitter*rtt)*r.ExpFloat64())*float64(ms)))
+			s.Add(epoch, time.Duration((rtt+(waitMS+jitter*rtt)*r.ExpFloat64())*float64(ms)))
 		}
 		peers = append(peers, Peer{peerID(i), s.Estimate(epoch)})
 	}
@@ -36,17 +37,20 @@ func mixed(groups []Group) bool {
 	})
 }
 
+// Peers that are scattered over a globe form no clusters. Still, at most 1% of the views put near and far peers in one
+// group, whether the peers arrive one by one or all at once.
 func TestContinuumSeparatesNearFromFar(t *testing.T) {
 	const views = 200
 	for _, n := range []int{5, 11, 17} {
 		r := rand.New(rand.NewPCG(8, 1))
 		wrong := map[string]int{}
 		for range views {
-			peers, g := sampled(r, globe(r, n), Enough, .1, .05), NewGrouping(nil)
+			peers := sampled(r, globe(r, n), Enough, .1, .05)
+			incremental := NewGrouping(nil)
 			for i := range peers {
-				g.Update(slices.Clone(peers[:i]))
+				incremental.Update(slices.Clone(peers[:i]))
 			}
-			for how, g := range map[string]*Grouping{"one by one": g, "at once": NewGrouping(nil)} {
+			for how, g := range map[string]*Grouping{"one by one": incremental, "at once": NewGrouping(nil)} {
 				if groups, _ := g.Update(peers); mixed(groups) {
 					wrong[how]++
 				}
@@ -64,7 +68,8 @@ func TestContinuumSeparatesNearFromFar(t *testing.T) {
 func TestNewDistanceGetsItsOwnGroup(t *testing.T) {
 	for _, n := range []int{1, 10, 250} {
 		for _, rtt := range []float64{10, 160} {
-			peers := sampled(rand.New(rand.NewPCG(9, 1)), append(slices.Repeat([]float64{40}, n), rtt), Enough, .1, .01)
+			rtts := append(slices.Repeat([]float64{40}, n), rtt) // the last peer is the new one
+			peers := sampled(rand.New(rand.NewPCG(9, 1)), rtts, Enough, .1, .01)
 			g := NewGrouping(nil)
 			g.Update(peers[:n])
 			if groups, _ := g.Update(peers); len(groups) != 2 {
@@ -74,7 +79,8 @@ func TestNewDistanceGetsItsOwnGroup(t *testing.T) {
 	}
 }
 
-// A continuum has many partitions that are almost equally good. Here, every round has all new samples.
+// A continuum has many partitions that are almost equally good. Even with all new samples in every round, at most 2% of the
+// rounds regroup.
 func TestContinuumIsStable(t *testing.T) {
 	const views, rounds = 20, 50
 	for _, n := range []int{17, 60} {
@@ -95,7 +101,8 @@ func TestContinuumIsStable(t *testing.T) {
 	}
 }
 
-// The paths of this LAN range from about 0.25 to 1 ms, and its hosts from idle to overloaded.
+// The paths of this LAN range from about 0.25 to 1 ms, and its hosts from idle to overloaded. At most 5% of the views split
+// it into several groups.
 func TestNoisyLANIsOneGroup(t *testing.T) {
 	const views = 100
 	for _, wait := range []float64{.02, .2, 2, 20} {
@@ -116,11 +123,14 @@ func TestNoisyLANIsOneGroup(t *testing.T) {
 	}
 }
 
-// The load of starting many processes adds tens of milliseconds to the first samples.
+// The load of starting many processes adds a mean of 50 ms to the first samples. Still, at most 5 of 100 views put peers
+// from all over the globe in a single group.
 func TestBusyHostKeepsContinentsApart(t *testing.T) {
-	r, single := rand.New(rand.NewPCG(12, 1)), 0
+	r := rand.New(rand.NewPCG(12, 1))
+	single := 0
 	for range 100 {
-		if groups, _ := NewGrouping(nil).Update(sampled(r, append(globe(r, 16), 10), Enough, 50, 0)); len(groups) == 1 {
+		rtts := append(globe(r, 16), 10) // the peer at 10 ms ensures that one is near
+		if groups, _ := NewGrouping(nil).Update(sampled(r, rtts, Enough, 50, 0)); len(groups) == 1 {
 			single++
 		}
 	}

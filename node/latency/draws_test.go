@@ -33,10 +33,10 @@ func peerID(i int) pki.ID { return pki.ID{1, byte(i >> 8), byte(i)} }
 func drawn(r *rand.Rand, n int, groups []float64, noise float64) []Peer {
 	peers := make([]Peer, n)
 	for i := range peers {
-		path := math.Log(groups[i*len(groups)/n]) + within*r.NormFloat64()
+		logRTT := math.Log(groups[i*len(groups)/n]) + within*r.NormFloat64()
 		var s Samples
 		for range Kept {
-			s.Add(epoch, time.Duration(math.Exp(path+noise*r.NormFloat64())*float64(ms)))
+			s.Add(epoch, time.Duration(math.Exp(logRTT+noise*r.NormFloat64())*float64(ms)))
 		}
 		peers[i] = Peer{peerID(i), s.Estimate(epoch)}
 	}
@@ -71,16 +71,17 @@ func TestNoiseRegroupsNobody(t *testing.T) {
 	for _, c := range layouts {
 		r := rand.New(rand.NewPCG(5, 1))
 		g := NewGrouping(nil)
-		path := drawn(r, 24, c.groups, 0)
-		samples := make([]Samples, len(path))
+		truePeers := drawn(r, 24, c.groups, 0)
+		samples := make([]Samples, len(truePeers))
 		regrouped := 0
 		for range 400 {
-			peers := make([]Peer, len(path))
-			for i := range path {
+			// Each round adds five samples per peer, with 10% noise.
+			peers := make([]Peer, len(truePeers))
+			for i := range truePeers {
 				for range 5 {
-					samples[i].Add(epoch, time.Duration(float64(path[i].Distance)*math.Exp(.10*r.NormFloat64())))
+					samples[i].Add(epoch, time.Duration(float64(truePeers[i].Distance)*math.Exp(.10*r.NormFloat64())))
 				}
-				peers[i] = Peer{path[i].ID, samples[i].Estimate(epoch)}
+				peers[i] = Peer{truePeers[i].ID, samples[i].Estimate(epoch)}
 			}
 			groups, change := g.Update(peers)
 			if change.Regrouped {

@@ -41,6 +41,7 @@ type Peer struct {
 // offset, in milliseconds.
 func (p Peer) log() float64 { return p.logOf(p.Distance) }
 
+// logOf returns the logarithm of d plus the peer's offset, in milliseconds.
 func (p Peer) logOf(d time.Duration) float64 {
 	return math.Log(float64(d+p.offset) / float64(time.Millisecond))
 }
@@ -76,6 +77,7 @@ type Group struct {
 // LabelMS returns the label as it is reported: in milliseconds, with two significant digits.
 func (g Group) LabelMS() float64 { return significant(float64(g.Label) / float64(time.Millisecond)) }
 
+// significant rounds x to two significant digits. It returns 0 if x is not positive.
 func significant(x float64) float64 {
 	if x <= 0 {
 		return 0
@@ -129,22 +131,25 @@ func (g *Grouping) Floor() float64 { return g.floor }
 // affecting the partition. Peers without samples are in no group.
 func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	slices.SortFunc(peers, nearer)
+	// Only established peers, which have Enough samples, shape the partition.
 	established := peers
 	r := g.scratch
-	if few := func(p Peer) bool { return p.N < Enough }; slices.ContainsFunc(peers, few) {
-		r.established = slices.DeleteFunc(append(r.established[:0], peers...), few)
+	provisional := func(p Peer) bool { return p.N < Enough }
+	if slices.ContainsFunc(peers, provisional) {
+		r.established = slices.DeleteFunc(append(r.established[:0], peers...), provisional)
 		established = r.established
 	}
 	offset := WaitingOf(established)
 	for i := range peers {
 		peers[i].offset = offset
 	}
-	for i := range established {
+	for i := range established { // established may be a copy
 		established[i].offset = offset
 	}
 	floor := FloorOf(established)
 	g.floor = floor
-	old, fresh := g.carried(established), r.assign(established, floor).merged(established, surelyApart)
+	old := g.carried(established)
+	fresh := r.assign(established, floor).merged(established, surelyApart)
 	next := fresh
 	if old != nil && !g.better(established, old, fresh, floor) {
 		next = old.merged(established, stillApart)
@@ -161,6 +166,7 @@ type Scratch struct {
 	from        []int32
 }
 
+// nearer orders peers by distance, and then by ID.
 func nearer(a, b Peer) int {
 	if c := cmp.Compare(a.Distance, b.Distance); c != 0 {
 		return c
@@ -190,12 +196,13 @@ func (g *Grouping) carried(peers []Peer) assignment {
 	return known.numbered(peers)
 }
 
-// better reports whether fresh should replace old, and counts the rounds of strays. Each is scored
-// with its own variance and fresh must score better, or two partitions could replace each other in turn.
+// better reports whether the partition fresh should replace old. It also counts the consecutive rounds in
+// which each peer is a stray. Each partition is scored with its own variance, and fresh must always score
+// better; otherwise two partitions could replace each other in turn.
 func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bool {
 	moved := movedBetween(old, fresh)
 	strays := old.strays(peers, floor)
-	rehome := false
+	movesPersistentStray := false
 	for i, p := range peers {
 		if !strays[i] {
 			delete(g.strays, p.ID)
@@ -203,11 +210,11 @@ func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bo
 		}
 		g.strays[p.ID]++
 		if g.strays[p.ID] >= strayRounds && moved[i] {
-			rehome = true
+			movesPersistentStray = true
 		}
 	}
 	gain := old.criterion(peers, old.variance(peers, floor)) - fresh.criterion(peers, fresh.variance(peers, floor))
-	if rehome {
+	if movesPersistentStray {
 		return gain > 0 // any gain is enough to move a persistent stray
 	}
 	return gain > Strong
@@ -215,7 +222,11 @@ func (g *Grouping) better(peers []Peer, old, fresh assignment, floor float64) bo
 
 // change compares two partitions, considering only the peers of the last round.
 func (g *Grouping) change(peers []Peer, old, next assignment) (c Change) {
-	if old == nil || old.same(next, func(i int) bool { _, known := g.of[peers[i].ID]; return known }) {
+	wasGrouped := func(i int) bool {
+		_, known := g.of[peers[i].ID]
+		return known
+	}
+	if old == nil || old.same(next, wasGrouped) {
 		return Change{}
 	}
 	c.Regrouped = true
@@ -227,10 +238,12 @@ func (g *Grouping) change(peers []Peer, old, next assignment) (c Change) {
 	return c
 }
 
+// remember stores the partition for the next round, and forgets the peers that are not in it.
 func (g *Grouping) remember(peers []Peer, a assignment) {
 	strays := g.strays
 	clear(g.of)
-	g.strays, g.groups = map[pki.ID]int{}, a.groups()
+	g.strays = map[pki.ID]int{}
+	g.groups = a.groups()
 	for i, p := range peers {
 		g.of[p.ID] = a[i]
 		if n := strays[p.ID]; n > 0 {

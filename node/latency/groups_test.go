@@ -11,12 +11,13 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// at returns a peer with n identical samples.
-func at(i, n int, distance time.Duration) Peer {
-	return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: distance, P99: distance}}
+// peerAt returns peer i with the given number of samples, all equal to distance.
+func peerAt(i, samples int, distance time.Duration) Peer {
+	return Peer{peerID(i), Estimate{N: samples, Distance: distance, Median: distance, P99: distance}}
 }
 
-// describe formats each group as its letter, label and members.
+// describe formats each group, farthest first, as its letter, its label in milliseconds and the numbers of its members, for
+// example "B 80: 2 | A 0.3: 1".
 func describe(groups []Group) string {
 	var lines []string
 	for place, g := range groups {
@@ -29,6 +30,7 @@ func describe(groups []Group) string {
 	return strings.Join(lines, " | ")
 }
 
+// Each case is the first update of a Grouping, which never counts as a regrouping. want has the format of describe.
 func TestGroups(t *testing.T) {
 	const us = time.Microsecond
 	for _, c := range []struct {
@@ -37,15 +39,17 @@ func TestGroups(t *testing.T) {
 		want  string
 	}{
 		{"nobody", nil, ""},
-		{"one", []Peer{at(1, 20, 15*ms)}, "A 15: 1"},
-		{"two regions, one peer each", []Peer{at(1, 20, 300*us), at(2, 20, 80*ms)}, "B 80: 2 | A 0.3: 1"},
-		{"a tenth apart is as good as equal", []Peer{at(1, 20, 10*ms), at(2, 20, 11*ms)}, "A 11: 1 2"},
-		{"labels less than 0.1 ms apart are one", []Peer{at(1, 20, 30*us), at(2, 20, 31*us), at(3, 20, 90*us), at(4, 20, 92*us)}, "A 0.061: 1 2 3 4"},
-		{"equals", []Peer{at(1, 20, ms), at(2, 20, ms), at(3, 20, ms)}, "A 1: 1 2 3"},
-		{"two round trips decide nothing", []Peer{at(1, 20, ms), at(2, 20, ms), at(3, 2, 80*ms)}, "A 27: 1 2 3"},
-		{"unmeasured peers are in no group", []Peer{at(1, 20, ms), at(2, 0, 0)}, "A 1: 1"},
-		{"nobody measured enough", []Peer{at(1, 2, ms)}, ""},
-		{"label of two digits", []Peer{at(1, 20, 204*ms), at(2, 20, 208*ms), at(3, 20, 1337*us)}, "B 210: 1 2 | A 1.3: 3"},
+		{"one", []Peer{peerAt(1, 20, 15*ms)}, "A 15: 1"},
+		{"two regions, one peer each", []Peer{peerAt(1, 20, 300*us), peerAt(2, 20, 80*ms)}, "B 80: 2 | A 0.3: 1"},
+		{"a tenth apart is as good as equal", []Peer{peerAt(1, 20, 10*ms), peerAt(2, 20, 11*ms)}, "A 11: 1 2"},
+		{"labels less than 0.1 ms apart are one", []Peer{
+			peerAt(1, 20, 30*us), peerAt(2, 20, 31*us), peerAt(3, 20, 90*us), peerAt(4, 20, 92*us),
+		}, "A 0.061: 1 2 3 4"},
+		{"equals", []Peer{peerAt(1, 20, ms), peerAt(2, 20, ms), peerAt(3, 20, ms)}, "A 1: 1 2 3"},
+		{"two round trips decide nothing", []Peer{peerAt(1, 20, ms), peerAt(2, 20, ms), peerAt(3, 2, 80*ms)}, "A 27: 1 2 3"},
+		{"unmeasured peers are in no group", []Peer{peerAt(1, 20, ms), peerAt(2, 0, 0)}, "A 1: 1"},
+		{"nobody measured enough", []Peer{peerAt(1, 2, ms)}, ""},
+		{"label of two digits", []Peer{peerAt(1, 20, 204*ms), peerAt(2, 20, 208*ms), peerAt(3, 20, 1337*us)}, "B 210: 1 2 | A 1.3: 3"},
 	} {
 		groups, change := NewGrouping(nil).Update(c.peers)
 		if got := describe(groups); got != c.want {
@@ -57,6 +61,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
+// Shuffling the input of Update changes neither the groups nor their labels.
 func TestGroupsDoNotDependOnTheOrderOfPeers(t *testing.T) {
 	r := rand.New(rand.NewPCG(6, 1))
 	peers := drawn(r, 40, []float64{.3, 15, 80}, .1)
@@ -69,20 +74,21 @@ func TestGroupsDoNotDependOnTheOrderOfPeers(t *testing.T) {
 	}
 }
 
-// bands returns four near and four far peers.
+// bands returns peers 1 to 4 at about 10 ms, and peers 5 to 8 at about 100 ms.
 func bands() []Peer {
 	return []Peer{
-		at(1, 20, 10*ms), at(2, 20, 10*ms), at(3, 20, 11*ms), at(4, 20, 11*ms),
-		at(5, 20, 100*ms), at(6, 20, 101*ms), at(7, 20, 102*ms), at(8, 20, 103*ms),
+		peerAt(1, 20, 10*ms), peerAt(2, 20, 10*ms), peerAt(3, 20, 11*ms), peerAt(4, 20, 11*ms),
+		peerAt(5, 20, 100*ms), peerAt(6, 20, 101*ms), peerAt(7, 20, 102*ms), peerAt(8, 20, 103*ms),
 	}
 }
 
+// The groups stay as they are when a peer joins or leaves, but follow a large change in RTT at once.
 func TestHysteresis(t *testing.T) {
 	g := NewGrouping(nil)
 	g.Update(bands())
 
 	t.Run("a peer that joins or leaves changes nothing for the others", func(t *testing.T) {
-		groups, change := g.Update(append(bands(), at(9, 20, 105*ms)))
+		groups, change := g.Update(append(bands(), peerAt(9, 20, 105*ms)))
 		if got := describe(groups); got != "B 100: 5 6 7 8 9 | A 11: 1 2 3 4" || change.Regrouped {
 			t.Errorf("after the join: got %s with %+v, want peer 9 in B and no regrouping", got, change)
 		}
@@ -113,12 +119,14 @@ func TestStrayPeerIsMovedAfterSeveralRounds(t *testing.T) {
 	rounds := 0
 	for d := 12 * ms; d < 100*ms; d += ms { // find a distance at which regrouping gains less than Strong
 		peers[0].Distance, peers[0].Median = d, d
-		list := slices.Clone(peers)
-		slices.SortFunc(list, nearer)
-		floor := FloorOf(list)
-		old, fresh := g.carried(list), new(Scratch).assign(list, floor)
-		v := fresh.variance(list, floor)
-		if gain := old.criterion(list, v) - fresh.criterion(list, v); gain > 0.5 && gain < Strong {
+		sorted := slices.Clone(peers)
+		slices.SortFunc(sorted, nearer)
+		floor := FloorOf(sorted)
+		old := g.carried(sorted)
+		fresh := new(Scratch).assign(sorted, floor)
+		v := fresh.variance(sorted, floor)
+		if gain := old.criterion(sorted, v) - fresh.criterion(sorted, v); gain > 0.5 && gain < Strong {
+			// Count the rounds until the peer is regrouped at this distance.
 			for rounds = 1; rounds < 10; rounds++ {
 				if _, change := g.Update(peers); change.Regrouped {
 					break
@@ -132,9 +140,10 @@ func TestStrayPeerIsMovedAfterSeveralRounds(t *testing.T) {
 	}
 }
 
+// Two groups merge when their RTTs come within Alike of each other. A merge is a regrouping, but moves no peer.
 func TestConvergedGroupsMerge(t *testing.T) {
 	g := NewGrouping(nil)
-	near := []Peer{at(1, 20, ms), at(2, 20, ms), at(3, 20, 2*ms), at(4, 20, 2*ms)}
+	near := []Peer{peerAt(1, 20, ms), peerAt(2, 20, ms), peerAt(3, 20, 2*ms), peerAt(4, 20, 2*ms)}
 	if groups, _ := g.Update(near); len(groups) != 2 {
 		t.Fatalf("got %s, want 2 groups", describe(groups))
 	}
@@ -147,9 +156,10 @@ func TestConvergedGroupsMerge(t *testing.T) {
 // Two nearby peers share a group on a busy machine, where their RTTs are mostly scheduling delay, but not on a quiet one.
 func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 	const us = time.Microsecond
-	peers := func(median time.Duration) (out []Peer) {
+	// peers returns two nearby peers and two pairs of distant ones. The median RTT of each exceeds its distance by delay.
+	peers := func(delay time.Duration) (out []Peer) {
 		for i, d := range []time.Duration{90 * us, 210 * us, 18 * ms, 18 * ms, 45 * ms, 45 * ms} {
-			out = append(out, Peer{peerID(i), Estimate{N: 10, Distance: d, Median: d + median, P99: d + 9*median}})
+			out = append(out, Peer{peerID(i), Estimate{N: 10, Distance: d, Median: d + delay, P99: d + 9*delay}})
 		}
 		return out
 	}
@@ -160,7 +170,8 @@ func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 	if groups, _ := g.Update(peers(5 * us)); len(groups) != 4 {
 		t.Errorf("quiet: got %s, want 4 groups", describe(groups))
 	}
-	if groups, change := g.Update(peers(45 * us)); len(groups) != 4 || change.Regrouped { // the gap is now just under three times the uncertainty
+	// The gap is now just under three times the uncertainty: too small for a new split, but enough to keep this one.
+	if groups, change := g.Update(peers(45 * us)); len(groups) != 4 || change.Regrouped {
 		t.Errorf("slightly busier: got %s, want the same 4 groups", describe(groups))
 	}
 }
@@ -169,6 +180,7 @@ func TestSchedulingDelayCreatesNoGroups(t *testing.T) {
 // precise, but those of active peers reveal how large the delay is. The figures come from real nodes.
 func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 	const us = time.Microsecond
+	// peer returns peer i with n samples, whose 20th, 50th and 80th percentiles follow.
 	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
 		return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: median, P99: p80 + ms, Spread: (p80 - distance) / 2}}
 	}
@@ -182,6 +194,8 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 			t.Errorf("%s: got %s, want 2 groups of 3", name, describe(groups))
 		}
 	}
+
+	// Delays of several milliseconds do not merge three regions.
 	apart := []Peer{
 		peer(1, 3, 434*us, 535*us, 4990*us), peer(2, 3, 431*us, 1980*us, 5260*us), peer(3, 3, 4270*us, 7640*us, 10200*us),
 		peer(4, 3, 75*ms, 90*ms, 96*ms), peer(5, 3, 79*ms, 83*ms, 94*ms), peer(6, 3, 86*ms, 90*ms, 102*ms),
@@ -190,6 +204,8 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 	if groups, _ := NewGrouping(nil).Update(apart); len(groups) != 3 {
 		t.Errorf("delays at near peers must not merge far groups: got %s, want 3 groups", describe(groups))
 	}
+
+	// The distances of "much waiting" do form two near groups if the samples barely vary.
 	quiet := []Peer{peer(1, 8, 402*us, 410*us, 420*us), peer(2, 10, 1570*us, 1600*us, 1630*us), peer(3, 10, 2070*us, 2080*us, 2090*us)}
 	if groups, _ := NewGrouping(nil).Update(append(quiet, far...)); len(groups) != 3 {
 		t.Errorf("without delays: got %s, want 3 groups", describe(groups))
@@ -199,6 +215,7 @@ func TestOneBusyMomentMakesNoGroup(t *testing.T) {
 // If a start on a busy machine produced too few groups, they are corrected even while near peers still see long delays. The
 // figures come from real nodes.
 func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
+	// peer returns peer i with n samples, whose 20th, 50th and 80th percentiles follow.
 	peer := func(i, n int, distance, median, p80 time.Duration) Peer {
 		return Peer{peerID(i), Estimate{N: n, Distance: distance, Median: median, P99: p80 + ms, Spread: (p80 - distance) / 2}}
 	}
@@ -206,6 +223,8 @@ func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
 		peer(4, 3, 2910*time.Microsecond, 5480*time.Microsecond, 14700*time.Microsecond), peer(1, 3, 22*ms, 33*ms, 50*ms), peer(5, 3, 22*ms, 28*ms, 30*ms),
 		peer(2, 3, 79*ms, 86*ms, 100*ms), peer(6, 3, 83*ms, 88*ms, 104*ms), peer(3, 3, 203*ms, 205*ms, 213*ms), peer(7, 3, 198*ms, 206*ms, 220*ms),
 	}
+
+	// Start from two groups, divided at 50 ms.
 	g := NewGrouping(nil)
 	for _, p := range peers {
 		g.of[p.ID] = 0
@@ -219,10 +238,11 @@ func TestGroupsFromBusyStartAreCorrected(t *testing.T) {
 	}
 }
 
+// A Grouping that has seen 101 peers, two at a time, keeps state only for the last two.
 func TestGroupingForgetsDepartedPeers(t *testing.T) {
 	g := NewGrouping(nil)
 	for i := range 100 {
-		g.Update([]Peer{at(i, 20, ms), at(i+1, 20, 5*ms)})
+		g.Update([]Peer{peerAt(i, 20, ms), peerAt(i+1, 20, 5*ms)})
 	}
 	if len(g.of) != 2 || len(g.strays) > 2 {
 		t.Errorf("%d peers and %d strays are remembered, want 2 and at most 2", len(g.of), len(g.strays))
@@ -248,7 +268,7 @@ func BenchmarkGroups(b *testing.B) {
 	}
 }
 
-// The difference between these distances, in nanoseconds, is negative as a 32-bit int.
+// Groups are numbered nearest first even if the difference between their distances, in nanoseconds, overflows a 32-bit int.
 func TestGroupsSecondsApartKeepTheirOrder(t *testing.T) {
 	peers := []Peer{{Estimate: Estimate{Distance: time.Millisecond}}, {Estimate: Estimate{Distance: 3 * time.Second}}}
 	if got := (assignment{1, 0}).numbered(peers); got[0] != 0 || got[1] != 1 {

@@ -26,6 +26,7 @@ type sums struct {
 	values, squares []float64
 }
 
+// newSums computes the prefix sums of the sorted values.
 func newSums(sorted []float64) sums {
 	s := sums{values: make([]float64, len(sorted)+1), squares: make([]float64, len(sorted)+1)}
 	if len(sorted) > 0 {
@@ -57,7 +58,10 @@ type layer struct {
 func (s sums) layers(k int, r *Scratch) []layer {
 	n := len(s.values) - 1
 	out := make([]layer, k)
-	r.best, r.from = slices.Grow(r.best[:0], k*(n+1)), slices.Grow(r.from[:0], k*(n+1)) // elements are written before they are read
+	// The layers share two reused buffers, with n+1 elements per layer. Elements are written before they
+	// are read.
+	r.best = slices.Grow(r.best[:0], k*(n+1))
+	r.from = slices.Grow(r.from[:0], k*(n+1))
 	best, from := r.best[:k*(n+1)], r.from[:k*(n+1)]
 	for g := range out {
 		out[g] = layer{best: best[g*(n+1):][:n+1], from: from[g*(n+1):][:n+1]}
@@ -72,24 +76,25 @@ func (s sums) layers(k int, r *Scratch) []layer {
 	return out
 }
 
-// fill computes best and from for every j in [low, high], given that the last group begins in
-// [first, last]. Each of the g earlier groups has at least one value.
+// fill computes to.best[j] and to.from[j] for every j in [low, high], given that the last group begins in
+// [first, last]. before holds the lowest costs with one group fewer. Each of the g earlier groups has at
+// least one value.
 func (s sums) fill(before []float64, to layer, g, low, high, first, last int) {
 	if low > high {
 		return
 	}
 	j := (low + high) / 2
-	best, at := math.Inf(1), first
+	best, bestStart := math.Inf(1), first
 	values, squares := s.values[:j+1], s.squares[:j+1]
 	for i := max(first, g); i <= min(last, j-1); i++ {
 		sum := values[j] - values[i] // s.cost(i, j), without looking up j each time
 		if c := before[i] + max(0, squares[j]-squares[i]-sum*sum/float64(j-i)); c < best {
-			best, at = c, i
+			best, bestStart = c, i
 		}
 	}
-	to.best[j], to.from[j] = best, int32(at) //nolint:gosec // below the number of values
-	s.fill(before, to, g, low, j-1, first, at)
-	s.fill(before, to, g, j+1, high, at, last)
+	to.best[j], to.from[j] = best, int32(bestStart) //nolint:gosec // below the number of values
+	s.fill(before, to, g, low, j-1, first, bestStart)
+	s.fill(before, to, g, j+1, high, bestStart, last)
 }
 
 // ends backtracks through the layers and returns the end of each of k groups, nearest first.
@@ -113,21 +118,23 @@ func (r *Scratch) partition(sorted []float64, floor float64) []int {
 	s := newSums(sorted)
 	layers := s.layers(min(n, MaxGroups), r)
 	var best []int
-	least := math.Inf(1)
+	lowestScore := math.Inf(1)
 	for k := 1; k <= len(layers); k++ {
-		cut := ends(layers, k, n)
-		if c := criterion(sizes(cut), layers[k-1].best[n], floor); c < least {
-			best, least = cut, c
+		groupEnds := ends(layers, k, n)
+		if score := criterion(sizes(groupEnds), layers[k-1].best[n], floor); score < lowestScore {
+			best, lowestScore = groupEnds, score
 		}
 	}
 	return best
 }
 
+// sizes returns the size of each group, given where each ends.
 func sizes(ends []int) []int {
 	out := make([]int, len(ends))
 	before := 0
 	for i, end := range ends {
-		out[i], before = end-before, end
+		out[i] = end - before
+		before = end
 	}
 	return out
 }
@@ -138,8 +145,8 @@ func sizes(ends []int) []int {
 //
 //	n ln v + cost / v + 2 sum(size ln(n / size)) + 3 k ln n, where v = max(min(cost / n, ceiling^2), floor^2)
 //
-// The third term is the cost of encoding each peer's group. Without it, every cluster would be
-// split. The last term charges three parameters per group, as if each also had its own deviation.
+// The third term is the cost of encoding each peer's group. Without that term, every cluster would
+// be split. The last term charges three parameters per group, as if each also had its own deviation.
 // With a lower penalty, a site with few peers is split more often (see draws_test.go).
 func criterion(sizes []int, cost, floor float64) float64 {
 	return criterionAt(sizes, cost, variance(cost, sum(sizes), floor))

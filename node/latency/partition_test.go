@@ -31,6 +31,7 @@ func spread(x []float64) (cost float64) {
 	return cost
 }
 
+// costOf returns the cost of the partition of x whose groups end at the given indexes.
 func costOf(x []float64, ends []int) (cost float64) {
 	from := 0
 	for _, end := range ends {
@@ -57,28 +58,32 @@ func draw(r *rand.Rand, n int) []float64 {
 	return x
 }
 
+// For up to ten values, the dynamic program finds the cheapest partition into each number of groups, and partition picks the
+// number with the lowest criterion.
 func TestPartitionEqualsBruteForce(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for round := range 3000 {
 		n := 1 + round%10
-		x, floor := draw(r, n), Floor+r.Float64()*(MaxFloor-Floor)
+		x := draw(r, n)
+		floor := Floor + r.Float64()*(MaxFloor-Floor)
 		layers := newSums(x).layers(min(n, MaxGroups), new(Scratch))
-		least, right := math.Inf(1), 0.0
+		lowestScore, wantGroups := math.Inf(1), 0.0
 		for k := 1; k <= len(layers); k++ {
-			cut, want := ends(layers, k, n), brute(x, k)
-			if len(cut) != k || !slices.IsSorted(cut) || cut[k-1] != n || slices.Min(sizes(cut)) < 1 {
-				t.Fatalf("%v in %d groups: %v is not a partition", x, k, cut)
+			groupEnds := ends(layers, k, n)
+			wantCost := brute(x, k)
+			if len(groupEnds) != k || !slices.IsSorted(groupEnds) || groupEnds[k-1] != n || slices.Min(sizes(groupEnds)) < 1 {
+				t.Fatalf("%v in %d groups: %v is not a partition", x, k, groupEnds)
 			}
-			if got := costOf(x, cut); math.Abs(got-want) > 1e-9 || math.Abs(layers[k-1].best[n]-want) > 1e-9 {
+			if got := costOf(x, groupEnds); math.Abs(got-wantCost) > 1e-9 || math.Abs(layers[k-1].best[n]-wantCost) > 1e-9 {
 				t.Fatalf("%v in %d groups: %v costs %g and is reported to cost %g, want %g",
-					x, k, cut, got, layers[k-1].best[n], want)
+					x, k, groupEnds, got, layers[k-1].best[n], wantCost)
 			}
-			if c := criterion(sizes(cut), want, floor); c < least-1e-9 {
-				least, right = c, float64(k)
+			if c := criterion(sizes(groupEnds), wantCost, floor); c < lowestScore-1e-9 {
+				lowestScore, wantGroups = c, float64(k)
 			}
 		}
-		if got := new(Scratch).partition(x, floor); float64(len(got)) != right {
-			t.Fatalf("%v: got %d groups, want the %g that minimize the criterion", x, len(got), right)
+		if got := new(Scratch).partition(x, floor); float64(len(got)) != wantGroups {
+			t.Fatalf("%v: got %d groups, want the %g that minimize the criterion", x, len(got), wantGroups)
 		}
 	}
 }
@@ -88,24 +93,25 @@ func TestPartitionOfMany(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	x := draw(r, 400)
 	layers := newSums(x).layers(MaxGroups, new(Scratch))
-	before := make([]float64, len(x)+1)
+	// previous[j] and current[j] are the lowest costs of the first j values in k and in k+1 groups.
+	previous := make([]float64, len(x)+1)
 	for i := range x {
-		before[i+1] = spread(x[:i+1])
+		previous[i+1] = spread(x[:i+1])
 	}
 	for k := 1; k < MaxGroups; k++ { // n^2 steps per group
-		now := make([]float64, len(x)+1)
-		for j := range now {
-			now[j] = math.Inf(1)
+		current := make([]float64, len(x)+1)
+		for j := range current {
+			current[j] = math.Inf(1)
 			for i := k; i < j; i++ {
-				now[j] = min(now[j], before[i]+spread(x[i:j]))
+				current[j] = min(current[j], previous[i]+spread(x[i:j]))
 			}
 		}
-		before = now
-		if got := layers[k].best[len(x)]; math.Abs(got-now[len(x)]) > 1e-6 {
-			t.Errorf("%d groups cost %g, want %g", k+1, got, now[len(x)])
+		previous = current
+		if got := layers[k].best[len(x)]; math.Abs(got-current[len(x)]) > 1e-6 {
+			t.Errorf("%d groups cost %g, want %g", k+1, got, current[len(x)])
 		}
-		if got := costOf(x, ends(layers, k+1, len(x))); math.Abs(got-now[len(x)]) > 1e-6 {
-			t.Errorf("%d groups: the returned partition costs %g, want %g", k+1, got, now[len(x)])
+		if got := costOf(x, ends(layers, k+1, len(x))); math.Abs(got-current[len(x)]) > 1e-6 {
+			t.Errorf("%d groups: the returned partition costs %g, want %g", k+1, got, current[len(x)])
 		}
 	}
 }

@@ -88,7 +88,8 @@ type Estimate struct {
 // Estimate summarizes the samples taken at or after since.
 func (s *Samples) Estimate(since time.Time) Estimate {
 	var sorted [Kept]time.Duration
-	n, after := 0, since.Sub(s.began)
+	n := 0
+	after := since.Sub(s.began)
 	for _, one := range s.ring[:s.n] {
 		if one.at >= after {
 			sorted[n] = one.rtt

@@ -9,6 +9,7 @@ const ms = time.Millisecond
 
 var epoch = time.Unix(1_700_000_000, 0)
 
+// An estimate takes its percentiles by nearest rank, from the latest Kept samples that are positive and recent enough.
 func TestEstimateIsByNearestRank(t *testing.T) {
 	var s Samples
 	if got := s.Estimate(epoch); got != (Estimate{}) {
@@ -19,13 +20,13 @@ func TestEstimateIsByNearestRank(t *testing.T) {
 	if got := s.Estimate(epoch); got.N != 0 {
 		t.Fatalf("got %+v, want zero and negative RTTs ignored", got)
 	}
-	for i := range 5 {
+	for i := range 5 { // RTTs of 5 ms down to 1 ms
 		s.Add(epoch.Add(time.Duration(i)*time.Second), time.Duration(5-i)*ms)
 	}
 	if got, want := s.Estimate(epoch), (Estimate{N: 5, Distance: ms, Median: 3 * ms, P99: 5 * ms, Spread: 3 * ms / 2}); got != want {
 		t.Errorf("five round trips: %+v, want %+v", got, want)
 	}
-	for i := 6; i <= 20; i++ {
+	for i := 6; i <= 20; i++ { // RTTs of 6 to 20 ms, each taken at that many seconds
 		s.Add(epoch.Add(time.Duration(i)*time.Second), time.Duration(i)*ms)
 	}
 	if got, want := s.Estimate(epoch), (Estimate{N: 20, Distance: 4 * ms, Median: 10 * ms, P99: 20 * ms, Spread: 6 * ms}); got != want {
@@ -40,6 +41,7 @@ func TestEstimateIsByNearestRank(t *testing.T) {
 	}
 }
 
+// Count, Since and Estimate agree on the number of samples for every cutoff, also after the ring has wrapped around.
 func TestCountMatchesSince(t *testing.T) {
 	var s Samples
 	for i := range 2 * Kept {
@@ -50,12 +52,14 @@ func TestCountMatchesSince(t *testing.T) {
 			}
 		}
 		at := epoch.Add(time.Duration(i) * time.Second)
-		if s.Add(at, ms); !s.Since(at)[0].At.Equal(at) {
+		s.Add(at, ms)
+		if !s.Since(at)[0].At.Equal(at) {
 			t.Fatalf("a sample added at %s was returned with time %s", at, s.Since(at)[0].At)
 		}
 	}
 }
 
+// The distance is the path's RTT even if most samples include a long pause.
 func TestPausesDoNotMoveTheDistance(t *testing.T) {
 	var s Samples
 	for i := range Kept {

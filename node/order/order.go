@@ -26,27 +26,28 @@ type Place[T any] struct {
 // second nearest, and so on. Groups are stacks, so their last member is taken first. Groups that
 // are empty from the start are ignored.
 func Of[T any](groups [][]T) []Place[T] {
-	var turns []int // the groups with members
-	left := make([]int, len(groups))
+	var nonempty []int // indexes of the groups with members
+	remaining := make([]int, len(groups))
 	total := 0
 	for i, g := range groups {
-		left[i] = len(g)
-		if left[i] > 0 {
-			turns = append(turns, i)
+		remaining[i] = len(g)
+		if remaining[i] > 0 {
+			nonempty = append(nonempty, i)
 		}
 		total += len(g)
 	}
 	out := make([]Place[T], 0, total)
-	pop := func(turn int) {
-		if i := turns[turn]; left[i] > 0 {
-			left[i]--
-			out = append(out, Place[T]{Peer: groups[i][left[i]], Group: i})
+	// pop takes the next peer, if one remains, from the group at the given position in nonempty.
+	pop := func(position int) {
+		if i := nonempty[position]; remaining[i] > 0 {
+			remaining[i]--
+			out = append(out, Place[T]{Peer: groups[i][remaining[i]], Group: i})
 		}
 	}
 	for len(out) < total {
-		for i := 0; i < (len(turns)+1)/2; i++ {
+		for i := 0; i < (len(nonempty)+1)/2; i++ {
 			pop(i)
-			if mirror := len(turns) - 1 - i; mirror != i {
+			if mirror := len(nonempty) - 1 - i; mirror != i {
 				pop(mirror)
 			}
 		}
@@ -73,13 +74,13 @@ func Shuffle[T any](groups [][]T, random *rand.Rand) {
 // filtered order, the result still alternates between distant and nearby groups.
 func Only[T any](places []Place[T], wanted func(T) bool) []Place[T] {
 	var groups [][]T
-	var last []T
+	var unmeasured []T
 	for i := len(places) - 1; i >= 0; i-- { // stacks are filled from the bottom
 		p := places[i]
 		switch {
 		case !wanted(p.Peer):
 		case p.Group == Unmeasured:
-			last = append(last, p.Peer)
+			unmeasured = append(unmeasured, p.Peer)
 		default:
 			for len(groups) <= p.Group {
 				groups = append(groups, nil)
@@ -87,8 +88,8 @@ func Only[T any](places []Place[T], wanted func(T) bool) []Place[T] {
 			groups[p.Group] = append(groups[p.Group], p.Peer)
 		}
 	}
-	slices.Reverse(last)
-	return Append(Of(groups), last)
+	slices.Reverse(unmeasured) // they were collected backward, and are not a stack
+	return Append(Of(groups), unmeasured)
 }
 
 // Nearest returns the order in which a single call tries peers: the nearest group first and
@@ -102,6 +103,8 @@ func Nearest[T any](peers []T, group func(T) int) []T {
 // Rotate makes every sweep start at the same randomly chosen pair of groups. It is for callers that
 // use only the first few peers, and would otherwise never reach the middle groups.
 func Rotate[T any](places []Place[T], random *rand.Rand) []Place[T] {
+	// Split the order into sweeps. A sweep ends before a group repeats, and each unmeasured peer is a
+	// sweep of its own.
 	var sweeps [][]Place[T]
 	for _, p := range places {
 		last := len(sweeps) - 1
@@ -115,15 +118,15 @@ func Rotate[T any](places []Place[T], random *rand.Rand) []Place[T] {
 		return places
 	}
 	pairs := (len(sweeps[0]) + 1) / 2
-	turn := 2 * random.IntN(pairs)
+	start := 2 * random.IntN(pairs)
 	var out []Place[T]
-	for _, s := range sweeps {
-		k := 0
-		if len(s) > turn {
-			k = turn
+	for _, sweep := range sweeps {
+		cut := 0 // a sweep that is too short stays as it is
+		if len(sweep) > start {
+			cut = start
 		}
-		out = append(out, s[k:]...)
-		out = append(out, s[:k]...)
+		out = append(out, sweep[cut:]...)
+		out = append(out, sweep[:cut]...)
 	}
 	return out
 }

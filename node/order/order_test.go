@@ -26,10 +26,10 @@ func pop(groups [][]string, i int) string {
 func naive(groups [][]string) (list []string) {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g []string) bool { return len(g) == 0 }) // empty groups do not count
 	n := len(groups)
-	members := func() bool {
+	anyMembersLeft := func() bool {
 		return slices.ContainsFunc(groups, func(g []string) bool { return len(g) > 0 })
 	}
-	for members() {
+	for anyMembersLeft() {
 		for i := 0; i <= n/2; i++ {
 			mirror := n - 1 - i
 			if i > mirror || i >= n {
@@ -65,6 +65,7 @@ func peersOf(places []Place[string]) (out []string) {
 	return out
 }
 
+// For random groups, Of returns the same order as naive, and labels each peer with the index of its group.
 func TestOrderMatchesReferenceImplementation(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 2000 {
@@ -81,6 +82,7 @@ func TestOrderMatchesReferenceImplementation(t *testing.T) {
 	}
 }
 
+// Each case lists the groups farthest first. A group is a stack, so its last member is taken first.
 func TestOrderByHand(t *testing.T) {
 	stack := strings.Fields
 	for _, c := range []struct {
@@ -104,6 +106,7 @@ func TestOrderByHand(t *testing.T) {
 	}
 }
 
+// The order of shuffled groups holds every peer exactly once, and ends with the unmeasured peers.
 func TestEveryPeerOnce(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
@@ -113,12 +116,12 @@ func TestEveryPeerOnce(t *testing.T) {
 			all = append(all, g...)
 		}
 		Shuffle(groups, r)
-		unknown := []string{"x", "y", "z"}[:r.IntN(4)]
-		got := peersOf(Append(Of(groups), unknown))
-		if len(unknown) > 0 && !slices.Equal(got[len(got)-len(unknown):], unknown) {
-			t.Fatalf("%v does not end with %v", got, unknown)
+		unmeasured := []string{"x", "y", "z"}[:r.IntN(4)]
+		got := peersOf(Append(Of(groups), unmeasured))
+		if len(unmeasured) > 0 && !slices.Equal(got[len(got)-len(unmeasured):], unmeasured) {
+			t.Fatalf("%v does not end with %v", got, unmeasured)
 		}
-		all = append(all, unknown...)
+		all = append(all, unmeasured...)
 		slices.Sort(all)
 		slices.Sort(got)
 		if !slices.Equal(got, all) {
@@ -131,15 +134,16 @@ func TestEveryPeerOnce(t *testing.T) {
 func TestOnlyEqualsOrderOfFilteredGroups(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 3))
 	for range 1000 {
-		groups, unknown := drawn(r, 6), []string{"x", "y", "z"}
-		wanted := func(who string) bool { return (who[0]+who[len(who)-1])%3 > 0 }
-		var fewer [][]string
+		groups, unmeasured := drawn(r, 6), []string{"x", "y", "z"}
+		wanted := func(who string) bool { return (who[0]+who[len(who)-1])%3 > 0 } // an arbitrary subset
+		var filtered [][]string
 		for _, g := range groups {
-			if g = slices.DeleteFunc(slices.Clone(g), func(who string) bool { return !wanted(who) }); len(g) > 0 {
-				fewer = append(fewer, g)
+			g = slices.DeleteFunc(slices.Clone(g), func(who string) bool { return !wanted(who) })
+			if len(g) > 0 {
+				filtered = append(filtered, g)
 			}
 		}
-		want := peersOf(Append(Of(fewer), slices.DeleteFunc(unknown, func(who string) bool { return !wanted(who) })))
+		want := peersOf(Append(Of(filtered), slices.DeleteFunc(unmeasured, func(who string) bool { return !wanted(who) })))
 		places := Only(Append(Of(groups), []string{"x", "y", "z"}), wanted)
 		if got := peersOf(places); !slices.Equal(got, want) {
 			t.Fatalf("groups %v: Only = %v, want %v", groups, got, want)
@@ -158,19 +162,21 @@ func TestRotatedStart(t *testing.T) {
 	first := map[int]int{}
 	for range 3000 {
 		groups := [][]string{{"a0", "a1"}, {"b0", "b1"}, {"c0"}, {"d0", "d1", "d2"}, {"e0"}}
-		unknown := []string{"x", "y"}
-		places := Append(Of(groups), unknown)
+		unmeasured := []string{"x", "y"}
+		places := Append(Of(groups), unmeasured)
 		rotated := Rotate(places, r)
 		first[rotated[0].Group]++
 		want, got := peersOf(places), peersOf(rotated)
-		if !slices.Equal(got[len(got)-2:], unknown) {
+		if !slices.Equal(got[len(got)-2:], unmeasured) {
 			t.Fatalf("%v: the unmeasured peers are not last", got)
 		}
-		if slices.Sort(want); !slices.Equal(slices.Sorted(slices.Values(got)), want) {
+		slices.Sort(want)
+		if !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 			t.Fatalf("%v: want each of %v once", got, want)
 		}
 	}
-	for _, group := range []int{0, 1, 2} { // the far ends of the pairs, and the middle
+	// Five groups form the pairs (0, 4) and (1, 3), with 2 in the middle. A pair starts with its farther group.
+	for _, group := range []int{0, 1, 2} {
 		if n := first[group]; n < 850 || n > 1150 {
 			t.Errorf("group %d came first %d times in 3000, want about 1000", group, n)
 		}
@@ -193,7 +199,7 @@ func TestEveryMemberComesFirstAboutEquallyOften(t *testing.T) {
 		Shuffle(groups, r)
 		places := Of(groups)
 		first[places[0].Peer]++
-		first[places[1].Peer]++
+		first[places[1].Peer]++ // the first of the second group
 	}
 	if len(first) != 2*members {
 		t.Fatalf("only %v ever came first", first)
