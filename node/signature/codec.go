@@ -53,9 +53,9 @@ func Parse(b []byte) (Statement, error) { return parse(b, MaxMean) }
 // ParseShort reads a statement in its short form.
 func ParseShort(b []byte) (Statement, error) { return parse(b, ShortMean) }
 
-// parse decodes a statement. Its mean must be in the short form if the dimension exceeds limit. The
-// encoding is canonical: the result encodes to the same bytes.
-func parse(b []byte, limit int) (Statement, error) {
+// parse decodes a statement, in the layout of [Statement.AppendBinary]. Its mean must be in the short
+// form if the dimension exceeds maxFull. The encoding is canonical: the result encodes to the same bytes.
+func parse(b []byte, maxFull int) (Statement, error) {
 	if len(b) < headSize {
 		return Statement{}, errors.New("truncated input")
 	}
@@ -65,33 +65,35 @@ func parse(b []byte, limit int) (Statement, error) {
 	s := Statement{Incarnation: binary.BigEndian.Uint64(b[1:]), Version: binary.BigEndian.Uint64(b[9:])}
 	s.Count = binary.BigEndian.Uint64(b[17:])
 	s.Dimension = int(binary.BigEndian.Uint16(b[25:]))
-	means, bins := int(binary.BigEndian.Uint16(b[27:])), int(b[29])
+	coordinates, bins := int(binary.BigEndian.Uint16(b[27:])), int(b[29])
 	b = b[headSize:]
-	if len(b) != numberSize*(means+bins) {
-		return Statement{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), numberSize*(means+bins))
+	if len(b) != numberSize*(coordinates+bins) {
+		return Statement{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), numberSize*(coordinates+bins))
 	}
 	if s.Incarnation == 0 || s.Version == 0 {
 		return Statement{}, errors.New("incarnation and version must be at least 1")
 	}
-	if means > MaxMean || bins > MaxBins { // before anything is allocated
-		return Statement{}, fmt.Errorf("%d coordinates and %d bins exceed the limits of %d and %d", means, bins, MaxMean, MaxBins)
+	if coordinates > MaxMean || bins > MaxBins { // before anything is allocated
+		return Statement{}, fmt.Errorf("%d coordinates and %d bins exceed the limits of %d and %d", coordinates, bins, MaxMean, MaxBins)
 	}
-	s.Mean, s.Histogram = numbers(b[:numberSize*means]), numbers(b[numberSize*means:])
-	needed := s.Dimension
-	if needed > limit {
-		needed = ShortMean
+	s.Mean, s.Histogram = numbers(b[:numberSize*coordinates]), numbers(b[numberSize*coordinates:])
+	wantCoordinates := s.Dimension
+	if wantCoordinates > maxFull {
+		wantCoordinates = ShortMean
 	}
-	if err := s.check(needed); err != nil {
+	if err := s.check(wantCoordinates); err != nil {
 		return Statement{}, err
 	}
 	return s, nil
 }
 
+// appendNumbers appends the values of list to b, big-endian.
 func appendNumbers[T float32 | float64 | uint64](b []byte, list []T) []byte {
 	b, _ = binary.Append(b, binary.BigEndian, list) // fails only for a type without a fixed size
 	return b
 }
 
+// numbers decodes big-endian float32 values. The length of b must be a multiple of numberSize.
 func numbers(b []byte) (list []float32) {
 	for ; len(b) > 0; b = b[numberSize:] {
 		list = append(list, math.Float32frombits(binary.BigEndian.Uint32(b)))
@@ -130,10 +132,12 @@ func ParseSum(b []byte) (Sum, error) {
 		if math.IsNaN(x) || math.IsInf(x, 0) {
 			return Sum{}, fmt.Errorf("invalid total %v", x)
 		}
-		s.total, b = append(s.total, x), b[8:]
+		s.total = append(s.total, x)
+		b = b[8:]
 	}
 	for i := range s.bins {
-		s.bins[i], b = binary.BigEndian.Uint64(b), b[8:]
+		s.bins[i] = binary.BigEndian.Uint64(b)
+		b = b[8:]
 	}
 	return s, nil
 }

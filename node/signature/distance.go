@@ -10,13 +10,16 @@ import "math"
 // Signatures are not comparable if either has no samples, or if they differ in dimension, number of
 // bins or form.
 func Distance(a, b Signature) (distance float64, comparable bool) {
-	if a.Count == 0 || b.Count == 0 || a.Dimension != b.Dimension || len(a.Mean) != len(b.Mean) || len(a.Histogram) != len(b.Histogram) {
+	sameShape := a.Dimension == b.Dimension && len(a.Mean) == len(b.Mean) && len(a.Histogram) == len(b.Histogram)
+	if a.Count == 0 || b.Count == 0 || !sameShape {
 		return 0, false
 	}
 	r := meanDifference(a, b)
 	return (r/(1+r) + shareDifference(a.Histogram, b.Histogram)) / 2, true
 }
 
+// meanDifference returns the root mean square difference between the means. It divides by the full
+// dimension also in the short form, whose projection roughly preserves the sum of squares.
 func meanDifference(a, b Signature) float64 {
 	sum := 0.0
 	for i := range a.Mean {

@@ -52,15 +52,16 @@ func Of(mean, histogram []float64, count uint64) (Signature, error) {
 	return s, nil
 }
 
-// round converts numbers to float32. It checks their count before it allocates.
-func round(what string, numbers []float64, bound int) ([]float32, error) {
-	if len(numbers) > bound {
-		return nil, fmt.Errorf("%s has %d values; the limit is %d", what, len(numbers), bound)
+// round converts numbers to float32. It checks their count against limit before it allocates. name
+// identifies the list in errors.
+func round(name string, numbers []float64, limit int) ([]float32, error) {
+	if len(numbers) > limit {
+		return nil, fmt.Errorf("%s has %d values; the limit is %d", name, len(numbers), limit)
 	}
 	var out []float32
 	for i, x := range numbers {
 		if !finite(float32(x)) {
-			return nil, fmt.Errorf("%s[%d] is %v: it must be finite and fit in a float32", what, i, x)
+			return nil, fmt.Errorf("%s[%d] is %v: it must be finite and fit in a float32", name, i, x)
 		}
 		out = append(out, float32(x))
 	}
@@ -70,8 +71,8 @@ func round(what string, numbers []float64, bound int) ([]float32, error) {
 // Check returns an error for the first invariant that a full signature violates.
 func (s Signature) Check() error { return s.check(s.Dimension) }
 
-// check is Check for either form. means is the required length of the mean.
-func (s Signature) check(means int) error {
+// check is Check for either form. coordinates is the required length of the mean.
+func (s Signature) check(coordinates int) error {
 	switch {
 	case s.Dimension < 0 || s.Dimension > MaxDimension:
 		return fmt.Errorf("%d dimensions exceed the limit of %d", s.Dimension, MaxDimension)
@@ -85,8 +86,8 @@ func (s Signature) check(means int) error {
 		return nil
 	case s.Dimension == 0:
 		return errors.New("a mean is required when the sample count is not 0")
-	case len(s.Mean) != means:
-		return fmt.Errorf("mean has %d coordinates, expected %d", len(s.Mean), means)
+	case len(s.Mean) != coordinates:
+		return fmt.Errorf("mean has %d coordinates, expected %d", len(s.Mean), coordinates)
 	}
 	if i := slices.IndexFunc(s.Mean, func(x float32) bool { return !finite(x) }); i >= 0 {
 		return fmt.Errorf("mean[%d] is %v: it must be finite", i, s.Mean[i])
@@ -94,6 +95,7 @@ func (s Signature) check(means int) error {
 	return checkHistogram(s.Histogram)
 }
 
+// checkHistogram returns an error if a bin is negative or not finite, or if all bins are zero.
 func checkHistogram(bins []float32) error {
 	for i, x := range bins {
 		if !finite(x) || x < 0 {
@@ -123,18 +125,18 @@ func (s Signature) Short() Signature {
 	if s.Dimension <= ShortMean || s.IsShort() {
 		return s
 	}
-	var places [ShortMean]float64
+	var projected [ShortMean]float64
 	for i, x := range s.Mean {
 		h := Mix(uint64(i))
-		if h>>63 == 0 {
-			places[h%ShortMean] += float64(x)
+		if h>>63 == 0 { // the top bit selects the sign
+			projected[h%ShortMean] += float64(x)
 		} else {
-			places[h%ShortMean] -= float64(x)
+			projected[h%ShortMean] -= float64(x)
 		}
 	}
 	short := s
 	short.Mean = make([]float32, ShortMean)
-	for i, x := range places {
+	for i, x := range projected {
 		short.Mean[i] = float32(max(-math.MaxFloat32, min(x, math.MaxFloat32)))
 	}
 	return short

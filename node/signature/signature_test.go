@@ -26,6 +26,7 @@ func samples(r *rand.Rand, n, dimension int, center float64) [][]float32 {
 	return all
 }
 
+// sumOf returns the Sum of the samples, and stops the test if one is refused.
 func sumOf(t *testing.T, all [][]float32) (s Sum) {
 	t.Helper()
 	for _, v := range all {
@@ -80,28 +81,32 @@ func TestSignatureIsMeanAndHistogram(t *testing.T) {
 	if want := []float32{3, -1.9996667, 333.5}; !slices.Equal(s.Mean, want) || s.Count != 3 || s.Dimension != 3 {
 		t.Errorf("got %+v, want the mean %v", s, want)
 	}
-	edge := func(k int) float64 { return math.Pow(2, float64(k)/2-8) }
+
+	// Test each bin boundary and its two neighboring values, as well as some extremes.
+	boundary := func(k int) float64 { return math.Pow(2, float64(k)/2-8) }
 	values := []float32{0, math.SmallestNonzeroFloat32, 1e-9, 0.0039, 0.0055, 0.0056, 0.7, 0.71, 1.5, 127.9, 1e30, math.MaxFloat32}
 	for k := -2; k <= Bins/2; k++ {
-		x := float32(edge(k))
+		x := float32(boundary(k))
 		values = append(values, math.Nextafter32(x, 0), x, math.Nextafter32(x, 2*x))
 	}
 	for _, x := range values {
-		want := Bins / 2
+		want := Bins / 2 // the lowest positive bin, plus one for each boundary that x has reached
 		for k := range Bins/2 - 1 {
-			if float64(x) >= edge(k) {
+			if float64(x) >= boundary(k) {
 				want++
 			}
 		}
 		if got := bin(x); got != want {
 			t.Errorf("bin(%v) = %d, want %d", x, got, want)
 		}
-		if got := bin(-x); x != 0 && got != Bins-1-want {
+		if got := bin(-x); x != 0 && got != Bins-1-want { // negative values mirror positive ones
 			t.Errorf("bin(%v) = %d, want %d", -x, got, Bins-1-want)
 		}
 	}
 }
 
+// Add refuses each invalid sample with the error that is its key in the table, and Merge refuses another dimension. Neither
+// changes the sum.
 func TestSamplesAreRefused(t *testing.T) {
 	base := sumOf(t, [][]float32{{1, 2}})
 	for want, v := range map[string][]float32{
@@ -125,6 +130,8 @@ func TestSamplesAreRefused(t *testing.T) {
 	}
 }
 
+// Of and Check refuse each invalid signature with the error that is its key in the table. A signature without samples is
+// valid.
 func TestSignaturesAreRefused(t *testing.T) {
 	one := []float64{1}
 	for want, f := range map[string]func() (Signature, error){
@@ -188,6 +195,8 @@ func TestDistanceIsAMetric(t *testing.T) {
 		if distance(a, a) != 0 || ab != distance(b, a) || ac > ab+bc+rounding {
 			t.Fatalf("identity, symmetry or the triangle inequality fails: ab %v, bc %v, ac %v", ab, bc, ac)
 		}
+
+		// Only the proportions of the bins matter, but any change of the mean does.
 		scaled := a
 		scaled.Histogram, scaled.Count = slices.Clone(a.Histogram), a.Count+1
 		for i := range scaled.Histogram {
@@ -203,15 +212,18 @@ func TestDistanceIsAMetric(t *testing.T) {
 			t.Fatal("signatures with different means have distance 0")
 		}
 	}
-	one := func(mean, a, b float32) Signature { return Signature{1, []float32{mean}, []float32{a, b}, 1} }
-	if d := distance(one(0, 1, 0), one(1, 1, 0)); d != 0.25 {
+
+	// In two examples, the result is the average of r/(1+r) for the means and the distance between the histograms.
+	twoBins := func(mean, a, b float32) Signature { return Signature{1, []float32{mean}, []float32{a, b}, 1} }
+	if d := distance(twoBins(0, 1, 0), twoBins(1, 1, 0)); d != 0.25 {
 		t.Errorf("means that differ by 1 have distance %v, want 0.25", d)
 	}
-	if d := distance(one(-math.MaxFloat32, 1, 0), one(math.MaxFloat32, 0, 1)); d != 1 {
+	if d := distance(twoBins(-math.MaxFloat32, 1, 0), twoBins(math.MaxFloat32, 0, 1)); d != 1 {
 		t.Errorf("signatures with nothing in common have distance %v, want 1", d)
 	}
 }
 
+// Signatures are not comparable if they differ in dimension, number of bins or form, or if either has no samples.
 func TestIncomparable(t *testing.T) {
 	a := randomSignature(seededRand(3), 200, 4)
 	for name, b := range map[string]Signature{
@@ -238,16 +250,18 @@ func TestShortKeepsDistances(t *testing.T) {
 	var ratios []float64
 	for range 300 {
 		a, b := randomSignature(r, MaxDimension, 3), randomSignature(r, MaxDimension, 3)
-		x, y := a.Short(), b.Short()
-		if len(x.Mean) != ShortMean || !x.IsShort() || !x.Short().Equal(x) || x.check(ShortMean) != nil {
-			t.Fatalf("the short form is invalid or unstable: %d coordinates, want %d", len(x.Mean), ShortMean)
+		shortA, shortB := a.Short(), b.Short()
+		if len(shortA.Mean) != ShortMean || !shortA.IsShort() || !shortA.Short().Equal(shortA) || shortA.check(ShortMean) != nil {
+			t.Fatalf("the short form is invalid or unstable: %d coordinates, want %d", len(shortA.Mean), ShortMean)
 		}
-		ratios = append(ratios, meanDifference(x, y)/meanDifference(a, b))
+		ratios = append(ratios, meanDifference(shortA, shortB)/meanDifference(a, b))
 	}
 	slices.Sort(ratios)
 	if low, high := ratios[len(ratios)/20], ratios[len(ratios)*19/20]; low < 0.8 || high > 1.2 {
 		t.Errorf("90%% of the differences are scaled by %.2f to %.2f, want 0.8 to 1.2", low, high)
 	}
+
+	// The projection of the largest values must not overflow.
 	huge := randomSignature(r, MaxDimension, 3)
 	for i := range huge.Mean {
 		huge.Mean[i] = math.MaxFloat32
@@ -257,6 +271,8 @@ func TestShortKeepsDistances(t *testing.T) {
 	}
 }
 
+// Statements survive encoding and parsing in both forms, within the size limits. Each parser refuses the other's form,
+// except that Parse accepts the short form of a mean that is too long to be sent in full.
 func TestStatementsRoundTrip(t *testing.T) {
 	r := seededRand(5)
 	for _, s := range []Statement{
@@ -290,29 +306,34 @@ func TestStatementsRoundTrip(t *testing.T) {
 	}
 }
 
+// Statements are ordered by incarnation, and then by version.
 func TestStatementsOrder(t *testing.T) {
-	a, b, c := Statement{Incarnation: 1, Version: 9}, Statement{Incarnation: 2, Version: 1}, Statement{Incarnation: 2, Version: 2}
-	if !b.Newer(a) || !c.Newer(b) || a.Newer(b) || b.Newer(b) || b.Newer(c) {
+	first := Statement{Incarnation: 1, Version: 9}
+	second := Statement{Incarnation: 2, Version: 1}
+	third := Statement{Incarnation: 2, Version: 2}
+	if !second.Newer(first) || !third.Newer(second) || first.Newer(second) || second.Newer(second) || second.Newer(third) {
 		t.Error("Newer must compare the incarnation first, and then the version")
 	}
 }
 
+// Parse refuses each corrupted encoding with an error that contains its key in the table.
 func TestStatementsAreRefused(t *testing.T) {
 	good := Statement{1, 1, Signature{1, []float32{1}, []float32{1}, 1}}.AppendBinary(nil)
 	change := func(f func(b []byte) []byte) []byte { return f(bytes.Clone(good)) }
-	at := func(i int, x byte) []byte { return change(func(b []byte) []byte { b[i] = x; return b }) }
+	// withByte returns good with byte i set to x. The low bytes of the incarnation, count and dimension are at 8, 24 and 26.
+	withByte := func(i int, x byte) []byte { return change(func(b []byte) []byte { b[i] = x; return b }) }
 	for want, b := range map[string][]byte{
 		"truncated input":                                             good[:headSize-1],
-		"unsupported version 2, expected 1":                           at(0, 2),
+		"unsupported version 2, expected 1":                           withByte(0, 2),
 		"got 7 bytes of values, expected 8":                           good[:len(good)-1],
 		"got 9 bytes of values, expected 8":                           append(bytes.Clone(good), 0),
-		"incarnation and version must be at least 1":                  at(8, 0),
-		"mean has 1 coordinates, expected 2":                          at(26, 2),
+		"incarnation and version must be at least 1":                  withByte(8, 0),
+		"mean has 1 coordinates, expected 2":                          withByte(26, 2),
 		"mean[0] is NaN":                                              change(func(b []byte) []byte { copy(b[headSize:], []byte{0x7f, 0xc0, 0, 0}); return b }),
 		"histogram[0] is -1":                                          change(func(b []byte) []byte { b[headSize+4] |= 0x80; return b }),
-		"mean and histogram must be empty when the sample count is 0": at(24, 0),
+		"mean and histogram must be empty when the sample count is 0": withByte(24, 0),
 		"exceed the limits of 1024 and 128": change(func(b []byte) []byte {
-			b[27], b[28] = 0x27, 0x10 // 10,000
+			b[27], b[28] = 0x27, 0x10 // the number of coordinates: 10,000
 			return append(b[:headSize], make([]byte, 4*(10_000+1))...)
 		}),
 	} {
@@ -323,6 +344,7 @@ func TestStatementsAreRefused(t *testing.T) {
 	}
 }
 
+// A sum survives encoding and parsing, and ParseSum refuses every truncated encoding.
 func TestSumsRoundTrip(t *testing.T) {
 	for _, s := range []Sum{{}, sumOf(t, samples(seededRand(6), 20, 30, 1))} {
 		b := s.AppendBinary(nil)
@@ -338,6 +360,8 @@ func TestSumsRoundTrip(t *testing.T) {
 	}
 }
 
+// A statement that either parser accepts encodes back to its input, and has distance 0 to itself if it has samples. An error
+// comes with the zero statement.
 func FuzzStatement(f *testing.F) {
 	r := seededRand(8)
 	f.Add(Statement{1, 1, Signature{}}.AppendBinary(nil))
@@ -355,13 +379,14 @@ func FuzzStatement(f *testing.F) {
 			if again := s.AppendBinary(nil); !bytes.Equal(again, b) {
 				t.Fatalf("got  %x\nwant %x", again, b)
 			}
-			if d, ok := Distance(s.Signature, s.Signature); ok && d != 0 || ok != (s.Count > 0) {
+			if d, ok := Distance(s.Signature, s.Signature); (ok && d != 0) || ok != (s.Count > 0) {
 				t.Fatalf("the distance to itself is %v, %t; want 0, and comparable only with samples", d, ok)
 			}
 		}
 	})
 }
 
+// A sum that ParseSum accepts encodes back to its input.
 func FuzzSum(f *testing.F) {
 	f.Add(Sum{}.AppendBinary(nil))
 	s := Sum{}

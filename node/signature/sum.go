@@ -17,7 +17,9 @@ const Bins = 64
 func bin(x float32) int {
 	const sqrt2Fraction = 0x3504f3 // of the largest float32 below the square root of 2
 	bits := math.Float32bits(x)
-	exponent, fraction := int(bits>>23&0xff)-127, bits&(1<<23-1)
+	exponent := int(bits>>23&0xff) - 127 // IEEE 754: 8 bits with a bias of 127
+	fraction := bits & (1<<23 - 1)
+	// Each octave from 2^-8 on has two boundaries: its start, and the square root of 2 times that.
 	k := 2*(exponent+8) + 1
 	if fraction > sqrt2Fraction {
 		k++

@@ -37,11 +37,13 @@ type Link struct {
 
 // Batch returns how many bytes to request.
 func (l *Link) Batch() int {
-	return min(max(cmp.Or(l.batch, firstBatch), l.extra), max(l.Limit, MaxBatch))
+	wanted := max(cmp.Or(l.batch, firstBatch), l.extra)
+	return min(wanted, max(l.Limit, MaxBatch))
 }
 
-// Received records a response of size bytes that arrived elapsed after its request. The batch
-// stays at least as large as least. Received returns how long to leave the link idle.
+// Received records a response of size bytes that arrived elapsed after its request, and adapts the batch
+// size so that a batch occupies the link for at most about batchTime. Up to the maximum batch size, the
+// batch stays at least as large as least. Received returns how long to leave the link idle for gossip.
 func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Duration) {
 	// If even the smallest batch is slow, the latency has risen.
 	latencyRose := l.batch == MinBatch && elapsed > l.fastest+batchTime
@@ -55,6 +57,7 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 	switch {
 	case busy > batchTime:
 		l.slow = true
+		// Shrink to what the link carries in batchTime, but by at most three quarters.
 		batch = min(batch, max(batch/4, int(float64(size)*float64(batchTime)/float64(busy))))
 	case busy >= batchTime/2 || elapsed >= slowTransfer: // the batch is large enough
 	case 2*size < batch: // a short response does not show that the link can carry more
@@ -64,7 +67,8 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 		batch *= 2
 	}
 	// A bulk batch is at most twice what the link has just carried, so it does not outlast a sync.
-	l.batch = min(max(batch, least, MinBatch), max(min(l.Limit, 2*size), MaxBatch))
+	largest := max(min(l.Limit, 2*size), MaxBatch)
+	l.batch = min(max(batch, least, MinBatch), largest)
 	timelyBulk := size > MaxBatch && busy <= batchTime
 	if busy < batchTime/4 || timelyBulk {
 		return 0
@@ -72,7 +76,7 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 	return min(busy, 2*slowTransfer)
 }
 
-// TimedOut records a transfer that did not finish in time.
+// TimedOut records a transfer that did not finish in time, and shrinks the batch.
 func (l *Link) TimedOut() {
 	batch := l.Batch()
 	if batch > MaxBatch { // the link may have become slower by any factor
@@ -83,8 +87,8 @@ func (l *Link) TimedOut() {
 	l.slow = true
 }
 
-// Enlarge makes the next request larger than size, in which an item may not have fit. It reports
-// false if size was already the maximum.
+// Enlarge makes the next request larger than size, the size of a request that may have been too small for
+// an item. It reports false if size was already the maximum.
 func (l *Link) Enlarge(size int) bool {
 	if size < MaxBatch {
 		l.extra = min(4*size, MaxBatch)

@@ -80,14 +80,17 @@ func NewChooser(random *rand.Rand) *Chooser {
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
 	due := make([]Candidate, 0, len(candidates))
 	for _, p := range candidates {
-		r := c.peers[p.ID]
-		if r == nil || r.over(now, p) {
+		b := c.peers[p.ID]
+		if b == nil || b.over(now, p) {
 			due = append(due, p)
 		}
 	}
 	if slices.ContainsFunc(due, func(p Candidate) bool { return !p.Relayed }) {
 		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.Relayed })
 	}
+
+	// The leader goes next while it is due, until its streak is too long. The streak is timed from its
+	// first turn.
 	if c.lead == 0 || c.last != c.leader {
 		c.began = now
 	}
@@ -98,6 +101,8 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	} else if c.lead > 0 && leaderMayGo {
 		return due[i], true
 	}
+
+	// Otherwise, draw one of the due peers, other than the previous one if possible.
 	if len(due) > 1 {
 		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.ID == c.last })
 	}
@@ -105,10 +110,10 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	for _, p := range due {
 		total += max(p.Distance, epsilon)
 	}
-	at := c.random.Float64() * total
+	draw := c.random.Float64() * total
 	for i, p := range due {
-		at -= max(p.Distance, epsilon)
-		if at < 0 || i == len(due)-1 { // rounding can leave a remainder, which goes to the last peer
+		draw -= max(p.Distance, epsilon)
+		if draw < 0 || i == len(due)-1 { // rounding can leave a remainder, which goes to the last peer
 			return p, true
 		}
 	}
@@ -116,111 +121,115 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 }
 
 // over reports whether the peer is due. A change in its data shortens or ends the backoff.
-func (r *backoff) over(now time.Time, p Candidate) bool {
-	left := r.until.Sub(now)
+func (b *backoff) over(now time.Time, p Candidate) bool {
+	remaining := b.until.Sub(now)
+	// Subtracting length - limit makes the backoff last at most limit from its start.
 	switch {
-	case r.banned, p.inSync() && r.seen.inSync():
-	case p.inSync():
-		left -= max(0, r.length-changedBackoff)
-	case r.seen.inSync(), p.Distance > growthFactor*r.seen.Distance:
+	case b.banned, p.inSync() && b.seen.inSync(): // the full backoff applies
+	case p.inSync(): // it has come into sync
+		remaining -= max(0, b.length-changedBackoff)
+	case b.seen.inSync(), p.Distance > growthFactor*b.seen.Distance: // it has fallen out of sync, or diverged much further
 		return true
-	case p.Hash != r.seen.Hash:
-		left -= max(0, r.length-hashBackoff)
-	case p.Distance != r.seen.Distance:
-		left -= max(0, r.length-changedBackoff)
+	case p.Hash != b.seen.Hash:
+		remaining -= max(0, b.length-hashBackoff)
+	case p.Distance != b.seen.Distance:
+		remaining -= max(0, b.length-changedBackoff)
 	}
-	return left <= 0
+	return remaining <= 0
 }
 
 // record notes a transfer with a peer and returns the peer's backoff.
-func (c *Chooser) record(with Candidate) *backoff {
-	if c.last != with.ID {
-		c.last, c.streak = with.ID, 0
+func (c *Chooser) record(peer Candidate) *backoff {
+	if c.last != peer.ID {
+		c.last, c.streak = peer.ID, 0
 	}
 	c.streak++
-	if c.leader == with.ID {
+	if c.leader == peer.ID {
 		c.lead = 0 // unless Part renews it
 	}
-	r := c.peers[with.ID]
-	if r == nil {
-		r = &backoff{}
-		c.peers[with.ID] = r
+	b := c.peers[peer.ID]
+	if b == nil {
+		b = &backoff{}
+		c.peers[peer.ID] = b
 	}
-	if r.seen.inSync() && !with.inSync() {
-		r.length = 0
+	if b.seen.inSync() && !peer.inSync() { // the peer has new data, so its backoff starts over
+		b.length = 0
 	}
-	r.seen = with
-	r.banned = false
-	return r
+	b.seen = peer
+	b.banned = false
+	return b
 }
 
-// Part records a transfer that covered part of the peer's data. The peer stays due for the
-// remaining parts, and Ended evaluates their totals.
-func (c *Chooser) Part(now time.Time, with Candidate, bytes, fresh int) {
-	r := c.record(with)
-	r.parts++
-	if fresh == 0 && r.parts > maxParts { // the peer never reaches the end
-		c.Ended(now, with, bytes, 0)
+// Part records a transfer of the given number of bytes, of which fresh were new data, that covered part of
+// the peer's data. The peer stays due for the remaining parts, and Ended evaluates their totals.
+func (c *Chooser) Part(now time.Time, peer Candidate, bytes, fresh int) {
+	b := c.record(peer)
+	b.parts++
+	if fresh == 0 && b.parts > maxParts { // the peer never reaches the end
+		c.Ended(now, peer, bytes, 0)
 		return
 	}
-	r.bytes += bytes
-	r.fresh += fresh
-	r.until = now
-	if fresh > 0 && with.Bulk {
-		r.length = 0 // if the peer's rate is the lower one, it is busy for only a second at a time
+	b.bytes += bytes
+	b.fresh += fresh
+	b.until = now
+	if fresh > 0 && peer.Bulk {
+		b.length = 0 // if the peer's rate is the lower one, it is busy for only a second at a time
 		if fresh > c.lead {
-			c.leader, c.lead = with.ID, fresh
+			c.leader, c.lead = peer.ID, fresh
 		}
 	}
 }
 
 // Ended records a completed transfer of the given number of bytes in both directions, of which
-// fresh were new data.
-func (c *Chooser) Ended(now time.Time, with Candidate, bytes, fresh int) {
-	r := c.record(with)
-	bytes += r.bytes
-	fresh += r.fresh
-	r.parts = 0
-	r.bytes = 0
-	r.fresh = 0
+// fresh were new data. The less of it was new, the longer the peer's backoff.
+func (c *Chooser) Ended(now time.Time, peer Candidate, bytes, fresh int) {
+	b := c.record(peer)
+	bytes += b.bytes
+	fresh += b.fresh
+	b.parts = 0
+	b.bytes = 0
+	b.fresh = 0
 	switch {
-	case fresh > 0 && 2*fresh >= bytes:
-		r.length = 0
+	case fresh > 0 && 2*fresh >= bytes: // at least half was new
+		b.length = 0
 	case fresh > 0:
-		r.length = max(minBackoff, r.length)
-	case with.Hash == 0:
-		r.length = min(max(minBackoff, 2*r.length), pollBackoff)
-	case with.inSync():
-		r.length = sameBackoff
+		b.length = max(minBackoff, b.length)
+	case peer.Hash == 0: // without a content hash, only polling finds new data
+		b.length = min(max(minBackoff, 2*b.length), pollBackoff)
+	case peer.inSync():
+		b.length = sameBackoff
 	default:
-		r.length = min(max(minBackoff, 2*r.length), maxBackoff)
+		b.length = min(max(minBackoff, 2*b.length), maxBackoff)
 	}
-	r.until = now.Add(r.length)
+	b.until = now.Add(b.length)
 }
 
 // Failed records a transfer that failed. The peer may still have data, so it is retried within
 // pollBackoff.
-func (c *Chooser) Failed(now time.Time, with Candidate) {
-	r := c.record(with)
-	r.length = min(max(minBackoff, 2*r.length), pollBackoff)
-	r.until = now.Add(r.length)
+func (c *Chooser) Failed(now time.Time, peer Candidate) {
+	b := c.record(peer)
+	b.length = min(max(minBackoff, 2*b.length), pollBackoff)
+	b.until = now.Add(b.length)
 }
 
 // Busy backs off for a few seconds from a peer that is busy serving others.
-func (c *Chooser) Busy(now time.Time, with Candidate) {
-	r := c.record(with)
-	r.length = max(r.length, min(max(minBackoff, 2*r.length), busyBackoff))
-	r.until = now.Add(min(r.length, busyBackoff))
+func (c *Chooser) Busy(now time.Time, peer Candidate) {
+	b := c.record(peer)
+	// A longer backoff from earlier transfers is kept for later, but this wait is at most busyBackoff.
+	b.length = max(b.length, min(max(minBackoff, 2*b.length), busyBackoff))
+	b.until = now.Add(min(b.length, busyBackoff))
 }
 
 // Misbehaved backs off from a peer for the maximum time.
-func (c *Chooser) Misbehaved(now time.Time, with Candidate) {
-	c.Ended(now, with, 0, 0)
-	c.peers[with.ID].length, c.peers[with.ID].until = maxBackoff, now.Add(maxBackoff)
-	c.peers[with.ID].banned = true
+func (c *Chooser) Misbehaved(now time.Time, peer Candidate) {
+	c.Ended(now, peer, 0, 0)
+	b := c.peers[peer.ID]
+	b.length = maxBackoff
+	b.until = now.Add(maxBackoff)
+	b.banned = true
 }
 
 // Forget drops the state of peers whose backoff ended more than maxBackoff ago.
 func (c *Chooser) Forget(now time.Time) {
-	maps.DeleteFunc(c.peers, func(_ pki.ID, r *backoff) bool { return now.Sub(r.until) > maxBackoff })
+	maps.DeleteFunc(c.peers, func(_ pki.ID, b *backoff) bool { return now.Sub(b.until) > maxBackoff })
 }

@@ -11,6 +11,7 @@ import (
 // The time until a peer is asked again depends on how its earlier transfers ended, and on changes of its data signature.
 func TestBackoffAfterTransfers(t *testing.T) {
 	peer := Candidate{ID: pki.ID{1}, Distance: 0.2, Hash: 1}
+	// backoff returns how long after from the chooser first picks p, in whole seconds.
 	backoff := func(c *Chooser, from time.Time, p Candidate) time.Duration {
 		for d := time.Duration(0); ; d += time.Second {
 			if _, ok := c.Next(from.Add(d), []Candidate{p}); ok || d > 2*maxBackoff {
@@ -19,6 +20,7 @@ func TestBackoffAfterTransfers(t *testing.T) {
 		}
 	}
 	now := time.Unix(0, 0)
+	// The last two arguments of Ended and Part are the bytes transferred, and how many of them were new.
 	for _, c := range []struct {
 		what string
 		do   func(*Chooser)
@@ -66,6 +68,8 @@ func TestBackoffAfterTransfers(t *testing.T) {
 			t.Errorf("%s: got backoff %s, want %s", c.what, got, c.want)
 		}
 	}
+
+	// A change in the peer's divergence ends or shortens its backoff, unless it has misbehaved.
 	c := NewChooser(rand.New(rand.NewPCG(1, 1)))
 	c.Ended(now, peer, 100, 0)
 	if far := (Candidate{ID: peer.ID, Distance: 0.5}); backoff(c, now, far) != 0 {
@@ -81,6 +85,8 @@ func TestBackoffAfterTransfers(t *testing.T) {
 	if backoff(c, now, Candidate{ID: peer.ID, Distance: 1}) != time.Hour {
 		t.Error("a new data signature ended the backoff of a peer that misbehaved")
 	}
+
+	// The peer has no new data in 100 transfers while it looks like before, and then looks like after.
 	same, unhashed := Candidate{ID: peer.ID, Same: true, Hash: 1}, Candidate{ID: peer.ID, Same: true}
 	for what, test := range map[string]struct {
 		before, after Candidate
@@ -119,6 +125,7 @@ func TestNoPeerIsAskedTwiceInARow(t *testing.T) {
 	}
 }
 
+// A relayed peer is chosen only when no direct peer is due, even if it diverges much more.
 func TestDirectPeersComeFirst(t *testing.T) {
 	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
 	direct, relayed := Candidate{ID: pki.ID{1}, Distance: 0.01}, Candidate{ID: pki.ID{2}, Distance: 1, Relayed: true}
@@ -140,15 +147,19 @@ func TestLeaderDoesNotStarveOthers(t *testing.T) {
 	for _, c := range []struct {
 		bulk  bool
 		takes time.Duration
-		want  int
+		want  int // the leader's share of 100 requests
 	}{{true, time.Millisecond, 80}, {true, maxTurn, 50}, {false, time.Millisecond, 50}} {
 		peers := []Candidate{{ID: pki.ID{1}, Distance: 1, Bulk: c.bulk}, {ID: pki.ID{2}, Distance: 0.01, Bulk: c.bulk}, {ID: pki.ID{3}, Distance: 0.01}}
-		chooser, now, asked := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0), 0
+		chooser := NewChooser(rand.New(rand.NewPCG(1, 1)))
+		now := time.Unix(0, 0)
+		asked := 0
 		for range 100 {
 			next, _ := chooser.Next(now, peers)
 			fresh := 100
-			if next == peers[0] {
-				asked, fresh, now = asked+1, MaxBatch, now.Add(c.takes)
+			if next == peers[0] { // the leader
+				asked++
+				fresh = MaxBatch
+				now = now.Add(c.takes)
 			}
 			chooser.Part(now, next, fresh, fresh)
 		}
