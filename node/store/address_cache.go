@@ -11,6 +11,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// saveAddressCache replaces the address cache. Each entry is stored under its node ID, and holds a timestamp, the
+// minimum epoch, the number of addresses, each address with its length, and the hash of the admission chain.
 func saveAddressCache(tx *bbolt.Tx, cache []gossip.Address) error {
 	if len(cache) > MaxReserve {
 		return fmt.Errorf("too many address cache entries: %d (maximum %d)", len(cache), MaxReserve)
@@ -50,23 +52,24 @@ func checkCachedAddress(a gossip.Address) error {
 	return nil
 }
 
+// parseCachedAddress decodes and validates an entry that saveAddressCache stored under key.
 func parseCachedAddress(key string, b []byte) (gossip.Address, error) {
 	a := gossip.Address{Located: &view.Located{ID: pki.ID([]byte(key))}}
-	short := damaged(bucketAddressCache, key, "truncated record")
-	if len(b) < 17 {
-		return a, short
+	errTruncated := damaged(bucketAddressCache, key, "truncated record")
+	if len(b) < 17 { // the timestamp, the minimum epoch and the number of addresses
+		return a, errTruncated
 	}
 	a.Heard = int64(binary.BigEndian.Uint64(b)) //nolint:gosec // checked below
 	a.MinEpoch = binary.BigEndian.Uint64(b[8:])
-	n := int(b[16])
+	addressCount := int(b[16])
 	b = b[17:]
-	for range n {
+	for range addressCount {
 		if len(b) < 2 {
-			return a, short
+			return a, errTruncated
 		}
 		size := int(binary.BigEndian.Uint16(b))
 		if len(b) < 2+size {
-			return a, short
+			return a, errTruncated
 		}
 		a.Addresses = append(a.Addresses, string(b[2:2+size]))
 		b = b[2+size:]

@@ -21,6 +21,7 @@ func sinceRecord(since int64) []byte {
 	return withChecksum(binary.BigEndian.AppendUint64(nil, uint64(since))) //nolint:gosec // never negative
 }
 
+// saveAdmissions replaces AdmissionsFile if l.Rewrite is set, and otherwise appends the records of l to it.
 func (d *Dir) saveAdmissions(l admissions.Log) error {
 	if l.IsZero() {
 		return nil
@@ -32,9 +33,10 @@ func (d *Dir) saveAdmissions(l admissions.Log) error {
 	if l.Rewrite {
 		return d.saveRecords(admissionsFormat, records)
 	}
+	// The file already starts with a timestamp record, so only the admissions are appended.
 	err := d.appendRecords(admissionsFormat, records[1:])
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it was deleted, which the next start reports
+		return nil // the file was deleted, which the next start reports
 	}
 	return err
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// Appended records are read back. Signatures are not verified when the file is read, so a change to
-// any byte must be detected otherwise.
+// Appended records are read back. Signatures are not verified when the file is read, so the checksums and the framing
+// must detect a change to any byte.
 func TestAdmissionsLog(t *testing.T) {
 	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
@@ -22,6 +22,7 @@ func TestAdmissionsLog(t *testing.T) {
 		t.Error("Rewrite = false for a missing file, want true")
 	}
 	want := admissions.Log{Since: 5, Records: []admissions.Record{{Chain: chain, Seen: 1}, {Chain: chain, Seen: 2, Witnessed: true}}}
+	// The first save creates the file with one record, and the second appends the other.
 	for _, l := range []admissions.Log{{Since: 5, Records: want.Records[:1], Rewrite: true}, {Records: want.Records[1:]}} {
 		testutil.NoError(t, d.Save(gossip.Save{Admissions: l}))
 	}
@@ -30,6 +31,7 @@ func TestAdmissionsLog(t *testing.T) {
 	}
 	file := filepath.Join(d.Path(), AdmissionsFile)
 	whole := testutil.Must(os.ReadFile(file))
+	// Flip a bit in each byte. Only the first record can precede the damage and still be returned.
 	for i := range whole {
 		damaged := bytes.Clone(whole)
 		damaged[i] ^= 1

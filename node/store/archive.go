@@ -34,6 +34,7 @@ func (d *Dir) Archive(now time.Time) ([]string, error) {
 	return made, nil
 }
 
+// archive does the work of Archive. The names of the files that it creates contain the Unix time unix.
 func (d *Dir) archive(unix int64) ([]string, error) {
 	if has, err := d.hasNetwork(); err != nil || !has {
 		return nil, errors.Join(err, ErrNoNetwork)
@@ -41,39 +42,42 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	for d.contains(fmt.Sprintf("archive-%d.db", unix)) { // from a network that was left in the same second
 		unix++
 	}
-	state, founder := fmt.Sprintf("archive-%d.db", unix), fmt.Sprintf("founder-%d.key", unix)
-	if err := d.copyState(state); err != nil {
-		return nil, fmt.Errorf("copy %s to %s: %w", StateFile, state, err)
+	stateCopy, founderCopy := fmt.Sprintf("archive-%d.db", unix), fmt.Sprintf("founder-%d.key", unix)
+	if err := d.copyState(stateCopy); err != nil {
+		return nil, fmt.Errorf("copy %s to %s: %w", StateFile, stateCopy, err)
 	}
-	made := []string{filepath.Join(d.path, state)}
+	created := []string{filepath.Join(d.path, stateCopy)}
 	key, err := d.root.ReadFile(FounderFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		founder = ""
+		founderCopy = ""
 	case err != nil:
 		return nil, err
 	default:
-		if err := d.writeAtomic(founder, false, private(contents(key))); err != nil {
-			return nil, fmt.Errorf("copy %s to %s: %w", FounderFile, founder, err)
+		if err := d.writeAtomic(founderCopy, false, private(contents(key))); err != nil {
+			return nil, fmt.Errorf("copy %s to %s: %w", FounderFile, founderCopy, err)
 		}
 		clear(key)
-		made = append(made, filepath.Join(d.path, founder))
+		created = append(created, filepath.Join(d.path, founderCopy))
 	}
-	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founder) }); err != nil {
+	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founderCopy) }); err != nil {
 		return nil, err
 	}
 	for _, name := range networkFiles {
 		if slices.Contains(replayFiles, name) {
 			continue
 		}
+		// Many of these files are optional, so a failed rename is not an error.
 		if aside := fmt.Sprintf("%s-%d", name, unix); d.root.Rename(name, aside) == nil {
-			made = append(made, filepath.Join(d.path, aside))
+			created = append(created, filepath.Join(d.path, aside))
 		}
 	}
-	// Without a file, the next start would report its record as incomplete.
-	return made, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
+	// Without an empty AdmissionsFile, the next start would report the record of admissions as incomplete.
+	return created, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
 }
 
+// contains reports whether the directory has an entry with the given name. Unlike has, it reports false if that cannot
+// be determined.
 func (d *Dir) contains(name string) bool {
 	_, err := d.root.Lstat(name)
 	return err == nil
@@ -90,6 +94,7 @@ func (d *Dir) hasNetwork() (has bool, err error) {
 	return has, err
 }
 
+// copyState writes a consistent copy of state.db to a new file with the given name.
 func (d *Dir) copyState(name string) error {
 	return d.writeAtomic(name, false, func(f *os.File) error {
 		return d.view(func(tx *bbolt.Tx) error {
@@ -99,7 +104,9 @@ func (d *Dir) copyState(name string) error {
 	})
 }
 
-func dropNetwork(tx *bbolt.Tx, founder string) error {
+// dropNetwork deletes everything in state.db that belongs to the network. Unless founderCopy is empty, it records that
+// name of the founder key's copy for finishArchive.
+func dropNetwork(tx *bbolt.Tx, founderCopy string) error {
 	for _, bucket := range []string{bucketNetwork, bucketNominations, bucketClaims, bucketAddressCache} {
 		if err := clearBucket(tx, bucket); err != nil {
 			return err
@@ -108,24 +115,24 @@ func dropNetwork(tx *bbolt.Tx, founder string) error {
 	if err := tx.Bucket([]byte(bucketOwn)).Delete([]byte(keyServices)); err != nil {
 		return err
 	}
-	if err := tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyMember)); err != nil || founder == "" {
+	if err := tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyMember)); err != nil || founderCopy == "" {
 		return err
 	}
-	return put(tx, bucketMeta, keyArchived, []byte(founder))
+	return put(tx, bucketMeta, keyArchived, []byte(founderCopy))
 }
 
 // finishArchive removes the founder key of an archived network, provided that its copy exists.
 func (d *Dir) finishArchive() error {
-	var founder string
+	var founderCopy string
 	err := d.view(func(tx *bbolt.Tx) error {
 		b, err := get(tx, bucketMeta, keyArchived)
-		founder = string(b)
+		founderCopy = string(b)
 		return err
 	})
-	if err != nil || founder == "" {
+	if err != nil || founderCopy == "" {
 		return err
 	}
-	same, err := d.sameFiles(FounderFile, founder)
+	same, err := d.sameFiles(FounderFile, founderCopy)
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // already removed, or kept because there is no copy
 	case err != nil:

@@ -131,6 +131,8 @@ func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 			files[name] = data
 		}
 	}
+	// If a table had to be loaded from its second copy, back up that copy in its place. A table without an intact copy
+	// is backed up as it is.
 	for _, f := range tableFiles {
 		if source, _ := d.loadTable(f, genesis, &gossip.Tables{}); source != f.name {
 			if files[f.name], err = d.readUpTo(source, f.maxBytes); err != nil {
@@ -151,7 +153,8 @@ func (d *Dir) readSmallFile(name string) ([]byte, error) {
 		open = func(name string) (*os.File, error) { return OpenFile(filepath.Join(d.path, name)) }
 	}
 	f, err := open(name)
-	if _, absent := d.root.Lstat(name); errors.Is(err, fs.ErrNotExist) && absent == nil {
+	// An entry that exists but cannot be opened for lack of a file is a dangling link.
+	if _, lstatErr := d.root.Lstat(name); errors.Is(err, fs.ErrNotExist) && lstatErr == nil {
 		return nil, fmt.Errorf("%s is %w", filepath.Join(d.path, name), errDanglingLink)
 	}
 	if err != nil {
@@ -183,6 +186,8 @@ func (d *Dir) listLeftOut(m *BackupManifest) error {
 	m.LeftOut = []string{}
 	for _, e := range entries {
 		name := e.Name()
+		// The network's other files are left out by design. The grants are left out only on request, so they are
+		// listed.
 		unreported := slices.Contains(networkFiles, name) && name != GrantsFile
 		if m.Has(name) || isDisposable(name) || unreported {
 			continue

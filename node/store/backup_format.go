@@ -71,6 +71,7 @@ func (m BackupManifest) Has(name string) bool {
 	return slices.ContainsFunc(m.Files, func(f BackupFile) bool { return f.Name == name })
 }
 
+// check returns an error if m lists an unknown, repeated or oversized file, or lacks a required one.
 func (m BackupManifest) check() error {
 	seen := map[string]bool{}
 	for _, f := range m.Files {
@@ -137,6 +138,7 @@ func writeBackup(w io.Writer, m BackupManifest, sources map[string]io.Reader) er
 	return buffered.Flush()
 }
 
+// appendChecksum appends a line in the format of sha256sum to sums.
 func appendChecksum(sums []byte, name string, sum []byte) []byte {
 	return fmt.Appendf(sums, "%x  %s\n", sum, name)
 }
@@ -160,7 +162,7 @@ func readBackup(r io.Reader, extract func(name string, contents io.Reader) error
 		return m, nil
 	case source.err != nil:
 		err = source.err
-	case b.notCorrupt:
+	case b.notCorrupt: // err is returned as it is
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		err = fmt.Errorf("%w: the archive is truncated", ErrBadBackup)
 	default:
@@ -189,6 +191,8 @@ type backupReader struct {
 	notCorrupt bool   // set if the error has another cause than damage to the archive
 }
 
+// read reads a whole backup from r, passes each file to extract, and verifies the checksums and the end of the
+// archive.
 func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) (m BackupManifest, err error) {
 	decompressed, err := gzip.NewReader(r)
 	if errors.Is(err, gzip.ErrHeader) {
@@ -208,6 +212,7 @@ func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) 
 		sum := sha256.New()
 		contents := &watchedReader{Reader: io.TeeReader(b.archive, sum)}
 		if err := extract(f.Name, contents); err != nil {
+			// If the contents could be read, the failure lies with extract and not with the archive.
 			b.notCorrupt = contents.err == nil
 			return m, cmp.Or(contents.err, err)
 		}
@@ -226,6 +231,7 @@ func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) 
 	return m, nil
 }
 
+// manifest reads and validates the manifest, which must be the first entry of the archive.
 func (b *backupReader) manifest() (m BackupManifest, err error) {
 	header, err := b.archive.Next()
 	switch {
@@ -274,6 +280,7 @@ func (b *backupReader) next(name string, size int64) error {
 	return nil
 }
 
+// checksums reads the list of checksums, and compares it with those computed from the earlier entries.
 func (b *backupReader) checksums() error {
 	if err := b.next(backupChecksums, int64(len(b.sums))); err != nil {
 		return err

@@ -41,6 +41,12 @@ func backupOf(t testing.TB, d *Dir, opt BackupOptions) []byte {
 	return archive.Bytes()
 }
 
+// The values for the last argument of restoreTo.
+const (
+	keepExisting    = false
+	replaceExisting = true
+)
+
 func restoreTo(path string, archive []byte, replace bool) (Restored, error) {
 	return Restore(context.Background(), path, bytes.NewReader(archive), now, RestoreOptions{Replace: replace})
 }
@@ -60,6 +66,8 @@ func treeOf(t testing.TB, dir string) map[string]string {
 	return tree
 }
 
+// The manifest lists the operator's files and skipped samples as left out. It lists neither files that the node
+// recreates nor the handlers' state, and the backup does not contain that state.
 func TestBackupReportsWhatItLeavesOut(t *testing.T) {
 	d := backupSource(t, 5)
 	for _, name := range []string{"admin.path", HandlerQueueFile, HandlerMembersFile, "handler.sh", "archive-1.db"} {
@@ -74,6 +82,7 @@ func TestBackupReportsWhatItLeavesOut(t *testing.T) {
 	}
 }
 
+// A backup fails without a network or with a damaged sample, unless it skips the samples.
 func TestBackupRefusesWhatCannotBeRestored(t *testing.T) {
 	if err := openDir(t, t.TempDir()).Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrNoNetwork) {
 		t.Errorf("backup of a directory without a network: got %v, want ErrNoNetwork", err)
@@ -83,9 +92,10 @@ func TestBackupRefusesWhatCannotBeRestored(t *testing.T) {
 	if err := d.Backup(t.Context(), io.Discard, now, BackupOptions{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("backup with a damaged sample: got %v, want ErrDamaged", err)
 	}
-	backupOf(t, d, BackupOptions{SkipSamples: true})
+	backupOf(t, d, BackupOptions{SkipSamples: true}) // fails the test on an error
 }
 
+// damageSample appends a value to the last stored sample, which then no longer matches its hash.
 func damageSample(t *testing.T, d *Dir) {
 	t.Helper()
 	testutil.NoError(t, editSamples(d.Samples(), func(tx *sampleTx) error {
@@ -94,6 +104,7 @@ func damageSample(t *testing.T, d *Dir) {
 	}))
 }
 
+// Wherever a file ends within its last record, wholeRecords returns only the records before that one.
 func TestBackupOmitsAPartlyAppendedRecord(t *testing.T) {
 	whole := encodeRecords([]byte(admissionsFormat.header), [][]byte{sinceRecord(1)})
 	file := encodeRecords(bytes.Clone(whole), [][]byte{[]byte("next record")})
@@ -120,13 +131,14 @@ func (w *stallingWriter) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
+// While the reader of a backup stalls, both databases accept writes, and the backup keeps the samples from its start.
 // The writes run on the goroutine of the backup, so they deadlock if it holds a lock or transaction.
 func TestStalledBackupBlocksNoWriter(t *testing.T) {
 	testenv.Medium(t)
 	d := backupSource(t, 4000)
-	before, names := stat(t, d.Samples()), listFiles(t, d.Path())
+	before, filesBefore := stat(t, d.Samples()), listFiles(t, d.Path())
 	w := &stallingWriter{stall: func() { // both databases outgrow their memory maps
-		testutil.Must(d.Samples().Clear(now, false))
+		testutil.Must(d.Samples().Clear(now, ownSamples))
 		loadAt(t, d.Samples(), 0, LoadOptions{}, randomSamples(2, 12_000))
 		save := exampleSave(d)
 		for i := range 200 {
@@ -137,11 +149,11 @@ func TestStalledBackupBlocksNoWriter(t *testing.T) {
 		testutil.NoError(t, d.Save(save))
 	}}
 	testutil.NoError(t, d.Backup(t.Context(), w, now, BackupOptions{}))
-	if left := listFiles(t, d.Path()); !slices.Equal(left, names) {
-		t.Errorf("the directory has %q after the backup, want %q", left, names)
+	if filesAfter := listFiles(t, d.Path()); !slices.Equal(filesAfter, filesBefore) {
+		t.Errorf("the directory has %q after the backup, want %q", filesAfter, filesBefore)
 	}
 	path := t.TempDir()
-	testutil.Must(restoreTo(path, w.Bytes(), false))
+	testutil.Must(restoreTo(path, w.Bytes(), keepExisting))
 	restored := openDir(t, path).Samples()
 	testutil.NoError(t, scanSamples(restored))
 	if got := stat(t, restored); !got.Sum.SameSamples(before.Sum) {
@@ -149,6 +161,8 @@ func TestStalledBackupBlocksNoWriter(t *testing.T) {
 	}
 }
 
+// A write during a backup must first copy the unread samples. If the disk has no space for that copy, the write
+// succeeds and the backup fails.
 func TestFullDiskFailsTheBackupButNotTheWrite(t *testing.T) {
 	d := backupSource(t, 4000)
 	defer InjectFaults(d.Path(), func(dir, step string) error {
@@ -157,12 +171,13 @@ func TestFullDiskFailsTheBackupButNotTheWrite(t *testing.T) {
 		}
 		return nil
 	})()
-	w := &stallingWriter{stall: func() { testutil.Must(d.Samples().Clear(now, false)) }}
+	w := &stallingWriter{stall: func() { testutil.Must(d.Samples().Clear(now, ownSamples)) }}
 	if err := d.Backup(t.Context(), w, now, BackupOptions{}); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("got %v, want ErrNoRoom", err)
 	}
 }
 
+// Neither a refused replacement nor a write that fails partway changes the directory.
 func TestWritePrivateFileKeepsTheOldFileOnFailure(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
@@ -182,6 +197,7 @@ type tarEntry struct {
 	data []byte
 }
 
+// entriesOf returns the entries of a gzip-compressed tar archive.
 func entriesOf(t testing.TB, archive []byte) (entries []tarEntry) {
 	t.Helper()
 	r := tar.NewReader(testutil.Must(gzip.NewReader(bytes.NewReader(archive))))
@@ -195,6 +211,7 @@ func entriesOf(t testing.TB, archive []byte) (entries []tarEntry) {
 	}
 }
 
+// archiveOf returns a gzip-compressed tar archive of the entries, whose sizes it takes from their data.
 func archiveOf(t testing.TB, entries []tarEntry) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -212,12 +229,14 @@ func archiveOf(t testing.TB, entries []tarEntry) []byte {
 // invalidBackups returns archives that a restore must refuse, by the text of the expected error.
 func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 	good := backupOf(t, d, BackupOptions{})
+	// edited returns the backup with one tar entry changed, and the manifest and checksums as they were.
 	edited := func(name string, change func(*tarEntry)) []byte {
 		entries := entriesOf(t, good)
 		change(&entries[slices.IndexFunc(entries, func(e tarEntry) bool { return e.Name == backupPrefix+name })])
 		return archiveOf(t, entries)
 	}
-	// rebuilt has valid checksums. A file without data is left out.
+	// rebuilt returns a backup with valid checksums in which the named file holds data, or is left out if data
+	// is nil. change, if not nil, edits the manifest.
 	rebuilt := func(name string, data []byte, change func(*BackupManifest)) []byte {
 		m, sources := testutil.Must(VerifyBackup(bytes.NewReader(good))), map[string]io.Reader{}
 		for _, e := range entriesOf(t, good) {
@@ -263,21 +282,22 @@ func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 	}
 }
 
-// occupied returns the path of a stopped node's data directory, alone in its parent.
-func occupied(t testing.TB) (parent, path string) {
+// stoppedNode returns the path of a stopped node's data directory, alone in its parent.
+func stoppedNode(t testing.TB) (parent, path string) {
 	t.Helper()
 	parent = t.TempDir()
 	path = filepath.Join(parent, "node")
-	testutil.Must(restoreTo(path, backupOf(t, backupSource(t, 3), BackupOptions{}), false))
+	testutil.Must(restoreTo(path, backupOf(t, backupSource(t, 3), BackupOptions{}), keepExisting))
 	return parent, path
 }
 
+// Each invalid backup is refused with its own error. An existing node stays as it was, and no new directory remains.
 func TestInvalidBackupChangesNothing(t *testing.T) {
-	parent, path := occupied(t)
+	parent, path := stoppedNode(t)
 	before := treeOf(t, parent)
 	for want, archive := range invalidBackups(t, backupSource(t, 5)) {
 		for _, target := range []string{path, filepath.Join(parent, "new", "node")} {
-			if _, err := restoreTo(target, archive, true); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := restoreTo(target, archive, replaceExisting); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 			if after := treeOf(t, parent); !maps.Equal(before, after) {
@@ -287,19 +307,22 @@ func TestInvalidBackupChangesNothing(t *testing.T) {
 	}
 }
 
+// A backup that is truncated or has a changed byte fails verification, and restoring it changes nothing.
 func TestTruncatedOrCorruptBackupChangesNothing(t *testing.T) {
 	testenv.Medium(t)
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
-	parent, path := occupied(t)
+	parent, path := stoppedNode(t)
 	before := treeOf(t, parent)
 	const gzipHeader, edge = 10, 24 // the header's time and flags are not part of any checksum
 	for offset := range archive {
+		// To save time, damage every offset near the two ends, but only every seventh in between.
 		atEdge := offset < edge || offset >= len(archive)-edge
 		if !atEdge && offset%7 != 0 {
 			continue
 		}
 		corrupt := bytes.Clone(archive)
 		corrupt[offset] ^= 0x55
+		// Damage 0 is a truncation, and damage 1 is a changed byte.
 		for i, damaged := range [][]byte{archive[:offset], corrupt} {
 			_, err := VerifyBackup(bytes.NewReader(damaged))
 			if i == 1 && err == nil && (offset < gzipHeader || bytes.Equal(gunzip(damaged), gunzip(archive))) {
@@ -309,8 +332,9 @@ func TestTruncatedOrCorruptBackupChangesNothing(t *testing.T) {
 				t.Fatalf("damage %d at offset %d of %d: VerifyBackup = %v, want an error (ErrBadBackup if truncated)",
 					i, offset, len(archive), err)
 			}
+			// A restore is slower than a verification, so only some of the offsets get one.
 			if atEdge && offset%4 == 3 || offset%(7*30) == 0 {
-				if _, err := restoreTo(path, damaged, true); err == nil || !maps.Equal(before, treeOf(t, parent)) {
+				if _, err := restoreTo(path, damaged, replaceExisting); err == nil || !maps.Equal(before, treeOf(t, parent)) {
 					t.Fatalf("damage %d at offset %d: the restore returned %v and left %v", i, offset, err, listFiles(t, path))
 				}
 			}

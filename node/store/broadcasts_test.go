@@ -37,7 +37,7 @@ func TestDamagedBroadcastsFileIsRepaired(t *testing.T) {
 	} {
 		testutil.NoError(t, d.root.WriteFile(BroadcastsFile, c.file, 0o600))
 		warnings := 0
-		for range 2 {
+		for range 2 { // two starts of the node
 			got := d.Tables(genesis, func(error) { warnings++ }).Broadcasts
 			if len(got) != c.kept || c.kept > 0 && !reflect.DeepEqual(got, s.Broadcasts[:c.kept]) {
 				t.Errorf("%s: loaded %+v, want the first %d broadcasts", name, got, c.kept)
@@ -49,18 +49,19 @@ func TestDamagedBroadcastsFileIsRepaired(t *testing.T) {
 	}
 }
 
-// A node may join the same network again, for example in another mode.
+// Archive leaves the files that prevent replays in place, because a node may join the same network again, for example
+// in another mode. It moves the network's other files aside.
 func TestArchiveKeepsReplayProtection(t *testing.T) {
 	d := foundedDir(t)
 	for _, name := range networkFiles {
 		testutil.NoError(t, d.root.WriteFile(name, nil, 0o600))
 	}
 	testutil.Must(d.Archive(now))
-	for name, want := range map[string]bool{
+	for name, stays := range map[string]bool{
 		HeardFile: true, QueriesFile: true, restoredFile: true, BroadcastsFile: false, HandlerQueueFile: false,
 	} {
-		if d.has(name) != want {
-			t.Errorf("%s exists: %t, want %t", name, !want, want)
+		if d.has(name) != stays {
+			t.Errorf("%s exists: %t, want %t", name, !stays, stays)
 		}
 	}
 }

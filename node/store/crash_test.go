@@ -41,10 +41,10 @@ func child(command string) {
 	if words[0] == "write" {
 		writeForever(strings.TrimPrefix(command, "write "))
 	}
-	last := testutil.Must(strconv.Atoi(words[1]))
+	exitStep := testutil.Must(strconv.Atoi(words[1]))
 	n := 0
 	InjectFaults(words[2], func(string, string) error {
-		if n++; n == last {
+		if n++; n == exitStep {
 			os.Exit(exitKilled) // no deferred function runs
 		}
 		return nil
@@ -55,8 +55,8 @@ func child(command string) {
 	os.Exit(0)
 }
 
-// runChild returns the command for a child process. It does not start it.
-func runChild(t *testing.T, command string) *exec.Cmd {
+// childCommand returns the command for a child process. It does not start it.
+func childCommand(t *testing.T, command string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testutil.Must(os.Executable()), "-test.run=^$")
 	cmd.Env = append(os.Environ(), childVariable+"="+command)
@@ -105,14 +105,14 @@ var operations = map[string]func(*Dir) error{
 		return err
 	},
 	"clear": func(d *Dir) error {
-		_, err := d.Samples().Clear(sampleTime, false)
+		_, err := d.Samples().Clear(sampleTime, ownSamples)
 		return err
 	},
 }
 
-// receive accepts new samples from a peer, and the deletion of an older one.
+// receive accepts 40 new samples from a peer, and a tombstone for the peer's sample that addExampleSamples added.
 func receive(d *Dir) error {
-	key := sha256.Sum256(itemFor(1, 100)[3:])
+	key := sha256.Sum256(itemFor(1, 100)[3:]) // the values follow the kind and the version
 	items := [][]byte{entry{key: key[:], version: 2, day: 0xffff}.encode()}
 	for _, sample := range series(101, 40, 1) {
 		items = append(items, itemFor(1, sample...))
@@ -121,8 +121,8 @@ func receive(d *Dir) error {
 	return err
 }
 
-// withData adds five own samples and one from a peer.
-func withData(t *testing.T, d *Dir) {
+// addExampleSamples adds five own samples and one from a peer.
+func addExampleSamples(t *testing.T, d *Dir) {
 	t.Helper()
 	_, _, err := loadSamples(d.Samples(), series(1, 5, 1))
 	testutil.NoError(t, err)
@@ -130,9 +130,9 @@ func withData(t *testing.T, d *Dir) {
 	testutil.NoError(t, err)
 }
 
-// prepare sets up the "finish" operation. It leaves what a crash would: a partial archive that the next Open must complete,
-// and a temporary file.
-func prepare(t *testing.T, operation, dir string) {
+// prepareFinish sets up the "finish" operation, and does nothing for the others. It leaves what a crash would: a
+// partial archive that the next Open must complete, and a temporary file.
+func prepareFinish(t *testing.T, operation, dir string) {
 	t.Helper()
 	if operation != "finish" {
 		return
@@ -166,11 +166,11 @@ func baseline(t *testing.T, operation string) (dir, before, after string) {
 	if operation != "create" {
 		d := foundedDir(t)
 		dir = d.Path()
-		withData(t, d)
+		addExampleSamples(t, d)
 		before = describeState(d)
 		testutil.NoError(t, d.Close())
 	}
-	prepare(t, operation, dir)
+	prepareFinish(t, operation, dir)
 	done := copyDataDir(t, dir)
 	testutil.NoError(t, operate(operation, done))
 	d := openDir(t, done)
@@ -187,8 +187,8 @@ func TestKilledAtEveryStep(t *testing.T) {
 	testenv.Long(t)
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
-			everyStep(t, operation, func(n int, dir string) (done bool) {
-				err := runChild(t, fmt.Sprintf("%s %d %s", operation, n, dir)).Run()
+			checkEveryStep(t, operation, func(n int, dir string) (done bool) {
+				err := childCommand(t, fmt.Sprintf("%s %d %s", operation, n, dir)).Run()
 				var exit *exec.ExitError
 				if err != nil && (!errors.As(err, &exit) || exit.ExitCode() != exitKilled) {
 					t.Fatal(err)
@@ -202,11 +202,12 @@ func TestKilledAtEveryStep(t *testing.T) {
 // ignorableSteps may fail without an error, because their leftovers are cleaned up later.
 var ignorableSteps = []string{"unlink " + StateFile}
 
-// This is like TestKilledAtEveryStep, but one disk operation fails and the process continues. The failure must be reported.
+// Each disk operation fails in turn, and the process continues. The failure must be reported, and checkEveryStep
+// checks that the data directory is in the old or the new state.
 func TestFaultAtEveryStep(t *testing.T) {
 	for operation := range operations {
 		t.Run(operation, func(t *testing.T) {
-			everyStep(t, operation, func(n int, dir string) (done bool) {
+			checkEveryStep(t, operation, func(n int, dir string) (done bool) {
 				steps, undo := failAtStep(dir, n)
 				err := operate(operation, dir)
 				undo()
@@ -216,17 +217,18 @@ func TestFaultAtEveryStep(t *testing.T) {
 				if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
 					t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 				}
+				// The operation is done once it has fewer steps than the one that was to fail.
 				return len(*steps) < n
 			})
 		})
 	}
 }
 
-// everyStep calls attempt with a fresh copy of the data directory for n = 1, 2, ... until it reports that the operation
+// checkEveryStep calls attempt with a fresh copy of the data directory for n = 1, 2, ... until it reports that the operation
 // completed. Each attempt must leave the old or the new state, and no temporary file.
-func everyStep(t *testing.T, operation string, attempt func(n int, dir string) (done bool)) {
+func checkEveryStep(t *testing.T, operation string, attempt func(n int, dir string) (done bool)) {
 	dir, before, after := baseline(t, operation)
-	seen := map[string]bool{}
+	statesSeen := map[string]bool{}
 	for n := 1; ; n++ {
 		if n > 100 {
 			t.Fatal("the operation did not complete within 100 steps")
@@ -245,14 +247,14 @@ func everyStep(t *testing.T, operation string, attempt func(n int, dir string) (
 		case done && got != after:
 			t.Fatalf("step %d: the operation completed, but the state is not the new one:\n%s", n, got)
 		}
-		seen[got] = true
+		statesSeen[got] = true
 		for _, name := range listFiles(t, damagedDir) {
 			if isTemporary(name) {
 				t.Errorf("step %d: temporary file %s was left behind", n, name)
 			}
 		}
 		if done {
-			if n == 1 || before != after && len(seen) != 2 {
+			if n == 1 || before != after && len(statesSeen) != 2 {
 				t.Errorf("after %d steps: no step was interrupted, or the attempts did not produce both the old and the new state",
 					n)
 			}
@@ -279,29 +281,32 @@ func TestInitKilledAtEveryStep(t *testing.T) {
 		if err == nil && len(*steps) >= n && !slices.Contains(ignorableSteps, (*steps)[n-1]) {
 			t.Errorf("step %d, %s: the injected failure was not reported", n, (*steps)[n-1])
 		}
-		keys := map[string]string{}
+		// Remember the keys that the interrupted Init wrote.
+		keysWritten := map[string]string{}
 		for _, name := range []string{IdentityFile, FounderFile} {
 			if data, err := os.ReadFile(filepath.Join(path, name)); err == nil {
-				keys[name] = string(data)
+				keysWritten[name] = string(data)
 			}
 		}
+		// Repeat Init unless it committed the network. Either way, the network must be complete and the keys the same.
 		d = openDir(t, path)
-		_, _, ok, failure := d.Membership()
-		if failure != nil {
-			t.Fatalf("step %d: %v", n, failure)
+		_, _, hasNetwork, membershipErr := d.Membership()
+		if membershipErr != nil {
+			t.Fatalf("step %d: %v", n, membershipErr)
 		}
-		if !ok {
+		if !hasNetwork {
 			testutil.NoError(t, d.Init(rand.Reader, []byte("# config"), newFounding))
 		}
 		if len(testutil.Must(d.Load()).Nominations) != 1 {
 			t.Errorf("step %d: the network was stored without its nomination", n)
 		}
-		for name, data := range keys {
+		for name, data := range keysWritten {
 			if got := testutil.Must(os.ReadFile(filepath.Join(path, name))); string(got) != data {
 				t.Errorf("step %d: %s was replaced", n, name)
 			}
 		}
 		testutil.NoError(t, d.Close())
+		// No fault was injected, so every step has been tested.
 		if len(*steps) < n {
 			if err != nil || n < 10 {
 				t.Errorf("Init ended after %d steps with error %v, want success after at least 10", n, err)
@@ -339,32 +344,35 @@ func TestKilledWhileWriting(t *testing.T) {
 	start := testutil.Must(d.Load()).Own
 	path := d.Path()
 	testutil.NoError(t, d.Close())
-	last := start.Sequence
+	lastReported := start.Sequence
 	for round := range 20 {
-		cmd := runChild(t, "write "+path)
+		cmd := childCommand(t, "write "+path)
 		out := testutil.Must(cmd.StdoutPipe())
 		testutil.NoError(t, cmd.Start())
 		lines := bufio.NewScanner(out)
+		// Let the child finish more saves in each round, then kill it and read the rest of its output.
 		for n := 0; n < 3+round*5 && lines.Scan(); n++ {
-			last = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
+			lastReported = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
 		}
 		testutil.NoError(t, cmd.Process.Kill())
 		for lines.Scan() {
-			last = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
+			lastReported = testutil.Must(strconv.ParseUint(lines.Text(), 10, 64))
 		}
 		_ = cmd.Wait() // killed
 		d := openDir(t, path)
 		saved := testutil.Must(d.Load())
 		testutil.NoError(t, d.Close())
-		if saved.Own.Sequence < last || saved.Own.Sequence > last+1 {
-			t.Fatalf("round %d: the child reported sequence %d, but %d is stored", round, last, saved.Own.Sequence)
+		// The child may have finished one more save than it could report.
+		if saved.Own.Sequence < lastReported || saved.Own.Sequence > lastReported+1 {
+			t.Fatalf("round %d: the child reported sequence %d, but %d is stored", round, lastReported, saved.Own.Sequence)
 		}
+		// Each save increases both counters, adds one claim and replaces the address cache, so these must all agree.
 		increase := saved.Own.Sequence - start.Sequence
 		joiner := pki.ID([]byte(fmt.Sprintf("%032d", saved.Own.Sequence)))
 		if saved.Own.Incarnation-start.Incarnation != increase || uint64(len(saved.Claims)) != increase || len(saved.Reserve) != 1 || saved.Reserve[0].ID != joiner {
 			t.Fatalf("round %d: partial save: %+v, %d claims, address cache %+v",
 				round, saved.Own, len(saved.Claims), saved.Reserve)
 		}
-		last = saved.Own.Sequence
+		lastReported = saved.Own.Sequence
 	}
 }

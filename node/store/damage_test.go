@@ -17,18 +17,18 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// read opens a data directory and reads all of its state.
-func read(path string) (string, error) {
+// readAllState opens a data directory and reads all of its state.
+func readAllState(path string) (string, error) {
 	d, err := Open(path)
 	if err != nil {
 		return "", err
 	}
 	defer d.Close()
 	s := describeState(d)
-	_, _, _, failure := d.Membership()
+	_, _, _, membershipErr := d.Membership()
 	_, err = d.Load()
-	_, _, ports := d.Ports()
-	return s, errors.Join(failure, err, ports)
+	_, _, portsErr := d.Ports()
+	return s, errors.Join(membershipErr, err, portsErr)
 }
 
 // rewrite returns a transaction that replaces one value and gives it a valid checksum.
@@ -36,6 +36,7 @@ func rewrite(bucket, key string, body []byte) func(*bbolt.Tx) error {
 	return func(tx *bbolt.Tx) error { return put(tx, bucket, key, body) }
 }
 
+// remove returns a transaction that deletes one value.
 func remove(bucket, key string) func(*bbolt.Tx) error {
 	return func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Delete([]byte(key)) }
 }
@@ -45,6 +46,7 @@ func TestFlippedBytes(t *testing.T) {
 	d := populatedDir(t)
 	path := d.Path()
 	testutil.NoError(t, d.view(func(tx *bbolt.Tx) error {
+		// The test covers every kind of value only if every bucket has one.
 		for bucket := range keys {
 			if k, _ := tx.Bucket([]byte(bucket)).Cursor().First(); k == nil {
 				t.Errorf("test setup: bucket %s is empty", bucket)
@@ -84,7 +86,7 @@ func TestFlippedBytes(t *testing.T) {
 			b[len(b)/2] ^= 0x10
 			return tx.Bucket([]byte(v[0])).Put([]byte(v[1]), b)
 		})
-		_, err := read(damagedDir)
+		_, err := readAllState(damagedDir)
 		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), named(v[0], v[1])+": checksum mismatch") {
 			t.Errorf("%s: got %v, want ErrDamaged with a checksum mismatch", named(v[0], v[1]), err)
 		}
@@ -100,14 +102,14 @@ func TestWrongValues(t *testing.T) {
 	testutil.NoError(t, err)
 	identity := testutil.Must(d.Identity())
 	testutil.NoError(t, d.Close())
-	n := saved.Nominations[0]
+	nomination := saved.Nominations[0]
 	token, joiner := string(saved.Claims[0].Token[:]), string(saved.Claims[0].Joiner[:])
-	first := n.TokenID()
-	other := testutil.Must(newFounding(testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
-	foreign := testutil.Must(newNomination(identity, other.Genesis, 1))
-	broken := append([]byte(nil), chain.Bytes()...)
-	broken[len(broken)-1]++
-	claim, address := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
+	tokenID := nomination.TokenID()
+	otherNetwork := testutil.Must(newFounding(testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("x", 64)))), testutil.Must(pki.NewIdentity(strings.NewReader(strings.Repeat("y", 64))))))
+	foreign := testutil.Must(newNomination(identity, otherNetwork.Genesis, 1))
+	badSignature := append([]byte(nil), chain.Bytes()...)
+	badSignature[len(badSignature)-1]++
+	claimName, addressName := named(bucketClaims, token+joiner), named(bucketAddressCache, string(saved.Reserve[0].ID[:]))
 	for name, c := range map[string]struct {
 		change func(*bbolt.Tx) error
 		want   string // without the prefix that names the operation
@@ -127,21 +129,21 @@ func TestWrongValues(t *testing.T) {
 		"no member":                      {remove(bucketMeta, keyMember), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
 		"other member":                   {rewrite(bucketMeta, keyMember, make([]byte, 32)), "state.db is damaged: meta/member: stored network ID does not match " + genesis.Network().String()},
 		"genesis":                        {rewrite(bucketNetwork, keyGenesis, []byte("x")), "state.db is damaged: network/genesis: parse genesis: parse envelope: truncated input: 1 bytes left, need 32"},
-		"chain":                          {rewrite(bucketNetwork, keyChain, broken), "state.db is damaged: network/chain: verify chain: link 1: invalid signature"},
+		"chain":                          {rewrite(bucketNetwork, keyChain, badSignature), "state.db is damaged: network/chain: verify chain: link 1: invalid signature"},
 		"numbers":                        {rewrite(bucketOwn, keyNumbers, make([]byte, 31)), "state.db is damaged: own/numbers: value is 31 bytes long, expected 32"},
 		"ports":                          {rewrite(bucketOwn, keyPorts, make([]byte, 5)), "state.db is damaged: own/ports: value is 5 bytes long, expected 4"},
-		"nomination":                     {rewrite(bucketNominations, string(first[:]), nil), "state.db is damaged: nominations/" + first.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
-		"foreign nomination":             {rewrite(bucketNominations, string(first[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + first.String() + ": parse nomination: invalid signature"},
-		"misplaced":                      {rewrite(bucketNominations, "12345678", n.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + first.String() + ")"},
+		"nomination":                     {rewrite(bucketNominations, string(tokenID[:]), nil), "state.db is damaged: nominations/" + tokenID.String() + ": parse envelope: truncated input: 0 bytes left, need 32"},
+		"foreign nomination":             {rewrite(bucketNominations, string(tokenID[:]), foreign.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/" + tokenID.String() + ": parse nomination: invalid signature"},
+		"misplaced":                      {rewrite(bucketNominations, "12345678", nomination.Sealed.AppendBinary(nil)), "state.db is damaged: nominations/3132333435363738: record belongs to a different token (" + tokenID.String() + ")"},
 		"short key":                      {rewrite(bucketNominations, "\x00", nil), "state.db is damaged: nominations/00: key is 1 bytes long, expected 8"},
-		"claim":                          {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claim + ": value is 8 bytes long, expected 9 to 4104"},
-		"long claim":                     {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claim + ": value is 4105 bytes long, expected 9 to 4104"},
-		"old claim":                      {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claim + ": timestamp is before 1970"},
-		"short address cache entry":      {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + address + ": truncated record"},
-		"truncated address cache entry":  {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + address + ": truncated record"},
-		"cut address":                    {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + address + ": truncated record"},
-		"address":                        {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + address + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
-		"trailing byte in address cache": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + address + ": admission chain hash has an invalid length (1 bytes)"},
+		"claim":                          {rewrite(bucketClaims, token+joiner, make([]byte, 8)), "state.db is damaged: " + claimName + ": value is 8 bytes long, expected 9 to 4104"},
+		"long claim":                     {rewrite(bucketClaims, token+joiner, make([]byte, 4105)), "state.db is damaged: " + claimName + ": value is 4105 bytes long, expected 9 to 4104"},
+		"old claim":                      {rewrite(bucketClaims, token+joiner, []byte{0x80, 0, 0, 0, 0, 0, 0, 0, 1}), "state.db is damaged: " + claimName + ": timestamp is before 1970"},
+		"short address cache entry":      {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 16)), "state.db is damaged: " + addressName + ": truncated record"},
+		"truncated address cache entry":  {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0)), "state.db is damaged: " + addressName + ": truncated record"},
+		"cut address":                    {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 4, 'a', ':', '1')), "state.db is damaged: " + addressName + ": truncated record"},
+		"address":                        {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), append(make([]byte, 16), 1, 0, 3, 'a', ':', '0')), "state.db is damaged: " + addressName + `: address "a:0": port "0" must be a number from 1 to 65535 without leading zeros`},
+		"trailing byte in address cache": {rewrite(bucketAddressCache, string(saved.Reserve[0].ID[:]), make([]byte, 18)), "state.db is damaged: " + addressName + ": admission chain hash has an invalid length (1 bytes)"},
 		"record":                         {func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketOwn)).Put([]byte(keyPorts), []byte{1, 2}) }, "state.db is damaged: own/ports: record is too short (2 bytes)"},
 		"record version": {func(tx *bbolt.Tx) error {
 			b := []byte{2, 0, 0, 0, 0}
@@ -162,10 +164,12 @@ func TestWrongValues(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			damagedDir := copyDataDir(t, path)
 			editStateFile(t, damagedDir, c.change)
-			_, err := read(damagedDir)
+			_, err := readAllState(damagedDir)
 			if err == nil {
 				t.Fatalf("no error, want %q", c.want)
 			}
+			// Several reads may fail. Compare the first error, without the name of the operation that found the
+			// damage.
 			got, _, _ := strings.Cut(err.Error(), "\n")
 			for _, reader := range []string{"open data directory " + damagedDir, "read membership", "load state", "read ports"} {
 				got = strings.TrimPrefix(got, reader+": ")
@@ -179,12 +183,13 @@ func TestWrongValues(t *testing.T) {
 
 func errorOf(_ *bbolt.Bucket, err error) error { return err }
 
+// A nomination in a state file without a network is reported as damage.
 func TestNominationWithoutNetwork(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.update("test", func(tx *bbolt.Tx) error {
 		return errors.Join(clearBucket(tx, bucketNetwork), remove(bucketMeta, keyMember)(tx))
 	}))
-	n := testutil.Must(func() (pki.TokenID, error) {
+	firstToken := testutil.Must(func() (pki.TokenID, error) {
 		var id pki.TokenID
 		return id, d.view(func(tx *bbolt.Tx) error {
 			k, _ := tx.Bucket([]byte(bucketNominations)).Cursor().First()
@@ -193,9 +198,10 @@ func TestNominationWithoutNetwork(t *testing.T) {
 		})
 	}())
 	_, err := d.Load()
-	expectError(t, err, "load state: state.db is damaged: nominations/"+n.String()+": found a nomination, but no network is stored")
+	expectError(t, err, "load state: state.db is damaged: nominations/"+firstToken.String()+": found a nomination, but no network is stored")
 }
 
+// Open reports a state.db that is empty or is not a database as damaged.
 func TestInvalidStateFileIsRefused(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Close())
@@ -236,7 +242,7 @@ func TestBrokenPages(t *testing.T) {
 			}
 		}
 		testutil.NoError(t, os.WriteFile(filepath.Join(path, StateFile), b, 0o600))
-		got, err := read(path)
+		got, err := readAllState(path)
 		switch {
 		case err != nil:
 			outcomes["refused"]++

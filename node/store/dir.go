@@ -57,8 +57,8 @@ func Files() []string {
 	return slices.Concat([]string{IdentityFile, FounderFile, ConfigFile, StateFile, SamplesFile}, networkFiles, recreatedFiles)
 }
 
-// recordFiles returns the files without which the node must not start if they exist, because it
-// would replace them and lose their records.
+// recordFiles returns the files that must be readable if they exist. A node that started without reading one of them
+// would replace it and lose its records.
 func recordFiles() []string {
 	return slices.DeleteFunc(append([]string{IdentityFile, StateFile}, networkFiles...), func(name string) bool {
 		return name == SeedsFile || name == restoredFile
@@ -110,9 +110,9 @@ type Dir struct {
 // Create creates a directory that only this user can access, along with any missing parents. An
 // existing directory keeps its permissions, unless it is only the mount point of g2g.toml.
 func Create(path string) error {
-	_, missing := os.Stat(path)
+	_, statErr := os.Stat(path)
 	err := os.MkdirAll(path, 0o700)
-	if err == nil && missing != nil {
+	if err == nil && statErr != nil {
 		err = RestrictAccess(path)
 	} else if err == nil {
 		err = takeOver(path)
@@ -151,6 +151,7 @@ func newDir(path string, root *os.Root) *Dir {
 	return d
 }
 
+// open creates state.db if it is missing, locks and checks it, and finishes the work of a killed process.
 func (d *Dir) open() error {
 	info, err := d.root.Stat(StateFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -203,6 +204,7 @@ func (d *Dir) Close() error {
 	return errors.Join(d.samples.close(), d.closeState(), d.root.Close())
 }
 
+// closeState closes the database and releases its lock. Later transactions fail with fs.ErrClosed.
 func (d *Dir) closeState() (err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -78,14 +78,16 @@ func (r *request) encode() []byte {
 	return b
 }
 
+// parseRequest decodes and validates a request. It sorts the names, so that has can search them.
 func parseRequest(b []byte) (*request, error) {
-	size := len(b) - requestHead
-	if size < 0 || size%4 != 0 || size > 4*maxNamed || b[0] < requestLegacy || b[0] > requestManifests {
+	namesSize := len(b) - requestHead
+	if namesSize < 0 || namesSize%4 != 0 || namesSize > 4*maxNamed || b[0] < requestLegacy || b[0] > requestManifests {
 		return nil, fmt.Errorf("malformed data request (%d bytes): %w", len(b), ErrItems)
 	}
-	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
+	// The four 64-bit fields follow the kind (1 byte) and the salt (4 bytes).
+	uint64Field := func(i int) uint64 { return binary.BigEndian.Uint64(b[5+8*i:]) }
 	r := &request{
-		kind: b[0], salt: binary.BigEndian.Uint32(b[1:]), from: at(0), to: at(1), ranks: at(2), highest: at(3),
+		kind: b[0], salt: binary.BigEndian.Uint32(b[1:]), from: uint64Field(0), to: uint64Field(1), ranks: uint64Field(2), highest: uint64Field(3),
 		dimension: binary.BigEndian.Uint16(b[requestHead-2:]),
 	}
 	for name := range slices.Chunk(b[requestHead:], 4) {
@@ -107,6 +109,7 @@ type entry struct {
 
 func (e entry) prefix() uint64 { return binary.BigEndian.Uint64(e.key) }
 
+// encode returns the item for e: a label alone, a tombstone, or a sample with or without a label.
 func (e entry) encode() []byte {
 	versioned := func(kind byte) []byte { return binary.BigEndian.AppendUint16([]byte{kind}, e.version) }
 	switch {
@@ -129,6 +132,7 @@ type ending struct {
 
 const endingSize = 1 + 3*8
 
+// encode returns the last item of an answer. The answer to a legacy request ends with only the cursor.
 func (e ending) encode(requestKind byte) []byte {
 	if requestKind == requestLegacy {
 		return binary.BigEndian.AppendUint64([]byte{itemLegacyEnd}, e.Cursor)
@@ -154,25 +158,27 @@ func parseAnswer(items [][]byte) (a answer, err error) {
 	return a, nil
 }
 
+// parse validates one item and adds it to the answer.
 func (a *answer) parse(item []byte) error {
 	if len(item) < 3 {
 		return errors.New("truncated record")
 	}
-	at := func(i int) uint64 { return binary.BigEndian.Uint64(item[1+8*i:]) }
+	uint64Field := func(i int) uint64 { return binary.BigEndian.Uint64(item[1+8*i:]) }
 	kind := item[0]
+	// Only samples and tombstones have a version and a body. The other kinds ignore both variables.
 	e := entry{version: binary.BigEndian.Uint16(item[1:])}
 	body := item[3:]
 	switch {
 	case kind == itemLegacyEnd && len(item) == 1+8:
-		a.Cursor = at(0)
+		a.Cursor = uint64Field(0)
 	case kind == itemEnd && len(item) == endingSize:
-		a.ending = ending{at(0), at(1), at(2)}
+		a.ending = ending{uint64Field(0), uint64Field(1), uint64Field(2)}
 	case kind == itemManifest:
 		m, err := manifest.Parse(item[1:])
 		a.manifests = append(a.manifests, m)
 		return err
 	case kind == itemLabel && len(item) == 1+labelSize+sha256.Size:
-		l, _ := parseLabel(item[1 : 1+labelSize])
+		l, _ := parseLabel(item[1 : 1+labelSize]) // cannot fail, because the size is right
 		a.entries = append(a.entries, entry{key: item[1+labelSize:], label: l, labeled: true})
 	case kind == itemTombstone && len(body) == 4+sha256.Size && isTombstone(e.version):
 		e.day, e.key = binary.BigEndian.Uint32(body), body[4:]
@@ -190,7 +196,10 @@ func (a *answer) parse(item []byte) error {
 
 var errItemKind = errors.New("not a sample or a deletion record")
 
+// parseSample validates the encoded values of a sample, completes e with them and their hash, and adds e to the
+// answer.
 func (a *answer) parseSample(e entry, values []byte) error {
+	// An even version belongs to a tombstone.
 	if e.version%2 == 0 || len(values)%valueSize != 0 {
 		return errItemKind
 	}

@@ -29,8 +29,8 @@ type Pull struct {
 	unused       int     // how many times the number of names is halved
 }
 
-// Request returns the next request of a pull, in at most size bytes if that is enough for a few
-// names. It returns ErrLoading during a load, because Accept would.
+// Request returns the next request of a pull, in at most size bytes if that is enough for a few names. During a load
+// it returns ErrLoading, because Accept would refuse the answer.
 func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	r := &request{kind: requestManifests, salt: rand.Uint32(), from: p.manifests}
 	if p.Legacy {
@@ -39,7 +39,7 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 		r.kind, r.from = requestSamples, p.samples
 	}
 	limit := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
-	name := func(prefix uint64, variant uint16) (more bool) {
+	addName := func(prefix uint64, variant uint16) (more bool) {
 		if len(r.names) >= limit {
 			return false
 		}
@@ -51,21 +51,23 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 			return ErrLoading
 		}
 		if r.kind == requestManifests {
-			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return name(h.Hash(), 0) })
+			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return addName(h.Hash(), 0) })
 			return err
 		}
 		r.dimension = uint16(t.stat.Dimension) //nolint:gosec // at most signature.MaxDimension
+		// A full store sends its ranking, so that the peer omits the samples that would be discarded.
 		if t.stat.Count >= s.limits.samples {
 			r.ranks, r.highest = t.salt, t.highestRank()
 		}
 		r.to = t.walk(r.from, func(e entry) bool {
 			switch {
 			case p.Legacy:
-				return name(e.prefix(), e.version)
+				return addName(e.prefix(), e.version)
 			case e.labeled:
-				return name(e.prefix(), variantLabeled)
+				return addName(e.prefix(), variantLabeled)
 			}
-			return e.values == nil || name(e.prefix(), variantUnlabeled)
+			// Only a legacy request names tombstones.
+			return e.values == nil || addName(e.prefix(), variantUnlabeled)
 		})
 		return nil
 	})
@@ -107,7 +109,9 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		return Accepted{}, err
 	}
 	const what = "store received data"
-	store := func(f func(*sampleTx, *Accepted) error) error {
+	// apply runs f in a transaction, and then sweeps the samples that new manifests delete. The changes that f makes
+	// to the result count only if the transaction commits.
+	apply := func(f func(*sampleTx, *Accepted) error) error {
 		var delta int // the change in the number of samples before the sweep
 		swept, err := s.removing(what, now, func() error {
 			return s.write(what, now, func(t *sampleTx) error {
@@ -120,15 +124,16 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		return err
 	}
 	if len(a.manifests)+len(a.entries) > 0 {
-		err = store(func(t *sampleTx, took *Accepted) error { return t.accept(now, p.Peer, a, took) })
+		err = apply(func(t *sampleTx, took *Accepted) error { return t.accept(now, p.Peer, a, took) })
 	}
+	// EvictedAt may block, so each dispute is resolved in a transaction of its own after the call.
 	for _, m := range took.disputed[:min(len(took.disputed), maxDisputes)] {
 		var evicted time.Time
 		if err == nil && p.EvictedAt != nil {
 			evicted, err = p.EvictedAt(m.Origin)
 		}
 		if err == nil {
-			err = store(func(t *sampleTx, took *Accepted) error { return t.resolve(now, m, evicted, took) })
+			err = apply(func(t *sampleTx, took *Accepted) error { return t.resolve(now, m, evicted, took) })
 		}
 	}
 	var own index
@@ -136,8 +141,9 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		err = s.inspect(what, now, func(t *sampleTx) error { own = t.index; return nil })
 	}
 	if err != nil {
-		return Accepted{Merged: took.Merged, Dropped: took.Dropped}, err // these take effect all the same
+		return Accepted{Merged: took.Merged, Dropped: took.Dropped}, err // these changes take effect despite the error
 	}
+	// The answer holds only its ending, and the peer's cursor has not moved.
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
 	took.More = p.advance(a.ending, own)
 	return took, nil
@@ -150,12 +156,14 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 			p.manifestHash = end.ManifestHash
 		}
 		p.manifests = end.Cursor
+		// Once both nodes have the same manifests, the rest of their scan is unnecessary.
 		if end.ManifestHash == own.ManifestHash {
 			p.manifests = 0
 		}
 		if p.manifests != 0 {
 			return true
 		}
+		// The manifests are done. The samples need a scan only if the two nodes' data differs.
 		p.inSamples = end.Hash != own.hash()
 		if !p.inSamples {
 			p.samples = 0
@@ -169,10 +177,12 @@ func (p *Pull) advance(end ending, own index) (more bool) {
 		p.unused = max(p.unused-1, 0)
 	}
 	p.samples = end.Cursor
+	// If the peer has manifests that this node may have missed, fetch those before more samples.
 	p.inSamples = p.samples != 0 && (end.ManifestHash == p.manifestHash || end.ManifestHash == own.ManifestHash)
 	return p.samples != 0
 }
 
+// accept stores the manifests and then the entries of an answer from a peer, and records the outcome in took.
 func (t *sampleTx) accept(now time.Time, from pki.ID, a answer, took *Accepted) error {
 	if a.dimension != 0 && t.stat.Dimension != 0 && a.dimension != t.stat.Dimension {
 		return fmt.Errorf("received sample has %d values, but local samples have %d: %w",
@@ -211,7 +221,9 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 	} else if e.version <= t.version(e.key) {
 		return false, nil
 	}
-	if changed = e.values != nil && (!t.holds(e.key) || !e.labeled); changed {
+	// The values change something if the sample is new, or if it is unlabeled and thus has a higher version.
+	changed = e.values != nil && (!t.holds(e.key) || !e.labeled)
+	if changed {
 		if !t.holds(e.key) {
 			if added, err := t.add(e.key, e.values); err != nil || !added {
 				return false, err
@@ -222,6 +234,7 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 			return false, err
 		}
 	}
+	// The label is stored only if the entry has one, and the sample is here and has none yet.
 	if _, labeled := t.label(e.key); labeled || !e.labeled || !t.holds(e.key) {
 		return changed, nil
 	}

@@ -21,27 +21,27 @@ const (
 func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
 	start := binary.BigEndian.AppendUint64(nil, from)
 	samples, versions := t.bucket(bucketSamples).Cursor(), t.bucket(bucketVersions).Cursor()
-	sk, sv := samples.Seek(start)
-	vk, vv := versions.Seek(start)
+	sampleKey, sampleValue := samples.Seek(start)
+	versionKey, versionValue := versions.Seek(start)
 	// Merge the two sorted buckets. A key that is in both yields one entry.
-	for seen := 0; sk != nil || vk != nil; seen++ {
-		order := cmp.Compare(len(vk), len(sk)) // a cursor that has ended comes last
-		if sk != nil && vk != nil {
-			order = bytes.Compare(sk, vk)
+	for seen := 0; sampleKey != nil || versionKey != nil; seen++ {
+		order := cmp.Compare(len(versionKey), len(sampleKey)) // a cursor that has ended comes last
+		if sampleKey != nil && versionKey != nil {
+			order = bytes.Compare(sampleKey, versionKey)
 		}
-		e := entry{key: sk}
+		e := entry{key: sampleKey}
 		if order >= 0 {
-			e.key = vk
-			e.version, e.day = parseVersion(vv)
-			vk, vv = versions.Next()
+			e.key = versionKey
+			e.version, e.day = parseVersion(versionValue)
+			versionKey, versionValue = versions.Next()
 		}
 		if order <= 0 {
-			if committed(sv, t.load) {
-				e.values = sv[8:]
+			if committed(sampleValue, t.load) {
+				e.values = sampleValue[8:]
 				e.version |= 1 // samples have odd versions, and tombstones even ones
 				e.label, e.labeled = t.label(e.key)
 			}
-			sk, sv = samples.Next()
+			sampleKey, sampleValue = samples.Next()
 		}
 		if seen == maxWalk {
 			return e.prefix()
@@ -81,7 +81,9 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		return nil, err
 	}
 	limit -= len(ending{}.encode(r.kind)) + ItemFrame // reserved for the ending, which is always sent
-	send := func(prefix uint64, item []byte) (more bool) {
+	// add appends an item to the answer, unless it is nil, and reports whether the walk should continue. The walk ends
+	// at the end of the requested range or at the size limit.
+	add := func(prefix uint64, item []byte) (more bool) {
 		if r.to != 0 && prefix >= r.to {
 			return false
 		}
@@ -100,15 +102,15 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 	read := func(t *sampleTx) (err error) {
 		end = ending{ManifestHash: t.index.ManifestHash, Hash: t.index.hash()}
 		if r.kind != requestManifests {
-			end.Cursor = t.walk(r.from, func(e entry) bool { return send(e.prefix(), r.missing(e)) })
+			end.Cursor = t.walk(r.from, func(e entry) bool { return add(e.prefix(), r.missing(e)) })
 			return nil
 		}
 		end.Cursor, err = t.walkManifests(r.from, func(h manifest.Header, encoded []byte) bool {
 			if r.has(h.Hash(), 0) {
 				confirms = confirms || h.Origin == t.index.Owner
-				return send(h.Origin.Prefix(), nil)
+				return add(h.Origin.Prefix(), nil)
 			}
-			return send(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
+			return add(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
 		})
 		return err
 	}
@@ -130,7 +132,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 
 // missing returns the item that the requester needs for an entry, or nil if it needs none.
 func (r *request) missing(e entry) []byte {
-	p := e.prefix()
+	prefix := e.prefix()
 	if e.values != nil {
 		otherDimension := r.dimension != 0 && int(r.dimension)*valueSize != len(e.values)
 		wouldDiscard := r.ranks != 0 && rank(r.ranks, e.key) > r.highest // the requester's store is full
@@ -139,18 +141,21 @@ func (r *request) missing(e entry) []byte {
 		}
 	}
 	if r.kind == requestLegacy {
-		if r.has(p, e.version) || r.has(p, e.version+1) {
+		// The requester needs nothing if it has this version of the entry or the next one.
+		if r.has(prefix, e.version) || r.has(prefix, e.version+1) {
 			return nil
 		}
 		e.labeled = false
 		return e.encode()
 	}
-	switch unlabeled := r.has(p, variantUnlabeled); {
-	case e.values == nil && unlabeled:
+	// A tombstone matters only to a requester that has the sample without a label. A sample matters only to one that
+	// lacks the sample, or lacks the label that this node has.
+	switch hasUnlabeled := r.has(prefix, variantUnlabeled); {
+	case e.values == nil && hasUnlabeled:
 		return e.encode()
-	case e.values == nil, r.has(p, variantLabeled), unlabeled && !e.labeled:
+	case e.values == nil, r.has(prefix, variantLabeled), hasUnlabeled && !e.labeled:
 		return nil
-	case unlabeled:
+	case hasUnlabeled:
 		e.version = 0 // the label is enough
 	}
 	return e.encode()

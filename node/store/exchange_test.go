@@ -39,13 +39,19 @@ func pullWith(t *testing.T, p *Pull, caller, responder *Samples) (all Accepted) 
 	return all
 }
 
-// loaded returns a new store with n random samples derived from seed.
-func loaded(t *testing.T, seed uint64, n int) *Samples {
+// storeWithSamples returns a new store that has loaded n random samples. Stores with the same seed load the same samples.
+func storeWithSamples(t *testing.T, seed uint64, n int) *Samples {
 	t.Helper()
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, randomSamples(seed, n))
 	testutil.NoError(t, err)
 	return s
+}
+
+// emptyStore returns a new store that has committed a load without samples, so its database exists.
+func emptyStore(t *testing.T) *Samples {
+	t.Helper()
+	return storeWithSamples(t, 0, 0)
 }
 
 func stat(t *testing.T, s *Samples) Stat {
@@ -58,7 +64,7 @@ func stat(t *testing.T, s *Samples) Stat {
 // Two nodes that pull from each other end up with the same samples, sums and hash, also after a deletion.
 func TestTwoNodesConverge(t *testing.T) {
 	testenv.Medium(t)
-	a, b := loaded(t, 1, 2500), loaded(t, 2, 300)
+	a, b := storeWithSamples(t, 1, 2500), storeWithSamples(t, 2, 300)
 	if n := pull(t, b, a); n != 2500 {
 		t.Errorf("b received %d samples, want 2500", n)
 	}
@@ -72,15 +78,16 @@ func TestTwoNodesConverge(t *testing.T) {
 		t.Errorf("a received %d of %d samples and b %d of %d, want 300 and 2500 of 2800 with equal sums",
 			sa.Received, sa.Count, sb.Received, sb.Count)
 	}
-	sameHash := func() { // a full scan also checks the samples against their sum
+	expectSameHash := func() { // a full scan also checks the samples against their sum
 		t.Helper()
 		testutil.NoError(t, errors.Join(scanSamples(a), scanSamples(b)))
 		if a.Hash() != b.Hash() || a.Hash() == 0 {
 			t.Errorf("got hashes %x and %x, want them equal and non-zero", a.Hash(), b.Hash())
 		}
 	}
-	sameHash()
-	n, err := a.Clear(sampleTime, false)
+	expectSameHash()
+	// a deletes its own samples. The hashes differ until b has pulled the deletion.
+	n, err := a.Clear(sampleTime, ownSamples)
 	testutil.NoError(t, err)
 	if n != 2500 {
 		t.Errorf("Clear removed %d samples, want 2500", n)
@@ -93,14 +100,14 @@ func TestTwoNodesConverge(t *testing.T) {
 	if n := pull(t, b, a); n != 2500 {
 		t.Errorf("b received %d deletions, want 2500", n)
 	}
-	sameHash()
+	expectSameHash()
 	if sa, sb := stat(t, a), stat(t, b); sa.Count != 300 || sb.Count != 300 {
 		t.Errorf("%d and %d samples are left, want 300 each", sa.Count, sb.Count)
 	}
 }
 
-// around makes each node pull from the next in a ring, often enough for a change and its response to reach all.
-func around(t *testing.T, nodes ...*Samples) {
+// replicateInRing makes each node pull from the next in a ring, often enough for a change and its response to reach all.
+func replicateInRing(t *testing.T, nodes ...*Samples) {
 	t.Helper()
 	for range 3 * len(nodes) {
 		for i, s := range nodes {
@@ -112,33 +119,36 @@ func around(t *testing.T, nodes ...*Samples) {
 // A sample that its origin deletes disappears everywhere, and old copies do not bring it back. The second Clear deletes the
 // last samples in the network.
 func TestDeletionReachesAll(t *testing.T) {
-	nodes := []*Samples{loaded(t, 1, 0), loaded(t, 2, 40), loaded(t, 3, 0), loaded(t, 4, 60)}
-	around(t, nodes...)
+	nodes := []*Samples{emptyStore(t), storeWithSamples(t, 2, 40), emptyStore(t), storeWithSamples(t, 4, 60)}
+	replicateInRing(t, nodes...)
 	expectSampleCount(t, 100, nodes...)
+	// Node 1 deletes its 40 samples, and then node 3 its 60.
 	for _, c := range []struct{ node, left int }{{1, 60}, {3, 0}} {
-		_, err := nodes[c.node].Clear(sampleTime, false)
+		_, err := nodes[c.node].Clear(sampleTime, ownSamples)
 		testutil.NoError(t, err)
-		around(t, nodes...)
+		replicateInRing(t, nodes...)
 		expectSampleCount(t, c.left, nodes...)
 	}
+	// These are the samples that node 1 had loaded.
 	if n := offer(t, nodes[0], randomSamples(2, 40)); n != 0 {
 		t.Errorf("%d old copies of deleted samples were accepted, want 0", n)
 	}
 	_, _, err := loadSamples(nodes[0], randomSamples(4, 60)) // loading them again does bring them back
 	testutil.NoError(t, err)
-	around(t, nodes...)
+	replicateInRing(t, nodes...)
 	expectSampleCount(t, 60, nodes...)
 }
 
 // A node keeps a sample that it loaded itself when another node deletes it, and the others get it back from there.
 func TestOwnSamplesSurviveOthersDeletions(t *testing.T) {
-	a, b, c := loaded(t, 1, 30), loaded(t, 1, 30), loaded(t, 2, 0)
-	around(t, a, b, c)
+	// a and b load the same 30 samples.
+	a, b, c := storeWithSamples(t, 1, 30), storeWithSamples(t, 1, 30), emptyStore(t)
+	replicateInRing(t, a, b, c)
 	for range 3 {
-		_, err := a.Clear(sampleTime, false)
+		_, err := a.Clear(sampleTime, ownSamples)
 		testutil.NoError(t, err)
 		expectSampleCount(t, 0, a)
-		around(t, a, b, c)
+		replicateInRing(t, a, b, c)
 		expectSampleCount(t, 30, a, b, c)
 		if st := stat(t, a); st.Received != 30 {
 			t.Errorf("got %d samples from peers, want 30", st.Received)
@@ -146,34 +156,36 @@ func TestOwnSamplesSurviveOthersDeletions(t *testing.T) {
 		_, _, err = loadSamples(a, randomSamples(1, 30)) // they become its own again
 		testutil.NoError(t, err)
 	}
-	_, err := a.Clear(sampleTime, false)
+	_, err := a.Clear(sampleTime, ownSamples)
 	testutil.NoError(t, err)
-	pullWith(t, &Pull{Legacy: true}, b, a) // the same through tombstones
+	pullWith(t, &Pull{Legacy: true}, b, a) // b also keeps its samples if the deletion arrives as tombstones
 	expectSampleCount(t, 30, b)
 	pullWith(t, &Pull{Legacy: true}, a, b)
 	expectSampleCount(t, 30, a)
-	_, err = b.Clear(sampleTime, false)
+	// The samples disappear once b has deleted them too.
+	_, err = b.Clear(sampleTime, ownSamples)
 	testutil.NoError(t, err)
 	pullWith(t, &Pull{Legacy: true}, a, b)
-	around(t, a, b, c)
+	replicateInRing(t, a, b, c)
 	expectSampleCount(t, 0, a, b, c)
 }
 
 // Dropping the samples received from peers does not delete them. They come back as long as peers have them, even if they
 // were once deleted and loaded again.
 func TestCopiesComeBack(t *testing.T) {
-	a, b := loaded(t, 1, 30), loaded(t, 2, 10)
+	a, b := storeWithSamples(t, 1, 30), storeWithSamples(t, 2, 10)
 	for range 2 {
-		around(t, a, b)
-		n, err := b.Clear(sampleTime, true)
+		replicateInRing(t, a, b)
+		n, err := b.Clear(sampleTime, receivedSamples)
 		testutil.NoError(t, err)
 		if n != 30 {
 			t.Errorf("Clear dropped %d received samples, want 30", n)
 		}
 		expectSampleCount(t, 10, b)
-		around(t, a, b)
+		replicateInRing(t, a, b)
 		expectSampleCount(t, 40, a, b)
-		_, err = a.Clear(sampleTime, false)
+		// Before the second round, the origin deletes its samples and loads them again.
+		_, err = a.Clear(sampleTime, ownSamples)
 		testutil.NoError(t, err)
 		_, _, err = loadSamples(a, randomSamples(1, 30))
 		testutil.NoError(t, err)
@@ -206,8 +218,8 @@ func itemFor(version uint16, sample ...float32) []byte {
 	return b
 }
 
-// held returns the set of stored samples, identified by their first value.
-func held(t *testing.T, s *Samples) map[int]bool {
+// firstValues returns the set of stored samples, identified by their first value.
+func firstValues(t *testing.T, s *Samples) map[int]bool {
 	t.Helper()
 	all := map[int]bool{}
 	for _, sample := range testutil.Must(s.Draw(rand.New(rand.NewPCG(1, 1)), MaxSamples)) {
@@ -220,8 +232,8 @@ func held(t *testing.T, s *Samples) map[int]bool {
 // a different subset, and keeps its own samples.
 func TestFullSetIsUniform(t *testing.T) {
 	const slots, own, offered = 400, 100, 3000
-	seen := map[int]int{}
-	for range 2 {
+	storesHolding := map[int]int{} // for each offered sample, the number of stores that kept it
+	for range 2 {                  // two independent stores
 		s := openDir(t, t.TempDir()).Samples()
 		_, _, err := loadSamples(s, series(10_000, own, 1))
 		testutil.NoError(t, err)
@@ -233,12 +245,13 @@ func TestFullSetIsUniform(t *testing.T) {
 		if n := offer(t, s, series(1, offered, 1)); n != 0 {
 			t.Errorf("%d displaced samples were accepted again, want 0", n)
 		}
+		// Each third of the offered samples must fill about a third of the slots.
 		thirds := [3]int{}
-		all := held(t, s)
+		all := firstValues(t, s)
 		for i := range offered {
 			if all[1+i] {
 				thirds[3*i/offered]++
-				seen[i]++
+				storesHolding[i]++
 			}
 		}
 		for _, n := range thirds {
@@ -254,6 +267,7 @@ func TestFullSetIsUniform(t *testing.T) {
 		if n := len(all); n != own+slots {
 			t.Errorf("got %d samples, want %d", n, own+slots)
 		}
+		// A peer with all the offered samples sends only the end marker, because the store would discard the others.
 		responder := openDir(t, t.TempDir()).Samples()
 		_, _, err = loadSamples(responder, series(1, offered, 1))
 		testutil.NoError(t, err)
@@ -262,12 +276,13 @@ func TestFullSetIsUniform(t *testing.T) {
 			t.Errorf("a peer sent %d samples that the full store would not keep (error %v), want 0", len(items)-1, err)
 		}
 	}
-	both := 0
-	for _, n := range seen {
-		both += n - 1
+	// Two independent choices of 400 among 3000 share about 53 samples, far below a third of the slots.
+	inCommon := 0
+	for _, n := range storesHolding {
+		inCommon += n - 1
 	}
-	if both > slots/3 {
-		t.Errorf("two nodes have %d of %d samples in common, want at most a third", both, slots)
+	if inCommon > slots/3 {
+		t.Errorf("two nodes have %d of %d samples in common, want at most a third", inCommon, slots)
 	}
 }
 
@@ -277,6 +292,7 @@ func TestLoadDisplacesReceivedSamples(t *testing.T) {
 	_, _, err := loadSamples(s, series(10_000, 10, 1))
 	testutil.NoError(t, err)
 	offer(t, s, series(1, 50, 1))
+	// The store is now full, with 10 own samples and 50 received ones.
 	s.limits.samples = 60
 	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
@@ -287,12 +303,13 @@ func TestLoadDisplacesReceivedSamples(t *testing.T) {
 		t.Errorf("51 samples for 50 slots: got %v, want ErrFull", err)
 	}
 	testutil.NoError(t, l.Abort())
-	if n := len(held(t, s)); n != 60 {
+	if n := len(firstValues(t, s)); n != 60 {
 		t.Errorf("got %d samples after the aborted load, want 60", n)
 	}
+	// With one sample fewer, the load fits exactly and leaves no received sample.
 	_, l, err = loadSamples(s, append(series(20_000, 44, 1), series(1, 6, 1)...))
 	testutil.NoError(t, err)
-	all, st := held(t, s), stat(t, s)
+	all, st := firstValues(t, s), stat(t, s)
 	if l.Added != 44 || l.Duplicate != 6 || len(all) != 60 || st.Count != 60 || st.Received != 0 {
 		t.Errorf("got %d added, %d duplicates, %d stored and %d from peers; want 44, 6, 60 and 0",
 			l.Added, l.Duplicate, len(all), st.Received)
@@ -308,6 +325,7 @@ func TestLoadDisplacesReceivedSamples(t *testing.T) {
 func TestScanDuringLoad(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	offer(t, s, series(0, 2500, 1))
+	// One Pass reads only part of the 2500 samples, so the load begins in the middle of a scan.
 	_, err := s.Pass()
 	testutil.NoError(t, err)
 	l, err := s.Begin(sampleTime, LoadOptions{})
@@ -339,8 +357,9 @@ func testPassDuringLongChange(t *testing.T) {
 	testutil.NoError(t, err)
 	_, err = s.Pass()
 	testutil.NoError(t, err)
-	after := make(chan signature.Sum, 1)
+	blockedPass := make(chan signature.Sum, 1)
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
+		// Each removal is progress, so the Pass that follows it returns the previous sum at once.
 		for range 2 {
 			key, _ := tx.bucket(bucketSamples).Cursor().First()
 			testutil.NoError(t, tx.remove(bytes.Clone(key)))
@@ -348,11 +367,12 @@ func testPassDuringLongChange(t *testing.T) {
 				t.Errorf("Pass during the change counted %d samples, want the previous 5", n)
 			}
 		}
-		go func() { after <- testutil.Must(s.Pass()) }()
+		// Nothing has been removed since the last Pass, so this one waits until the change ends.
+		go func() { blockedPass <- testutil.Must(s.Pass()) }()
 		synctest.Wait()
 		return nil
 	}))
-	if n := (<-after).Count(); n != 3 {
+	if n := (<-blockedPass).Count(); n != 3 {
 		t.Errorf("Pass without progress counted %d samples, want 3 because it waits for the change", n)
 	}
 	testutil.NoError(t, scanSamples(s))
@@ -360,29 +380,31 @@ func testPassDuringLongChange(t *testing.T) {
 
 // One malformed item from a peer causes the whole batch to be refused.
 func TestMalformedItemsAreRefused(t *testing.T) {
-	s := loaded(t, 1, 5)
+	s := storeWithSamples(t, 1, 5)
 	good := itemFor(1, make([]float32, 20)...)
+	// A valid tombstone with version 2: kind (1 byte), version (2), day (4) and hash (32).
 	deletion := make([]byte, 39)
 	deletion[0], deletion[2] = itemTombstone, 2
 	nan := make([]float32, 20)
 	nan[3] = float32(math.NaN())
-	minus := make([]float32, 20)
-	minus[3] = float32(math.Copysign(0, -1))
-	for what, item := range map[string][]byte{
+	negativeZero := make([]float32, 20)
+	negativeZero[3] = float32(math.Copysign(0, -1))
+	// The last four items all cause the same error, and their keys are different parts of its text.
+	for wantText, item := range map[string][]byte{
 		"truncated record":                  {itemSample, 0},
 		"not a sample or a deletion record": {9, 0, 1, 0, 0, 0, 0},
 		"it must be finite":                 itemFor(1, nan...),
-		"negative zero":                     itemFor(1, minus...),
+		"negative zero":                     itemFor(1, negativeZero...),
 		"dimension 21, but the other samples have dimension 20": itemFor(1, make([]float32, 21)...),
 		"no values":                     itemFor(1),
-		"a sample or":                   itemFor(2, make([]float32, 20)...),
-		"or a deletion":                 append([]byte{itemTombstone, 0, 3}, deletion[3:]...),
-		"item 2: not a":                 deletion[:38],
-		"item 2: not a sample or a del": {itemLegacyEnd, 1, 2, 3},
+		"a sample or":                   itemFor(2, make([]float32, 20)...),                   // a sample with an even version
+		"or a deletion":                 append([]byte{itemTombstone, 0, 3}, deletion[3:]...), // a tombstone with an odd version
+		"item 2: not a":                 deletion[:38],                                        // a truncated tombstone
+		"item 2: not a sample or a del": {itemLegacyEnd, 1, 2, 3},                             // a truncated end marker
 	} {
 		took, err := s.Accept(sampleTime, &Pull{}, [][]byte{good, item})
-		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), what) || took.Fresh != 0 {
-			t.Errorf("Accept: want ErrItems with %q and nothing accepted, got %v", what, err)
+		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), wantText) || took.Fresh != 0 {
+			t.Errorf("Accept: want ErrItems with %q and nothing accepted, got %v", wantText, err)
 		}
 	}
 	empty := openDir(t, t.TempDir()).Samples()
@@ -396,25 +418,34 @@ func TestMalformedItemsAreRefused(t *testing.T) {
 
 // A malformed request is refused. The response to a request with any range fits in the given size limit.
 func TestMalformedSampleRequestsAreRefused(t *testing.T) {
-	s := loaded(t, 1, 3000)
+	s := storeWithSamples(t, 1, 3000)
 	good, err := s.Request(sampleTime, &Pull{Legacy: true}, 4096)
 	testutil.NoError(t, err)
-	for _, bad := range [][]byte{nil, append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), good[:10], good[:len(good)-1], append(append([]byte{}, good...), 1, 2, 3, 4), append([]byte{4}, good[1:]...)} {
+	for _, bad := range [][]byte{
+		nil,
+		append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), // too many names
+		good[:10],          // a truncated header
+		good[:len(good)-1], // a truncated name
+		append(append([]byte{}, good...), 1, 2, 3, 4), // one name added to a full request
+		append([]byte{4}, good[1:]...),                // an unknown kind
+	} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)
 		}
 	}
+	// The range of this request starts at the highest key prefix and ends at 1.
 	backwards := make([]byte, requestHead)
 	backwards[0] = requestLegacy
 	copy(backwards[5:], "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01")
 	for _, limit := range []int{-5, 0, 20, 1000, 56 << 10} {
-		for _, asked := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
-			items, err := s.Answer(sampleTime, asked, limit)
+		for _, request := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
+			items, err := s.Answer(sampleTime, request, limit)
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
 				size += len(item) + ItemFrame
 			}
+			// The end marker, which has 9 bytes, is sent even if it exceeds the limit.
 			if size > max(limit, 9+ItemFrame) {
 				t.Errorf("the response has %d bytes, but the limit is %d", size, limit)
 			}
@@ -428,22 +459,25 @@ func TestAnswersAreBounded(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(0, maxWalk+2000, 1))
 	testutil.NoError(t, err)
-	asked := make([]byte, requestHead)
-	asked[0], asked[5+2*8+7] = requestLegacy, 1 // the caller is full of samples of rank 0, so it wants none
-	parts := 0
-	for end := uint64(1); end != 0; parts++ {
-		items, err := s.Answer(sampleTime, asked, 56<<10)
+	request := make([]byte, requestHead)
+	// Set the last byte of the salt of the ranks, and leave the highest accepted rank at 0. The caller then appears to
+	// be full and wants no sample, so only maxWalk limits the scan.
+	request[0], request[5+2*8+7] = requestLegacy, 1
+	requests := 0
+	for cursor := uint64(1); cursor != 0; requests++ {
+		items, err := s.Answer(sampleTime, request, 56<<10)
 		testutil.NoError(t, err)
 		if len(items) != 1 {
 			t.Fatalf("got %d items, want only the end marker", len(items))
 		}
-		end = binary.BigEndian.Uint64(items[0][1:])
-		binary.BigEndian.PutUint64(asked[5:], end)
+		cursor = binary.BigEndian.Uint64(items[0][1:])
+		binary.BigEndian.PutUint64(request[5:], cursor) // the start of the next request's range
 	}
-	if parts != 2 {
-		t.Errorf("the scan took %d requests, want 2", parts)
+	if requests != 2 {
+		t.Errorf("the scan took %d requests, want 2", requests)
 	}
-	if items, err := s.Answer(sampleTime, testutil.Must(loaded(t, 1, 1).Request(sampleTime, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
+	// This caller's sample has dimension 20, and those of s have dimension 1.
+	if items, err := s.Answer(sampleTime, testutil.Must(storeWithSamples(t, 1, 1).Request(sampleTime, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
 		t.Errorf("caller with another dimension: got %d items, %v; want only the end marker", len(items), err)
 	}
 }
@@ -451,9 +485,10 @@ func TestAnswersAreBounded(t *testing.T) {
 // Tombstones that a peer invents or echoes stay within the limit, and do not displace those that
 // the node still has to deliver.
 func TestRelayedTombstonesDisplaceNone(t *testing.T) {
-	s, old := loaded(t, 1, 100), loaded(t, 2, 0)
+	s, legacyPeer := storeWithSamples(t, 1, 100), emptyStore(t)
 	s.limits.tombstones = 150
-	pullWith(t, &Pull{Legacy: true}, old, s)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
+	// flood sends s 200 tombstones for samples that do not exist, dated far in the future.
 	flood := func(from int) {
 		var items [][]byte
 		for i := range 200 {
@@ -464,8 +499,9 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 			t.Errorf("fabricated tombstones changed %d samples, want 0", took.Fresh)
 		}
 	}
+	// The queue is already full when s deletes its 100 samples, and more tombstones arrive afterward.
 	flood(0)
-	testutil.Must(s.Clear(sampleTime, false))
+	testutil.Must(s.Clear(sampleTime, ownSamples))
 	flood(1000)
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
 		tx.walk(0, func(e entry) bool {
@@ -479,21 +515,24 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 		}
 		return nil
 	}))
-	pullWith(t, &Pull{Legacy: true}, old, s)
-	expectSampleCount(t, 0, s, old)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
+	// All 100 real tombstones survived and reached the peer.
+	expectSampleCount(t, 0, s, legacyPeer)
 }
 
 // A replacing load deletes the node's previous samples everywhere. It keeps the samples from peers, and may include some of
 // them.
 func TestReplaceReachesAll(t *testing.T) {
-	a, b := loaded(t, 1, 30), loaded(t, 2, 10)
-	around(t, a, b)
+	a, b := storeWithSamples(t, 1, 30), storeWithSamples(t, 2, 10)
+	replicateInRing(t, a, b)
 	for _, c := range []struct {
 		all                             [][]float32
 		removed, count, received, later int // at a after the load; later is the count at both after replication
 	}{
-		{append(randomSamples(1, 20), randomSamples(2, 4)...), 10, 30, 6, 30},
-		{randomSamples(3, 7), 24, 13, 6, 17}, // four samples that b also loaded come back
+		// 20 of a's own 30 samples, and 4 of b's 10.
+		{all: append(randomSamples(1, 20), randomSamples(2, 4)...), removed: 10, count: 30, received: 6, later: 30},
+		// 7 new samples. The 4 that b also loaded are removed, and then come back from b.
+		{all: randomSamples(3, 7), removed: 24, count: 13, received: 6, later: 17},
 	} {
 		l, err := a.Begin(sampleTime, LoadOptions{Replace: true})
 		testutil.NoError(t, err)
@@ -502,7 +541,7 @@ func TestReplaceReachesAll(t *testing.T) {
 		}
 		st, err := l.Commit()
 		testutil.NoError(t, err)
-		around(t, a, b)
+		replicateInRing(t, a, b)
 		testutil.NoError(t, scanSamples(a))
 		if st.Count != c.count || st.Received != c.received || l.Removed != c.removed {
 			t.Errorf("got %d samples, %d from peers and %d removed; want %d, %d and %d",

@@ -42,6 +42,7 @@ func WritePrivateFile(path string, replace bool, write func(*os.File) error) err
 	return WriteFileAtomic(path, replace, private(write))
 }
 
+// contents returns a function that writes data to a file, for use with writeAtomic.
 func contents(data []byte) func(*os.File) error {
 	return func(f *os.File) error {
 		_, err := f.Write(data)
@@ -99,13 +100,15 @@ func (d *Dir) moveIntoPlace(temporary, name string, replace bool) error {
 		}
 		return d.root.Remove(temporary)
 	}
-	if _, missing := d.root.Lstat(name); !errors.Is(missing, fs.ErrNotExist) {
+	// The link failed. If the name is free, assume a file system without links and rename instead.
+	if _, statErr := d.root.Lstat(name); !errors.Is(statErr, fs.ErrNotExist) {
 		return err
 	}
 	return d.root.Rename(temporary, name)
 }
 
-// syncDir makes changes to the directory's entries durable, unless the file system cannot do that.
+// syncDir makes changes to the directory's entries durable, unless the file system cannot do that. The name of the
+// changed entry only labels the step for InjectFaults.
 func (d *Dir) syncDir(name string) error {
 	if err := d.step("sync folder after %s", name); err != nil {
 		return err
@@ -143,9 +146,9 @@ func SyncWarning(path string) string {
 		"such as an eviction; prefer a local disk"
 }
 
-// sweep removes the temporary files that killed processes left behind, including keys that were
-// never used. The directory is locked, so no other process needs them. One that is losing the race
-// to create state.db tolerates the loss of its file.
+// sweep removes the temporary files that killed processes left behind, including keys that were never used. The
+// directory is locked, so no other process needs them. A process that is losing the race to create state.db tolerates
+// the loss of its temporary file.
 func (d *Dir) sweep() error {
 	entries, err := fs.ReadDir(d.root.FS(), ".")
 	if err != nil {
@@ -168,9 +171,10 @@ func temporaryName(name string) string { return name + "." + rand.Text() + tempo
 
 // isTemporary reports whether name has the form of this package's temporary files.
 func isTemporary(name string) bool {
-	whole, ok := strings.CutSuffix(name, temporarySuffix)
-	dot := strings.LastIndexByte(whole, '.')
-	return ok && dot > 0 && len(whole)-dot-1 == len(rand.Text()) && strings.Trim(whole[dot+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
+	withoutSuffix, hasSuffix := strings.CutSuffix(name, temporarySuffix)
+	dot := strings.LastIndexByte(withoutSuffix, '.')
+	// The part after the last dot must look like a result of rand.Text, which uses the base32 alphabet.
+	return hasSuffix && dot > 0 && len(withoutSuffix)-dot-1 == len(rand.Text()) && strings.Trim(withoutSuffix[dot+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 }
 
 // stem returns the final name of a temporary file.

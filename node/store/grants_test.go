@@ -24,19 +24,22 @@ func saveGrants(t *testing.T, d *Dir, version uint64) {
 	testutil.NoError(t, d.Save(save))
 }
 
+// A backup has format 2 only if it contains grants. A restore installs the backup's grants, unless the directory has
+// newer ones.
 func TestGrantsInBackups(t *testing.T) {
 	d := foundedDir(t)
 	genesis, _, _, _ := d.Membership()
-	without := backupOf(t, d, BackupOptions{})
+	withoutGrants := backupOf(t, d, BackupOptions{})
 	saveGrants(t, d, 1)
-	with := backupOf(t, d, BackupOptions{})
+	withGrants := backupOf(t, d, BackupOptions{})
 	skipped := testutil.Must(VerifyBackup(bytes.NewReader(backupOf(t, d, BackupOptions{SkipGrants: true}))))
 	if skipped.Format != 1 || !slices.Contains(skipped.LeftOut, GrantsFile) {
 		t.Errorf("manifest without grants = %+v, want format 1 and the grants file left out", skipped)
 	}
+	// The directory gets version 2 of the grants, while the backup has version 1.
 	saveGrants(t, d, 2)
 	testutil.NoError(t, d.Close())
-	for i, archive := range [][]byte{without, with} {
+	for i, archive := range [][]byte{withoutGrants, withGrants} {
 		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != 1+i {
 			t.Errorf("backup %d has format %d, want %d", i, format, 1+i)
 		}
@@ -44,9 +47,13 @@ func TestGrantsInBackups(t *testing.T) {
 	for _, c := range []struct {
 		archive []byte
 		path    string
-		want    uint64
-	}{{with, t.TempDir(), 1}, {with, d.Path(), 2}, {without, d.Path(), 2}} {
-		testutil.Must(restoreTo(c.path, c.archive, true))
+		want    uint64 // the version of the restored grants
+	}{
+		{archive: withGrants, path: t.TempDir(), want: 1},
+		{archive: withGrants, path: d.Path(), want: 2},
+		{archive: withoutGrants, path: d.Path(), want: 2},
+	} {
+		testutil.Must(restoreTo(c.path, c.archive, replaceExisting))
 		restored := openDir(t, c.path)
 		if got := restored.Tables(genesis, func(err error) { t.Error(err) }).Grants; len(got) != 2 || got[0].Version != c.want {
 			t.Errorf("restored %+v, want version %d", got, c.want)
@@ -55,7 +62,8 @@ func TestGrantsInBackups(t *testing.T) {
 	}
 }
 
-// The grant that is lost may be the one that removed a role.
+// If the last grant is damaged in both copies of the file, the intact grants are not used either, because the lost one
+// may have removed a role.
 func TestDamagedGrantsAreNotUsedInPart(t *testing.T) {
 	d := foundedDir(t)
 	genesis, _, _, _ := d.Membership()

@@ -152,8 +152,8 @@ func describeState(d *Dir) string {
 	s += fmt.Sprintf("%+v %v\n", saved, err)
 	list, err := d.Rulings(genesis)
 	s += fmt.Sprintf("%+v %v\n", list, err)
-	a, b, err := d.Ports()
-	s += fmt.Sprintf("%d %d %v\n", a, b, err)
+	gossipPort, registerPort, err := d.Ports()
+	s += fmt.Sprintf("%d %d %v\n", gossipPort, registerPort, err)
 	stat, err := d.Samples().Stat()
 	s += fmt.Sprintf("%d samples, %d from peers %x %v\n", stat.Count, stat.Received, stat.Sum.AppendBinary(nil), err)
 	if err := scanSamples(d.Samples()); err != nil {
@@ -216,6 +216,12 @@ func revocationSave(list []rulings.Sealed) gossip.Save {
 // sampleTime is the default time at which tests load samples.
 var sampleTime = time.Unix(1_790_000_000, 0)
 
+// The values for the last argument of Samples.Clear, which selects the samples to remove.
+const (
+	ownSamples      = false
+	receivedSamples = true
+)
+
 // randomSamples returns n samples of dimension 20, derived from seed.
 func randomSamples(seed uint64, n int) [][]float32 {
 	random, all := mathrand.New(mathrand.NewPCG(seed, 0)), make([][]float32, n)
@@ -243,7 +249,8 @@ func loadSamples(s *Samples, all [][]float32) (Stat, *Load, error) {
 	return stat, l, err
 }
 
-// scanSamples calls Pass often enough to visit every sample.
+// scanSamples calls Pass often enough to visit every sample, and thus verifies the samples against their hashes and
+// their stored sum. It returns the first error.
 func scanSamples(s *Samples) error {
 	stat, err := s.Stat()
 	for i := 0; err == nil && i <= stat.Count*(stat.Dimension*valueSize+1)/min(passSamples, passBytes); i++ {

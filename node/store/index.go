@@ -81,7 +81,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if err := t.eachHeader(func(h manifest.Header, size int) { t.countManifest(h, size, +1) }); err != nil {
 		return err
 	}
-	own, err := t.manifest(t.index.Owner)
+	ownManifest, err := t.manifest(t.index.Owner)
 	if err != nil {
 		return err
 	}
@@ -89,9 +89,9 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	live := own.Live.Minus(deleted)
-	first := nextVersion(own.Version, now)
-	next := first
+	live := ownManifest.Live.Minus(deleted)
+	firstSerial := nextVersion(ownManifest.Version, now)
+	nextSerial := firstSerial
 	c := t.bucket(bucketSamples).Cursor()
 	for k, _ := c.First(); k != nil; k, _ = c.Next() {
 		t.s.steps.Add(1)
@@ -101,17 +101,19 @@ func (t *sampleTx) reindex(now time.Time) error {
 		case received && !labeled:
 			t.index.Unlabeled++
 		case !received && (l.origin != t.index.Owner || !live.Has(l.serial)):
-			if err := t.setLabel(k, label{t.index.Owner, next}); err != nil {
+			if err := t.setLabel(k, label{t.index.Owner, nextSerial}); err != nil {
 				return err
 			}
-			next++
+			nextSerial++
 		}
 	}
-	if next == first && len(deleted) == 0 {
+	// The manifest is still right if no sample was labeled or deleted.
+	if nextSerial == firstSerial && len(deleted) == 0 {
 		return nil
 	}
-	// As in a load, numbers that the file does not know stay listed, in case it came from a backup.
-	return t.sign(next+1, live.With(manifest.Run{From: own.Version, To: next}))
+	// As in a load, the manifest also lists the unused serial numbers since its last version. If the file came
+	// from a backup, peers may hold samples with those numbers.
+	return t.sign(nextSerial+1, live.With(manifest.Run{From: ownManifest.Version, To: nextSerial}))
 }
 
 // dropStaleLabels removes the labels of samples that are gone. It returns the serial numbers of

@@ -31,6 +31,7 @@ func (d *Dir) Init(random io.Reader, config []byte, found func(identity, founder
 	return nil
 }
 
+// found does the work of Init. The callback found builds the initial state from the two keys.
 func (d *Dir) found(random io.Reader, config []byte, found func(identity, founder *pki.Identity) (Founding, error)) error {
 	if has, err := d.hasNetwork(); err != nil || has {
 		return cmp.Or(err, ErrHasNetwork)

@@ -15,6 +15,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// An identity key is created once and read back. A key file that others can access, or that holds no valid key, is an
+// error and is not replaced.
 func TestKeyFiles(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
@@ -35,6 +37,7 @@ func TestKeyFiles(t *testing.T) {
 			_, err = ReadKey(path)
 			expectError(t, err, fmt.Sprintf("read key %s: permissions %04o allow access by other users; run chmod 600 %s", path, mode, path))
 		}
+		// A read-only key is accepted.
 		testutil.NoError(t, os.Chmod(path, 0o400))
 		testutil.Must(d.Identity())
 		testutil.NoError(t, os.Chmod(path, 0o600))
@@ -99,6 +102,7 @@ func TestKeyVolumeNotMounted(t *testing.T) {
 	}
 }
 
+// A member whose identity.key is missing gets an error instead of a new identity.
 func TestLostIdentityIsNotReplaced(t *testing.T) {
 	d := foundedDir(t)
 	testutil.NoError(t, os.Remove(filepath.Join(d.Path(), IdentityFile)))
@@ -109,6 +113,7 @@ func TestLostIdentityIsNotReplaced(t *testing.T) {
 	}
 }
 
+// Membership fails if identity.key holds another key than the one that the admission chain admits.
 func TestForeignIdentity(t *testing.T) {
 	d := foundedDir(t)
 	old := testutil.Must(d.Identity())
@@ -125,6 +130,7 @@ func TestForeignIdentity(t *testing.T) {
 func TestUnreadableFounderKey(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	path := filepath.Join(d.Path(), FounderFile)
+	// A directory in place of the key makes it unreadable, first for Init and then for Archive.
 	testutil.NoError(t, os.Mkdir(path, 0o700))
 	expectError(t, d.Init(rand.Reader, nil, newFounding), "create network: read key founder.key: not a regular file")
 	testutil.NoError(t, os.Remove(path))

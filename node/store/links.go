@@ -93,6 +93,8 @@ func resolveFrom(dir, path string, links *int) (string, error) {
 	return dir, nil
 }
 
+// followLink returns the resolved target of the symbolic link at path, and adds the links on the way to *links. It
+// refuses a link that belongs neither to root nor to the owner of its target.
 func followLink(path string, link fs.FileInfo, links *int) (string, error) {
 	*links++
 	if *links > maxLinks {

@@ -67,12 +67,14 @@ func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// Own samples that stay fix the dimension. Received samples do not, because a load can displace them.
 	if !opt.Replace && l.before.Count > l.before.Received {
 		l.dimension = l.before.Dimension
 	}
 	return l, nil
 }
 
+// begin reserves the load's number and first serial number, and records that a load is in progress.
 func (l *Load) begin(t *sampleTx) error {
 	own, err := t.manifest(t.index.Owner)
 	if err != nil {
@@ -99,6 +101,7 @@ func (l *Load) Add(sample []float32) error {
 		return l.err
 	}
 	l.dimension = len(sample)
+	// A stored sample consists of the load's number (8 bytes) and the values. Its key is the hash of the values.
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+valueSize*len(sample)), l.number)
 	for _, x := range sample {
 		if x == 0 {
@@ -158,6 +161,7 @@ func (l *Load) own() int {
 	return l.before.Count - l.before.Received + len(l.claimed) + l.Added
 }
 
+// stage counts one sample of the load as a duplicate or as new. Except in a dry run, it labels and stores a new one.
 func (l *Load) stage(t *sampleTx, s stagedSample) error {
 	l.s.steps.Add(1)
 	key := s.key[:]
@@ -167,7 +171,7 @@ func (l *Load) stage(t *sampleTx, s stagedSample) error {
 			l.claimed = append(l.claimed, s.key)
 			return nil
 		}
-		own, _ := t.label(key)
+		own, _ := t.label(key) // a sample that was loaded here has a label
 		l.kept = append(l.kept, own.serial)
 		return nil
 	}
@@ -189,6 +193,7 @@ func (l *Load) stage(t *sampleTx, s stagedSample) error {
 	return t.bucket(bucketSamples).Put(key, s.value)
 }
 
+// label gives a sample the load's next serial number.
 func (l *Load) label(t *sampleTx, key []byte) error {
 	l.next++
 	return t.setLabel(key, label{t.index.Owner, l.next - 1})
@@ -231,6 +236,7 @@ func (l *Load) Commit() (Stat, error) {
 // decide is the transaction after which the load is certain to take effect.
 func (l *Load) decide(t *sampleTx) error {
 	slices.SortFunc(l.claimed, func(a, b sampleHash) int { return bytes.Compare(a[:], b[:]) })
+	// Received samples that the load also contains become this node's own.
 	for _, key := range l.claimed {
 		l.s.steps.Add(1)
 		if _, labeled := t.label(key[:]); !labeled {
@@ -262,7 +268,9 @@ func (l *Load) decide(t *sampleTx) error {
 	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
 }
 
+// predict returns the statistics that the store would have after the load.
 func (l *Load) predict() Stat {
+	// Received samples keep only the capacity that own samples leave, and are all dropped if the dimension changes.
 	received := min(l.before.Received-len(l.claimed), l.s.limits.samples-l.own())
 	dimension := l.before.Dimension
 	if l.dimension != 0 && l.dimension != dimension {

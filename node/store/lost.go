@@ -26,12 +26,13 @@ func FindLosses(path string) (l Losses) {
 	}
 	for _, f := range tableFiles {
 		copies := slices.DeleteFunc([]recordFormat{f.recordFormat, f.secondCopy()}, func(c recordFormat) bool { return !d.has(c.name) })
+		// A file that this process may not read is not known to be damaged.
 		intact := func(c recordFormat) bool { _, err := count(c); return err == nil || os.IsPermission(err) }
 		if len(copies) > 0 && !slices.ContainsFunc(copies, intact) {
 			l.Tables = append(l.Tables, f.name)
 		}
 	}
-	records, _ := count(admissionsFormat)
-	l.WasMember = records > 1 // the first record is not an admission
+	records, _ := count(admissionsFormat) // the records before any damage are enough
+	l.WasMember = records > 1             // the first record is not an admission
 	return l
 }

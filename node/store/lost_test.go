@@ -22,6 +22,7 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 	const want = 3
 	testutil.NoError(t, d.Save(revocationSave(newRevocations(d, want))))
 	whole := testutil.Must(d.root.ReadFile(RulingsFile))
+	// Cut at the start, in the header, after the header, in a record, and before the last record.
 	sizes := []int{0, 5, len(rulingsFile.header), len(whole) / 2, len(wholeRecords(rulingsFile.recordFormat, whole[:len(whole)-1]))}
 	for _, size := range sizes {
 		testutil.NoError(t, d.root.WriteFile(RulingsFile, whole[:size], 0o600))
@@ -32,7 +33,7 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 				size, len(got.Rulings), want, warnings)
 		}
 	}
-	// A release without copies leaves a stale one, which must not replace the file.
+	// A release that does not write the second copy leaves it stale. That copy must be updated from the first.
 	stale := gossip.Tables{Rulings: testutil.Must(d.Rulings(genesis))[1:]}
 	testutil.NoError(t, d.saveRecords(rulingsFile.secondCopy(), rulingsFile.encode(stale)))
 	got := d.Tables(genesis, func(err error) { t.Error(err) })
@@ -41,16 +42,20 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 	}
 }
 
+// If the query marks are missing, damaged or ahead of the clock, the node refuses all queries sent before its start. A
+// node that lost nothing refuses none.
 func TestLostQueryMarksCoverEverythingBeforeTheStart(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	start := time.UnixMilli(5000)
-	floor := func() int64 {
+	// refusedUntil simulates a start and returns the mark of the zero ID, which applies to all senders.
+	refusedUntil := func() int64 {
 		marks, _ := d.ResumeQueryMarks(start)
 		return marks[pki.ID{}]
 	}
-	first := floor()
+	first := refusedUntil()
+	// The admissions file shows that the node has run before, so missing marks count as lost from now on.
 	testutil.NoError(t, d.saveAdmissions(admissions.Log{Rewrite: true}))
-	if second := floor(); first != 0 || second != 0 {
+	if second := refusedUntil(); first != 0 || second != 0 {
 		t.Errorf("a node that lost nothing refuses queries until %d and %d", first, second)
 	}
 	for name, damage := range map[string]func() error{
@@ -59,16 +64,17 @@ func TestLostQueryMarksCoverEverythingBeforeTheStart(t *testing.T) {
 		"in the future": func() error { return d.SaveQueryMarks(replay.Marks{{}: 1 << 50}) },
 	} {
 		testutil.NoError(t, damage())
-		if got := floor(); got != start.UnixMilli() {
+		if got := refusedUntil(); got != start.UnixMilli() {
 			t.Errorf("%s: queries are refused until %d, want the start time %d", name, got, start.UnixMilli())
 		}
 	}
 }
 
+// If the file with the time of the restore is truncated, RestoredAt returns its modification time.
 func TestDamagedRestoreTimeIsTheFilesTime(t *testing.T) {
 	dir, at := t.TempDir(), time.Unix(1_800_000_000, 0)
 	path := filepath.Join(dir, restoredFile)
-	testutil.NoError(t, os.WriteFile(path, []byte("1800"), 0o600))
+	testutil.NoError(t, os.WriteFile(path, []byte("1800"), 0o600)) // no final newline
 	testutil.NoError(t, os.Chtimes(path, at, at))
 	if got := openDir(t, dir).RestoredAt(); !got.Equal(at) {
 		t.Errorf("RestoredAt = %v, want the file's modification time %v", got, at)

@@ -20,6 +20,8 @@ func failToGrow(d *Dir) error {
 	return d.update("test", func(tx *bbolt.Tx) error { return put(tx, bucketMeta, "large", make([]byte, 4*initialMapping)) })
 }
 
+// A write that cannot grow the memory map fails with ErrNoMemory and changes nothing. The directory stays usable and
+// locked.
 func TestStateIsReopenedAfterAFailedMapping(t *testing.T) {
 	d := populatedDir(t)
 	before := describeState(d)
@@ -41,6 +43,7 @@ func TestStateIsReopenedAfterAFailedMapping(t *testing.T) {
 	}
 }
 
+// A load that cannot grow the memory map fails with ErrNoMemory. The file is truncated, and a smaller load succeeds.
 func TestSamplesAreReopenedAfterAFailedMapping(t *testing.T) {
 	d := foundedDir(t)
 	s := d.Samples()
@@ -49,7 +52,7 @@ func TestSamplesAreReopenedAfterAFailedMapping(t *testing.T) {
 	// bbolt extends large files beyond their memory map. Such a file must not be mapped whole.
 	file := filepath.Join(d.Path(), SamplesFile)
 	testutil.NoError(t, os.Truncate(file, 2*initialMapping))
-	s.inner.db.MmapFlags = -1
+	s.inner.db.MmapFlags = -1 // invalid, so the kernel refuses the next map
 	if _, _, err := loadSamples(s, series(10, 5000, 100)); !errors.Is(err, ErrNoMemory) {
 		t.Fatalf("got %v, want ErrNoMemory", err)
 	}
@@ -62,6 +65,7 @@ func TestSamplesAreReopenedAfterAFailedMapping(t *testing.T) {
 	testutil.NoError(t, scanSamples(s))
 }
 
+// If a database cannot be reopened after losing its memory map, the write and Err both report that. No sample is lost.
 func TestFailureToReopenIsReported(t *testing.T) {
 	for _, name := range []string{StateFile, SamplesFile} {
 		t.Run(name, func(t *testing.T) {

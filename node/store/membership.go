@@ -32,40 +32,41 @@ func (d *Dir) Membership() (pki.Genesis, pki.Chain, bool, error) {
 
 // membership reads and verifies the membership. The results are zero if there is no network.
 func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
-	g, err := get(tx, bucketNetwork, keyGenesis)
+	genesisBytes, err := get(tx, bucketNetwork, keyGenesis)
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, err
 	}
-	c, err := get(tx, bucketNetwork, keyChain)
+	chainBytes, err := get(tx, bucketNetwork, keyChain)
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, err
 	}
-	member, err := get(tx, bucketMeta, keyMember)
+	networkID, err := get(tx, bucketMeta, keyMember)
 	switch {
 	case err != nil:
 		return pki.Genesis{}, pki.Chain{}, err
-	case g == nil && c == nil && member == nil: // the node has not joined a network
+	case genesisBytes == nil && chainBytes == nil && networkID == nil: // the node has not joined a network
 		return pki.Genesis{}, pki.Chain{}, nil
-	case g == nil:
+	case genesisBytes == nil:
 		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the genesis record is missing", ErrDamaged)
-	case c == nil:
+	case chainBytes == nil:
 		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the admission chain is missing", ErrDamaged)
 	}
 	// Copy the input, because pki retains it beyond the transaction.
-	genesis, err := pki.ParseGenesis(bytes.Clone(g))
+	genesis, err := pki.ParseGenesis(bytes.Clone(genesisBytes))
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyGenesis, "%w", err)
 	}
-	if id := genesis.Network(); !bytes.Equal(member, id[:]) {
+	if id := genesis.Network(); !bytes.Equal(networkID, id[:]) {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketMeta, keyMember, "stored network ID does not match %s", id)
 	}
-	chain, err := pki.VerifyChain(bytes.Clone(c), genesis)
+	chain, err := pki.VerifyChain(bytes.Clone(chainBytes), genesis)
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyChain, "%w", err)
 	}
 	return genesis, chain, nil
 }
 
+// checkSubject returns an error unless chain admits the directory's identity key.
 func (d *Dir) checkSubject(chain pki.Chain) error {
 	identity, err := d.Identity()
 	if err != nil {
@@ -102,6 +103,7 @@ func (d *Dir) checkMembership(genesis pki.Genesis, chain pki.Chain) error {
 	return d.checkSubject(chain)
 }
 
+// putMembership stores a genesis record and a chain. It returns ErrHasNetwork if another network is stored.
 func putMembership(tx *bbolt.Tx, genesis pki.Genesis, chain pki.Chain) error {
 	held, _, err := membership(tx)
 	if err != nil {

@@ -24,16 +24,17 @@ func (d *Dir) restrictKeys() error {
 		if err := d.step("close %s to its group", name); err != nil {
 			return err
 		}
-		was := info.Mode().Perm()
-		if err := d.root.Chmod(name, was&^groupBits); err == nil {
+		oldPerm := info.Mode().Perm()
+		if err := d.root.Chmod(name, oldPerm&^groupBits); err == nil {
+			// A successful Chmod does not prove that the file system changed the mode.
 			info, err = d.root.Stat(name)
 			if err == nil && info.Mode().Perm()&groupBits == 0 {
 				d.notes = append(d.notes, fmt.Sprintf("removed group access from %s: changed permissions from %04o to %04o",
-					name, was, info.Mode().Perm()))
+					name, oldPerm, info.Mode().Perm()))
 				continue
 			}
 		}
-		d.notes = append(d.notes, fmt.Sprintf("cannot remove group access from %s: permissions remain %04o", name, was))
+		d.notes = append(d.notes, fmt.Sprintf("cannot remove group access from %s: permissions remain %04o", name, oldPerm))
 	}
 	return nil
 }

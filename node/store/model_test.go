@@ -49,7 +49,7 @@ func TestSampleModel(t *testing.T) {
 			t.Parallel()
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: sampleTime}
 			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}
-			if seed%3 == 0 {
+			if seed%3 == 0 { // in every third history, the stores can become full
 				m.limits.samples = 70
 			}
 			for range 4 {
@@ -69,6 +69,7 @@ func TestSampleModel(t *testing.T) {
 	}
 }
 
+// open opens a node's directory as after a restart, without any pulls in progress.
 func (m *sampleModel) open(n *modelNode, path string) {
 	n.dir, n.pulls = openDir(m.t, path), map[*modelNode]*Pull{}
 	n.dir.samples.limits = m.limits
@@ -78,21 +79,22 @@ func (m *sampleModel) running() []*modelNode {
 	return slices.DeleteFunc(slices.Clone(m.nodes), func(n *modelNode) bool { return n.retired })
 }
 
+// step advances the clock and runs one random operation on a random node.
 func (m *sampleModel) step() {
 	m.now = m.now.Add(time.Duration(m.random.IntN(2000)) * time.Microsecond)
 	nodes := m.running()
 	n, peer := nodes[m.random.IntN(len(nodes))], nodes[m.random.IntN(len(nodes))]
 	s := n.dir.Samples()
 	switch op := m.random.IntN(100); {
-	case op < 25:
+	case op < 25: // a load, which replaces the earlier ones if op < 15
 		m.load(n, op < 15)
 	case op < 30:
-		m.change(n, map[int]bool{}, func() error { _, err := s.Clear(m.now, false); return err })
+		m.change(n, map[int]bool{}, func() error { _, err := s.Clear(m.now, ownSamples); return err })
 	case op < 33:
-		m.change(n, n.own, func() error { _, err := s.Clear(m.now, true); return err })
+		m.change(n, n.own, func() error { _, err := s.Clear(m.now, receivedSamples); return err })
 	case op < 37 && n != peer: // the peer keeps running, so it overrides the purge
 		m.change(n, n.own, func() error { _, err := s.Purge(m.now, peer.id); return err })
-	case op < 39 && n != peer && len(nodes) > 3:
+	case op < 39 && n != peer && len(nodes) > 3: // the peer stops for good, so its purge stands
 		peer.retired = true
 		m.now = m.now.Add(time.Second)
 		testutil.Must(s.Purge(m.now, peer.id))
@@ -106,18 +108,20 @@ func (m *sampleModel) step() {
 	}
 }
 
+// load runs a random load on n, and checks that its dry run predicts the result. A replacing load repeats about two
+// thirds of the node's own samples.
 func (m *sampleModel) load(n *modelNode, replace bool) {
-	after, file := map[int]bool{}, [][]float32{}
+	wantOwn, file := map[int]bool{}, [][]float32{}
 	for _, v := range slices.Sorted(maps.Keys(n.own)) {
 		if !replace {
-			after[v] = true
+			wantOwn[v] = true
 		} else if m.random.IntN(3) > 0 {
-			after[v], file = true, append(file, []float32{float32(v)})
+			wantOwn[v], file = true, append(file, []float32{float32(v)})
 		}
 	}
 	for range m.random.IntN(45) {
 		v := m.random.IntN(modelValues)
-		after[v], file = true, append(file, []float32{float32(v)})
+		wantOwn[v], file = true, append(file, []float32{float32(v)})
 	}
 	load := func(dryRun bool) (result string, err error) {
 		l, err := n.dir.Samples().Begin(m.now, LoadOptions{Replace: replace, DryRun: dryRun})
@@ -131,14 +135,14 @@ func (m *sampleModel) load(n *modelNode, replace bool) {
 		return fmt.Sprint(l.Added, l.Duplicate, l.Removed, stat.Count, stat.Received, stat.Dimension), err
 	}
 	predicted, err := load(true)
-	if len(after) > m.limits.samples {
+	if len(wantOwn) > m.limits.samples {
 		if _, errLoad := load(false); !errors.Is(err, ErrFull) || !errors.Is(errLoad, ErrFull) {
-			m.t.Fatalf("a load of %d samples returned %v, and its dry run %v", len(after), errLoad, err)
+			m.t.Fatalf("a load of %d samples returned %v, and its dry run %v", len(wantOwn), errLoad, err)
 		}
 		return
 	}
 	testutil.NoError(m.t, err)
-	m.change(n, after, func() error {
+	m.change(n, wantOwn, func() error {
 		result, err := load(false)
 		if err == nil && result != predicted {
 			m.t.Fatalf("the load returned %s, but its dry run %s", result, predicted)
@@ -153,10 +157,10 @@ var errCrash = errors.New("crashed")
 // after or, if the operation failed, those from before.
 func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) {
 	m.t.Helper()
-	steps, path := m.random.IntN(120), n.dir.Path()
+	stepsUntilCrash, path := m.random.IntN(120), n.dir.Path()
 	undo := InjectFaults(path, func(dir, _ string) error {
 		if dir == path {
-			if steps--; steps < 0 {
+			if stepsUntilCrash--; stepsUntilCrash < 0 {
 				return errCrash
 			}
 		}
@@ -167,7 +171,7 @@ func (m *sampleModel) change(n *modelNode, after map[int]bool, op func() error) 
 	if err != nil && !errors.Is(err, errCrash) {
 		m.t.Fatal(err)
 	}
-	if steps < 0 {
+	if stepsUntilCrash < 0 {
 		testutil.NoError(m.t, n.dir.Close())
 		m.open(n, path)
 	}
@@ -199,6 +203,7 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 			return true
 		})
 		labels, rows := tx.bucket(bucketLabels).Stats().KeyN, tx.bucket(bucketSamples).Stats().KeyN
+		// The stored totals must match what the walk found, every sample must have a label, and the limits must hold.
 		if hash != tx.index.SampleHash || count != tx.stat.Count || labels != count || rows != count || count > m.limits.samples ||
 			tx.index.Unlabeled != 0 || tx.deletions > uint64(m.limits.tombstones) || count-len(own) != tx.stat.Received {
 			m.t.Errorf("%d samples in %d rows with %d labels do not match %+v", count, rows, labels, tx.index)
@@ -208,6 +213,7 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 	return own
 }
 
+// transfer runs one request of n's pull from peer, with messages of at most limit bytes.
 func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) {
 	if n.pulls[peer] == nil {
 		n.pulls[peer] = &Pull{}
@@ -230,6 +236,8 @@ func (m *sampleModel) settle() {
 	}
 }
 
+// check verifies that each running node holds its own samples, no deleted ones, and as many of the others as fit. If
+// all samples fit, the nodes must also have the same hash.
 func (m *sampleModel) check() {
 	all := map[int]bool{}
 	for _, n := range m.running() {
@@ -238,7 +246,7 @@ func (m *sampleModel) check() {
 	hashes := map[uint64]bool{}
 	for i, n := range m.running() {
 		s := n.dir.Samples()
-		got := held(m.t, s)
+		got := firstValues(m.t, s)
 		for v := range got {
 			if !all[v] {
 				m.t.Fatalf("node %d has the deleted sample %d", i, v)

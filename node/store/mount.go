@@ -14,6 +14,7 @@ func IsMounted(path string) bool {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	escaped := strings.ReplaceAll(filepath.Join(dir, filepath.Base(path)), " ", `\040`)
+	// The fifth field of each line is a mount point. If the list cannot be read, it is empty.
 	for line := range strings.Lines(string(mounts)) {
 		if fields := strings.Fields(line); err == nil && len(fields) > 4 && fields[4] == escaped {
 			return true
@@ -33,6 +34,8 @@ func takeOver(path string) error {
 	file, aside := filepath.Join(path, ConfigFile), path+mountsSuffix
 	info, err := os.Lstat(path)
 	entries, _ := os.ReadDir(path)
+	// Take over only a directory that root owns, that nobody else can write to, and that holds nothing but the mounted
+	// file. A process that runs as root can use the directory as it is.
 	if err != nil || info.Mode().Perm()&0o022 != 0 || OwnerOf(info).User != 0 || os.Geteuid() == 0 || len(entries) != 1 || !IsMounted(file) {
 		return nil //nolint:nilerr // the caller reports a directory that it cannot use
 	}

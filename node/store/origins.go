@@ -79,6 +79,7 @@ func (t *sampleTx) isLive(l label) (bool, error) {
 	return m.Live.Has(l.serial), err
 }
 
+// eachHeader calls f with the header and the encoded size of each stored manifest.
 func (t *sampleTx) eachHeader(f func(h manifest.Header, size int)) error {
 	return t.bucket(bucketManifests).ForEach(func(k, v []byte) error {
 		h, err := manifest.ParseHeader(v)
@@ -150,6 +151,8 @@ func (t *sampleTx) acceptManifest(now time.Time, m manifest.Manifest, took *Acce
 	switch {
 	case err != nil || !m.Supersedes(held.Header):
 		return err
+	// For another origin, a manifest that would override a purge is disputed, and so is a first purge that is far
+	// ahead of the clock.
 	case m.Origin != t.index.Owner && held.Purge != m.Purge && (held.Purge || isFarAhead(now, held, m)):
 		took.disputed = append(took.disputed, m)
 		return nil
@@ -167,6 +170,7 @@ func (t *sampleTx) storeManifest(held, m manifest.Manifest, took *Accepted) erro
 	if held.Encoded == nil {
 		growth += manifestOverhead
 	}
+	// Try to free space, unless that has already failed for this answer.
 	if growth > 0 && t.index.ManifestBytes+growth > t.s.limits.manifestBytes && !took.NoRoom {
 		if err := t.forgetManifests(m.Origin); err != nil {
 			return err
@@ -210,6 +214,7 @@ func (t *sampleTx) countByOrigin() map[pki.ID]int {
 	counts := map[pki.ID]int{}
 	c := t.bucket(bucketLabels).Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {
+		// During a load, some labels belong to samples that do not count yet.
 		if l, ok := parseLabel(v); ok && (!t.s.loading || t.holds(k)) {
 			counts[l.origin]++
 		}

@@ -19,9 +19,10 @@ import (
 
 func idOf(s *Samples) pki.ID { return testutil.Must(s.dir.Identity()).ID() }
 
-func loadAt(t *testing.T, s *Samples, after time.Duration, opt LoadOptions, all [][]float32) {
+// loadAt loads samples at sampleTime plus offset, and commits the load.
+func loadAt(t *testing.T, s *Samples, offset time.Duration, opt LoadOptions, all [][]float32) {
 	t.Helper()
-	l := testutil.Must(s.Begin(sampleTime.Add(after), opt))
+	l := testutil.Must(s.Begin(sampleTime.Add(offset), opt))
 	for _, sample := range all {
 		testutil.NoError(t, l.Add(sample))
 	}
@@ -48,7 +49,8 @@ func downgrade(t *testing.T, s *Samples) {
 	}))
 }
 
-func wantOrigins(t *testing.T, s *Samples, want ...Origin) {
+// expectOrigins fails the test unless s lists exactly the given origins, in that order.
+func expectOrigins(t *testing.T, s *Samples, want ...Origin) {
 	t.Helper()
 	if got := testutil.Must(s.Origins(sampleTime)); !slices.Equal(got, want) {
 		t.Errorf("the origins are %v, want %v", got, want)
@@ -57,9 +59,11 @@ func wantOrigins(t *testing.T, s *Samples, want ...Origin) {
 
 // A node that missed any number of replacements does not bring the old samples back.
 func TestDeletionsOutliveTombstones(t *testing.T) {
-	a, b, away := loaded(t, 1, 50), loaded(t, 2, 0), loaded(t, 3, 0)
+	a, b, away := storeWithSamples(t, 1, 50), emptyStore(t), emptyStore(t)
+	// Without tombstones, only the manifests can carry deletions.
 	a.limits.tombstones, b.limits.tombstones = 0, 0
-	around(t, a, b, away)
+	replicateInRing(t, a, b, away)
+	// Each replacement keeps 5 of the original samples and adds 30 new ones. The node away misses all three.
 	for seed := range uint64(3) {
 		loadAt(t, a, 0, LoadOptions{Replace: true}, append(randomSamples(10+seed, 30), randomSamples(1, 5)...))
 		if n := pull(t, b, a); seed > 0 && n != 60 {
@@ -74,12 +78,14 @@ func TestDeletionsOutliveTombstones(t *testing.T) {
 
 // After an upgrade, copies get their labels without being sent again, and can then be purged.
 func TestUpgradedFilesGetOrigins(t *testing.T) {
-	a, b, retired := loaded(t, 1, 50), loaded(t, 2, 20), loaded(t, 3, 7)
-	around(t, a, b, retired)
+	a, b, retired := storeWithSamples(t, 1, 50), storeWithSamples(t, 2, 20), storeWithSamples(t, 3, 7)
+	replicateInRing(t, a, b, retired)
 	downgrade(t, a)
 	downgrade(t, b)
 	expectSampleCount(t, 77, a, b)
-	wantOrigins(t, b, Origin{Count: 57}, Origin{idOf(b), 20})
+	// b labels its own 20 samples. The origin of the 57 that it received is unknown.
+	expectOrigins(t, b, Origin{Count: 57}, Origin{idOf(b), 20})
+	// Pulling from a transfers only the labels of a's samples.
 	var p Pull
 	for more := true; more; {
 		items := testutil.Must(a.Answer(sampleTime, testutil.Must(b.Request(sampleTime, &p, 4096)), 56<<10))
@@ -88,23 +94,25 @@ func TestUpgradedFilesGetOrigins(t *testing.T) {
 		}
 		more = testutil.Must(b.Accept(sampleTime, &p, items)).More
 	}
-	around(t, a, b)
-	wantOrigins(t, b, Origin{idOf(a), 50}, Origin{idOf(b), 20}, Origin{Count: 7})
+	replicateInRing(t, a, b)
+	// The retired node took no part, so the origin of its 7 samples stays unknown.
+	expectOrigins(t, b, Origin{idOf(a), 50}, Origin{idOf(b), 20}, Origin{Count: 7})
 	if n := testutil.Must(b.Purge(sampleTime, pki.ID{})); n != 7 {
 		t.Errorf("purged %d samples of unknown origin, want 7", n)
 	}
-	around(t, a, b)
+	replicateInRing(t, a, b)
 	expectSampleCount(t, 70, a, b)
 }
 
-// A copy of samples.db in another node's directory holds that node's own samples.
+// If samples.db is copied to another node, that node becomes the origin of the samples that were loaded into it. They
+// survive a deletion by the first node.
 func TestCopiedFileChangesOwner(t *testing.T) {
-	a := loaded(t, 1, 10)
+	a := storeWithSamples(t, 1, 10)
 	b := copyFiles(t, a, SamplesFile)
-	testutil.Must(b.Origins(sampleTime))
-	wantOrigins(t, b, Origin{idOf(b), 10})
-	testutil.Must(a.Clear(sampleTime, false))
-	around(t, a, b)
+	testutil.Must(b.Origins(sampleTime)) // the first use rebuilds the index
+	expectOrigins(t, b, Origin{idOf(b), 10})
+	testutil.Must(a.Clear(sampleTime, ownSamples))
+	replicateInRing(t, a, b)
 	expectSampleCount(t, 10, a, b)
 }
 
@@ -112,7 +120,7 @@ func TestCopiedFileChangesOwner(t *testing.T) {
 func TestRestoreLosesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		files     []string
-		loadFirst int
+		loadFirst int // samples that the restored node loads before it reaches a peer
 		want      int
 	}{
 		"an old backup":                   {[]string{IdentityFile, SamplesFile}, 0, 25},
@@ -120,17 +128,19 @@ func TestRestoreLosesNothing(t *testing.T) {
 		"a load before the first contact": {[]string{IdentityFile}, 3, 28},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := loaded(t, 1, 10), loaded(t, 2, 0)
+			a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 			restored := rollback{c.files, true}.copyOf(t, a)
+			// After the backup, a keeps 5 of its 10 samples and adds 20, which makes 25.
 			loadAt(t, a, time.Hour, LoadOptions{Replace: true}, append(randomSamples(1, 5), randomSamples(3, 20)...))
-			around(t, a, b)
+			replicateInRing(t, a, b)
 			loadAt(t, restored, 2*time.Hour, LoadOptions{}, randomSamples(4, c.loadFirst))
-			around(t, restored, b)
+			replicateInRing(t, restored, b)
 			expectSampleCount(t, c.want, restored, b)
-			if n := testutil.Must(restored.Clear(sampleTime.Add(3*time.Hour), false)); n != c.want {
+			// The restored node is the origin of all these samples, so it can delete them.
+			if n := testutil.Must(restored.Clear(sampleTime.Add(3*time.Hour), ownSamples)); n != c.want {
 				t.Errorf("cleared %d samples, want %d", n, c.want)
 			}
-			around(t, restored, b)
+			replicateInRing(t, restored, b)
 			expectSampleCount(t, 0, restored, b)
 		})
 	}
@@ -138,36 +148,40 @@ func TestRestoreLosesNothing(t *testing.T) {
 
 // No member can delete the samples of a running origin permanently.
 func TestOriginOverridesPurges(t *testing.T) {
-	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
-	around(t, a, b)
-	endless := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
-	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{endless}))
+	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
+	replicateInRing(t, a, b)
+	// b ignores a purge with the highest version, and a tombstone that does not come from the origin.
+	highestPurge := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
+	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{highestPurge}))
 	key := sha256.Sum256(itemFor(1, randomSamples(1, 1)[0]...)[3:])
 	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
 	expectSampleCount(t, 10, b)
+	// A regular purge takes effect, until the origin learns of it and overrides it.
 	if n := testutil.Must(b.Purge(sampleTime.Add(time.Hour), idOf(a))); n != 10 {
 		t.Errorf("purged %d samples, want 10", n)
 	}
 	if !pullWith(t, &Pull{}, a, b).Overrode {
 		t.Error("the origin did not report the purge")
 	}
-	around(t, a, b)
+	replicateInRing(t, a, b)
 	expectSampleCount(t, 10, a, b)
 }
 
 // A peer without manifests learns of a purge, and cannot bring the samples back.
 func TestPurgeReachesOlderPeers(t *testing.T) {
-	retired, s, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
+	retired, s, legacyPeer := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
 	pull(t, s, retired)
-	pullWith(t, &Pull{Legacy: true}, old, retired)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, retired)
 	testutil.Must(s.Purge(sampleTime.Add(time.Second), idOf(retired)))
-	pullWith(t, &Pull{Legacy: true}, s, old)
-	pullWith(t, &Pull{Legacy: true}, old, s)
-	expectSampleCount(t, 0, s, old)
+	pullWith(t, &Pull{Legacy: true}, s, legacyPeer)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
+	expectSampleCount(t, 0, s, legacyPeer)
 }
 
+// When the space for manifests runs out, a store forgets those of origins without samples. If it can forget none, it
+// reports NoRoom.
 func TestManifestsAreBounded(t *testing.T) {
-	s, origin := loaded(t, 1, 0), loaded(t, 2, 10)
+	s, origin := emptyStore(t), storeWithSamples(t, 2, 10)
 	s.limits.manifestBytes = 10 * (manifestOverhead + 200)
 	pull(t, s, origin)
 	for i := range 100 {
@@ -177,17 +191,20 @@ func TestManifestsAreBounded(t *testing.T) {
 		}
 	}
 	testutil.NoError(t, s.inspect("check", sampleTime, func(tx *sampleTx) error {
+		// Each manifest costs more than manifestOverhead, and the limit is less than 14 times that.
 		if n := tx.bucket(bucketManifests).Stats().KeyN; n > 13 {
 			t.Errorf("%d manifests are stored, want at most 13", n)
 		}
 		return nil
 	}))
-	wantOrigins(t, s, Origin{idOf(origin), 10})
+	// The manifest of the real origin was kept, and can still be replaced with a purge.
+	expectOrigins(t, s, Origin{idOf(origin), 10})
 	testutil.Must(s.Purge(sampleTime.Add(time.Second), idOf(origin)))
 	expectSampleCount(t, 0, s)
-	full := loaded(t, 3, 0)
+	// This store has space for only one manifest.
+	full := emptyStore(t)
 	full.limits.manifestBytes = manifestOverhead + 200
-	if pullWith(t, &Pull{}, full, origin).NoRoom || !pullWith(t, &Pull{}, full, loaded(t, 4, 5)).NoRoom {
+	if pullWith(t, &Pull{}, full, origin).NoRoom || !pullWith(t, &Pull{}, full, storeWithSamples(t, 4, 5)).NoRoom {
 		t.Error("only the second origin should be reported as not fitting")
 	}
 }
@@ -202,28 +219,31 @@ func invalidateIndex(t *testing.T, s *Samples) {
 
 // Neither a backup from before the upgrade nor a later rollback deletes what was loaded since.
 func TestRestoreAcrossVersionsLosesNothing(t *testing.T) {
-	a, b := loaded(t, 1, 10), loaded(t, 2, 0)
+	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 	downgrade(t, a)
 	restored := copyFiles(t, a, IdentityFile, SamplesFile)
 	loadAt(t, a, time.Hour, LoadOptions{}, randomSamples(3, 20))
-	around(t, a, b)
+	replicateInRing(t, a, b)
+	// Origins makes the restored node rebuild its index, at a time after the load that its backup lacks.
 	testutil.Must(restored.Origins(sampleTime.Add(2 * time.Hour)))
-	around(t, restored, b)
+	replicateInRing(t, restored, b)
 	expectSampleCount(t, 30, restored, b)
+	// An earlier version changes the file, so the node rebuilds its index again.
 	invalidateIndex(t, restored)
 	testutil.Must(restored.Origins(sampleTime.Add(3 * time.Hour)))
-	around(t, restored, b)
+	replicateInRing(t, restored, b)
 	expectSampleCount(t, 30, restored, b)
 }
 
 // The deletions of an origin that can only send tombstones reach nodes that are not its peers.
 func TestRolledBackOriginDeletes(t *testing.T) {
-	origin, near, far := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
-	around(t, origin, near, far)
+	origin, near, far := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
+	replicateInRing(t, origin, near, far)
+	// The origin keeps 4 of its 10 samples. From here on, it exchanges only legacy requests, and only with near.
 	loadAt(t, origin, 0, LoadOptions{Replace: true}, randomSamples(1, 4))
 	for range 2 {
 		pullWith(t, &Pull{Legacy: true, Peer: idOf(origin)}, near, origin)
-		around(t, near, far)
+		replicateInRing(t, near, far)
 		pullWith(t, &Pull{Legacy: true}, origin, near)
 	}
 	expectSampleCount(t, 4, origin, near, far)
@@ -231,13 +251,14 @@ func TestRolledBackOriginDeletes(t *testing.T) {
 
 // An older peer gets the samples back after an overridden purge, even if it only knows a relay.
 func TestOlderPeerRecoversThroughRelay(t *testing.T) {
-	origin, relay, old := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
-	around(t, origin, relay)
-	pullWith(t, &Pull{Legacy: true}, old, relay)
+	origin, relay, legacyPeer := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
+	replicateInRing(t, origin, relay)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
 	testutil.Must(relay.Purge(sampleTime.Add(time.Second), idOf(origin)))
-	pullWith(t, &Pull{Legacy: true}, old, relay)
-	expectSampleCount(t, 0, old)
-	around(t, origin, relay)
-	pullWith(t, &Pull{Legacy: true}, old, relay)
-	expectSampleCount(t, 10, origin, relay, old)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
+	expectSampleCount(t, 0, legacyPeer)
+	// The origin learns of the purge and overrides it.
+	replicateInRing(t, origin, relay)
+	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
+	expectSampleCount(t, 10, origin, relay, legacyPeer)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
+// saveOwn stores the node's counters. It fails if any of them is lower than its stored value.
 func saveOwn(tx *bbolt.Tx, o gossip.Own) error {
 	held, err := loadOwn(tx)
 	if err != nil {
@@ -32,6 +33,7 @@ func saveOwn(tx *bbolt.Tx, o gossip.Own) error {
 	return put(tx, bucketOwn, keyNumbers, b)
 }
 
+// loadOwn returns the node's stored counters, or zeros if there are none.
 func loadOwn(tx *bbolt.Tx) (gossip.Own, error) {
 	b, err := getFixed(tx, bucketOwn, keyNumbers, 4*8)
 	if err != nil || b == nil {

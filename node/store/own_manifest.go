@@ -25,6 +25,8 @@ type recentChanges struct {
 	Confirmed  bool   // a peer has the current manifest
 }
 
+// recentChanges reads the record of recent changes. The record starts afresh after a restore, and when this process
+// finds that an earlier one had its manifest confirmed.
 func (t *sampleTx) recentChanges() (c recentChanges, err error) {
 	b, err := get(t.Tx, bucketMeta, keyRecent)
 	if err != nil {
@@ -42,6 +44,7 @@ func (t *sampleTx) recentChanges() (c recentChanges, err error) {
 	return c, nil
 }
 
+// updateRecent applies update to the record of recent changes and stores the result.
 func (t *sampleTx) updateRecent(update func(*recentChanges)) error {
 	c, err := t.recentChanges()
 	if err != nil {
@@ -79,17 +82,19 @@ func (s *Samples) confirm(now time.Time) {
 	}
 }
 
-// nextVersion returns the first version or serial number for a change. If the clock is far behind,
-// it skips some numbers, because a lost copy of the file may have used the next ones.
-func nextVersion(after uint64, now time.Time) uint64 {
-	if clock := manifest.Clock(now); after < clock+maxJitter {
-		return max(after+1, clock)
+// nextVersion returns the first version or serial number for a change that follows the version previous. That is
+// normally the current time. If the clock is far behind previous, nextVersion skips some numbers, because a lost copy
+// of the file may have used those that directly follow.
+func nextVersion(previous uint64, now time.Time) uint64 {
+	if clock := manifest.Clock(now); previous < clock+maxJitter {
+		return max(previous+1, clock)
 	}
-	return jittered(after, now)
+	return jittered(previous, now)
 }
 
-func jittered(after uint64, now time.Time) uint64 {
-	return after + 1 + signature.Mix(manifest.Clock(now))%maxJitter
+// jittered returns a number that exceeds previous by 1 to maxJitter. The amount is a hash of the time.
+func jittered(previous uint64, now time.Time) uint64 {
+	return previous + 1 + signature.Mix(manifest.Clock(now))%maxJitter
 }
 
 // acceptOwnManifest handles a newer manifest of this node. It overrides a purge, and keeps the
@@ -103,15 +108,15 @@ func (t *sampleTx) acceptOwnManifest(now time.Time, held, m manifest.Manifest, t
 	case m.Purge && len(held.Live) > 0:
 		took.Overrode = true
 		return t.sign(version, held.Live.With(manifest.Run{From: held.Version, To: version}))
-	case m.Purge:
-	case recent.Replaced && recent.Restored:
+	case m.Purge: // the node has no samples to defend, so it stores the purge
+	case recent.Replaced && recent.Restored: // the replacement is certainly later than m
 		return t.sign(version, held.Live)
-	case recent.Changed:
+	case recent.Changed: // the order is unknown, so the samples of both manifests stay
 		took.Merged = true
 		if len(held.Live.Minus(m.Live)) > 0 {
 			return t.sign(version, held.Live.Union(m.Live))
 		}
-	default:
+	default: // the file has only missed changes, so m wins
 		took.Dropped += len(t.ownSamples(held.Live.Minus(m.Live)))
 	}
 	return t.setManifest(m)

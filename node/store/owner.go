@@ -24,8 +24,9 @@ func NodeOwner(path string) Owner {
 	return newDir(path, root).owner()
 }
 
-// owner returns the directory's owner. A shared volume belongs to root or is open to everyone, which
-// says nothing about who runs the node, so the owner of the identity key counts then.
+// owner returns the user that runs the node, which is normally the directory's owner. A shared volume is writable by
+// everyone, or belongs to root and is writable by its group. Its owner says nothing about who runs the node, so the
+// owner of the identity key is returned instead.
 func (d *Dir) owner() Owner {
 	dir, err := d.root.Stat(".")
 	if err != nil {
@@ -48,7 +49,7 @@ func (d *Dir) create(name string) (*os.File, error) {
 		return f, err
 	}
 	if owner := d.owner(); owner.User != 0 {
-		// A root without this privilege is confined, as in a container, and runs the node itself.
+		// If root may not change the owner, it is confined, as in a container, and runs the node itself.
 		if err := f.Chown(owner.User, owner.Group); err != nil && !errors.Is(err, fs.ErrPermission) && !isUnsupported(err) {
 			return nil, errors.Join(err, f.Close())
 		}

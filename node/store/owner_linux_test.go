@@ -10,12 +10,14 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// When root writes a file in a data directory, the file goes to the directory's owner or, in a shared volume, to the
+// owner of the identity key. A backup stays root's.
 func TestRootGivesFilesOnlyToTheNodesUser(t *testing.T) {
 	testenv.NeedRoot(t, "to change the owner of files")
 	const dirUser, keyUser = 4242, 4343
 	for _, c := range []struct {
 		name       string
-		user, want int
+		user, want int // the owner of the directory, and the expected owner of a new data file
 		mode       fs.FileMode
 	}{
 		{"private", dirUser, dirUser, 0o700},

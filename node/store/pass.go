@@ -63,9 +63,9 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 			sum = stat.Sum
 			err = s.scan.step(tx, stat)
 			s.received.Store(int64(stat.Received))
-			index, _, unreadable := readIndex(tx)
+			index, _, indexErr := readIndex(tx)
 			s.hash.Store(index.hash())
-			return errors.Join(err, unreadable)
+			return errors.Join(err, indexErr)
 		})
 	})
 	if err != nil {
@@ -76,6 +76,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 	return sum, nil
 }
 
+// awaitsDisk reports whether the holder of s.mu is waiting for a write, and has been for less than maxSyncTime.
 func (s *Samples) awaitsDisk() bool {
 	since := s.syncing.Load()
 	return since != nil && time.Since(*since) < maxSyncTime
@@ -87,6 +88,8 @@ func (s *Samples) Received() int { return int(s.received.Load()) }
 // Hash returns a hash of the samples and manifests as of the last Pass, or 0 if it is unknown.
 func (s *Samples) Hash() uint64 { return s.hash.Load() }
 
+// step verifies the next batch of samples and adds them to the scan's sum. After the last sample, it compares that sum
+// with the one in stat, and restarts the scan.
 func (p *scan) step(tx *bbolt.Tx, stat Stat) error {
 	c := tx.Bucket([]byte(bucketSamples)).Cursor()
 	read, size := 0, 0
@@ -113,11 +116,11 @@ func (p *scan) step(tx *bbolt.Tx, stat Stat) error {
 		p.next = append([]byte(nil), k...) // k is valid only during the transaction
 		return nil
 	}
-	done := p.sum
+	recomputed := p.sum
 	*p = scan{load: p.load}
-	if !done.SameSamples(stat.Sum) {
+	if !recomputed.SameSamples(stat.Sum) {
 		return fmt.Errorf("%w: the %d stored samples do not match the saved summary of %d samples",
-			ErrDamaged, done.Count(), stat.Count)
+			ErrDamaged, recomputed.Count(), stat.Count)
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ const (
 func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
 	return s.removing("purge data", now, func() error {
 		if origin.IsZero() {
+			// A key in bucketReceived is a rank (8 bytes) followed by the sample's key.
 			return s.inBatches("purge data", now, bucketReceived, func(t *sampleTx, k, _ []byte) (bool, error) {
 				_, labeled := t.label(k[8:])
 				return !labeled, nil
@@ -31,6 +32,7 @@ func (s *Samples) Purge(now time.Time, origin pki.ID) (removed int, err error) {
 	})
 }
 
+// purge replaces an origin's manifest with a purge whose version is at least that of the manifest.
 func (t *sampleTx) purge(now time.Time, origin pki.ID) error {
 	held, err := t.manifest(origin)
 	if err != nil {
@@ -54,9 +56,11 @@ func (t *sampleTx) resolve(now time.Time, m manifest.Manifest, evicted time.Time
 	switch {
 	case err != nil || !m.Supersedes(held.Header):
 		return err
+	// A purge that is far ahead is ignored, unless the origin is evicted and not yet purged.
 	case m.Purge && (evicted.IsZero() || held.Purge):
 		return nil
 	case m.Purge:
+		// Accept the purge, but not its excessive version.
 		m = manifest.Purge(m.Origin, max(held.Version, manifest.Clock(now)))
 	case held.Purge && !evicted.IsZero() && (m.Version >= manifest.Clock(evicted) || evicted.After(now)):
 		m = manifest.Purge(m.Origin, m.Version)

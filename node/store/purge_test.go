@@ -23,20 +23,23 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			random, evicted := rand.New(rand.NewPCG(seed, 10)), sampleTime.Add(-time.Minute)
-			origin, purger, cutOff, unaware, away := loaded(t, 1, 0), loaded(t, 2, 0), loaded(t, 3, 0), loaded(t, 4, 0), loaded(t, 5, 0)
+			// In the random transfers, only purger knows of the eviction. away takes no part in them.
+			origin, purger, cutOff, unaware, away := emptyStore(t), emptyStore(t), emptyStore(t), emptyStore(t), emptyStore(t)
 			loadAt(t, origin, -time.Hour, LoadOptions{}, randomSamples(1, 10))
-			around(t, origin, purger, cutOff, unaware, away)
+			replicateInRing(t, origin, purger, cutOff, unaware, away)
 			testutil.Must(purger.Purge(sampleTime, idOf(origin)))
 			purger = reopen(t, purger)
+			// The evicted origin loads one more sample. For odd seeds, its clock is further ahead than purgeSkew.
 			farAhead := seed%2 == 1
 			if farAhead {
 				loadAt(t, origin, 10*purgeSkew, LoadOptions{}, randomSamples(2, 1))
-				pullKnowing(t, evicted, unaware, purger) // it would ignore the purge with the new version
+				pullKnowing(t, evicted, unaware, purger) // unaware would ignore the later purge, whose version is far ahead
 			} else {
 				loadAt(t, origin, time.Minute, LoadOptions{}, randomSamples(2, 1))
 			}
 			pull(t, cutOff, origin)
 			members := []*Samples{purger, cutOff, unaware}
+			// Random pairs of members pull from each other. The samples must never return to purger.
 			for range 60 {
 				if order := random.Perm(3); members[order[0]] == purger {
 					pullKnowing(t, evicted, purger, members[order[1]])
@@ -47,7 +50,8 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 			}
 			pullKnowing(t, evicted, away, purger)
 			expectSampleCount(t, 0, purger, cutOff, unaware, away)
-			around(t, origin, purger, cutOff, unaware, away)
+			replicateInRing(t, origin, purger, cutOff, unaware, away)
+			// Those last pulls reported no eviction, so the origin's 10 + 1 samples are back everywhere.
 			expectSampleCount(t, 11, origin, purger, cutOff, unaware, away)
 		})
 	}
@@ -55,7 +59,8 @@ func TestPurgeStandsWhileEvicted(t *testing.T) {
 
 // A member that was away does not revive a purge that the origin overrode before its eviction.
 func TestOverriddenPurgeStaysOverridden(t *testing.T) {
-	origin, away, member := loaded(t, 1, 10), loaded(t, 2, 0), loaded(t, 3, 0)
+	origin, away, member := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
+	// The purge happens at minute 1, a load overrides it at minute 2, and the origin is evicted at minute 3.
 	testutil.Must(away.Purge(sampleTime.Add(time.Minute), idOf(origin)))
 	loadAt(t, origin, 2*time.Minute, LoadOptions{}, randomSamples(2, 1))
 	pull(t, member, origin)

@@ -49,6 +49,7 @@ func (d *Dir) ResumeQueryMarks(started time.Time) (replay.Marks, error) {
 	marks, err := d.QueryMarks()
 	missing := !d.has(QueriesFile)
 	lost := missing && d.has(AdmissionsFile) // the node has run before
+	// The mark of the zero ID applies to all senders.
 	clockSetBack := marks[pki.ID{}] > started.UnixMilli()
 	if err != nil || lost || clockSetBack {
 		marks[pki.ID{}] = started.UnixMilli()

@@ -20,6 +20,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// recordSum returns the checksum of a value, which also covers the bucket and key that it is stored under.
 func recordSum(bucket, key string, b []byte) uint32 {
 	sum := crc32.Update(0, castagnoli, []byte(bucket+"/"+key))
 	return crc32.Update(sum, castagnoli, b)
@@ -72,6 +73,7 @@ func body(bucket, key string, v []byte) ([]byte, error) {
 	return v[1:end], nil
 }
 
+// damaged returns an ErrDamaged that names a value and describes its problem.
 func damaged(bucket, key, format string, args ...any) error {
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, named(bucket, key), fmt.Errorf(format, args...))
 }

@@ -49,7 +49,7 @@ func TestResources(t *testing.T) {
 		}
 		testutil.Must(l.Commit())
 	}
-	var first uint64
+	var loadHeap uint64
 	for _, step := range []struct {
 		name  string
 		run   func()
@@ -58,16 +58,16 @@ func TestResources(t *testing.T) {
 		{"load", func() { load(0, LoadOptions{}) }, n},
 		{"replace half", func() { load(n/2, LoadOptions{Replace: true}) }, n},
 		{"replace all", func() { load(2*n, LoadOptions{Replace: true}) }, n},
-		{"clear", func() { testutil.Must(s.Clear(sampleTime, false)) }, 0},
+		{"clear", func() { testutil.Must(s.Clear(sampleTime, ownSamples)) }, 0},
 	} {
 		heap := peakHeap(path, step.run)
 		expectSampleCount(t, step.count, s)
 		t.Logf("%-12s  heap %3d MB  file %4d MB", step.name, heap/1e6, testutil.Must(os.Stat(filepath.Join(path, SamplesFile))).Size()/1e6)
-		if first == 0 {
-			first = heap
+		if loadHeap == 0 {
+			loadHeap = heap
 		}
-		if heap > 2*first {
-			t.Errorf("%s needs %d bytes of heap, but the load needed %d", step.name, heap, first)
+		if heap > 2*loadHeap {
+			t.Errorf("%s needs %d bytes of heap, but the load needed %d", step.name, heap, loadHeap)
 		}
 	}
 }

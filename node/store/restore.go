@@ -86,12 +86,14 @@ func Restore(ctx context.Context, path string, r io.Reader, now time.Time, opt R
 // creates them, they get the owner of the directory that contains them.
 func createForOwner(path string) (created []string, err error) {
 	parent, err := os.Stat(path)
+	// Walk up to the nearest directory that exists, and list the missing ones from the top down.
 	for dir := path; errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir); parent, err = os.Stat(dir) {
 		created, dir = slices.Insert(created, 0, dir), filepath.Dir(dir)
 	}
 	if err != nil || len(created) == 0 {
 		return nil, cmp.Or(err, takeOver(path))
 	}
+	// Root must not create directories behind an untrusted link.
 	if _, err := resolveLinks(filepath.Dir(created[0])); err != nil {
 		return nil, err
 	}
@@ -106,6 +108,8 @@ func createForOwner(path string) (created []string, err error) {
 	return created, nil
 }
 
+// restoreInto does the work of Restore in an existing directory: it locks the directory, stages the backup and
+// installs the staged files.
 func restoreInto(ctx context.Context, path string, archive io.Reader, now time.Time, opt RestoreOptions) (Restored, error) {
 	root, err := openDirectory(path)
 	if err != nil {
@@ -167,6 +171,8 @@ func (r *restore) lockTarget() error {
 	return err
 }
 
+// has reports whether the directory has an entry with the given name. Unlike contains, it reports true if that cannot
+// be determined.
 func (d *Dir) has(name string) bool {
 	_, err := d.root.Lstat(name)
 	return !errors.Is(err, fs.ErrNotExist)
@@ -204,6 +210,7 @@ func (d *Dir) adopt(name string) error {
 // stage extracts and validates the backup, and makes all changes to its files.
 func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 	r.BackupManifest, err = readBackup(archive, func(name string, contents io.Reader) error {
+		// state.db is installed separately, after all other files.
 		if name != StateFile {
 			r.staged = append(r.staged, name)
 		}
@@ -290,8 +297,8 @@ func (r *restore) revokeTokens(saved, newer []tokens.Sealed) error {
 			r.RevokedTokens = append(r.RevokedTokens, n.TokenID().String())
 		}
 	}
-	put, drop, _ := table.Changes()
-	return r.staging.Save(gossip.Save{Nominations: put, DropNominations: drop})
+	changed, dropped, _ := table.Changes()
+	return r.staging.Save(gossip.Save{Nominations: changed, DropNominations: dropped})
 }
 
 // mergeAdmissions adds the members that the same node has seen since the backup.

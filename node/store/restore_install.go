@@ -41,6 +41,7 @@ func (r *restore) install(staging string) error {
 			return fmt.Errorf("cannot replace %s because it is mounted as a single file; restore without that mount", path)
 		}
 	}
+	// The marker database stands in for state.db while the files are replaced, so that no node can start.
 	marker := newDir(r.staging.path, r.staging.root)
 	defer func() { _ = marker.closeState() }()
 	if err := marker.createState(markerFile, restoringSchema, []string{bucketMeta}); err != nil {
@@ -54,7 +55,7 @@ func (r *restore) install(staging string) error {
 	}
 	err := r.keepPrevious(slices.Concat(added, removed))
 	if err == nil {
-		if runtime.GOOS == "windows" { // it cannot rename a mapped file, so a running node is safe too
+		if runtime.GOOS == "windows" { // Windows cannot rename a mapped file, which also protects a running node
 			_, _ = marker.closeState(), r.target.closeState()
 		}
 		err = r.placeMarker(filepath.Join(staging, markerFile))
@@ -108,6 +109,7 @@ func (r *restore) protectTarget() error {
 	if err != nil {
 		return err
 	}
+	// The directory is shared if it holds no node, but does hold files that g2g does not know.
 	shared := !r.target.has(IdentityFile) && !r.interrupted && slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		_, known := backupLimits[e.Name()]
 		return !known && !isDisposable(e.Name())
@@ -121,6 +123,7 @@ func (r *restore) protectTarget() error {
 
 // keepPrevious links or copies state.db and the named files into a new subdirectory.
 func (r *restore) keepPrevious(names []string) error {
+	// After an interrupted restore, state.db is only a marker and not worth keeping.
 	if !r.interrupted {
 		names = append(names, StateFile)
 	}
@@ -190,6 +193,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 			return err
 		}
 	}
+	// state.db comes last, after a sync, because it makes the directory usable again.
 	for _, names := range [][]string{added, {StateFile}} {
 		for _, name := range names {
 			if err := d.moveIntoPlace(filepath.Join(staging, name), name, true); err != nil {

@@ -44,6 +44,7 @@ func (r *restore) markRestored() error {
 			marks[id] = max(marks[id], mark)
 		}
 	}
+	// The mark of the zero ID applies to all senders, so it replaces every mark that is not later.
 	maps.DeleteFunc(marks, func(_ pki.ID, mark int64) bool { return mark <= now })
 	marks[pki.ID{}] = now
 	r.addStaged(QueriesFile)

@@ -31,12 +31,14 @@ func stateAt(path string) (string, error) {
 	return describeState(d), nil
 }
 
+// A restore yields the same files and state, accessible only to their owner, except that the node's two tokens are
+// revoked.
 func TestRestoreReproducesTheNode(t *testing.T) {
 	d := backupSource(t, 50)
 	archive := backupOf(t, d, BackupOptions{})
 	path := t.TempDir() // like a mount point: it exists, is open to others and is not quite empty
 	testutil.NoError(t, errors.Join(os.Chmod(path, 0o755), os.Mkdir(filepath.Join(path, "lost+found"), 0o700)))
-	r := testutil.Must(restoreTo(path, archive, false))
+	r := testutil.Must(restoreTo(path, archive, keepExisting))
 	if len(r.RevokedTokens) != 2 || r.Previous != "" || len(r.Warnings) != 0 {
 		t.Errorf("got %+v, want two revoked tokens and nothing else to report", r)
 	}
@@ -53,39 +55,44 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 	if slices.ContainsFunc(nominations, func(n tokens.Sealed) bool { return n.RevokedAt == 0 }) {
 		t.Errorf("a token is still usable: %+v", nominations)
 	}
+	// Revoke the tokens in the original too, so that the rest of the state can be compared.
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: nominations}))
 	if got, want := describeState(restored), describeState(d); got != want {
 		t.Errorf("apart from its tokens, the node changed from\n%s\nto\n%s", want, got)
 	}
 }
 
+// A restore never replaces a running node, and replaces keys or samples only on request. It then keeps the previous
+// files in a subdirectory.
 func TestRestoreProtectsAnExistingNode(t *testing.T) {
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{SkipSamples: true})
-	_, path := occupied(t)
+	_, path := stoppedNode(t)
 	before := treeOf(t, path)
 	running := openDir(t, path)
-	if _, err := restoreTo(path, archive, true); !errors.Is(err, ErrBusy) {
+	if _, err := restoreTo(path, archive, replaceExisting); !errors.Is(err, ErrBusy) {
 		t.Errorf("restore over a running node: got %v, want ErrBusy", err)
 	}
 	testutil.NoError(t, running.Close())
+	// Each of these files protects a directory by itself.
 	for _, name := range []string{IdentityFile, FounderFile, SamplesFile} {
 		alone := t.TempDir()
 		testutil.NoError(t, os.Link(filepath.Join(path, name), filepath.Join(alone, name)))
-		if _, err := restoreTo(alone, archive, false); !errors.Is(err, ErrOccupied) || len(listFiles(t, alone)) != 1 {
+		if _, err := restoreTo(alone, archive, keepExisting); !errors.Is(err, ErrOccupied) || len(listFiles(t, alone)) != 1 {
 			t.Errorf("restore into a directory with %s: got %v, want ErrOccupied and no new files", name, err)
 		}
 	}
-	if _, err := restoreTo(path, archive, false); !errors.Is(err, ErrOccupied) || !maps.Equal(before, treeOf(t, path)) {
+	if _, err := restoreTo(path, archive, keepExisting); !errors.Is(err, ErrOccupied) || !maps.Equal(before, treeOf(t, path)) {
 		t.Errorf("restore over a stopped node: got %v, want ErrOccupied and no change", err)
 	}
 
+	// Replace the node. The link to its identity key fails, so that file has to be copied.
 	undo := InjectFaults(path, func(_, step string) error { // some file systems have no hard links
 		if step == "link "+IdentityFile {
 			return errors.ErrUnsupported
 		}
 		return nil
 	})
-	r, err := restoreTo(path, archive, true)
+	r, err := restoreTo(path, archive, replaceExisting)
 	undo()
 	testutil.NoError(t, err)
 	delete(before, ConfigFile) // it is the same in the backup
@@ -102,14 +109,18 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		d := backupSource(t, 5)
 		path := d.Path()
+		// Make a backup without the founder key and the samples.
 		founder := testutil.Must(d.root.ReadFile(FounderFile))
 		testutil.NoError(t, errors.Join(d.root.Remove(FounderFile), d.saveHeard(nil)))
 		archive := backupOf(t, d, BackupOptions{SkipSamples: true})
 
+		// Afterward, the node issues a third token, has 5 revocation records, regains its founder key and changes
+		// HeardFile.
 		genesis, _, _, _ := d.Membership()
 		later := testutil.Must(newNomination(testutil.Must(d.Identity()), genesis, 3))
 		testutil.NoError(t, d.Save(gossip.Save{Nominations: []tokens.Sealed{later}, Tables: gossip.Tables{Rulings: newRevocations(d, 5)}, Changed: revocationSave(nil).Changed}))
 		testutil.NoError(t, errors.Join(d.root.WriteFile(FounderFile, founder, 0o600), d.root.WriteFile(HeardFile, nil, 0o600)))
+		// The third token is recorded only in state.db, so it cannot be revoked if that file is damaged.
 		wantRevoked := 3
 		if damaged {
 			wantRevoked = 2
@@ -120,7 +131,7 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 		}
 
 		before := treeOf(t, path)
-		if r := testutil.Must(restoreTo(path, archive, true)); len(r.RevokedTokens) != wantRevoked {
+		if r := testutil.Must(restoreTo(path, archive, replaceExisting)); len(r.RevokedTokens) != wantRevoked {
 			t.Errorf("revoked %q, want %d tokens", r.RevokedTokens, wantRevoked)
 		}
 		after := treeOf(t, path)
@@ -135,22 +146,25 @@ func TestRestoreKeepsNewerRecordsOfTheSameNode(t *testing.T) {
 	}
 }
 
-// The directory is copied before each step of a restore, which is what a crash there would leave.
+// A crash at any step of a restore leaves the old node, the new node or ErrRestoreInterrupted. Repeating the restore
+// then yields the new node and loses no previous file. A copy of the directory before each step stands for a crash
+// there.
 func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	testenv.Medium(t)
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
-	_, replaced := occupied(t)
+	_, replaced := stoppedNode(t)
 	for _, path := range []string{t.TempDir(), replaced} {
 		oldFiles := treeOf(t, path)
 		oldState := testutil.Must(stateAt(copyTree(t, path)))
 		var crashes []string
 		undo := InjectFaults(path, func(dir, step string) error {
+			// Of the steps in subdirectories, test only the one that names the identity key.
 			if dir == path || step == "name "+IdentityFile {
 				crashes = append(crashes, copyTree(t, path))
 			}
 			return nil
 		})
-		_, err := restoreTo(path, archive, true)
+		_, err := restoreTo(path, archive, replaceExisting)
 		undo()
 		testutil.NoError(t, err)
 		newState := testutil.Must(stateAt(path))
@@ -163,6 +177,7 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 			} else if got != oldState && got != newState {
 				t.Fatalf("a crash left neither the old nor the new node: %v\n%s", err, got)
 			}
+			// Replace is needed only if the crash left a complete node. An interrupted restore continues without it.
 			testutil.Must(restoreTo(crash, archive, err == nil && (path == replaced || got == newState)))
 			tree := treeOf(t, crash)
 			for name, entry := range oldFiles {
@@ -192,9 +207,10 @@ func copyTree(t testing.TB, from string) string {
 	return to
 }
 
+// The directory stays locked throughout a restore, both while the backup is staged and while its files are installed.
 func TestNothingStartsDuringARestore(t *testing.T) {
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
-	_, path := occupied(t)
+	_, path := stoppedNode(t)
 	var errs []error
 	defer InjectFaults(path, func(_, step string) error {
 		if step == "name "+IdentityFile { // once in the staging directory, and once in the target
@@ -203,15 +219,16 @@ func TestNothingStartsDuringARestore(t *testing.T) {
 		}
 		return nil
 	})()
-	testutil.Must(restoreTo(path, archive, true))
+	testutil.Must(restoreTo(path, archive, replaceExisting))
 	if len(errs) != 2 || !errors.Is(errs[0], ErrBusy) || !errors.Is(errs[1], ErrBusy) {
 		t.Errorf("got %v, want ErrBusy twice", errs)
 	}
 }
 
+// A restored node refuses a query sent 1 ms before the restore as a replay, and accepts one sent 1 ms after it.
 func TestRestoreRefusesEarlierQueries(t *testing.T) {
 	path := t.TempDir()
-	testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), false))
+	testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), keepExisting))
 	d := openDir(t, path)
 	guard := replay.New(testutil.Must(d.QueryMarks()), d.SaveQueryMarks)
 	if err := guard.Accept(now, pki.ID{1}, [16]byte{1}, now.UnixMilli()-1); !errors.Is(err, replay.ErrReplayed) {
@@ -220,6 +237,7 @@ func TestRestoreRefusesEarlierQueries(t *testing.T) {
 	testutil.NoError(t, guard.Accept(now, pki.ID{1}, [16]byte{2}, now.UnixMilli()+1))
 }
 
+// A restore over the same node keeps the admissions that it recorded after the backup.
 func TestRestoreKeepsLaterAdmissions(t *testing.T) {
 	d := foundedDir(t)
 	genesis, chain, _, err := d.Membership()
@@ -227,7 +245,7 @@ func TestRestoreKeepsLaterAdmissions(t *testing.T) {
 	archive := backupOf(t, d, BackupOptions{})
 	later := admissions.Log{Records: []admissions.Record{{Chain: chain, Seen: 7}}}
 	testutil.NoError(t, errors.Join(d.saveAdmissions(later), d.Close()))
-	testutil.Must(restoreTo(d.Path(), archive, true))
+	testutil.Must(restoreTo(d.Path(), archive, replaceExisting))
 	if got := testutil.Must(openDir(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {
 		t.Errorf("got %+v, want %+v", got, later)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// When root restores into a user's directory, everything that it creates belongs to that user, both in a first restore
+// and in one that replaces it.
 func TestRootRestoresForTheDirectoryOwner(t *testing.T) {
 	testenv.NeedRoot(t, "to change the owner of files")
 	const uid, gid = 4321, 4322
@@ -30,20 +32,23 @@ func TestRootRestoresForTheDirectoryOwner(t *testing.T) {
 	}
 }
 
+// A restore into a directory with unrelated files warns instead of making the directory private.
 func TestRestoreKeepsTheModeOfASharedDirectory(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, errors.Join(os.Chmod(path, 0o755), os.WriteFile(filepath.Join(path, "notes"), nil, 0o644)))
-	r := testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), false))
+	r := testutil.Must(restoreTo(path, backupOf(t, populatedDir(t), BackupOptions{}), keepExisting))
 	if mode := testutil.Must(os.Stat(path)).Mode().Perm(); mode != 0o755 || len(r.Warnings) != 1 {
 		t.Errorf("the directory has mode %04o with the warnings %q, want 0755 and one warning", mode, r.Warnings)
 	}
 }
 
+// Root follows a symbolic link only if the link belongs to root or to the owner of its final target.
 func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
 	testenv.NeedRoot(t, "to change the owner of files")
 	const user = 4321
 	d := backupSource(t, 1)
 	link, target := filepath.Join(d.Path(), ConfigFile), filepath.Join(t.TempDir(), "target")
+	// g2g.toml is a link to middle, which is a link to target.
 	middle := target + ".link"
 	testutil.NoError(t, errors.Join(
 		os.WriteFile(target, nil, 0o600), os.Symlink("target", middle), os.Remove(link), os.Symlink(middle, link)))
@@ -60,6 +65,7 @@ func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
 		}
 	}
 
+	// A user's links to root's founder key and to root's directory are refused too.
 	dir, key := t.TempDir(), filepath.Join(d.Path(), FounderFile)
 	keyLink, dirLink := filepath.Join(dir, FounderFile), filepath.Join(dir, "data")
 	testutil.NoError(t, errors.Join(os.Symlink(key, keyLink), os.Lchown(keyLink, user, 0),
@@ -67,7 +73,7 @@ func TestRootFollowsOnlyTrustedLinks(t *testing.T) {
 	if _, err := ReadFounderKey(dir); !errors.Is(err, errUntrustedLink) {
 		t.Errorf("linked founder key: got %v, want errUntrustedLink", err)
 	}
-	if _, err := restoreTo(dirLink, nil, true); !errors.Is(err, errUntrustedLink) {
+	if _, err := restoreTo(dirLink, nil, replaceExisting); !errors.Is(err, errUntrustedLink) {
 		t.Errorf("linked data directory: got %v, want errUntrustedLink", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A kind of record without a file would silently be lost in a restart.
+// Every kind of record has a file that backups include. A kind without a file would silently be lost in a restart.
 func TestEveryRecordKindIsStored(t *testing.T) {
-	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile} // a backup needs only their IDs
+	files := map[gossip.RecordKind]string{gossip.Nominations: StateFile, gossip.Broadcasts: HeardFile} // a backup needs only the IDs of broadcasts
 	for _, f := range tableFiles {
 		files[f.kind] = f.name
 	}
@@ -37,6 +37,7 @@ func TestTruncatedRevocationFile(t *testing.T) {
 	testutil.NoError(t, d.Save(revocationSave(want)))
 	file := filepath.Join(d.Path(), RulingsFile)
 	whole := testutil.Must(os.ReadFile(file))
+	// Remove the second copy, which would otherwise be read instead.
 	testutil.NoError(t, d.root.Remove(rulingsFile.secondCopy().name))
 	for n := range len(whole) + 1 {
 		testutil.NoError(t, os.WriteFile(file, whole[:n], 0o600))
@@ -44,8 +45,9 @@ func TestTruncatedRevocationFile(t *testing.T) {
 		if len(got) > 0 && !reflect.DeepEqual(got, want[:len(got)]) || n == len(whole) && len(got) != len(want) {
 			t.Fatalf("truncated to %d bytes: got %+v, want a prefix of the saved records", n, got)
 		}
-		atEnd := n >= len(rulingsFile.header) && (n-len(rulingsFile.header))%((len(whole)-len(rulingsFile.header))/len(want)) == 0
-		if atEnd != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
+		// All records have the same size, so a cut between two leaves the header and a multiple of that size.
+		betweenRecords := n >= len(rulingsFile.header) && (n-len(rulingsFile.header))%((len(whole)-len(rulingsFile.header))/len(want)) == 0
+		if betweenRecords != (err == nil) || err != nil && !strings.HasPrefix(err.Error(), "rulings.db is damaged after ") {
 			t.Fatalf("truncated to %d bytes: got error %v, want a damage error unless the cut is between records", n, err)
 		}
 	}

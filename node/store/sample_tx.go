@@ -44,8 +44,9 @@ func (s *Samples) read(f func(*sampleTx) error) error {
 // write runs a writable transaction. The caller holds s.mu and has opened the database.
 func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) error {
 	s.detachSnapshots()
-	before := s.scan
-	before.sum = before.sum.Clone()
+	// Adding or removing a sample also updates the scan in progress, which must be undone if nothing is committed.
+	scanBefore := s.scan
+	scanBefore.sum = scanBefore.sum.Clone()
 	committed := false
 	defer s.syncing.Store(nil)
 	err := s.inner.update(what, func(tx *bbolt.Tx) error {
@@ -64,11 +65,12 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 		return t.end()
 	})
 	if !committed {
-		s.scan = before
+		s.scan = scanBefore
 	}
 	return err
 }
 
+// begin reads the stored totals and the index into t.
 func (t *sampleTx) begin() (err error) {
 	if t.stat, t.load, err = readState(t.Tx); err != nil {
 		return err
@@ -83,6 +85,7 @@ func (t *sampleTx) begin() (err error) {
 	return err
 }
 
+// createBuckets creates the buckets that are missing, and the salt of the ranks if there is none yet.
 func (t *sampleTx) createBuckets() error {
 	for _, bucket := range []string{bucketReceived, bucketVersions, bucketLabels, bucketManifests, bucketQueue} {
 		if _, err := t.CreateBucketIfNotExists([]byte(bucket)); err != nil {
@@ -93,11 +96,12 @@ func (t *sampleTx) createBuckets() error {
 		return nil
 	}
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	t.salt = binary.BigEndian.Uint64(b[:]) | 1
+	_, _ = rand.Read(b[:])                     // never fails
+	t.salt = binary.BigEndian.Uint64(b[:]) | 1 // 0 would mean that there is no salt
 	return t.setNumber(keyRanks, t.salt)
 }
 
+// end trims the tombstones to their limit, and stores the totals and, if it is valid, the index.
 func (t *sampleTx) end() error {
 	if err := t.trimTombstones(); err != nil {
 		return err
@@ -132,6 +136,7 @@ func (t *sampleTx) rankedKey(key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, rank(t.salt, key)), key...)
 }
 
+// isReceived reports whether a sample is a copy from a peer, rather than one that was loaded here.
 func (t *sampleTx) isReceived(key []byte) bool {
 	received := t.bucket(bucketReceived)
 	if received == nil {
@@ -204,7 +209,7 @@ func (t *sampleTx) remove(key []byte) error {
 	if err := t.bucket(bucketSamples).Delete(key); err != nil {
 		return err
 	}
-	return t.setVersion(key, 1, 0)
+	return t.setVersion(key, 1, 0) // version 1 is the default, so this deletes the entry
 }
 
 // count applies the addition or removal of a sample to the summary, to the hash, and to the sum of

@@ -209,6 +209,7 @@ func (e *fileError) Error() string {
 
 func (e *fileError) Unwrap() error { return e.error }
 
+// checkSamples returns an error unless samples.db has the expected schema version and a bucket of samples.
 func checkSamples(tx *bbolt.Tx) error {
 	b, err := get(tx, bucketMeta, keySchema)
 	switch {
@@ -232,6 +233,7 @@ func (s *Samples) use(what string, read func(*Dir) error) error {
 	return s.locked(what, read)
 }
 
+// locked is like use for a caller that already holds s.mu.
 func (s *Samples) locked(what string, read func(*Dir) error) error {
 	d, err := s.database(false)
 	if err == nil && d != nil {
@@ -286,6 +288,8 @@ func (s *Samples) prepare(now time.Time) (err error) {
 	if err := s.settle(now); err != nil {
 		return err
 	}
+	// A missing or outdated index has the zero owner, so one comparison detects that case and a file from another
+	// node.
 	var owner pki.ID
 	if err := s.read(func(t *sampleTx) error { owner = t.index.Owner; return nil }); err != nil || owner == s.identity.ID() {
 		return err
@@ -304,6 +308,7 @@ func (s *Samples) Stat() (stat Stat, err error) {
 	return stat, err
 }
 
+// readState returns the statistics of the samples and the number of the last committed load.
 func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 	if load, err = number(tx, keyLoad); err != nil {
 		return Stat{}, 0, err
@@ -347,15 +352,16 @@ func (s *Samples) Draw(random *rand.Rand, n int) (drawn [][]float32, err error) 
 			}
 			positions := random.Perm(stat.Count)[:min(max(0, n), stat.Count)]
 			slices.Sort(positions)
-			drawn, err = at(tx, load, positions)
+			drawn, err = samplesAt(tx, load, positions)
 			return err
 		})
 	})
 	return drawn, err
 }
 
-// at returns the samples at the given sorted positions in key order.
-func at(tx *bbolt.Tx, load uint64, positions []int) (samples [][]float32, err error) {
+// samplesAt returns the samples at the given positions, which must be sorted. A position is an index into the committed
+// samples in key order.
+func samplesAt(tx *bbolt.Tx, load uint64, positions []int) (samples [][]float32, err error) {
 	c, position := tx.Bucket([]byte(bucketSamples)).Cursor(), 0
 	for k, v := c.First(); k != nil && len(samples) < len(positions); k, v = c.Next() {
 		if !committed(v, load) {
@@ -373,8 +379,10 @@ func at(tx *bbolt.Tx, load uint64, positions []int) (samples [][]float32, err er
 	return samples, nil
 }
 
-// committed reports whether a stored sample belongs to a committed load.
-func committed(v []byte, load uint64) bool { return len(v) >= 8 && binary.BigEndian.Uint64(v) <= load }
+// committed reports whether the stored sample v belongs to a committed load. lastLoad is the number of the latest one.
+func committed(v []byte, lastLoad uint64) bool {
+	return len(v) >= 8 && binary.BigEndian.Uint64(v) <= lastLoad
+}
 
 // sampleOf decodes a stored sample and verifies its hash.
 func sampleOf(k, v []byte) ([]float32, error) {

@@ -35,6 +35,7 @@ func sumOf(t *testing.T, all [][]float32) (sum signature.Sum) {
 	return sum
 }
 
+// Loads count new and duplicate samples, and the samples and their sum are the same after a restart.
 func TestSamplesSurviveRestart(t *testing.T) {
 	path := t.TempDir()
 	d := openDir(t, path)
@@ -47,6 +48,7 @@ func TestSamplesSurviveRestart(t *testing.T) {
 	}
 	testutil.NoError(t, scanSamples(s))
 	first := series(0, 2500, 3)
+	// The load contains its first 10 samples twice.
 	stat, l, err := loadSamples(s, append(series(0, 10, 3), first...))
 	testutil.NoError(t, err)
 	if l.Added != 2500 || l.Duplicate != 10 || stat.Count != 2500 || stat.Dimension != 3 || stat.Bytes != 2500*3*4 || !stat.Sum.SameSamples(sumOf(t, first)) {
@@ -78,20 +80,21 @@ func TestDraw(t *testing.T) {
 	}
 	_, _, err := loadSamples(s, series(0, 20, 2))
 	testutil.NoError(t, err)
-	times := map[float32]int{}
+	timesDrawn := map[float32]int{}
 	for range 2000 {
 		drawn, err := s.Draw(random, 5)
 		testutil.NoError(t, err)
-		once := map[float32]bool{}
+		distinct := map[float32]bool{}
 		for _, sample := range drawn {
-			once[sample[0]], times[sample[0]] = true, times[sample[0]]+1
+			distinct[sample[0]], timesDrawn[sample[0]] = true, timesDrawn[sample[0]]+1
 		}
-		if len(once) != 5 {
+		if len(distinct) != 5 {
 			t.Fatalf("Draw = %v, want 5 distinct samples", drawn)
 		}
 	}
+	// 2000 draws of 5 among 20 samples pick each one 500 times on average.
 	for i := range 20 {
-		if n := times[float32(i)]; n < 400 || n > 600 {
+		if n := timesDrawn[float32(i)]; n < 400 || n > 600 {
 			t.Errorf("sample %d was drawn %d times, want 400 to 600", i, n)
 		}
 	}
@@ -100,12 +103,14 @@ func TestDraw(t *testing.T) {
 	}
 }
 
+// A load that fails, is still in progress or is aborted leaves the visible samples unchanged.
 func TestLoadsAreAllOrNothing(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(0, 5, 4))
 	testutil.NoError(t, err)
 	before, err := s.Stat()
 	testutil.NoError(t, err)
+	// Each of these loads has 3000 valid samples, followed by an invalid one.
 	for want, all := range map[string][][]float32{
 		"sample has dimension 3, but the other samples have dimension 4": append(series(10, 3000, 4), series(1, 1, 3)...),
 		"sample has no values": append(series(10, 3000, 4), nil),
@@ -119,6 +124,7 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 	if _, err := s.Begin(sampleTime, LoadOptions{}); !errors.Is(err, ErrLoading) {
 		t.Errorf("concurrent load: got %v, want ErrLoading", err)
 	}
+	// flush writes the sample to the file, but it must not count before Commit.
 	testutil.NoError(t, l.Add(series(99, 1, 4)[0]))
 	testutil.NoError(t, l.flush())
 	drawn, err := s.Draw(rand.New(rand.NewPCG(1, 2)), 100)
@@ -127,6 +133,7 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 		t.Errorf("during the load: got %+v, %v and %d drawn samples, want the previous 5 samples", stat, err, len(drawn))
 	}
 	testutil.NoError(t, scanSamples(s))
+	// Abort can be called twice.
 	testutil.NoError(t, l.Abort())
 	testutil.NoError(t, l.Abort())
 	if _, err := l.Commit(); err == nil {
@@ -146,6 +153,7 @@ func TestReplace(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	_, _, err := loadSamples(s, series(0, 3000, 2))
 	testutil.NoError(t, err)
+	// The replacements are: 200 samples given twice, half of them already stored; another dimension; and nothing.
 	for _, all := range [][][]float32{append(series(2900, 200, 2), series(2900, 200, 2)...), series(0, 7, 3), nil} {
 		before, err := s.Stat()
 		testutil.NoError(t, err)
@@ -166,7 +174,7 @@ func TestReplace(t *testing.T) {
 			}
 			stat, err := l.Commit()
 			testutil.NoError(t, err)
-			want := sumOf(t, all[:min(len(all), 200)])
+			want := sumOf(t, all[:min(len(all), 200)]) // without the repetition in the first replacement
 			if !stat.Sum.SameSamples(want) || l.Removed != before.Count+l.Added-stat.Count {
 				t.Errorf("got %+v with %d added and %d removed, want only the new samples and consistent counts",
 					stat, l.Added, l.Removed)
@@ -176,19 +184,21 @@ func TestReplace(t *testing.T) {
 	}
 	_, _, err = loadSamples(s, series(0, 30, 2))
 	testutil.NoError(t, err)
-	if n, err := s.Clear(sampleTime, false); err != nil || n != 30 {
+	if n, err := s.Clear(sampleTime, ownSamples); err != nil || n != 30 {
 		t.Errorf("Clear = %d, %v; want 30", n, err)
 	}
-	if n, err := s.Clear(sampleTime, false); err != nil || n != 0 {
+	if n, err := s.Clear(sampleTime, ownSamples); err != nil || n != 0 {
 		t.Errorf("second Clear = %d, %v; want 0", n, err)
 	}
 }
 
+// A load that would exceed the limit by one sample fails and changes nothing. One that reaches the limit succeeds.
 func TestLoadIsBounded(t *testing.T) {
 	s := openDir(t, t.TempDir()).Samples()
 	s.limits.samples = 8
 	_, _, err := loadSamples(s, series(0, 3, 1))
 	testutil.NoError(t, err)
+	// The message names MaxSamples, not the lowered limit.
 	if _, _, err := loadSamples(s, series(0, 9, 1)); !errors.Is(err, ErrFull) || err.Error() != "load data: too many samples (maximum 100000)" {
 		t.Errorf("one sample too many: got %v, want ErrFull", err)
 	}
@@ -203,19 +213,21 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
 		d := openDir(t, path)
+		// Each step fails twice: for odd n in an empty store, and for even n in one with samples 0 to 4.
 		if n%2 == 0 {
 			_, _, err := loadSamples(d.Samples(), series(0, 5, 2))
 			testutil.NoError(t, err)
 		}
 		before, err := d.Samples().Stat()
 		testutil.NoError(t, err)
-		count, name := 0, ""
+		count, failedStep := 0, ""
+		// Step (n+1)/2 and all later ones fail, so the load cannot clean up either.
 		undo := InjectFaults(path, func(_, step string) error {
 			if count++; count >= (n+1)/2 {
-				if name == "" {
-					name = step
+				if failedStep == "" {
+					failedStep = step
 				}
-				return fmt.Errorf("no step after %s", name)
+				return fmt.Errorf("no step after %s", failedStep)
 			}
 			return nil
 		})
@@ -225,15 +237,17 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 		s := openDir(t, path).Samples()
 		got, errAfter := s.Stat()
 		testutil.NoError(t, errAfter)
-		whole := before.Count + 5
+		// The load has samples 3 to 9, of which 5 are new unless the store was empty.
+		fullCount := before.Count + 5
 		if before.Count == 0 {
-			whole = 7
+			fullCount = 7
 		}
-		if got.Count != before.Count && got.Count != whole || err == nil && after.Count != whole {
+		if got.Count != before.Count && got.Count != fullCount || err == nil && after.Count != fullCount {
 			t.Fatalf("failure at %s: %d samples before and %d after (load error %v), want all or nothing",
-				name, before.Count, got.Count, err)
+				failedStep, before.Count, got.Count, err)
 		}
 		testutil.NoError(t, scanSamples(s))
+		// No sample of a failed load may remain in the file.
 		stored := 0
 		testutil.NoError(t, s.use("count", func(d *Dir) error {
 			return d.view(func(tx *bbolt.Tx) error {
@@ -241,7 +255,7 @@ func TestLoadFailsAtEveryStep(t *testing.T) {
 			})
 		}))
 		if stored != got.Count {
-			t.Fatalf("failure at %s: the file has %d samples, but Stat counts %d", name, stored, got.Count)
+			t.Fatalf("failure at %s: the file has %d samples, but Stat counts %d", failedStep, stored, got.Count)
 		}
 		if err == nil && n%2 == 0 {
 			return
@@ -273,12 +287,14 @@ func TestScanDetectsDamage(t *testing.T) {
 		if want == "3 bytes" {
 			want = "49 stored samples" // a truncated sample is not counted
 		}
+		// The error must not blame state.db, although the text of ErrDamaged names that file.
 		if err == nil || !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), StateFile) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }
 
+// A samples.db that is empty or has a newer schema is refused at its first use.
 func TestSamplesFileIsDamaged(t *testing.T) {
 	path := t.TempDir()
 	testutil.NoError(t, os.WriteFile(filepath.Join(path, SamplesFile), nil, 0o600))

@@ -83,6 +83,7 @@ func (d *Dir) SaveAll(s gossip.Saved) error {
 	return errors.Join(d.saveBroadcasts(s.Tables), d.saveHeard(s.Heard))
 }
 
+// save writes the parts of s that belong in state.db.
 func save(tx *bbolt.Tx, s gossip.Save) error {
 	if s.Own != nil {
 		if err := saveOwn(tx, *s.Own); err != nil {
@@ -150,6 +151,7 @@ func (d *Dir) Load() (gossip.Saved, error) {
 	return s, nil
 }
 
+// load reads and validates the saved state in state.db.
 func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	genesis, _, err := membership(tx)
 	if err != nil {

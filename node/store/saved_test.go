@@ -10,7 +10,9 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A save that would decrease any counter fails as a whole. One that repeats the stored counters succeeds.
 func TestOwnCountersNeverDecrease(t *testing.T) {
+	// The stored counters are sequence 10, incarnation 1, epoch 20 and minimum epoch 5.
 	d := foundedDir(t)
 	before := describeState(d)
 	for want, own := range map[string]gossip.Own{
@@ -27,7 +29,9 @@ func TestOwnCountersNeverDecrease(t *testing.T) {
 	testutil.NoError(t, d.Save(gossip.Save{Own: &gossip.Own{Sequence: 10, Incarnation: 1, Epoch: 20, MinEpoch: 5}}))
 }
 
+// Dropping a nomination also drops its claims, and nothing else. An unknown token is ignored.
 func TestDropNomination(t *testing.T) {
+	// The directory has two nominations, of which one has claims, and two cached addresses.
 	d := populatedDir(t)
 	saved := testutil.Must(d.Load())
 	claimed := saved.Claims[0].Token
@@ -43,6 +47,7 @@ func TestDropNomination(t *testing.T) {
 	}
 }
 
+// SaveAll removes the nominations, claims, cached addresses and seed addresses that it is not given.
 func TestSaveAllLeavesNothingElse(t *testing.T) {
 	d := populatedDir(t)
 	saved := testutil.Must(d.Load())
@@ -53,6 +58,8 @@ func TestSaveAllLeavesNothingElse(t *testing.T) {
 	}
 }
 
+// A save replaces the whole address cache if ReserveChanged is set, and otherwise keeps the two entries of
+// populatedDir.
 func TestAddressCacheIsReplaced(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{Reserve: nil, Own: ownOf(d)}))
@@ -69,6 +76,7 @@ func TestAddressCacheIsReplaced(t *testing.T) {
 	}
 }
 
+// A save with invalid or too many cached addresses or claims fails and changes nothing.
 func TestSaveRefusals(t *testing.T) {
 	d := populatedDir(t)
 	before := describeState(d)
@@ -109,6 +117,7 @@ func TestNominationsAreBounded(t *testing.T) {
 	testutil.NoError(t, d.Save(gossip.Save{Nominations: many[:1], DropNominations: []pki.TokenID{many[1].TokenID()}}))
 }
 
+// A save replaces the two seed addresses of populatedDir only if ServicesChanged is set and the new ones are valid.
 func TestSeedAddressesAreReplaced(t *testing.T) {
 	d := populatedDir(t)
 	testutil.NoError(t, d.Save(gossip.Save{ReserveChanged: true}))

@@ -40,7 +40,7 @@ func (d *Dir) SaveSeeds(network pki.NetworkID, seeds []gossip.Seed) error {
 // network, because a node can work without seeds.
 func (d *Dir) Seeds(network pki.NetworkID) (seeds []gossip.Seed) {
 	b, _ := d.readUpTo(SeedsFile, maxSeedsFile) // use whatever can be read
-	ours := false
+	inNetwork := false
 	for line := range strings.Lines(string(b)) {
 		words := strings.Fields(line)
 		if len(words) < 2 || len(seeds) == gossip.MaxSeeds {
@@ -48,9 +48,9 @@ func (d *Dir) Seeds(network pki.NetworkID) (seeds []gossip.Seed) {
 		}
 		switch kind, value := words[0], words[1]; kind {
 		case seedNetwork:
-			ours = value == network.String()
+			inNetwork = value == network.String()
 		case seedService, seedRegister:
-			if ours && pki.CheckAddress(value) == nil {
+			if inNetwork && pki.CheckAddress(value) == nil {
 				seeds = append(seeds, gossip.Seed{Address: value, Register: kind == seedRegister})
 			}
 		}

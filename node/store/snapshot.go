@@ -53,6 +53,8 @@ func (s *Samples) detachSnapshots() {
 	s.dir.snapshots = nil
 }
 
+// detach copies the unread part of the snapshot to a temporary file, and reads from that file from then on. The caller
+// holds s.mu.
 func (s *snapshot) detach() (err error) {
 	d := s.samples.dir
 	s.name = temporaryName(SamplesFile)
@@ -60,6 +62,7 @@ func (s *snapshot) detach() (err error) {
 		s.temporary, err = d.create(s.name)
 	}
 	var size int64
+	// Copy in batches until one is short.
 	for n := int64(batchBytes); n == batchBytes && err == nil; size += n {
 		s.samples.steps.Add(1) // keeps the heartbeats going
 		n, err = io.Copy(s.temporary, io.LimitReader(s.unread, batchBytes))
@@ -93,6 +96,7 @@ func (s *snapshot) close() {
 	d.snapshots = slices.DeleteFunc(d.snapshots, func(other *snapshot) bool { return other == s })
 }
 
+// discard closes and removes the temporary file, if there is one.
 func (s *snapshot) discard() {
 	if s.temporary != nil {
 		_ = s.temporary.Close()
@@ -103,6 +107,7 @@ func (s *snapshot) discard() {
 
 // Verify checks the totals and every sample's hash, in short transactions.
 func (s *Samples) Verify(ctx context.Context) error {
+	// Each transaction resumes at the key next, which is nil after the last sample.
 	for next := []byte{}; next != nil; {
 		if err := context.Cause(ctx); err != nil {
 			return err

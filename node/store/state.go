@@ -59,7 +59,7 @@ var keys = map[string][]string{
 
 // createState creates a database with the given schema version and empty buckets. If another
 // process creates the file first, that file is kept.
-func (d *Dir) createState(file string, layout uint32, buckets []string) error {
+func (d *Dir) createState(file string, schemaVersion uint32, buckets []string) error {
 	temporary := temporaryName(file)
 	defer func() { _ = d.root.Remove(temporary) }() // already gone on success
 	if err := d.step("make %s", file); err != nil {
@@ -75,14 +75,14 @@ func (d *Dir) createState(file string, layout uint32, buckets []string) error {
 				return err
 			}
 		}
-		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, layout))
+		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, schemaVersion))
 	})
 	if err := errors.Join(err, db.Close()); err != nil {
 		return err
 	}
 	if err := d.moveIntoPlace(temporary, file, false); err != nil {
 		// The other process may also have swept away the temporary file.
-		if _, missing := d.root.Stat(file); missing != nil {
+		if _, statErr := d.root.Stat(file); statErr != nil {
 			return err
 		}
 	}
@@ -162,16 +162,16 @@ func (d *Dir) update(what string, write func(*bbolt.Tx) error) error {
 		if err := d.step("begin %s", what); err != nil {
 			return err
 		}
-		var committed int64
+		var committedSize int64
 		err := db.Update(func(tx *bbolt.Tx) error {
-			committed = tx.Size()
+			committedSize = tx.Size()
 			if err := write(tx); err != nil {
 				return err
 			}
 			return d.step("commit %s", what)
 		})
-		if err != nil && committed > 0 && isUnmapped(db) {
-			return d.recoverMapping(committed, err)
+		if err != nil && committedSize > 0 && isUnmapped(db) {
+			return d.recoverMapping(committedSize, err)
 		}
 		if err != nil {
 			return err
@@ -186,10 +186,10 @@ func isUnmapped(db *bbolt.DB) bool {
 	return errors.Is(db.View(func(*bbolt.Tx) error { return nil }), bbolterrors.ErrInvalidMapping)
 }
 
-// recoverMapping reopens the database after a write lost the memory map, and returns the error for
-// that write. The first committed bytes of the file hold all of its data. The caller holds d.mu.
-func (d *Dir) recoverMapping(committed int64, cause error) error {
-	if err := d.reopen(committed); err != nil {
+// recoverMapping reopens the database after a write lost the memory map, and returns the error for that write. The
+// first committedSize bytes of the file hold all of its data. The caller holds d.mu.
+func (d *Dir) recoverMapping(committedSize int64, cause error) error {
+	if err := d.reopen(committedSize); err != nil {
 		lost := fmt.Errorf("cannot reopen %s after failing to map it into memory: %w; %s, then restart the node",
 			d.database, err, memoryAdvice)
 		d.broken = lost
@@ -199,13 +199,14 @@ func (d *Dir) recoverMapping(committed int64, cause error) error {
 	return mappingError{cause}
 }
 
-func (d *Dir) reopen(committed int64) error {
+// reopen truncates the database file to committedSize bytes and opens it again.
+func (d *Dir) reopen(committedSize int64) error {
 	if err := d.step("reopen %s", d.database); err != nil {
 		return err
 	}
 	// bbolt extends the file ahead of its data and maps the whole file when it opens. Without the
 	// truncation, it could ask for the very size that was just refused.
-	if err := d.file.Truncate(committed); err != nil {
+	if err := d.file.Truncate(committedSize); err != nil {
 		return err
 	}
 	// The old handle owns nothing but the file. Reusing the file keeps the data directory locked.
@@ -265,7 +266,7 @@ func (d *Dir) access(use func(*bbolt.DB) error) error {
 		finished = true
 		return err
 	})
-	if !finished {
+	if !finished { // use panicked
 		d.broken = err
 	}
 	return err
@@ -289,6 +290,7 @@ func (d *Dir) checkSchema() error {
 	})
 }
 
+// checkNames returns ErrDamaged if state.db has an unknown bucket or key, or lacks a bucket.
 func checkNames(tx *bbolt.Tx) error {
 	err := tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		known, ok := keys[string(name)]

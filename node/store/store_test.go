@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Create makes a private directory with its parents, and can be repeated. Open then adds only state.db.
 func TestCreate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "b")
 	if _, err := Open(path); !errors.Is(err, fs.ErrNotExist) {
@@ -99,6 +100,7 @@ func TestNewDirectoryIsEmpty(t *testing.T) {
 	}
 }
 
+// The state that Init and Save wrote is the same after a restart, and its files are private.
 func TestInitAndReopen(t *testing.T) {
 	d := populatedDir(t)
 	before := describeState(d)
@@ -146,6 +148,8 @@ func TestInitKeepsConfig(t *testing.T) {
 	}
 }
 
+// SaveMembership stores a membership and replaces its chain. It refuses another network, a chain from another network
+// and zero values.
 func TestSaveMembership(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	identity := testutil.Must(d.EnsureIdentity(rand.Reader))
@@ -162,19 +166,20 @@ func TestSaveMembership(t *testing.T) {
 		t.Error("the chain was not replaced")
 	}
 	before := describeState(d)
-	away := testutil.Must(newFounding(identity, testutil.RandomIdentity()))
-	err = d.SaveMembership(away.Genesis, away.Chain)
+	otherNetwork := testutil.Must(newFounding(identity, testutil.RandomIdentity()))
+	err = d.SaveMembership(otherNetwork.Genesis, otherNetwork.Chain)
 	if !errors.Is(err, ErrHasNetwork) {
 		t.Errorf("SaveMembership for another network: got %v, want ErrHasNetwork", err)
 	}
 	expectError(t, err, "save membership: the data directory already belongs to a network: "+f.Genesis.Network().String())
-	expectError(t, d.SaveMembership(f.Genesis, away.Chain), "save membership: verify chain: link 1: belongs to network "+away.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
+	expectError(t, d.SaveMembership(f.Genesis, otherNetwork.Chain), "save membership: verify chain: link 1: belongs to network "+otherNetwork.Genesis.Network().String()+", expected "+f.Genesis.Network().String())
 	expectError(t, d.SaveMembership(pki.Genesis{}, pki.Chain{}), "save membership: a genesis record and an admission chain are required")
 	if describeState(d) != before {
 		t.Error("a refused SaveMembership changed the state")
 	}
 }
 
+// Reads and writes fail with fs.ErrClosed after Close, and a second Close succeeds.
 func TestClosedDirectory(t *testing.T) {
 	d := foundedDir(t)
 	testutil.NoError(t, d.Close())
@@ -187,14 +192,15 @@ func TestClosedDirectory(t *testing.T) {
 	testutil.NoError(t, d.Close())
 }
 
+// Init creates no network if its callback fails, admits the wrong key or returns nothing.
 func TestInitFailsOnBadFoundingCallback(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	refuse := func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, errFault }
 	if err := d.Init(rand.Reader, nil, refuse); !errors.Is(err, errFault) {
 		t.Errorf("Init: got %v, want the callback's error", err)
 	}
-	expectError(t, d.Init(rand.Reader, nil, func(i, f *pki.Identity) (Founding, error) {
-		out, err := newFounding(f, i)
+	expectError(t, d.Init(rand.Reader, nil, func(identity, founder *pki.Identity) (Founding, error) {
+		out, err := newFounding(founder, identity) // swapped, so the chain admits the founder key
 		return out, err
 	}), "create network: identity.key belongs to node "+testutil.Must(d.Identity()).ID().String()+", but the admission chain in state.db belongs to node "+testutil.Must(d.Founder()).ID().String()+"")
 	expectError(t, d.Init(rand.Reader, nil, func(*pki.Identity, *pki.Identity) (Founding, error) { return Founding{}, nil }), "create network: a genesis record and an admission chain are required")
@@ -203,6 +209,7 @@ func TestInitFailsOnBadFoundingCallback(t *testing.T) {
 	}
 }
 
+// Create and Open both refuse a path that is a regular file.
 func TestCreateRefuses(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	testutil.NoError(t, os.WriteFile(path, nil, 0o600))

@@ -111,20 +111,20 @@ func (s *Samples) settleDecided(now time.Time) error {
 // settle finishes the changes that were decided, and rolls back a load that was not. No load may be
 // in progress.
 func (s *Samples) settle(now time.Time) error {
-	var sweep, loading, commit bool
+	var sweepPending, loadBegun, loadDecided bool
 	err := s.read(func(t *sampleTx) error {
 		meta := t.bucket(bucketMeta)
-		sweep, loading = t.index.Sweep, meta.Get([]byte(keyLoading)) != nil
-		commit = t.indexed && loading && meta.Get([]byte(keyCommit)) != nil
+		sweepPending, loadBegun = t.index.Sweep, meta.Get([]byte(keyLoading)) != nil
+		loadDecided = t.indexed && loadBegun && meta.Get([]byte(keyCommit)) != nil
 		return nil
 	})
-	if err == nil && sweep {
+	if err == nil && sweepPending {
 		err = s.sweep(now)
 	}
 	switch {
-	case err != nil || !loading:
+	case err != nil || !loadBegun:
 		return err
-	case !commit:
+	case !loadDecided:
 		return s.rollBack(now)
 	}
 	for done := false; !done && err == nil; {
@@ -169,11 +169,13 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	// The record holds the hash of the load's samples (8 bytes), followed by their summary.
 	staged, err := signature.ParseSum(b[min(8, len(b)):])
 	if err != nil {
 		return false, damaged(bucketMeta, keyCommit, "%w", err)
 	}
 	excess := t.stat.Count + int(staged.Count()) - t.s.limits.samples //nolint:gosec // at most MaxSamples
+	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
 		excess = t.stat.Count
 	}
@@ -208,6 +210,7 @@ func (t *sampleTx) evict(n int) error {
 	return nil
 }
 
+// endLoad deletes the records of a load that has begun or was decided.
 func (t *sampleTx) endLoad() error {
 	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyLoading))
 }

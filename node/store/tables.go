@@ -103,8 +103,8 @@ func appendParsed[R, T any](table *[]T, parse func(R) (T, error), record R) erro
 	return err
 }
 
-// secondCopy describes the copy that each of tableFiles has. A node that lost these records would
-// accept members that it has evicted, and no peer might be left to tell it. The copy is not backed up.
+// secondCopy describes the copy that each of tableFiles has. A node that lost these records would accept members that
+// it has evicted, and no peer might be left to send the records again. The copy is not backed up.
 func (f tableFile) secondCopy() recordFormat {
 	format := f.recordFormat
 	format.name = strings.TrimSuffix(f.name, ".db") + "-copy.db"
@@ -138,16 +138,17 @@ func (d *Dir) readTable(f tableFile, file recordFormat, genesis pki.Genesis, t *
 // is the second copy if the first is missing, cut short or damaged. If neither is intact, it reads
 // the records before the damage and returns an error.
 func (d *Dir) loadTable(f tableFile, genesis pki.Genesis, t *gossip.Tables) (source string, err error) {
-	copied := *t
+	fromSecond := *t
 	err = d.readTable(f, f.recordFormat, genesis, t)
 	first, second := d.tableBytes(f)
-	if cut := len(first) < len(second) && bytes.HasPrefix(second, first); !cut && (err == nil || len(second) == 0) {
+	// A file that was cut between two records reads without an error, so only the comparison reveals the loss.
+	if truncated := len(first) < len(second) && bytes.HasPrefix(second, first); !truncated && (err == nil || len(second) == 0) {
 		return f.name, err
 	}
-	if failed := d.readTable(f, f.secondCopy(), genesis, &copied); failed != nil {
-		return f.name, cmp.Or(err, failed)
+	if secondErr := d.readTable(f, f.secondCopy(), genesis, &fromSecond); secondErr != nil {
+		return f.name, cmp.Or(err, secondErr)
 	}
-	*t = copied
+	*t = fromSecond
 	return f.secondCopy().name, nil
 }
 

@@ -25,6 +25,7 @@ func saveClaim(tx *bbolt.Tx, c tokens.ClaimRecord) error {
 	return put(tx, bucketClaims, string(c.Token[:])+string(c.Joiner[:]), append(b, c.Chain...))
 }
 
+// dropNomination deletes a token's nomination and all claims of that token.
 func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 	if err := tx.Bucket([]byte(bucketNominations)).Delete(id[:]); err != nil {
 		return err
@@ -38,6 +39,7 @@ func dropNomination(tx *bbolt.Tx, id pki.TokenID) error {
 	return deleteKeys(claims, drop...)
 }
 
+// parseNomination decodes and verifies the nomination stored under key.
 func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, error) {
 	if genesis.IsZero() {
 		return tokens.Sealed{}, damaged(bucketNominations, key, "found a nomination, but no network is stored")
@@ -56,6 +58,8 @@ func parseNomination(key string, b []byte, genesis pki.Genesis) (tokens.Sealed, 
 	return tokens.Sealed{Nomination: n, Sealed: e}, nil
 }
 
+// parseClaim decodes a claim. Its key holds the token ID and the joiner's ID, and b holds a timestamp (8 bytes) and a
+// chain.
 func parseClaim(key string, b []byte) (tokens.ClaimRecord, error) {
 	if len(b) <= 8 || len(b) > 8+maxChain {
 		return tokens.ClaimRecord{}, damaged(bucketClaims, key, "value is %d bytes long, expected %d to %d",

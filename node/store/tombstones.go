@@ -45,6 +45,8 @@ func (t *sampleTx) version(key []byte) uint16 {
 	return version
 }
 
+// setVersion stores the version of a sample and the day of its deletion, and updates the count of tombstones. Version
+// 1 is the default, so setting it deletes the entry.
 func (t *sampleTx) setVersion(key []byte, version uint16, day uint32) error {
 	versions := t.bucket(bucketVersions)
 	if before, _ := parseVersion(versions.Get(key)); isTombstone(before) {
@@ -75,6 +77,7 @@ func (t *sampleTx) addTombstone(key []byte, version uint16, day uint32, priority
 	return t.enqueue(key, version, priority)
 }
 
+// enqueue appends a tombstone to the part of the queue for its priority.
 func (t *sampleTx) enqueue(key []byte, version uint16, priority byte) error {
 	queue := t.bucket(bucketQueue)
 	queue.FillPercent = 1 // entries are only appended
@@ -91,7 +94,7 @@ func (t *sampleTx) trimTombstones() error {
 	if !t.indexed {
 		return nil
 	}
-	var entries [][2][]byte
+	var entries [][2][]byte // key and value, collected first because deleting would disturb the cursor
 	c := t.bucket(bucketQueue).Cursor()
 	for k, v := c.First(); k != nil && t.index.Queued > int64(t.s.limits.tombstones); k, v = c.Next() {
 		if len(v) <= 2 {
@@ -105,6 +108,7 @@ func (t *sampleTx) trimTombstones() error {
 			return err
 		}
 		key, queued := e[1][2:], binary.BigEndian.Uint16(e[1])
+		// The queue entry is obsolete if the sample has had another version since.
 		if stored, _ := parseVersion(t.bucket(bucketVersions).Get(key)); stored != queued {
 			continue
 		}
@@ -116,6 +120,7 @@ func (t *sampleTx) trimTombstones() error {
 	return nil
 }
 
+// versionIfHeld returns the version of a stored sample, or the default version 1 if the sample is not stored.
 func (t *sampleTx) versionIfHeld(key []byte) uint16 {
 	if t.holds(key) {
 		return t.version(key)
@@ -157,6 +162,7 @@ func (t *sampleTx) acceptTombstone(now time.Time, from pki.ID, e entry) (changed
 	day := min(e.day, t.day)
 	l, labeled := t.label(e.key)
 	switch {
+	// A tombstone that would only be relayed must not displace others from a full queue.
 	case !t.holds(e.key) && t.index.Queued >= int64(t.s.limits.tombstones):
 		return false, nil
 	case !t.holds(e.key):
