@@ -81,7 +81,7 @@ func checkHost(host string) string {
 		}
 		return ""
 	}
-	if len(host) > 253 {
+	if len(host) > 253 { // the maximum length of a DNS name
 		return bad
 	}
 	labels := strings.Split(host, ".")

@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// Each address is checked as a listen address and as an address to dial. The table has the expected reason for
+// rejecting it in each role, or "" if it is valid.
 func TestCheckAddress(t *testing.T) {
 	const (
 		noHostPort = "not in host:port format"
@@ -13,7 +15,7 @@ func TestCheckAddress(t *testing.T) {
 		undialable = "cannot dial a wildcard or multicast address"
 	)
 	label := strings.Repeat("a", 63)
-	longest := label + "." + label + "." + label + "." + label[:61]
+	longest := label + "." + label + "." + label + "." + label[:61] // 253 bytes, the maximum for a DNS name
 	for _, c := range []struct{ text, listen, dial string }{
 		{":7401", "", "missing host"},
 		{":0", "", "cannot dial port 0"},

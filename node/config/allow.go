@@ -65,6 +65,7 @@ func (a AllowList) Validate() error {
 			if err := pki.CheckName(strings.TrimPrefix(entry, allow.RolePrefix)); err != nil {
 				return fmt.Errorf("allow entry %s: role %w", quoted(entry), err)
 			}
+		// The ID was parsed, so the error must be in the time that follows it.
 		case !m.ID.IsZero():
 			return fmt.Errorf("allow entry for %s: what follows @ is not a time such as 2026-01-02T15:04:05Z", m.ID.Short())
 		default:

@@ -6,11 +6,14 @@ import (
 	"testing"
 )
 
+// A syntax error at a non-ASCII character names that character's code point and no other. For invalid UTF-8, it names
+// the byte.
 func TestSyntaxErrorsNameTheCharacter(t *testing.T) {
 	names := map[string]string{"\xa0": "0xA0"}
 	for _, r := range "\u0085\u00a0\u00c2é\u0430\u200b\u201c\u3000\ufeff\ufffd😀" {
 		names[string(r)] = fmt.Sprintf("%U", r)
 	}
+	// @ marks the place of the character.
 	for _, line := range []string{
 		`@name = "a"`, `name@= "a"`, `na@me = "a"`, `name =@"a"`, `name = "a"@`, `name = "\@"`, `name = """\@"""`, `[log]@`, `[@log]`, `[log@]`,
 		`[[on]@]`, `tags = [@"a=b"]`, `tags = ["a=b"@]`, `view.size = 1@`, `view.size = -@1`, `log = {@level = "info"}`, `log = {level = "info"@}`,

@@ -11,8 +11,9 @@ func TestDefaultIsValid(t *testing.T) {
 	}
 }
 
+// cleanName turns any host name into a valid node name.
 func TestCleanName(t *testing.T) {
-	long := strings.Repeat("a", 62)
+	long := strings.Repeat("a", 62) // one byte short of MaxNameLength
 	for _, c := range []struct{ host, want string }{
 		{"alpha", "alpha"},
 		{"Alpha.Example.ORG", "alpha.example.org"},
@@ -36,11 +37,12 @@ func TestCleanName(t *testing.T) {
 	}
 }
 
+// Every setting is fully described and has unique names. The listed settings keep their variable, flag and default.
 func TestKeys(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range Keys() {
 		for _, id := range []string{k.Path, k.Env, "--" + k.Flag} {
-			if seen[id] && id != "--" {
+			if seen[id] && id != "--" { // "--" results from a setting without a flag
 				t.Errorf("%s: %s is used twice", k.Path, id)
 			}
 			seen[id] = true
@@ -48,6 +50,7 @@ func TestKeys(t *testing.T) {
 		if k.Rule == "" || k.Doc == "" || k.Type == "" || k.field == nil || k.check == nil {
 			t.Errorf("%s: the key lacks a rule, doc, type, field or check", k.Path)
 		}
+		// Exactly the durations have a unit, the lists a maximum length, and the rules and handlers tables.
 		if (k.Type == Duration) != (k.Unit != "") || k.isList() != (k.most > 0) || k.isTables() != (k.Type == Passages || k.Type == Handlers) {
 			t.Errorf("%s: unit %q, most %d do not fit type %q", k.Path, k.Unit, k.most, k.Type)
 		}

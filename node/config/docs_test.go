@@ -14,6 +14,7 @@ var update = flag.Bool("update", false, "rewrite docs/reference/config.md from t
 
 const docsPath = "../../docs/reference/config.md"
 
+// docs/reference/config.md matches the page generated from the table of settings. With -update, the test rewrites it.
 func TestDocs(t *testing.T) {
 	want := document()
 	if *update {
@@ -154,6 +155,7 @@ func ownRule(k Key) string {
 	return rule
 }
 
+// shown returns the default of k for the table, formatted as code unless it is described in words.
 func shown(k Key) string {
 	if k.Path == "name" || k.Default == "" {
 		return k.shownDefault()
@@ -168,6 +170,7 @@ func shownFlag(k Key) string {
 	return "`--" + k.Flag + "`"
 }
 
+// The help topics mention every setting, flag and variable, and their lines fit in 120 columns.
 func TestHelp(t *testing.T) {
 	config, environment := Help(), HelpEnvironment()
 	for _, k := range preferredKeys() {
@@ -187,7 +190,7 @@ func TestHelp(t *testing.T) {
 		}
 	}
 	for line := range strings.Lines(config + environment) {
-		if len(line) > 121 {
+		if len(line) > 121 { // includes the newline
 			t.Errorf("line of %d bytes: %s", len(line), line)
 		}
 	}

@@ -89,8 +89,8 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 	if err != nil {
 		// If the file has errors already, report them with the line numbers that it has on disk.
 		layer, errs = parse(data, file)
-		if _, before := applyLayers(errs, layer); before != nil {
-			err = before
+		if _, originalErr := applyLayers(errs, layer); originalErr != nil {
+			err = originalErr
 		}
 		return nil, Loaded{}, err
 	}
@@ -129,17 +129,17 @@ func (e Edit) assignment(key string) string {
 func (s statement) replace(data []byte, assignment string) []byte {
 	start, end := lineStart(data, s.start), nextLine(data, s.end)
 	indent := string(data[start:s.start])
-	old := string(data[s.start:s.end])
-	rest := string(data[s.end:end])
+	oldText := string(data[s.start:s.end])
+	restOfLine := string(data[s.end:end])
 	var lines string
-	if strings.Contains(old, "\n") && strings.Contains(old, "#") { // a list with comments between its items
-		lines = indent + "#" + strings.ReplaceAll(old, "\n", "\n#") + "\n"
+	if strings.Contains(oldText, "\n") && strings.Contains(oldText, "#") { // keep a list with comments between its items, commented out
+		lines = indent + "#" + strings.ReplaceAll(oldText, "\n", "\n#") + "\n"
 	}
 	switch {
 	case assignment != "":
-		lines += indent + assignment + rest
-	case strings.TrimSpace(rest) != "": // a trailing comment
-		lines += indent + strings.TrimLeft(rest, " \t")
+		lines += indent + assignment + restOfLine
+	case strings.TrimSpace(restOfLine) != "": // a trailing comment
+		lines += indent + strings.TrimLeft(restOfLine, " \t")
 	}
 	return slices.Concat(data[:start], []byte(lines), data[end:])
 }
@@ -147,9 +147,9 @@ func (s statement) replace(data []byte, assignment string) []byte {
 // commentedSetting matches a line such as #log.level = "info", and captures the key.
 var commentedSetting = regexp.MustCompile(`(?m)^#[ \t]*([\w.]+)[ \t]*=.*\n`)
 
-// insert adds a statement after its commented-out default if the file has one, and otherwise after
-// the other settings of its table. If the default shows a setting's original name, the file may
-// come from a release that knows no other, so insert uses that name.
+// insert adds a statement after its commented-out default if the file has one, and otherwise after the other settings
+// of its table. If the default shows a setting's original name, the file may come from a release that knows only that
+// name, so insert uses it.
 func (e Edit) insert(data []byte, o outline) []byte {
 	table, key := splitPath(e.key.Path)
 	header, inTable := o.header(table)
@@ -171,20 +171,22 @@ func (e Edit) insert(data []byte, o outline) []byte {
 			at, inside = nextLine(data, s.end), append(inside, s)
 		}
 	}
+	// Prefer the line after the setting's own commented-out default, and otherwise go below those of other settings.
+	// Comments within a value of several lines, and those that name no setting, do not count.
 	for _, m := range commentedSetting.FindAllSubmatchIndex(data[from:to], -1) {
-		name, after := string(data[from+m[2]:from+m[3]]), from+m[1]
+		name, commentEnd := string(data[from+m[2]:from+m[3]]), from+m[1]
 		id := idOf(prefix + name)
-		if _, within := inside.find(func(s statement) bool { return s.start < after && after < s.end }); within || id == "" {
+		if _, insideValue := inside.find(func(s statement) bool { return s.start < commentEnd && commentEnd < s.end }); insideValue || id == "" {
 			continue
 		}
 		if id == e.key.id() {
-			at = after
+			at = commentEnd
 			if prefix+name == id {
 				key = name
 			}
 			break
 		}
-		at = max(at, after)
+		at = max(at, commentEnd)
 	}
 	return slices.Concat(data[:at], []byte(e.assignment(key)+"\n"), data[at:])
 }

@@ -104,22 +104,22 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 			file, lineAt(data, s.start), e.key.Path)
 	}
 	before, after := e.tables(layer.Apply(Config{}))
-	n := len(before)
-	next := len(o) // the header of the following table
+	tableIndex := len(before)
+	nextHeader := len(o) // the index in o of the following table's header
 	// Edit from the end, so that the offsets of the earlier statements stay valid.
 	for i, s := range slices.Backward(o) {
 		if !s.header {
 			continue
 		}
 		if s.table == e.key.Path {
-			n--
-			if after[n] == nil {
-				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[next-1].end))
-			} else if !slices.Equal(before[n], after[n]) {
-				data = rewriteTable(data, o[i+1:next], before[n], after[n])
+			tableIndex--
+			if after[tableIndex] == nil {
+				data = deleteLines(data, lineStart(data, s.start), nextLine(data, o[nextHeader-1].end))
+			} else if !slices.Equal(before[tableIndex], after[tableIndex]) {
+				data = rewriteTable(data, o[i+1:nextHeader], before[tableIndex], after[tableIndex])
 			}
 		}
-		next = i
+		nextHeader = i
 	}
 	for _, keys := range after[len(before):] {
 		data = append(slices.Clip(data), "\n"+e.key.table(keys)...)
@@ -131,6 +131,7 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 // one with the same address. It returns the added rules that replace none separately.
 func successors(rules []Passage, remove func(Passage) bool, add []Passage) (replaced map[int]Passage, appended []Passage) {
 	replaced, appended = map[int]Passage{}, slices.Clone(add)
+	// The first pass pairs rules with the same address, and the second pairs the rest.
 	for _, anyAddress := range []bool{false, true} {
 		for i, old := range rules {
 			j := slices.IndexFunc(appended, func(p Passage) bool { return p.Name() == old.Name() && (anyAddress || p.Address == old.Address) })
@@ -143,9 +144,9 @@ func successors(rules []Passage, remove func(Passage) bool, add []Passage) (repl
 	return replaced, appended
 }
 
-// rewriteTable changes the statements of a table from one set of keys to another. It leaves the lines
-// of unchanged keys as they are, and adds new keys at the end. A new allow list takes the place of from.
-func rewriteTable(data []byte, statements outline, from, to []tableKey) []byte {
+// rewriteTable changes the statements of a table from the keys in before to those in after. It leaves the lines of
+// unchanged keys as they are, and adds new keys at the end. A new "allow" key takes the place of a "from" key.
+func rewriteTable(data []byte, statements outline, before, after []tableKey) []byte {
 	assignment := func(keys []tableKey, name string) string {
 		if i := slices.IndexFunc(keys, func(k tableKey) bool { return k.name == name }); i >= 0 {
 			return name + " = " + keys[i].text
@@ -153,22 +154,24 @@ func rewriteTable(data []byte, statements outline, from, to []tableKey) []byte {
 		return ""
 	}
 	newKey := func(s statement) string {
-		if s.key == fromKey && assignment(to, allowKey) != "" {
+		if s.key == fromKey && assignment(after, allowKey) != "" {
 			return allowKey
 		}
 		return s.key
 	}
 	last := statements[len(statements)-1]
 	indent := string(data[lineStart(data, last.start):last.start])
-	for _, k := range slices.Backward(to) {
+	// Each new key goes directly below the last statement, so adding them in reverse keeps their order.
+	for _, k := range slices.Backward(after) {
 		if _, present := statements.find(func(s statement) bool { return newKey(s) == k.name }); !present {
 			end := nextLine(data, last.end)
-			data = slices.Concat(data[:end], []byte(indent+assignment(to, k.name)+"\n"), data[end:])
+			data = slices.Concat(data[:end], []byte(indent+assignment(after, k.name)+"\n"), data[end:])
 		}
 	}
+	// Edit from the end, so that the offsets of the earlier statements stay valid.
 	for _, s := range slices.Backward(statements) {
-		switch old, wanted := string(data[s.start:s.end]), assignment(to, newKey(s)); {
-		case wanted == assignment(from, s.key):
+		switch old, wanted := string(data[s.start:s.end]), assignment(after, newKey(s)); {
+		case wanted == assignment(before, s.key): // unchanged
 		case wanted != "" && newKey(s) == allowKey && strings.Contains(old, "\n"):
 			data = slices.Concat(data[:s.start], []byte(rewriteAllow(old, wanted)), data[s.end:])
 		default:
@@ -186,7 +189,7 @@ func rewriteAllow(old, wanted string) string {
 		return strings.FieldsFunc(code[strings.Index(code, "[")+1:], func(r rune) bool { return strings.ContainsRune(" \t,]\"'", r) })
 	}
 	indentOf := func(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }
-	missing := entries(wanted)
+	unplaced := entries(wanted)
 	lines := strings.Split(old, "\n")
 	indent := "  "
 	var b strings.Builder
@@ -195,26 +198,26 @@ func rewriteAllow(old, wanted string) string {
 		var kept []string
 		for _, entry := range entries(code) {
 			id, _, _ := strings.Cut(entry, "@")
-			if i := slices.IndexFunc(missing, func(e string) bool { return e == id || strings.HasPrefix(e, id+"@") }); i >= 0 {
-				kept = append(kept, tomlString(missing[i])+",")
-				missing = slices.Delete(missing, i, i+1)
+			if i := slices.IndexFunc(unplaced, func(e string) bool { return e == id || strings.HasPrefix(e, id+"@") }); i >= 0 {
+				kept = append(kept, tomlString(unplaced[i])+",")
+				unplaced = slices.Delete(unplaced, i, i+1)
 			}
 		}
-		start := indentOf(line)
+		linePrefix := indentOf(line)
 		comment := line[len(strings.TrimRight(code, " \t")):]
 		switch {
-		case n == 0:
-			start = allowKey + " = ["
-		case len(kept) > 0:
-			indent = start
-		case len(entries(code)) > 0 || n == len(lines)-1:
+		case n == 0: // the line with the key
+			linePrefix = allowKey + " = ["
+		case len(kept) > 0: // new entries get the same indentation
+			indent = linePrefix
+		case len(entries(code)) > 0 || n == len(lines)-1: // all entries are gone, or the closing bracket is written below
 			continue
-		default:
-			start = ""
+		default: // an empty line or a comment, which includes its indentation
+			linePrefix = ""
 		}
-		b.WriteString(start + strings.Join(kept, " ") + comment + "\n")
+		b.WriteString(linePrefix + strings.Join(kept, " ") + comment + "\n")
 	}
-	for _, entry := range missing {
+	for _, entry := range unplaced {
 		b.WriteString(indent + tomlString(entry) + ",\n")
 	}
 	return b.String() + indentOf(lines[len(lines)-1]) + "]"

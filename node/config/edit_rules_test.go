@@ -9,9 +9,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// When an allow list of several lines is edited, the entries that stay keep their lines and comments.
 func TestAllowListKeepsItsComments(t *testing.T) {
+	// In the cases, A, B and C stand for node IDs, and @ for a time after an ID.
 	expand := strings.NewReplacer("A", pki.ID{1}.String(), "B", pki.ID{2}.String(), "C", pki.ID{3}.String(), "@", "@2026-01-02T15:04:05Z").Replace
 	const table = "[[on]]\nevent = ['dead']\nrun = ['/a']\n"
+	// list is the statement before the edit, entries is the new allow list, and want is the statement afterward.
 	for _, c := range []struct{ list, entries, want string }{
 		{"allow = [ # who\n\t# staff\n\t'A', # ann\n\n\t'B' # bob [x]\n] # end\n", "B C",
 			"allow = [ # who\n\t# staff\n\n\t\"B\", # bob [x]\n\t\"C\",\n] # end\n"},
@@ -31,6 +34,8 @@ func TestAllowListKeepsItsComments(t *testing.T) {
 	}
 }
 
+// SetTables restores handlers and forwards from their entries, even if their values contain the separators of the text
+// form. It refuses all other settings but routes.
 func TestSetTablesReadsEntries(t *testing.T) {
 	short := Handler{Event: []string{"user:a.B"}, Run: []string{"/a,b{"}, Timeout: handlerTimeout}
 	long := Handler{Event: []string{"dead", "left"}, Run: []string{"/a", `\"},{"event":`, "},dead=/x"}, Timeout: time.Minute, Allow: Allow()}

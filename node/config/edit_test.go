@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// edit applies "KEY VALUE...", or unsets "KEY".
+// edit applies a change to the contents of a file. The change "KEY VALUE..." sets a key, and "KEY" alone unsets it.
 func edit(file, change string) (string, Loaded, error) {
 	words := strings.Split(change, " ")
 	e, err := Unset(words[0])
@@ -22,6 +22,8 @@ func edit(file, change string) (string, Loaded, error) {
 	return string(data), loaded, err
 }
 
+// An edit sets or removes one setting, and keeps the file's comments, indentation and line endings. A change without a
+// value unsets the key.
 func TestEdit(t *testing.T) {
 	for _, c := range []struct{ file, change, want string }{
 		{"", "log.level debug", "log.level = \"debug\"\n"},
@@ -42,6 +44,8 @@ func TestEdit(t *testing.T) {
 	}
 }
 
+// An edit fails with an explanation if the key or value is invalid, or if the file cannot be edited or would be
+// invalid.
 func TestEditErrors(t *testing.T) {
 	for _, c := range []struct{ file, change, want string }{
 		{"", "level debug", `unknown key "level", did you mean "log.level"?`},
@@ -81,6 +85,7 @@ func longFile(t *testing.T) string {
 	return string(data)
 }
 
+// A setting that the generated file does not show is inserted after the last commented-out one, log.format.
 func TestUncommonSettingGoesAfterTheOthers(t *testing.T) {
 	got, _, err := edit(string(Template(Default())), "dead.keep 1h")
 	if err != nil || !strings.Contains(got, "#log.format = \"text\"\ndead.keep = \"1h\"\n\n") {
@@ -113,6 +118,7 @@ func checkEdits(t *testing.T, original string, start Config) {
 	}
 	for range 100 {
 		change := changes[random.IntN(len(changes))]
+		// A third of the edits unset the key.
 		if random.IntN(3) == 0 {
 			change = strings.Fields(change)[0]
 		}
@@ -126,6 +132,7 @@ func checkEdits(t *testing.T, original string, start Config) {
 	}
 }
 
+// If a setting with a dotted name is pasted where TOML does not allow it, the error says where it belongs.
 func TestPastedSettingIsExplained(t *testing.T) {
 	generated := longFile(t)
 	for file, want := range map[string]string{

@@ -61,6 +61,7 @@ func environmentLayer(getenv func(string) string) (l Layer, errs []error) {
 	return l, errs
 }
 
+// splitList splits text at commas if k is a list. Otherwise it returns text as the only item.
 func splitList(k Key, text string) []string {
 	if !k.isList() {
 		return []string{text}
@@ -124,12 +125,12 @@ func nearVariable(name string) string {
 			return envName(k.preferred().Path)
 		}
 	}
-	best, nearest := "", 3
+	best, nearest := "", 3 // more than two typos make it a different name
 	for _, v := range Variables() {
-		ours := strings.TrimPrefix(v.Name, prefix)
-		d := spelling.Distance(word, ours)
-		if d < nearest && (d <= 1 || len(ours) >= longName) {
-			best, nearest = v.Name, d
+		candidate := strings.TrimPrefix(v.Name, prefix)
+		distance := spelling.Distance(word, candidate)
+		if distance < nearest && (distance <= 1 || len(candidate) >= longName) {
+			best, nearest = v.Name, distance
 		}
 	}
 	return preferredVariable(best)

@@ -110,6 +110,7 @@ type handlerText struct {
 	FailureOutput bool `json:"failure_output,omitempty"`
 }
 
+// text returns h as event=path if that form can express all of it, and otherwise as a JSON object.
 func (h Handler) text() string {
 	if len(h.Event) == 1 && len(h.Run) == 1 && h.Timeout == handlerTimeout && h.From == nil && !h.Allow.IsSet() &&
 		!h.FailureOutput && !strings.ContainsAny(h.Event[0], "={") {
@@ -117,6 +118,7 @@ func (h Handler) text() string {
 	}
 	long := handlerText{Event: h.Event, Run: h.Run, From: h.From, FailureOutput: h.FailureOutput}
 	if h.Allow.IsSet() {
+		// An empty list must not be nil, or it would be omitted and allow everyone.
 		long.Allow = append([]string{}, h.Allow.Entries()...)
 	}
 	if h.Timeout != handlerTimeout {
@@ -160,6 +162,7 @@ func parseHandler(text string) (Handler, error) {
 	return h, nil
 }
 
+// checkHandler returns why the text form of a handler is invalid, or "" if it is valid.
 func checkHandler(text string) string {
 	h, err := parseHandler(text)
 	if err != nil {
@@ -269,6 +272,7 @@ func (c Config) Warnings() (warnings []string) {
 		if rule.Balance == BalanceConnection && c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage {
 			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
 		}
+		// The last octal digit applies to other users, and these digits include the write permission.
 		if strings.ContainsAny(rule.SocketMode[max(0, len(rule.SocketMode)-1):], "2367") {
 			warnings = append(warnings, "every user who can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because of socket_mode")
 		}

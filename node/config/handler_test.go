@@ -26,6 +26,8 @@ func TestHandlersKnowEveryKind(t *testing.T) {
 	}
 }
 
+// [[on]] tables and inline tables yield the same handlers. Each matches only its own events, members, queries and
+// broadcasts.
 func TestHandlers(t *testing.T) {
 	id := pki.ID{1}.String()
 	file := "[[on]]\nevent = ['alive', 'dead']\nrun = ['/a b', '-c', 'x, \"$y\"']\ntimeout = '1m'\nfrom = ['" + id + "']\n[[on]]\nrun = ['/c']\nevent = ['query:load']\nfailure_output = true\n"
@@ -54,6 +56,8 @@ func TestHandlers(t *testing.T) {
 	}
 }
 
+// An empty "from" list matches every member, but an empty "allow" list matches none. Both survive a reload and the
+// template.
 func TestHandlerAllowList(t *testing.T) {
 	id := pki.ID{1}.String()
 	for list, want := range map[string][2]bool{ // whether it matches id, and another member
@@ -79,13 +83,14 @@ func TestTooManyQueryNames(t *testing.T) {
 	c.On = []Handler{{Run: []string{"/a"}, Timeout: handlerTimeout}}
 	for i := range fanout.MaxHandlers + 1 {
 		c.On[0].Event = append(c.On[0].Event, fmt.Sprint("query:q", i))
-		if err := c.Validate(); (err != nil) != (i == fanout.MaxHandlers) {
+		if err := c.Validate(); (err != nil) != (i == fanout.MaxHandlers) { // there are i+1 names
 			t.Fatalf("%d names: got %v, want an error only beyond MaxHandlers", i+1, err)
 		}
 	}
 }
 
-// Releases that do not know allow would ignore it in the JSON form, so G2G_ON must not accept that.
+// G2G_ON refuses the JSON form of a handler. Releases that do not know "allow" would ignore that key and run the
+// handler for everyone.
 func TestVariableCannotHoldAHandlerList(t *testing.T) {
 	text := Handler{Event: []string{"dead"}, Run: []string{"/a"}, Timeout: handlerTimeout, Allow: Allow()}.text()
 	if _, errs := environmentLayer(func(name string) string { return map[string]string{"G2G_ON": text}[name] }); len(errs) == 0 {
@@ -93,6 +98,7 @@ func TestVariableCannotHoldAHandlerList(t *testing.T) {
 	}
 }
 
+// Each of Serf's filters is valid, and selects the expected event kinds followed by the expected query names.
 func TestSerfFilters(t *testing.T) {
 	for filter, want := range map[string]string{
 		"member-join": "alive", "member-leave": "left", "member-failed": "dead", "member-update": "tags",
@@ -100,6 +106,7 @@ func TestSerfFilters(t *testing.T) {
 		"query": "*", "query:disk_free": "disk_free", "*": "alive dead forgotten left broadcast tags *",
 	} {
 		h := Handler{Event: []string{filter}}
+		// Try every event kind. The broadcast is named app:Deploy.
 		got := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
 			return !h.Matches(kind, map[string]string{"broadcast": "app:Deploy"}[kind], "")
 		})
@@ -109,6 +116,7 @@ func TestSerfFilters(t *testing.T) {
 	}
 }
 
+// Each invalid [[on]] table is refused with a specific message of at most 200 bytes.
 func TestHandlerErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
@@ -155,13 +163,13 @@ func TestTagsAreNotNormalizedAsAddresses(t *testing.T) {
 // An empty from list, as a template renders it for an empty group, restricts nothing and gets a
 // warning. It must survive being written back to a file.
 func TestEmptyFromIsReported(t *testing.T) {
-	for from, want := range map[string]int{"": 0, "from = []": 1, "from = ['" + pki.ID{1}.String() + "']": 0} {
+	for from, wantWarnings := range map[string]int{"": 0, "from = []": 1, "from = ['" + pki.ID{1}.String() + "']": 0} {
 		text := []byte("[[on]]\nevent = ['query:a']\nrun = ['/a']\n" + from)
-		for range 2 {
+		for range 2 { // the second round parses the file that Template wrote
 			layer, err := Parse(text, "f")
 			c := layer.Apply(Default())
-			if err != nil || c.Validate() != nil || len(c.Warnings()) != want {
-				t.Errorf("%q: got errors %v and %v, and warnings %q; want %d warnings", from, err, c.Validate(), c.Warnings(), want)
+			if err != nil || c.Validate() != nil || len(c.Warnings()) != wantWarnings {
+				t.Errorf("%q: got errors %v and %v, and warnings %q; want %d warnings", from, err, c.Validate(), c.Warnings(), wantWarnings)
 			}
 			text = Template(c)
 		}

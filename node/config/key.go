@@ -358,6 +358,7 @@ func optional(check func(string) string) func(string) string {
 	}
 }
 
+// numberWithin returns a check for an integer from least to most.
 func numberWithin(least, most int) func(string) string {
 	return func(text string) string {
 		if n, err := strconv.Atoi(text); err != nil || n < least || n > most {
@@ -403,6 +404,7 @@ func isTable(name string) bool {
 	return slices.ContainsFunc(table, func(k Key) bool { return strings.HasPrefix(k.Path, name+".") })
 }
 
+// paths returns the dotted names of all settings, in the form that help teaches.
 func paths() []string { return lists.Map(table, func(k Key) string { return k.preferred().Path }) }
 
 func envName(path string) string {

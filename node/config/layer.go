@@ -35,6 +35,7 @@ func (l *Layer) set(k Key, s setting) error {
 		return fmt.Errorf("%s and %s are the same setting, which is already set by %s; keep only one of them",
 			k.Path, other.name, other.origin)
 	}
+	// Assigning to a throwaway Config checks the type of the value.
 	var scratch Config
 	if err := k.assign(&scratch, s.texts); err != nil {
 		return err

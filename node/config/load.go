@@ -96,10 +96,12 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 		l.Config = layer.Apply(l.Config)
 		maps.Copy(l.settings, layer.settings)
 	}
-	for _, f := range l.Config.violations(len(errs) == 0) {
-		origin, text := "default", f.text
-		if s, ok := l.settings[f.path]; ok {
-			origin, text = s.originOf(f.entry), s.name+strings.TrimPrefix(f.text, f.path)
+	// Conflicts between settings are checked only if every layer was read without errors.
+	for _, v := range l.Config.violations(len(errs) == 0) {
+		origin, text := "default", v.text
+		// Report the setting under the name that its source used.
+		if s, ok := l.settings[v.path]; ok {
+			origin, text = s.originOf(v.entry), s.name+strings.TrimPrefix(v.text, v.path)
 		}
 		// The prefix "file" would keep editors from recognizing the position.
 		errs = append(errs, fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), text))

@@ -12,9 +12,10 @@ import (
 	"time"
 )
 
+// Flags override the environment, which overrides the file and the defaults. Each entry names the source of its value.
 func TestLoadPrecedence(t *testing.T) {
 	dir := t.TempDir()
-	file := write(t, dir, "name = 'from-file'\n\n[gossip]\nlisten = ':1'\ninterval = '2s'\n\n[register]\nlisten = ':2'\n[log]\nlevel='warn'\n")
+	file := writeConfig(t, dir, "name = 'from-file'\n\n[gossip]\nlisten = ':1'\ninterval = '2s'\n\n[register]\nlisten = ':2'\n[log]\nlevel='warn'\n")
 	env := environment{
 		"G2G_GOSSIP_LISTEN": ":11", "G2G_REGISTER_LISTEN": ":12", "G2G_SERVICES": "a:1, b:2", "G2G_LOG_LEVEL": "", // empty: unset
 	}
@@ -76,6 +77,7 @@ func TestLoadPrecedence(t *testing.T) {
 // Every key has the same precedence. The test adds the file, the environment and the flag in turn, and each must
 // override the one before.
 func TestLoadPrecedenceOfEveryKey(t *testing.T) {
+	// Each triple holds the values for the file, the environment and the flag.
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
 		Members:  {"a", "none", "c"},
@@ -84,6 +86,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	for _, k := range Keys() {
 		t.Run(k.Path, func(t *testing.T) {
 			value, ok := values[k.Type]
+			// Some settings do not accept the general values of their type.
 			switch {
 			case k.Path == "log.format":
 				value = [3]string{"json", "json", "json"}
@@ -118,7 +121,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 				}
 			}
 			expect(strings.Join(k.texts(Default()), ","), "default")
-			name, key := splitPath(k.Path)
+			tableName, key := splitPath(k.Path)
 			text := key + " = " + k.literal(value[:1])
 			switch k.Type {
 			case Passages:
@@ -126,9 +129,9 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 			case Handlers:
 				text = "[[on]]\nevent = ['dead']\nrun = ['/a']"
 			}
-			file := write(t, dir, text)
-			if name != "" {
-				file = write(t, dir, "["+name+"]\n"+key+" = "+k.literal(value[:1]))
+			file := writeConfig(t, dir, text)
+			if tableName != "" {
+				file = writeConfig(t, dir, "["+tableName+"]\n"+key+" = "+k.literal(value[:1]))
 				expect(value[0], "file "+file+":2")
 			} else {
 				expect(value[0], "file "+file+":1")
@@ -143,6 +146,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	}
 }
 
+// Load returns the defaults if the file or the whole directory is missing.
 func TestLoadWithoutAnything(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), "none")} {
 		loaded, err := Load(dir, environment{}.get, nil)
@@ -152,6 +156,7 @@ func TestLoadWithoutAnything(t *testing.T) {
 	}
 }
 
+// Load lists the errors of all sources, each with its origin. An invalid value that is overridden is not an error.
 func TestLoadErrors(t *testing.T) {
 	const noDuration = `: invalid duration; expected a value such as "500ms", "10s" or "1h30m"`
 	for _, c := range []struct {
@@ -181,7 +186,7 @@ func TestLoadErrors(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			file := write(t, dir, c.file)
+			file := writeConfig(t, dir, c.file)
 			loaded, err := Load(dir, c.env.get, c.flags)
 			if got, want := errorText(err), strings.ReplaceAll(c.want, "FILE", file); got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
@@ -193,6 +198,7 @@ func TestLoadErrors(t *testing.T) {
 	}
 }
 
+// A g2g.toml that cannot be read, here a directory, is an error and is not treated as missing.
 func TestLoadUnreadable(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, FileName), 0o700); err != nil {
@@ -203,13 +209,14 @@ func TestLoadUnreadable(t *testing.T) {
 	}
 }
 
+// LoadFile reports the line of each value and error. Unlike Load, it fails if the file is missing.
 func TestLoadFile(t *testing.T) {
-	file := write(t, t.TempDir(), "name = 'a'\nleaf.life = '1h'")
+	file := writeConfig(t, t.TempDir(), "name = 'a'\nleaf.life = '1h'")
 	loaded, err := LoadFile(file)
 	if err != nil || loaded.Config.Leaf.Life != time.Hour || loaded.Origin("leaf.life") != "file "+file+":2" {
 		t.Errorf("got %+v, %v; want leaf.life = 1h from line 2", loaded, err)
 	}
-	file = write(t, t.TempDir(), "\nname = 'A'\n")
+	file = writeConfig(t, t.TempDir(), "\nname = 'A'\n")
 	if _, err := LoadFile(file); errorText(err) != file+`:2: name = "A": contains invalid characters`+wantName {
 		t.Errorf("got %v, want an invalid name in line 2", err)
 	}
@@ -244,15 +251,16 @@ func TestSampleFilesReportEveryError(t *testing.T) {
 
 // An error in a list names the line of the entry, not that of the key.
 func TestListErrorsHaveTheLineOfTheirEntry(t *testing.T) {
-	file := write(t, t.TempDir(), "services = [\n'a:1',\n'b',\n]\nroute = [\n{service = 'p.A', backend = 'a:1'},\n{service = 'p.B', backend = 'b'}]\n")
+	file := writeConfig(t, t.TempDir(), "services = [\n'a:1',\n'b',\n]\nroute = [\n{service = 'p.A', backend = 'a:1'},\n{service = 'p.B', backend = 'b'}]\n")
 	_, err := LoadFile(file)
 	if got := errorText(err); !strings.HasPrefix(got, file+":3: services[1]") || !strings.Contains(got, "\n"+file+":7: route[1]") {
 		t.Errorf("got %s, want errors in lines 3 and 7", got)
 	}
 }
 
+// Loaded addresses are in canonical form. localhost becomes 127.0.0.1 in a forward, but stays in a route.
 func TestAddressesAreNormalized(t *testing.T) {
-	file := write(t, t.TempDir(), "services = ['Mesh.Example.:7401']\ngossip.listen = '[0:0::1]:0'\n[[route]]\nservice = 'p.A'\nbackend = 'LocalHost:1'\n"+
+	file := writeConfig(t, t.TempDir(), "services = ['Mesh.Example.:7401']\ngossip.listen = '[0:0::1]:0'\n[[route]]\nservice = 'p.A'\nbackend = 'LocalHost:1'\n"+
 		"[[forward]]\nservice = 'p.A'\nlisten = 'localhost:9100'\n")
 	loaded, err := LoadFile(file)
 	c := loaded.Config
@@ -272,6 +280,8 @@ func TestApplyCopiesLists(t *testing.T) {
 	}
 }
 
+// CheckEnvironment suggests the right name for each misspelled variable, without showing its value, and ignores
+// unrelated ones.
 func TestCheckEnvironment(t *testing.T) {
 	for _, c := range []struct {
 		environ []string
@@ -296,15 +306,16 @@ func TestCheckEnvironment(t *testing.T) {
 // are those that container images set, such as G2G_VERSION.
 func TestForeignVariables(t *testing.T) {
 	foreign := []string{"G2G_VERSION", "G2G_HOME", "G2G_SHA256", "G2G_ENV_PATH"}
-	services := []string{"G2G_", "G2G_MY_SVC_"}
+	servicePrefixes := []string{"G2G_", "G2G_MY_SVC_"}
 	for _, v := range Variables() {
-		services = append(services, v.Name+"_")
+		servicePrefixes = append(servicePrefixes, v.Name+"_")
 	}
-	for _, s := range services {
-		for _, of := range []string{"SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_GOSSIP", "PORT", "PORT_7401_TCP", "PORT_7401_TCP_PROTO", "PORT_7401_TCP_PORT", "PORT_7401_TCP_ADDR"} {
-			foreign = append(foreign, s+of)
+	for _, s := range servicePrefixes {
+		for _, suffix := range []string{"SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_GOSSIP", "PORT", "PORT_7401_TCP", "PORT_7401_TCP_PROTO", "PORT_7401_TCP_PORT", "PORT_7401_TCP_ADDR"} {
+			foreign = append(foreign, s+suffix)
 		}
 	}
+	// None of the foreign variables is an error, and ForeignVariables lists them but not the misspelled G2G_DRI.
 	environ := []string{"PATH=/bin", "G2G_NAME=a"}
 	for _, name := range foreign {
 		environ = append(environ, name+"=tcp://10.96.0.1:7401")
@@ -321,8 +332,8 @@ type environment map[string]string
 
 func (e environment) get(name string) string { return e[name] }
 
-// write creates the configuration file in dir, and returns its path.
-func write(t *testing.T, dir, text string) string {
+// writeConfig creates the configuration file in dir, and returns its path.
+func writeConfig(t *testing.T, dir, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, FileName)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -12,7 +12,7 @@ func TestBothNamesOfSeeds(t *testing.T) {
 		file         string
 		env          environment
 		flags        Values
-		origin, fail string
+		origin, fail string // the end of the origin of the winning value a:1, or a part of the error
 	}{
 		{file: "seeds = ['a:1']", origin: ":1"},
 		{file: "services = ['a:1']", origin: ":1"},
@@ -30,7 +30,7 @@ func TestBothNamesOfSeeds(t *testing.T) {
 		{file: "[log]\nseeds = ['a:1']", fail: "seeds cannot be set here"},
 	} {
 		dir := t.TempDir()
-		write(t, dir, c.file)
+		writeConfig(t, dir, c.file)
 		loaded, err := Load(dir, c.env.get, c.flags)
 		if c.fail != "" || err != nil {
 			if c.fail == "" || !strings.Contains(errorText(err), c.fail) {
@@ -42,6 +42,7 @@ func TestBothNamesOfSeeds(t *testing.T) {
 		if !strings.HasSuffix(origin, c.origin) || !slices.Contains(loaded.Entries(), Entry{"services", "a:1", origin}) {
 			t.Errorf("%+v: origin %q, entries %q", c, origin, loaded.Entries())
 		}
+		// Under either name, Overridden returns b:2 exactly if that losing value came from the file.
 		for _, name := range []string{"seeds", "services"} {
 			if value, _ := loaded.Overridden(name); (value == "b:2") != strings.Contains(c.file, "b:2") {
 				t.Errorf("%+v: %s overrides %q", c, name, value)
@@ -50,6 +51,7 @@ func TestBothNamesOfSeeds(t *testing.T) {
 	}
 }
 
+// G2G_SEEDS and G2G_SERVICES are both known, and a misspelling of either gets the suggestion G2G_SEEDS.
 func TestSeedsVariables(t *testing.T) {
 	both := []string{"G2G_SEEDS=a:1", "G2G_SERVICES=a:1"}
 	if err := CheckEnvironment(both); err != nil || len(ForeignVariables(both)) > 0 {

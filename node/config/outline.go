@@ -23,6 +23,7 @@ func (s statement) path() string { return strings.TrimPrefix(s.table+"."+s.key, 
 // An outline lists the statements of a file in order, up to the first syntax error.
 type outline []statement
 
+// outlineOf returns the statements in data, up to the first syntax error.
 func outlineOf(data []byte) (o outline) {
 	var p unstable.Parser
 	p.Reset(data)
@@ -66,17 +67,17 @@ func misplaced(data []byte, file string) error {
 	o := outlineOf(data)
 	for _, s := range o {
 		k, known := lookUp(s.key)
-		_, inTables := lookUp(s.table)
-		inUnknownTable := s.table != "" && !inTables && !isTable(s.table)
+		_, tableIsSetting := lookUp(s.table)
+		inUnknownTable := s.table != "" && !tableIsSetting && !isTable(s.table)
 		if !known || k.isTables() || inUnknownTable {
 			continue
 		}
 		table, key := splitPath(k.Path)
-		own, hasHeader := o.header(table)
+		ownHeader, hasHeader := o.header(table)
 		var fix string
 		switch {
 		case table != "" && hasHeader:
-			fix = fmt.Sprintf("write it as %s = ... under [%s] on line %d", key, table, lineAt(data, own.start))
+			fix = fmt.Sprintf("write it as %s = ... under [%s] on line %d", key, table, lineAt(data, ownHeader.start))
 		case s.table != "":
 			first, _ := o.header("")
 			fix = fmt.Sprintf("move it above the first table, which starts on line %d", lineAt(data, first.start))

@@ -61,6 +61,7 @@ func errTooLarge(file string) error {
 	return fmt.Errorf("%s: file is larger than %d bytes", file, MaxFileSize)
 }
 
+// syntaxError formats an error of the TOML parser, with its line and column if they are known.
 func syntaxError(data []byte, file string, err error) error {
 	text := strings.TrimPrefix(err.Error(), "toml: ")
 	var at *toml.DecodeError
@@ -113,6 +114,7 @@ type walk struct {
 	lists  map[string]*setting // by key path
 }
 
+// document reads all expressions of the file into w.layer, and collects the errors in w.errs.
 func (w *walk) document() {
 	prefix := "" // of the keys' paths: their table's name and a dot
 	skip := false
@@ -227,6 +229,7 @@ func (k Key) kind() string {
 	}
 }
 
+// fail records an error at the position of node's key.
 func (w *walk) fail(node *unstable.Node, text string) {
 	if len(w.errs) >= maxErrors {
 		w.errs = append(w.errs, errOmitted) // never displayed, and finding a line costs a pass over the file

@@ -51,16 +51,17 @@ func (w *walk) entryKey(node *unstable.Node) {
 		e.wrong = true
 		return
 	}
-	what, wanted := Key{Type: Text}, "a string"
+	// stringsOf takes the expected type from a Key. Tags stands for any list of strings.
+	valueType, expected := Key{Type: Text}, "a string"
 	if slices.Contains(listKeys, name) {
-		what, wanted = Key{Type: Tags, most: 1}, `a list of strings such as ["..."]`
+		valueType, expected = Key{Type: Tags, most: 1}, `a list of strings such as ["..."]`
 	}
 	if slices.Contains(switchKeys, name) {
-		what, wanted = Key{Type: Switch}, "true or false, without quotes"
+		valueType, expected = Key{Type: Switch}, "true or false, without quotes"
 	}
-	texts, _, typed := w.stringsOf(what, value)
+	texts, _, typed := w.stringsOf(valueType, value)
 	if !typed {
-		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), wanted))
+		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), expected))
 		e.wrong = true
 		return
 	}
@@ -92,6 +93,7 @@ func (w *walk) end() {
 // text returns the entry in environment variable syntax.
 func (e *entry) text() (string, error) {
 	if e.key.Type != Handlers {
+		// The second required key holds the address: "backend" in a route, and "listen" in a forward.
 		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.required[1])}
 		for _, name := range e.key.optional {
 			if values, ok := e.values[name]; ok {
@@ -104,6 +106,7 @@ func (e *entry) text() (string, error) {
 	}
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
 	h.FailureOutput = e.first(failureOutputKey) == "true"
+	// An empty list must stay distinct from an absent one, because it gets a warning.
 	if _, ok := e.values[fromKey]; ok && h.From == nil {
 		h.From = []string{}
 	}

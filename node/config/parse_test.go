@@ -9,6 +9,7 @@ import (
 	"unicode"
 )
 
+// Parse accepts TOML's various forms of keys and strings, and records the line of each setting.
 func TestParse(t *testing.T) {
 	text := `
 name = "alpha" # a comment
@@ -48,6 +49,7 @@ listen = """:0"""
 	}
 }
 
+// A table, an inline table, dotted keys and quoted keys all yield the same settings.
 func TestParseEquivalentSyntax(t *testing.T) {
 	for _, text := range []string{
 		"[gossip]\nlisten = \":1\"\nadvertise = []\n",
@@ -68,6 +70,7 @@ func TestParseEquivalentSyntax(t *testing.T) {
 	}
 }
 
+// Rules can be [[tables]], also interleaved, or inline tables. The origin of a list is the line on which it starts.
 func TestParseRoutesAndForwards(t *testing.T) {
 	for _, text := range []string{
 		"[[route]]\nservice = 'a.B'\nbackend = 'h:1'\n[[forward]]\nlisten = '127.0.0.1:1'\nservice = 'c.D'\npick = 'order'\n[[route]]\nservice = 'a.C'\nbackend = 'h:2'\n[log]\nlevel = 'warn'",
@@ -89,6 +92,7 @@ func TestParseRoutesAndForwards(t *testing.T) {
 	}
 }
 
+// Parse reports each unknown key and wrong type with its position, and then returns no settings.
 func TestParseErrors(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown", "zzz = 1", `f:1:1: unknown key "zzz"`},
@@ -171,9 +175,11 @@ func TestParseSyntaxErrors(t *testing.T) {
 	}
 }
 
+// Of 5000 errors, Parse lists the first maxErrors and counts the rest.
 func TestParseLimitsTheNumberOfErrors(t *testing.T) {
 	var b strings.Builder
 	for i := range 5000 {
+		// Each line sets a different unknown key.
 		b.WriteString("x" + strings.Repeat("y", i%3) + "_" + string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)) + "=1\n")
 	}
 	_, err := Parse([]byte(b.String()), "f")
@@ -183,6 +189,7 @@ func TestParseLimitsTheNumberOfErrors(t *testing.T) {
 	}
 }
 
+// Parsing the template of a configuration reproduces it, even if its values are invalid or need escapes.
 func TestTemplateRoundTrip(t *testing.T) {
 	random := rand.New(rand.NewSource(1))
 	configs := []Config{Default(), {}, {Name: "quote\"back\\slash\tnew\nline\x00\x7fé日", Services: []string{"", "\"", ","}}}
@@ -258,6 +265,7 @@ func randomText(random *rand.Rand) string {
 	return string(text)
 }
 
+// A template sets the changed settings, shows common defaults as comments, and fits in 40 lines of 80 columns.
 func TestTemplate(t *testing.T) {
 	c := Default()
 	c.Name = "alpha"
@@ -290,7 +298,8 @@ func TestTemplate(t *testing.T) {
 	}
 }
 
-// Released binaries must be able to open a data directory that this version created.
+// A template sets only the name and the changed settings, under their original names, because released binaries must
+// be able to open a data directory that this version created.
 func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
 	c := Default()
 	c.Name = "alpha"
@@ -313,6 +322,7 @@ func TestTemplateShowsDefaults(t *testing.T) {
 	c := Default()
 	var lines []string
 	for line := range strings.Lines(string(Template(c))) {
+		// A commented-out setting has no space after the #, unlike an explanation.
 		if strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "# ") {
 			line = line[1:]
 		}
@@ -322,7 +332,7 @@ func TestTemplateShowsDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := 9; len(layer.settings) != want {
+	if want := 9; len(layer.settings) != want { // the name and the eight commonSettings
 		t.Errorf("%d settings, want %d", len(layer.settings), want)
 	}
 	if got := layer.Apply(c); !reflect.DeepEqual(got, c) {
@@ -367,6 +377,8 @@ func TestFormatDuration(t *testing.T) {
 	}
 }
 
+// For any input, Parse returns either an error that is safe to print or settings that survive a round trip through
+// Template.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("name = 'a'\nservices = ['a:1', \"b:2\"]\n[gossip]\ninterval = '1s'\n"))
 	f.Add([]byte("gossip = { listen = ':0', advertise = [] }\nstale.strict = true"))

@@ -153,6 +153,8 @@ func checkPassage(checkService func(string) error, checkAddress func(Passage) st
 	}
 }
 
+// checkOptions returns an error if p sets an option that is not in valid, has an invalid value, or conflicts with its
+// protocol.
 func (p Passage) checkOptions(valid []string) error {
 	if p.Pick != "" && !slices.Contains(valid, pickKey) {
 		return errors.New("unsupported pick value " + quoted(p.Pick))
@@ -248,8 +250,8 @@ func crossProxy(k Key, c Config) []violation {
 	return nil
 }
 
-// samePort reports whether two addresses are the same port on this host. Port 0 never is, because
-// it picks a free port.
+// samePort reports whether two addresses are the same port on this host. Port 0 never is, because it picks a free
+// port. The order matters: only a can be "localhost", and only b counts as a wildcard that covers loopback addresses.
 func samePort(a, b string) bool {
 	hostA, portA, _ := net.SplitHostPort(a) // both were checked
 	hostB, portB, _ := net.SplitHostPort(b)

@@ -19,7 +19,8 @@ var (
 
 // Socket returns the path in an address of the form unix:/path, or "" for a TCP address.
 func (p Passage) Socket() string {
-	if rest, ok := strings.CutPrefix(p.Address, "unix:"); ok && strings.Trim(rest, "0123456789") != "" { // otherwise unix is a host
+	// If only digits follow, as in unix:9000, the address is a host named unix and a port.
+	if rest, ok := strings.CutPrefix(p.Address, "unix:"); ok && strings.Trim(rest, "0123456789") != "" {
 		return path.Clean(rest)
 	}
 	return ""

@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+// Forwards and routes are checked for safe addresses, sources and Unix sockets. Each file maps to a part of its error,
+// or to "" if it is valid.
 func TestListenAndBackendAddressValidation(t *testing.T) {
 	forward := func(service, listen, more string) string {
 		return fmt.Sprintf("[[forward]]\nservice = %q\nlisten = %q\n%s\n", service, listen, more)
@@ -45,10 +47,12 @@ func TestListenAndBackendAddressValidation(t *testing.T) {
 		if err == nil {
 			err = layer.Apply(Default()).Validate()
 		}
+		// Ignore the description of the valid values, which could contain the expected text too.
 		if got, _, _ := strings.Cut(fmt.Sprint(err), "; valid values"); (err == nil) != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%sgot %s, want %q", text, got, want)
 		}
 	}
+	// Only a socket that all users can write to, and only sources with a /0 network, get a warning.
 	if got := (Config{Forwards: []Passage{{SocketMode: "0664"}, {SocketMode: "666"}}}).Warnings(); len(got) != 1 {
 		t.Errorf("got warnings about socket modes %q, want one", got)
 	}

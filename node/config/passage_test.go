@@ -12,6 +12,7 @@ import (
 
 var someID, otherID = pki.ID{1}.String(), pki.ID{2}.String()
 
+// Invalid options of routes and forwards are refused, both in the file and in G2G_ROUTE.
 func TestRuleErrors(t *testing.T) {
 	const route, forward = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1'\n", "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
 	for text, want := range map[string]string{
@@ -35,7 +36,7 @@ func TestRuleErrors(t *testing.T) {
 		"proxy.max_message = '256MiB'":                                                             "require at least 1056MiB",
 	} {
 		dir := t.TempDir()
-		write(t, dir, text)
+		writeConfig(t, dir, text)
 		if _, err := Load(dir, environment{}.get, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\ngot %v, want %q", text, err, want)
 		}
@@ -47,6 +48,7 @@ func TestRuleErrors(t *testing.T) {
 	}
 }
 
+// Only the name of a TCP service can contain hyphens. The tags of a gRPC forward can contain them too.
 func TestHyphensNeedTCP(t *testing.T) {
 	const tcp = "?protocol=tcp&allow=*"
 	for _, variable := range []string{"G2G_ROUTE", "G2G_FORWARD"} {
@@ -67,11 +69,18 @@ func TestHyphensNeedTCP(t *testing.T) {
 	}
 }
 
+// An absent list and "*" allow every member, an ID allows only that member, and an empty list or a name allows none.
 func TestAllowList(t *testing.T) {
 	for _, c := range []struct {
 		list         AllowList
-		first, other bool
-	}{{AllowList{}, true, true}, {Allow(), false, false}, {Allow(someID), true, false}, {Allow(someID, "*"), true, true}, {Allow("db"), false, false}} {
+		first, other bool // whether the list allows someID and otherID
+	}{
+		{AllowList{}, true, true},
+		{Allow(), false, false},
+		{Allow(someID), true, false},
+		{Allow(someID, "*"), true, true},
+		{Allow("db"), false, false},
+	} {
 		if allows := c.list.Matcher(); allows(pki.ID{1}) != c.first || allows(pki.ID{2}) != c.other {
 			t.Errorf("%+v: allows the two members: %t and %t, want %t and %t",
 				c.list, allows(pki.ID{1}), allows(pki.ID{2}), c.first, c.other)
@@ -79,6 +88,7 @@ func TestAllowList(t *testing.T) {
 	}
 }
 
+// randomRule returns a valid route or forward for the named service, with random options.
 func randomRule(random *rand.Rand, kind RuleKind, name string) Passage {
 	p := Passage{Service: name, Address: "127.0.0.1:0"}
 	p.Allow = []AllowList{{}, Allow(), Allow("*"), Allow(someID, otherID)}[random.IntN(4)]
@@ -104,6 +114,7 @@ func TestEditRules(t *testing.T) {
 	for _, original := range []string{"", string(Template(Default())), longFile(t), "# first\r\n[log]\r\nlevel = 'warn' # last\r\n"} {
 		data, want := []byte(original), map[RuleKind][]Passage{}
 		for range 200 {
+			// Each edit removes the rule for one of four services, and two times out of three adds a new one.
 			kind, name := []RuleKind{Route, Forward}[random.IntN(2)], string(rune('a'+random.IntN(4)))
 			remove := func(p Passage) bool { return p.Name() == name }
 			var add []Passage
@@ -124,6 +135,7 @@ func TestEditRules(t *testing.T) {
 				want[kind] = append(want[kind], add...)
 			}
 			layer, errs := parse(Template(loaded.Config), "template")
+			// WithLive converts the rules to the syntax of the environment and back.
 			for _, c := range []Config{loaded.Config, Default().WithLive(loaded.Config), layer.Apply(Default())} {
 				if len(errs) > 0 || !slices.Equal(c.Routes, want[Route]) || !slices.Equal(c.Forwards, want[Forward]) {
 					t.Fatalf("got %+v and %+v, want %+v: %v", c.Routes, c.Forwards, want, errs)
@@ -140,6 +152,8 @@ func TestEditRules(t *testing.T) {
 	}
 }
 
+// A new rule that replaces two for the same service edits the table with the same address in place, and keeps its
+// comments. The other table is deleted.
 func TestReplacedRuleKeepsItsPlaceAndComments(t *testing.T) {
 	const before = `# orders
 [[forward]]

@@ -58,6 +58,7 @@ func (p Passage) options() (set []option) {
 	return set
 }
 
+// setOption sets the field of p that o names. It fails for an unknown option, an invalid switch or empty sources.
 func (p *Passage) setOption(o option) error {
 	if o.name == allowKey {
 		p.Allow = Allow(o.values...)
@@ -105,6 +106,8 @@ func (p Passage) text() string {
 	return text
 }
 
+// escapeOption escapes a value for the query part of a rule's text. It keeps * and : readable, and writes a space as
+// %20 because + separates the values of a list.
 func escapeOption(value string) string {
 	if value == "" {
 		return "%22%22" // keeps an empty entry invalid; it would otherwise read as an empty list
@@ -137,6 +140,7 @@ func startsWithOption(query string) bool {
 	return slices.Contains(routeOptions, name) || slices.Contains(forwardOptions, name)
 }
 
+// parseOptions sets the options in a query of the form name=value+value&name=value.
 func (p *Passage) parseOptions(query string) error {
 	var seen []string
 	for pair := range strings.SplitSeq(query, "&") {

@@ -6,6 +6,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// checkRelay returns why text is not a valid entry of relay.use, or "" if it is one.
 func checkRelay(text string) string {
 	if slices.Contains([]string{"true", "false", "on", "off", "yes", "no"}, text) {
 		return "not a switch; to mean a node with this name, give its ID"
@@ -16,6 +17,7 @@ func checkRelay(text string) string {
 	return ""
 }
 
+// crossRelays rejects a relay.use list that combines "auto" or "none" with other entries.
 func crossRelays(k Key, c Config) []violation {
 	for i, use := range c.Relay.Use {
 		if (use == RelayAuto || use == RelayNone) && len(c.Relay.Use) > 1 {

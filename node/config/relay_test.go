@@ -7,6 +7,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// relay.use accepts up to 16 names and full IDs, or "auto" or "none" alone. Each list maps to a part of its error, or
+// to "" if it is valid.
 func TestRelayUse(t *testing.T) {
 	id := pki.ID{1}
 	for use, want := range map[string]string{

@@ -2,6 +2,7 @@ package config
 
 import "testing"
 
+// ParseBytes accepts whole numbers with binary units, and refuses ambiguous units, fractions and negative sizes.
 func TestSizesHaveBinaryUnits(t *testing.T) {
 	for text, want := range map[string]Bytes{"0": 0, "7B": 7, "64KiB": 64 << 10, "64Ki": 64 << 10, "64Mi": 64 << 20, "2 Gi": 2 << 30} {
 		if got, err := ParseBytes(text); got != want || err != nil {

@@ -19,7 +19,7 @@ func suggestion(word string, known []string) string {
 		switch {
 		case d < nearest && d < len(candidate): // they have something in common
 			best, nearest = candidate, d
-		case d == nearest:
+		case d == nearest: // a tie
 			best = ""
 		}
 	}

@@ -91,6 +91,7 @@ func (k Key) tables(c Config) [][]tableKey {
 // A tableKey is one line of a table: a key and its value in TOML.
 type tableKey struct{ name, text string }
 
+// table formats one [[table]] of k with the given lines.
 func (k Key) table(keys []tableKey) string {
 	text := "[[" + k.Path + "]]\n"
 	for _, key := range keys {
@@ -99,6 +100,7 @@ func (k Key) table(keys []tableKey) string {
 	return text
 }
 
+// keys returns the lines of the [[on]] table that describes h.
 func (h Handler) keys() []tableKey {
 	keys := []tableKey{{eventKey, tomlList(h.Event)}, {runKey, tomlList(h.Run)}}
 	if h.Timeout != handlerTimeout {

@@ -46,6 +46,7 @@ func (c Config) violations(cross bool) (violations []violation) {
 	return violations
 }
 
+// violations checks the value of k in c by itself: the length of a list, each value, and duplicates.
 func (k Key) violations(c Config) []violation {
 	texts := k.texts(c)
 	if k.isList() && len(texts) > k.most {
@@ -73,6 +74,7 @@ func (k Key) violations(c Config) []violation {
 	return violations
 }
 
+// violation returns the violation for the invalid value text. If k is a list, entry is the index of that value.
 func (k Key) violation(entry int, text, reason string) violation {
 	name := k.Path
 	if k.isList() {
@@ -98,6 +100,7 @@ func checkName(text string) string {
 	return ""
 }
 
+// within returns a check for a duration from low to high.
 func within(low, high time.Duration) func(string) string {
 	return func(text string) string {
 		d, err := time.ParseDuration(text)
@@ -121,6 +124,7 @@ func checkPeriod(text string) string {
 	return within(100*time.Millisecond, time.Hour)(text)
 }
 
+// oneOf returns a check that accepts only the given words.
 func oneOf(words ...string) func(string) string {
 	return func(text string) string {
 		if slices.Contains(words, text) {
@@ -144,18 +148,20 @@ func crossMonitor(k Key, c Config) []violation {
 	return append(k.collides(c.Monitor.Listen, "gossip.listen", c.Gossip.Listen), k.collides(c.Monitor.Listen, "register.listen", c.Register.Listen)...)
 }
 
-// collides rejects a port that another setting uses. Port 0 never collides. Different spellings of
-// one host are left to node.CheckConfig, which knows the ports that the node's mode opens.
-func (k Key) collides(ours, path, theirs string) []violation {
-	host, port, err := net.SplitHostPort(ours)
-	other, otherPort, otherErr := net.SplitHostPort(theirs)
+// collides returns a violation if the address of k needs the same port as otherAddress, the value of the setting
+// otherPath. Port 0 never collides. Different spellings of one host are left to node.CheckConfig, which knows the
+// ports that the node's mode opens.
+func (k Key) collides(address, otherPath, otherAddress string) []violation {
+	host, port, err := net.SplitHostPort(address)
+	otherHost, otherPort, otherErr := net.SplitHostPort(otherAddress)
 	if err != nil || otherErr != nil || port != otherPort || port == "0" {
 		return nil
 	}
-	if host != other && host != "" && other != "" {
+	// An empty host means all interfaces, so it overlaps every other host.
+	if host != otherHost && host != "" && otherHost != "" {
 		return nil
 	}
-	return []violation{k.violation(0, ours, fmt.Sprintf("port conflicts with %s %q", path, theirs))}
+	return []violation{k.violation(0, address, fmt.Sprintf("port conflicts with %s %q", otherPath, otherAddress))}
 }
 
 // quoted quotes a value for an error, and truncates it if it is longer than any valid value. It hides

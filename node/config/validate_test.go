@@ -14,6 +14,7 @@ const (
 	wantName     = "; valid values: 1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit"
 )
 
+// Each case changes a valid configuration and expects the exact error of Validate, or "" if the result is valid.
 func TestValidate(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -141,6 +142,7 @@ func passages(texts ...string) (list []Passage) {
 	return list
 }
 
+// Of the errors for 40 empty addresses, Validate lists the first maxErrors and counts the rest.
 func TestValidateLimitsTheNumberOfErrors(t *testing.T) {
 	c := Default()
 	c.Services = make([]string, 40)
@@ -150,6 +152,7 @@ func TestValidateLimitsTheNumberOfErrors(t *testing.T) {
 	}
 }
 
+// hosts returns n different valid addresses.
 func hosts(n int) []string {
 	var list []string
 	for i := range n {
