@@ -31,52 +31,55 @@ func CheckAddress(s string) error {
 // around an IPv4 address, so that a template such as "[$IP]:7401" works for both address families.
 // If s cannot be parsed, it is returned unchanged.
 func CleanAddress(s string) string {
-	i := strings.LastIndexByte(s, ':')
-	if i < 0 || strings.Trim(s[i+1:], "0123456789") != "" {
+	colon := strings.LastIndexByte(s, ':')
+	if colon < 0 || strings.Trim(s[colon+1:], "0123456789") != "" {
 		return s
 	}
-	host, port := s[:i], s[i:]
-	inner, ok := strings.CutPrefix(host, "[")
-	if !ok {
+	host, port := s[:colon], s[colon:]
+	inner, bracketed := strings.CutPrefix(host, "[") // only an IP address is in brackets
+	if !bracketed {
 		if name := strings.ToLower(strings.TrimSuffix(host, ".")); checkHostName(name) == nil {
 			return name + port
 		}
 		return s
 	}
-	a, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
+	ip, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 	switch {
 	case err != nil || !strings.HasSuffix(inner, "]"):
 		return s
-	case a.Unmap().Is4():
-		return a.Unmap().String() + port
+	case ip.Unmap().Is4():
+		return ip.Unmap().String() + port
 	}
-	return "[" + a.String() + "]" + port
+	return "[" + ip.String() + "]" + port
 }
 
+// splitAddress splits a canonical address into its host, without brackets, and its port. It returns
+// an error if s is not canonical or cannot be dialed.
 func splitAddress(s string) (host string, port uint16, err error) {
-	i := strings.LastIndexByte(s, ':')
-	if i < 0 {
+	colon := strings.LastIndexByte(s, ':')
+	if colon < 0 {
 		return "", 0, fmt.Errorf("missing port")
 	}
-	p, err := strconv.ParseUint(s[i+1:], 10, 16)
-	if err != nil || p == 0 || strconv.FormatUint(p, 10) != s[i+1:] {
-		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", s[i+1:])
+	number, err := strconv.ParseUint(s[colon+1:], 10, 16)
+	if err != nil || number == 0 || strconv.FormatUint(number, 10) != s[colon+1:] {
+		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", s[colon+1:])
 	}
-	host = s[:i]
+	host = s[:colon]
 	if inner, ok := strings.CutPrefix(host, "["); ok {
-		a, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
-		if err != nil || !strings.HasSuffix(inner, "]") || !a.Is6() || a.Is4In6() || "["+a.String()+"]" != host {
+		ip, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
+		isIPv6 := err == nil && strings.HasSuffix(inner, "]") && ip.Is6() && !ip.Is4In6()
+		if !isIPv6 || "["+ip.String()+"]" != host {
 			return "", 0, fmt.Errorf("host %q is not a canonical IPv6 address", host)
 		}
-		return a.String(), uint16(p), checkIP(a)
+		return ip.String(), uint16(number), checkIP(ip)
 	}
-	if a, err := netip.ParseAddr(host); err == nil {
-		if !a.Is4() {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		if !ip.Is4() {
 			return "", 0, fmt.Errorf("an IPv6 address must be enclosed in brackets")
 		}
-		return host, uint16(p), checkIP(a)
+		return host, uint16(number), checkIP(ip)
 	}
-	return host, uint16(p), checkHostName(host)
+	return host, uint16(number), checkHostName(host)
 }
 
 // checkIP rejects addresses that cannot identify another machine. It also rejects a zone, which
@@ -91,6 +94,7 @@ func checkIP(a netip.Addr) error {
 	return nil
 }
 
+// checkHostName returns an error unless host is a lowercase DNS name without a trailing dot.
 func checkHostName(host string) error {
 	if host == "" || len(host) > 253 {
 		return fmt.Errorf("host name must be 1 to 253 characters long")
@@ -117,6 +121,7 @@ func checkHostName(host string) error {
 	return nil
 }
 
+// The first byte of an address in binary form is the kind of its host.
 const (
 	hostIPv4 = 4
 	hostIPv6 = 6
@@ -125,10 +130,10 @@ const (
 
 // address appends an address in binary form: kind, host and port. s must have passed CheckAddress.
 func (w *writer) address(s string) {
-	host, port, _ := splitAddress(s)
+	host, port, _ := splitAddress(s) // cannot fail for a checked address
 	a, err := netip.ParseAddr(host)
 	switch {
-	case err != nil:
+	case err != nil: // not an IP address
 		w.u8(hostName)
 		w.short([]byte(host))
 	case a.Is4():
@@ -160,11 +165,14 @@ func (r *reader) address() string {
 	if r.err != nil {
 		return ""
 	}
-	var w writer
+	// Encode the address again and compare that with the bytes that were read. For an invalid
+	// address, canonical stays empty and therefore differs.
+	var canonical writer
 	if CheckAddress(s) == nil {
-		w.address(s)
+		canonical.address(s)
 	}
-	if !bytes.Equal(before[:len(before)-len(r.b)], w) {
+	consumed := before[:len(before)-len(r.b)]
+	if !bytes.Equal(consumed, canonical) {
 		r.fail(errors.New("malformed address"))
 	}
 	return s

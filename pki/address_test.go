@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// Each canonical address passes CheckAddress and survives a round trip through the binary encoding.
 func TestAddressesAccepted(t *testing.T) {
 	for _, s := range []string{
 		"192.0.2.1:1", "255.255.255.255:65535", "127.0.0.1:7401", "[2001:db8::1]:7401", "[::1]:80", "[fe80::1]:80", "localhost:80",
@@ -27,6 +28,7 @@ func TestAddressesAccepted(t *testing.T) {
 // longest is a DNS name of 253 characters.
 var longest = strings.Repeat(strings.Repeat("a", 62)+".", 4) + "b"
 
+// CleanAddress converts an address to its canonical form, returns text that it cannot parse unchanged, and is idempotent.
 func TestCleanAddress(t *testing.T) {
 	for given, want := range map[string]string{
 		"Mesh.Example.:7401": "mesh.example:7401", "[2001:DB8:0:0::1]:7401": "[2001:db8::1]:7401", "[::ffff:192.0.2.1]:80": "192.0.2.1:80",
@@ -39,6 +41,7 @@ func TestCleanAddress(t *testing.T) {
 	}
 }
 
+// CheckAddress rejects an address that is malformed, not canonical or cannot be dialed, and its error names the cause.
 func TestAddressesRefused(t *testing.T) {
 	for _, c := range []struct{ address, want string }{
 		{"", `address "": missing port`},
@@ -88,6 +91,7 @@ func TestAddressesRefused(t *testing.T) {
 // An address has exactly one binary encoding. Otherwise two different token strings could have the same meaning.
 func TestAddressBytesRefused(t *testing.T) {
 	const malformed = "malformed address"
+	// An encoding is the kind (1 for a name with its length, 4 for IPv4, 6 for IPv6), the host and a two-byte port.
 	for _, c := range []struct {
 		bytes, want string
 	}{
@@ -98,9 +102,11 @@ func TestAddressBytesRefused(t *testing.T) {
 		{"\x04\xc0\x00\x02\x01\x00", "truncated input: 1 bytes left, need 2"},
 		{"\x06\x20\x01\x0d\xb8", "truncated input: 4 bytes left, need 16"},
 		{"\x01\x05abcd", "truncated input: 4 bytes left, need 5"},
-		{"\x04\xc0\x00\x02\x01\x00\x00", malformed},
-		{"\x04\x00\x00\x00\x00\x00\x50", malformed},
+		{"\x04\xc0\x00\x02\x01\x00\x00", malformed}, // port 0
+		{"\x04\x00\x00\x00\x00\x00\x50", malformed}, // 0.0.0.0
+		// An IPv4 address mapped to IPv6.
 		{"\x06\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\x7f\x00\x00\x01\x00\x50", malformed},
+		// Names that are empty, in uppercase, IP addresses, or contain forbidden characters.
 		{"\x01\x00\x00\x50", malformed},
 		{"\x01\x09Example.a\x00\x50", malformed},
 		{"\x01\x09192.0.2.1\x00\x50", malformed},

@@ -29,6 +29,7 @@ type Admission struct {
 	signature []byte
 }
 
+// payload returns the encoding of the admission that its nominator signs.
 func (a Admission) payload() []byte {
 	w := make(writer, 0, 128)
 	w.u8(admissionVersion)
@@ -43,10 +44,15 @@ func (a Admission) payload() []byte {
 	return w
 }
 
+// parseAdmission parses the result of Admission.payload and attaches a copy of the signature, which
+// it does not verify.
 func parseAdmission(payload, signature []byte) (Admission, error) {
 	r := reader{b: payload}
 	r.version(admissionVersion)
-	a := Admission{Network: r.network(), Subject: r.key(), Nominator: r.key(), Mode: r.mode(), MayNominate: r.flag(), Depth: r.u8(), IssuedAt: r.time()}
+	a := Admission{
+		Network: r.network(), Subject: r.key(), Nominator: r.key(), Mode: r.mode(),
+		MayNominate: r.flag(), Depth: r.u8(), IssuedAt: r.time(),
+	}
 	copy(a.Token[:], r.raw(len(a.Token)))
 	a.signature = append([]byte(nil), signature...)
 	return a, r.done()
@@ -88,6 +94,7 @@ func (c Chain) IsZero() bool { return len(c.links) == 0 }
 // Depth returns the number of links in the chain.
 func (c Chain) Depth() int { return len(c.links) }
 
+// last returns the link that admits the chain's subject, or the zero Admission for an empty chain.
 func (c Chain) last() Admission {
 	if c.IsZero() {
 		return Admission{}
@@ -168,6 +175,7 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 	var prefix [sha256.Size]byte
 	for i, a := range links {
 		prefix = a.prefixHash(prefix)
+		// The cache only replaces the signature check. The other checks run for every link.
 		err := checkLink(a, links[:i], network, genesis.Founder)
 		if err == nil && (known == nil || !known.Known(prefix)) {
 			err = verifySignature(a.Nominator, DomainAdmission, network, a.payload(), a.signature)
@@ -188,14 +196,16 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 // prefixHash returns the hash of the chain prefix that ends with this link, given the hash of the
 // prefix before it. The encoding is unambiguous, because payloads and signatures have fixed
 // lengths.
-func (a Admission) prefixHash(above [sha256.Size]byte) [sha256.Size]byte {
+func (a Admission) prefixHash(previous [sha256.Size]byte) [sha256.Size]byte {
 	w := make(writer, 0, 256)
-	w.raw(above[:])
+	w.raw(previous[:])
 	w.raw(a.payload())
 	w.raw(a.signature)
 	return sha256.Sum256(w)
 }
 
+// parseLinks parses the result of Chain.Bytes. It checks the encoding and the number of links, but
+// verifies no signature and no other invariant of Chain.
 func parseLinks(b []byte) ([]Admission, error) {
 	r := reader{b: b}
 	n := int(r.u8())
@@ -205,7 +215,7 @@ func parseLinks(b []byte) ([]Admission, error) {
 	links := make([]Admission, 0, n)
 	for range n {
 		a, err := parseAdmission(r.short(), r.raw(SealSize))
-		if r.err != nil {
+		if r.err != nil { // the link is truncated, which would also explain err
 			return nil, r.err
 		}
 		if err != nil {
@@ -219,18 +229,18 @@ func parseLinks(b []byte) ([]Admission, error) {
 	return links, nil
 }
 
-// checkLink checks a link against the links above it. It checks everything but the signature,
-// including that the signer is the expected nominator.
-func checkLink(a Admission, above []Admission, network NetworkID, founder Key) error {
+// checkLink checks link a against its ancestors, the links that precede it in the chain. It checks
+// everything but the signature, including that the signer is the expected nominator.
+func checkLink(a Admission, ancestors []Admission, network NetworkID, founder Key) error {
 	nominator := founder
-	if len(above) > 0 {
-		p := above[len(above)-1]
-		nominator = p.Subject
-		if p.Mode != Server || !p.MayNominate {
-			return fmt.Errorf("%s may not nominate", p.Subject.ID().Short())
+	if len(ancestors) > 0 {
+		parent := ancestors[len(ancestors)-1]
+		nominator = parent.Subject
+		if parent.Mode != Server || !parent.MayNominate {
+			return fmt.Errorf("%s may not nominate", parent.Subject.ID().Short())
 		}
-		if p.standing() {
-			if err := a.checkStanding(p); err != nil {
+		if parent.standing() {
+			if err := a.checkStanding(parent); err != nil {
 				return err
 			}
 		}
@@ -238,13 +248,13 @@ func checkLink(a Admission, above []Admission, network NetworkID, founder Key) e
 	switch {
 	case a.Network != network:
 		return fmt.Errorf("belongs to network %s, expected %s", a.Network, network)
-	case int(a.Depth) != len(above)+1:
+	case int(a.Depth) != len(ancestors)+1:
 		return fmt.Errorf("depth %d does not match the link's position", a.Depth)
 	case a.Nominator != nominator:
 		return fmt.Errorf("signed by %s, not by the founder key or the previous link's subject", a.Nominator.ID().Short())
 	}
-	for _, p := range above {
-		if p.Subject == a.Subject {
+	for _, ancestor := range ancestors {
+		if ancestor.Subject == a.Subject {
 			return fmt.Errorf("%s appears twice in the chain", a.Subject.ID().Short())
 		}
 	}
@@ -273,8 +283,8 @@ func (c Chain) Admit(nominator *Identity, subject Key, n Nomination, now time.Ti
 	if !c.MayNominate() {
 		return Chain{}, fmt.Errorf("admit: %w", c.NominateError())
 	}
-	for _, p := range c.links {
-		if p.Subject == subject {
+	for _, link := range c.links {
+		if link.Subject == subject {
 			return Chain{}, fmt.Errorf("admit: %s stands in the nominator's own chain", subject.ID().Short())
 		}
 	}
@@ -302,11 +312,13 @@ func (c Chain) NominateError() error {
 	return fmt.Errorf("this node joined with a token that does not allow it to nominate")
 }
 
+// extend signs a and returns a new chain that consists of c followed by a. It validates nothing.
 func (c Chain) extend(signer *Identity, a Admission) (Chain, error) {
 	signature, err := signWith(signer.signer, DomainAdmission, a.Network, a.payload())
 	if err != nil {
 		return Chain{}, err
 	}
 	a.signature = signature
+	// Limiting the capacity makes append copy the links, so chains that extend c share no array.
 	return Chain{links: append(c.links[:len(c.links):len(c.links)], a), hash: a.prefixHash(c.hash)}, nil
 }

@@ -58,6 +58,7 @@ func OpenBroadcast(e Envelope, network NetworkID) (Broadcast, error) {
 	r.version(broadcastVersion)
 	b := Broadcast{Sender: e.Key, Number: r.u64(), Name: string(r.short()), Payload: bytes.Clone(r.raw(len(r.b)))}
 	err := r.done()
+	// The name is still in its wire form, which must pass CheckName.
 	if err == nil {
 		if err = CheckName(b.Name); err != nil {
 			err = fmt.Errorf("broadcast: %w", err)

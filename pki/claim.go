@@ -43,8 +43,8 @@ func (b Binding) transcript() []byte {
 	return sum[:]
 }
 
-// fields encodes the binding. It starts with the role, so that an acceptor's messages cannot be
-// reflected back to it.
+// fields encodes the binding. The encoding starts with the signer's role, "joiner", so that an
+// acceptor's messages cannot be reflected back to it.
 func (b Binding) fields() []byte {
 	w := make(writer, 0, 256)
 	w.short([]byte("joiner"))
@@ -108,6 +108,7 @@ func (c Claim) Verify() error {
 	if c.TokenKey.TokenID(c.Nominator) != b.Token || verifySignature(c.TokenKey, DomainRegisterToken, b.Network, b.transcript(), c.TokenSeal) != nil {
 		return &Refusal{Reason: "the token's seal does not fit this connection"}
 	}
+	// The token's signature is valid, so the joining node has proved that it holds the token.
 	if c.JoinerKey.ID() != b.Joiner || verifySignature(c.JoinerKey, DomainRegisterIdentity, b.Network, b.transcript(), c.IdentitySeal) != nil {
 		return &Refusal{Reason: "the identity's seal does not fit this connection", Proven: true}
 	}
@@ -122,7 +123,7 @@ func (c Claim) Verify() error {
 // the same node has already used the token, the caller should return the earlier result instead.
 func (n Nomination) Judge(now time.Time, c Claim) error {
 	b := c.Binding
-	at := now.Unix()
+	nowUnix := now.Unix()
 	refuse := func(format string, args ...any) error {
 		return &Refusal{Reason: fmt.Sprintf(format, args...), Proven: true}
 	}
@@ -134,17 +135,18 @@ func (n Nomination) Judge(now time.Time, c Claim) error {
 	case !n.For.IsZero() && n.For != b.Joiner:
 		return refuse("the token is for node %s, not for %s", n.For, b.Joiner)
 	case n.RevokedAt != 0:
-		return refuse("the token was revoked %s ago", Span(at-n.RevokedAt))
-	case at < n.NotBefore-int64(Tolerance/time.Second):
-		return refuse("the token is valid only in %s: is a clock wrong?", Span(n.NotBefore-at))
-	case at >= n.NotAfter:
-		return refuse("the token expired %s ago", Span(at-n.NotAfter))
+		return refuse("the token was revoked %s ago", Span(nowUnix-n.RevokedAt))
+	case nowUnix < n.NotBefore-int64(Tolerance/time.Second):
+		return refuse("the token is valid only in %s: is a clock wrong?", Span(n.NotBefore-nowUnix))
+	case nowUnix >= n.NotAfter:
+		return refuse("the token expired %s ago", Span(nowUnix-n.NotAfter))
 	case n.Used >= n.Uses:
 		return refuse("the token is used up: %d of %d, last by %s", n.Used, n.Uses, n.lastUser())
 	}
 	return nil
 }
 
+// lastUser names the node that most recently used the token, for an error message.
 func (n Nomination) lastUser() string {
 	if len(n.Users) == 0 {
 		return "an unknown node"
@@ -155,12 +157,13 @@ func (n Nomination) lastUser() string {
 // Span formats a number of seconds as a duration without trailing zero units, such as "3m", "2h5m"
 // or "0s". Values beyond the range of [time.Duration], about 292 years, are clamped.
 func Span(seconds int64) string {
-	const most = int64(math.MaxInt64 / time.Second)
-	d := time.Duration(min(max(seconds, -most), most)) * time.Second
+	const maxSeconds = int64(math.MaxInt64 / time.Second)
+	d := time.Duration(min(max(seconds, -maxSeconds), maxSeconds)) * time.Second
 	s := d.String()
-	for _, zero := range []string{"m0s", "h0m"} {
-		if strings.HasSuffix(s, zero) {
-			s = s[:len(s)-len(zero)+1]
+	// Duration.String writes every unit. Shorten "2h5m0s" to "2h5m", and "2h0m0s" to "2h".
+	for _, suffix := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(s, suffix) {
+			s = s[:len(s)-len(suffix)+1]
 		}
 	}
 	return s

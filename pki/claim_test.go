@@ -26,9 +26,10 @@ func (nw testNetwork) claim(t testing.TB) (Claim, Token, *Identity) {
 	return c, token, joiner
 }
 
+// The reasons with which Claim.Verify refuses a claim.
 const (
-	noToken    = "the token's seal does not fit this connection"
-	noIdentity = "the identity's seal does not fit this connection"
+	badTokenReason    = "the token's seal does not fit this connection"
+	badIdentityReason = "the identity's seal does not fit this connection"
 )
 
 // expectRefusal fails the test unless err is a *Refusal with the given Reason and Proven fields.
@@ -46,7 +47,7 @@ func mutatedBindings(b Binding) map[string]Binding {
 	out := map[string]Binding{}
 	for i := range reflect.TypeFor[Binding]().NumField() {
 		name := reflect.TypeFor[Binding]().Field(i).Name
-		if kind := reflect.ValueOf(b).Field(i).Kind(); kind != reflect.Array {
+		if kind := reflect.ValueOf(b).Field(i).Kind(); kind != reflect.Array { // only Mode is not an array
 			changed := b
 			reflect.ValueOf(&changed).Elem().Field(i).SetUint(uint64(Client))
 			out[name] = changed
@@ -54,8 +55,8 @@ func mutatedBindings(b Binding) map[string]Binding {
 		}
 		for j := range reflect.ValueOf(b).Field(i).Len() {
 			changed := b
-			at := reflect.ValueOf(&changed).Elem().Field(i).Index(j)
-			at.SetUint(at.Uint() ^ 0x40)
+			element := reflect.ValueOf(&changed).Elem().Field(i).Index(j)
+			element.SetUint(element.Uint() ^ 0x40)
 			out[fmt.Sprint(name, " byte ", j)] = changed
 		}
 	}
@@ -67,54 +68,61 @@ func TestClaimBindsEverything(t *testing.T) {
 	nw := newNetwork(t, "home")
 	good, token, joiner := nw.claim(t)
 	noError(t, good.Verify())
-	all := mutatedBindings(good.Binding)
+	mutations := mutatedBindings(good.Binding)
 	// Binding has six fields of 32 bytes, a token ID of 8 bytes and a mode.
-	if len(all) != 6*32+8+1 {
-		t.Fatalf("got %d mutated bindings, want one for each byte of Binding", len(all))
+	if len(mutations) != 6*32+8+1 {
+		t.Fatalf("got %d mutated bindings, want one for each byte of Binding", len(mutations))
 	}
-	for what, b := range all {
+	for what, b := range mutations {
 		t.Run(what, func(t *testing.T) {
 			c := good
 			c.Binding = b
-			expectRefusal(t, c.Verify(), noToken, false)
+			expectRefusal(t, c.Verify(), badTokenReason, false)
 			// An attacker with one of the two keys can redo that signature, but the other one must still fail.
 			tokenSignature, identitySignature, err := token.Claim(joiner, b)
 			noError(t, err)
 			c.IdentitySeal = identitySignature
-			expectRefusal(t, c.Verify(), noToken, false)
+			expectRefusal(t, c.Verify(), badTokenReason, false)
 			c.TokenSeal, c.IdentitySeal = tokenSignature, good.IdentitySeal
+			// A changed token ID no longer matches the token key, so Verify would fail before the identity signature.
 			if b.Token == good.Binding.Token {
-				expectRefusal(t, c.Verify(), noIdentity, true)
+				expectRefusal(t, c.Verify(), badIdentityReason, true)
 			}
 		})
 	}
 }
 
+// Verify refuses a claim with a wrong key or signature. The last argument of expectRefusal is the expected Proven field,
+// which is true only if the token's signature is valid.
 func TestClaimRefusals(t *testing.T) {
 	nw := newNetwork(t, "home")
 	good, token, joiner := nw.claim(t)
+	// The valid binding is signed again, once by another identity and once by another token.
 	thief := namedIdentity(t, "thief")
-	_, byThief, err := token.Claim(thief, good.Binding)
+	_, thiefSignature, err := token.Claim(thief, good.Binding)
 	noError(t, err)
-	other, err := NewToken(seededRandom("other"), Server, testTime, nw.genesis.Network(), nw.root.ID(), nil)
+	otherToken, err := NewToken(seededRandom("other"), Server, testTime, nw.genesis.Network(), nw.root.ID(), nil)
 	noError(t, err)
-	byOther, _, err := other.Claim(joiner, good.Binding)
+	otherTokenSignature, _, err := otherToken.Claim(joiner, good.Binding)
 	noError(t, err)
-	with := func(change func(*Claim)) error { c := good; change(&c); return c.Verify() }
+	verifyWith := func(change func(*Claim)) error { c := good; change(&c); return c.Verify() }
 
-	expectRefusal(t, with(func(c *Claim) { c.TokenKey = other.Key() }), noToken, false)
-	expectRefusal(t, with(func(c *Claim) { c.Nominator = thief.ID().Pin() }), noToken, false)                 // another nominator under this one's ID
-	expectRefusal(t, with(func(c *Claim) { c.TokenKey, c.TokenSeal = other.Key(), byOther }), noToken, false) // another token under this one's ID
-	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = byOther }), noToken, false)
-	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = nil }), noToken, false)
-	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), noToken, false)
-	expectRefusal(t, with(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), noToken, false)
-	expectRefusal(t, with(func(c *Claim) { c.JoinerKey = thief.Key() }), noIdentity, true)
-	expectRefusal(t, with(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), byThief }), noIdentity, true) // another joiner under this one's ID
-	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = byThief }), noIdentity, true)
-	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = nil }), noIdentity, true)
-	expectRefusal(t, with(func(c *Claim) { c.IdentitySeal = c.TokenSeal }), noIdentity, true)
-	expectRefusal(t, with(func(c *Claim) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }), noToken, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenKey = otherToken.Key() }), badTokenReason, false)
+	// The token ID depends on the nominator.
+	expectRefusal(t, verifyWith(func(c *Claim) { c.Nominator = thief.ID().Pin() }), badTokenReason, false)
+	// The binding names the original token.
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenKey, c.TokenSeal = otherToken.Key(), otherTokenSignature }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = otherTokenSignature }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = nil }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = c.IdentitySeal }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal = malleateSignature(c.TokenSeal) }), badTokenReason, false)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.JoinerKey = thief.Key() }), badIdentityReason, true)
+	// The binding names the original joiner.
+	expectRefusal(t, verifyWith(func(c *Claim) { c.JoinerKey, c.IdentitySeal = thief.Key(), thiefSignature }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = thiefSignature }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = nil }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.IdentitySeal = c.TokenSeal }), badIdentityReason, true)
+	expectRefusal(t, verifyWith(func(c *Claim) { c.TokenSeal, c.IdentitySeal = c.IdentitySeal, c.TokenSeal }), badTokenReason, false)
 	if r := (&Refusal{Reason: "why"}); r.Error() != "why" {
 		t.Errorf("Refusal.Error() = %q, want the reason", r)
 	}
@@ -128,34 +136,36 @@ func TestClaimIsNotReflected(t *testing.T) {
 	transcript := good.Binding.transcript()
 	swapped := good.Binding
 	swapped.Acceptor, swapped.Joiner = swapped.Joiner, swapped.Acceptor
-	var acceptor writer
-	acceptor.short([]byte("acceptor"))
-	acceptor.raw(good.Binding.fields()[1+len("joiner"):])
-	asAcceptor := sha256.Sum256(acceptor)
+	// The same fields, with the leading role "joiner" and its length byte replaced by the role "acceptor".
+	var acceptorFields writer
+	acceptorFields.short([]byte("acceptor"))
+	acceptorFields.raw(good.Binding.fields()[1+len("joiner"):])
+	acceptorTranscript := sha256.Sum256(acceptorFields)
 	network := nw.genesis.Network()
-	for what, m := range map[string]struct {
+	for what, message := range map[string]struct {
 		network NetworkID
 		payload []byte
 	}{
-		"as acceptor":            {network, asAcceptor[:]},
+		"as acceptor":            {network, acceptorTranscript[:]},
 		"IDs swapped":            {network, swapped.transcript()},
 		"in another network":     {away.genesis.Network(), transcript},
 		"in no network":          {NetworkID{}, transcript},
 		"the fields, not hashed": {network, good.Binding.fields()},
 		"another hash":           {network, make([]byte, 32)},
 	} {
+		// Replace each of the claim's two signatures in turn with one over the wrong message.
 		c := good
 		var err error
-		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, m.network, m.payload)
+		c.TokenSeal, err = signWith(token.identity().signer, DomainRegisterToken, message.network, message.payload)
 		noError(t, err)
-		if err := c.Verify(); err == nil || err.Error() != noToken {
-			t.Errorf("%s: token signature: got error %v, want %q", what, err, noToken)
+		if err := c.Verify(); err == nil || err.Error() != badTokenReason {
+			t.Errorf("%s: token signature: got error %v, want %q", what, err, badTokenReason)
 		}
 		c = good
-		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, m.network, m.payload)
+		c.IdentitySeal, err = signWith(joiner.signer, DomainRegisterIdentity, message.network, message.payload)
 		noError(t, err)
-		if err := c.Verify(); err == nil || err.Error() != noIdentity {
-			t.Errorf("%s: identity signature: got error %v, want %q", what, err, noIdentity)
+		if err := c.Verify(); err == nil || err.Error() != badIdentityReason {
+			t.Errorf("%s: identity signature: got error %v, want %q", what, err, badIdentityReason)
 		}
 	}
 	if !bytes.Equal(transcript, good.Binding.transcript()) {
@@ -167,19 +177,20 @@ func TestClaimIsNotReflected(t *testing.T) {
 // revoked and not used up.
 func TestNominationChecksClaim(t *testing.T) {
 	nw := newNetwork(t, "home")
-	c, token, joiner := nw.claim(t)
+	claim, token, joiner := nw.claim(t)
+	// The token is valid for 30 minutes from testTime, and can be used twice.
 	good := Nomination{
 		Network: nw.genesis.Network(), Nominator: nw.root.Key(), TokenKey: token.Key(), Mode: Server, NotBefore: testTime.Unix(), NotAfter: testTime.Unix() + 1800, Uses: 2,
 	}
 	other, last := namedIdentity(t, "other").ID(), namedIdentity(t, "last").ID()
-	for _, k := range []struct {
-		want   string
-		at     time.Duration
+	for _, c := range []struct {
+		want   string        // the reason for the refusal; empty if the claim is accepted
+		at     time.Duration // when the claim is checked, relative to testTime
 		change func(*Nomination)
 	}{
 		{"", 0, func(*Nomination) {}},
-		{"", -5 * time.Minute, func(*Nomination) {}},
-		{"", 1799*time.Second + time.Second - 1, func(*Nomination) {}},
+		{"", -5 * time.Minute, func(*Nomination) {}},                   // early by exactly Tolerance
+		{"", 1799*time.Second + time.Second - 1, func(*Nomination) {}}, // the last nanosecond before the expiry
 		{"", 0, func(n *Nomination) { n.For = joiner.ID() }},
 		{"", 0, func(n *Nomination) { n.Used = 1 }},
 		{"the token belongs to another nomination", 0, func(n *Nomination) { n.TokenKey[0] ^= 1 }},
@@ -193,19 +204,21 @@ func TestNominationChecksClaim(t *testing.T) {
 		{"the token expired 2h5m ago", 155 * time.Minute, func(*Nomination) {}},
 		{"the token is used up: 2 of 2, last by an unknown node", 0, func(n *Nomination) { n.Used = 2 }},
 		{"the token is used up: 2 of 2, last by " + last.String(), 0, func(n *Nomination) { n.Used, n.Users = 2, []TokenUse{{other, 1}, {last, 2}} }},
+		// If the token is also expired and used up, the revocation is the reason that is reported.
 		{"the token was revoked 0s ago", 0, func(n *Nomination) { n.RevokedAt, n.NotAfter, n.Used = testTime.Unix(), testTime.Unix()-1, 2 }},
 	} {
 		n := good
-		k.change(&n)
-		err := n.Judge(testTime.Add(k.at), c)
-		if k.want != "" {
-			expectRefusal(t, err, k.want, true)
+		c.change(&n)
+		err := n.Judge(testTime.Add(c.at), claim)
+		if c.want != "" {
+			expectRefusal(t, err, c.want, true)
 		} else if err != nil {
-			t.Errorf("Judge at offset %s: got error %v, want none", k.at, err)
+			t.Errorf("Judge at offset %s: got error %v, want none", c.at, err)
 		}
 	}
 }
 
+// Span omits trailing zero units, and clamps values that a time.Duration cannot hold.
 func TestSpan(t *testing.T) {
 	for seconds, want := range map[int64]string{
 		0: "0s", 1: "1s", 59: "59s", 60: "1m", 61: "1m1s", 600: "10m", 3600: "1h", 3601: "1h0m1s", 3660: "1h1m", 7500: "2h5m", 36000: "10h", 36600: "10h10m", 360000: "100h",

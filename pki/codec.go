@@ -32,12 +32,15 @@ type reader struct {
 	err error
 }
 
+// fail records err and discards the remaining input, unless an earlier error is already recorded.
 func (r *reader) fail(err error) {
 	if r.err == nil {
 		r.err, r.b = err, nil
 	}
 }
 
+// raw returns the next n bytes without copying them. After an error, it returns up to 255 zeros, so
+// that callers can convert the result to an array without checking for errors.
 func (r *reader) raw(n int) []byte {
 	if r.err != nil || len(r.b) < n {
 		r.fail(fmt.Errorf("truncated input: %d bytes left, need %d", len(r.b), n))

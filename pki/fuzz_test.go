@@ -17,6 +17,7 @@ func rejected(t *testing.T, value any, err error) bool {
 	return err != nil
 }
 
+// Any text that is accepted as a node ID, network ID, mode or address survives a round trip unchanged.
 func FuzzID(f *testing.F) {
 	id := namedIdentity(f, "a").ID()
 	for _, s := range []string{id.String(), NetworkID(id).String(), "server", "client", "192.0.2.1:7402", "[2001:db8::1]:80", "a.example:1", "g2gn1_", ""} {
@@ -43,14 +44,15 @@ func FuzzID(f *testing.F) {
 	})
 }
 
+// Any token that parses has the same text form again, and a mode and addresses that NewToken accepts.
 func FuzzToken(f *testing.F) {
 	nw := newNetwork(f, "home")
 	for _, token := range []Token{nw.token(f, Server), nw.token(f, Client, "192.0.2.1:7402"), nw.token(f, Server, "a.example:1", "[2001:db8::1]:80"), nw.standing(f, 0, Server), nw.standing(f, 1, Client)} {
 		f.Add(token.Reveal(), body(f, token))
 	}
 	f.Fuzz(func(t *testing.T, s string, body []byte) {
-		// The second argument gets past the checksum.
-		for _, s := range []string{s, minted("g2gs1_", body), minted("g2gc1_", body), minted("g2gs2_", body), minted("g2gc2_", body)} {
+		// Random text rarely has a valid checksum, so also try body with each prefix and a correct checksum.
+		for _, s := range []string{s, tokenText("g2gs1_", body), tokenText("g2gc1_", body), tokenText("g2gs2_", body), tokenText("g2gc2_", body)} {
 			token, err := ParseToken(s)
 			if rejected(t, token, err) {
 				continue
@@ -65,6 +67,7 @@ func FuzzToken(f *testing.F) {
 	})
 }
 
+// Any envelope that parses encodes to the same bytes, and verifying it does not panic.
 func FuzzEnvelope(f *testing.F) {
 	e, err := namedIdentity(f, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
 	noError(f, err)
@@ -82,13 +85,14 @@ func FuzzEnvelope(f *testing.F) {
 	})
 }
 
+// Any genesis record that parses encodes to the same bytes and has a founder key and a valid name.
 func FuzzGenesis(f *testing.F) {
 	nw := newNetwork(f, "home")
 	f.Add(nw.genesis.Bytes(), nw.genesis.envelope.Payload)
 	f.Add([]byte{}, []byte{1})
 	f.Fuzz(func(t *testing.T, b, payload []byte) {
 		inputs := [][]byte{b}
-		// The second argument is signed, so that the fuzzer gets past the signature check.
+		// Also try payload with a valid signature, so that the fuzzer gets past the signature check.
 		if e, err := nw.founder.Seal(DomainGenesis, NetworkID{}, payload); err == nil {
 			inputs = append(inputs, e.AppendBinary(nil))
 		}
@@ -104,6 +108,7 @@ func FuzzGenesis(f *testing.F) {
 	})
 }
 
+// Any chain that parses or verifies encodes to the same bytes.
 func FuzzChain(f *testing.F) {
 	nw := newNetwork(f, "home")
 	for _, depth := range []int{1, 2, MaxDepth} {
@@ -126,6 +131,7 @@ func FuzzChain(f *testing.F) {
 	})
 }
 
+// Any correctly signed payload that opens as a nomination is valid and encodes to the same bytes.
 func FuzzNomination(f *testing.F) {
 	nw := newNetwork(f, "home")
 	network := nw.genesis.Network()
@@ -146,6 +152,8 @@ func FuzzNomination(f *testing.F) {
 	})
 }
 
+// Any correctly signed payload that opens as a revocation record is valid and encodes to the same bytes. Checking a chain
+// against the record does not panic.
 func FuzzRuling(f *testing.F) {
 	nw := newNetwork(f, "home")
 	network := nw.genesis.Network()
@@ -167,6 +175,7 @@ func FuzzRuling(f *testing.F) {
 	})
 }
 
+// Any correctly signed payload that opens as a broadcast has its signer as the sender and encodes to the same bytes.
 func FuzzBroadcast(f *testing.F) {
 	nw := newNetwork(f, "home")
 	network := nw.genesis.Network()
@@ -193,8 +202,8 @@ func FuzzBroadcast(f *testing.F) {
 	})
 }
 
-// The fuzzed extensions are put into a correctly self-signed certificate, so that the fuzzer gets past the certificate's own
-// signature check.
+// No modification of a certificate, or of its identity and chain extensions, is accepted. The fuzzed extensions are put
+// into a correctly self-signed certificate, so that the fuzzer gets past the certificate's own signature check.
 func FuzzLeaf(f *testing.F) {
 	nw := newNetwork(f, "home")
 	leaf := nw.leaf(f, "leaf")

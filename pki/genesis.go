@@ -38,6 +38,7 @@ func Found(random io.Reader, founder *Identity, name string, now time.Time) (Gen
 	w.raw(g.nonce[:])
 	w.short([]byte(name))
 	var err error
+	// The network ID is a hash of this payload, so the record is signed for the zero network ID.
 	if g.envelope, err = founder.Seal(DomainGenesis, NetworkID{}, w); err != nil {
 		return Genesis{}, fmt.Errorf("create network: %w", err)
 	}
@@ -50,6 +51,7 @@ func ParseGenesis(b []byte) (Genesis, error) {
 	if err != nil {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)
 	}
+	// A genesis record is signed for the zero network ID, because the real ID derives from it.
 	if err := e.Verify(DomainGenesis, NetworkID{}); err != nil {
 		return Genesis{}, fmt.Errorf("parse genesis: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// A genesis record survives a round trip through Bytes and ParseGenesis.
 func TestGenesisParses(t *testing.T) {
 	nw := newNetwork(t, "home")
 	got, err := ParseGenesis(nw.genesis.Bytes())
@@ -26,14 +27,14 @@ func TestGenesisParses(t *testing.T) {
 func TestNetworkIDCoversEveryGenesisField(t *testing.T) {
 	founder := namedIdentity(t, "founder")
 	seen := map[NetworkID]string{}
-	for what, g := range map[string]func() (Genesis, error){
+	for what, found := range map[string]func() (Genesis, error){
 		"baseline":        func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime) },
 		"another nonce":   func() (Genesis, error) { return Found(seededRandom("b"), founder, "name", testTime) },
 		"another founder": func() (Genesis, error) { return Found(seededRandom("a"), namedIdentity(t, "other"), "name", testTime) },
 		"another name":    func() (Genesis, error) { return Found(seededRandom("a"), founder, "name2", testTime) },
 		"another time":    func() (Genesis, error) { return Found(seededRandom("a"), founder, "name", testTime.Add(time.Second)) },
 	} {
-		genesis, err := g()
+		genesis, err := found()
 		noError(t, err)
 		if other, ok := seen[genesis.Network()]; ok {
 			t.Errorf("%s and %s have the same network ID", what, other)
@@ -42,6 +43,7 @@ func TestNetworkIDCoversEveryGenesisField(t *testing.T) {
 	}
 }
 
+// Found fails for an invalid name, and if the source of randomness runs out.
 func TestFoundRefuses(t *testing.T) {
 	founder := namedIdentity(t, "founder")
 	g, err := Found(seededRandom("a"), founder, "Name", testTime)
@@ -50,14 +52,16 @@ func TestFoundRefuses(t *testing.T) {
 	expectRejected(t, g, err, "create network: unexpected EOF")
 }
 
+// ParseGenesis rejects a record that is malformed, has an invalid name, or is not signed by its own founder key for the
+// genesis domain and the zero network ID.
 func TestParseGenesisRefuses(t *testing.T) {
 	founder := namedIdentity(t, "founder")
-	good := newNetwork(t, "home").genesis.envelope.Payload
+	foreignPayload := newNetwork(t, "home").genesis.envelope.Payload // names another founder key
 	payload := func(version byte, key Key, name string) []byte {
 		w := writer{version}
 		w.raw(key[:])
 		w.time(testTime.Unix())
-		w.raw(make([]byte, 16))
+		w.raw(make([]byte, 16)) // the nonce
 		w.short([]byte(name))
 		return w
 	}
@@ -66,8 +70,8 @@ func TestParseGenesisRefuses(t *testing.T) {
 		noError(t, err)
 		return e.AppendBinary(nil)
 	}
-	whole := sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name"))
-	if _, err := ParseGenesis(whole); err != nil {
+	valid := sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name"))
+	if _, err := ParseGenesis(valid); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -75,15 +79,15 @@ func TestParseGenesisRefuses(t *testing.T) {
 		want string
 	}{
 		{nil, "parse genesis: parse envelope: truncated input: 0 bytes left, need 32"},
-		{append(whole[:len(whole):len(whole)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
-		{flipBit(whole, 8*40), "parse genesis: invalid signature"},
+		{append(valid[:len(valid):len(valid)], 0), "parse genesis: parse envelope: unexpected trailing bytes"},
+		{flipBit(valid, 8*40), "parse genesis: invalid signature"}, // byte 40 is in the payload
 		{sign(NetworkID{1}, DomainGenesis, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
 		{sign(NetworkID{}, DomainContact, payload(1, founder.Key(), "name")), "parse genesis: invalid signature"},
 		{sign(NetworkID{}, DomainGenesis, nil), "parse genesis: truncated input: 0 bytes left, need 1"},
 		{sign(NetworkID{}, DomainGenesis, payload(2, founder.Key(), "name")), "parse genesis: unsupported version 2, expected 1"},
 		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "name")[:60]), "parse genesis: truncated input: 2 bytes left, need 4"},
 		{sign(NetworkID{}, DomainGenesis, append(payload(1, founder.Key(), "name"), 0)), "parse genesis: unexpected trailing bytes"},
-		{sign(NetworkID{}, DomainGenesis, good), "parse genesis: invalid signature: not signed by the founder key"},
+		{sign(NetworkID{}, DomainGenesis, foreignPayload), "parse genesis: invalid signature: not signed by the founder key"},
 		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "")), `parse genesis: name "": must be 1 to 63 characters long`},
 		{sign(NetworkID{}, DomainGenesis, payload(1, founder.Key(), "a\x1b[2J")), `parse genesis: name "a\x1b[2J": must contain only lowercase letters, digits, hyphens and dots`},
 	} {
@@ -95,11 +99,12 @@ func TestParseGenesisRefuses(t *testing.T) {
 // The all-zero key has small order. Without the weak-key check, anyone could forge a genesis for it, which IsZero would then
 // mistake for a missing genesis.
 func TestGenesisWithZeroKeyIsRefused(t *testing.T) {
-	for n := range 100 {
+	// A forgery exists only for some payloads, so vary the creation time until one is found.
+	for createdAt := range 100 {
 		payload := writer{genesisVersion}
-		payload.raw(make([]byte, 32))
-		payload.time(int64(n))
-		payload.raw(make([]byte, 16))
+		payload.raw(make([]byte, 32)) // the founder key
+		payload.time(int64(createdAt))
+		payload.raw(make([]byte, 16)) // the nonce
 		payload.short([]byte("name"))
 		signature := forgeSignature(Key{}, signedMessage(DomainGenesis, NetworkID{}, payload))
 		if signature == nil {
@@ -112,6 +117,7 @@ func TestGenesisWithZeroKeyIsRefused(t *testing.T) {
 	t.Error("test setup: could not forge a signature for any of the payloads")
 }
 
+// CheckName accepts 1 to 63 lowercase letters, digits, hyphens and dots. Its errors quote at most 80 characters.
 func TestNames(t *testing.T) {
 	for _, name := range []string{"a", "0", "a-b.c", strings.Repeat("a", 63)} {
 		if err := CheckName(name); err != nil {

@@ -33,8 +33,9 @@ type Grant struct {
 
 // Check returns an error if any field is out of range or inconsistent with another.
 func (g Grant) Check() error {
+	noChain := g.Chain == [sha256.Size]byte{}
 	switch {
-	case (g.Chain == [sha256.Size]byte{}) == g.Token.IsZero():
+	case noChain == g.Token.IsZero():
 		return errors.New("the subject must be exactly one admission chain or one token")
 	case g.Version == 0:
 		return errors.New("version must be at least 1")
@@ -82,7 +83,8 @@ func (g Grant) Sign(signer *Identity, network NetworkID) (Envelope, error) {
 func (g Grant) Subject(chain []byte) (node ID, token TokenID) {
 	links, _ := parseLinks(chain) // a chain that is not valid gives no roles, so the signatures do not matter
 	switch c := (Chain{links: links}); {
-	case c.IsZero() || c.Until(c.Depth()-1).Hash() != g.Chain:
+	case c.IsZero() || c.Until(c.Depth()-1).Hash() != g.Chain: // Until computes the hash, which c lacks
+		// The grant does not name this chain.
 	case c.last().standing():
 		token = c.last().token()
 	default:
@@ -98,6 +100,7 @@ func ParseGrant(payload []byte) (g Grant, err error) {
 		return Grant{}, fmt.Errorf("parse grant: %w %d", ErrGrantVersion, v)
 	}
 	g.Version = r.u64()
+	// The length of the subject shows whether it is a chain hash or a token ID.
 	switch subject := r.short(); len(subject) {
 	case len(g.Chain):
 		g.Chain = [sha256.Size]byte(subject)
@@ -119,6 +122,7 @@ func ParseGrant(payload []byte) (g Grant, err error) {
 	return g, nil
 }
 
+// roles reads a count followed by that many role names, and validates them as a set.
 func (r *reader) roles() Roles {
 	var names []string
 	for range r.u8() {

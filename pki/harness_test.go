@@ -117,8 +117,8 @@ func flipBit(b []byte, bit int) []byte {
 	return out
 }
 
-// malleateSignature adds the group order to the second half of a signature. A lax verifier still accepts
-// the result.
+// malleateSignature adds the group order L to S, the second half of an Ed25519 signature. A lax verifier still accepts the
+// result.
 func malleateSignature(signature []byte) []byte {
 	order, _ := new(big.Int).SetString("1000000000000000000000000000000014def9dea2f79cd65812631a5cf5d3ed", 16)
 	half := append([]byte(nil), signature[32:]...)
@@ -127,6 +127,7 @@ func malleateSignature(signature []byte) []byte {
 			b[i], b[len(b)-1-i] = b[len(b)-1-i], b[i]
 		}
 	}
+	// S is little-endian, and big.Int reads and writes big-endian bytes.
 	reverse(half)
 	sum := order.Add(order, new(big.Int).SetBytes(half)).FillBytes(make([]byte, 32))
 	reverse(sum)
@@ -136,11 +137,12 @@ func malleateSignature(signature []byte) []byte {
 // forgeSignature returns a valid signature for a weak public key without using a private key, or nil if it
 // finds none.
 func forgeSignature(key Key, message []byte) []byte {
+	// Try each point of small order as the first half of the signature (R), with a second half (S) of zero.
 	for _, y := range smallOrder {
-		for _, sign := range []byte{0, 0x80} {
+		for _, signBit := range []byte{0, 0x80} {
 			signature := make([]byte, SealSize)
 			_, _ = hex.Decode(signature, []byte(y))
-			signature[31] |= sign
+			signature[31] |= signBit
 			if ed25519.Verify(key[:], message, signature) {
 				return signature
 			}

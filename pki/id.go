@@ -68,7 +68,7 @@ var smallOrder = []string{
 
 // weak reports whether k has small order. All signatures by such a key are rejected.
 func (k Key) weak() bool {
-	k[len(k)-1] &= 0x7f
+	k[len(k)-1] &= 0x7f // clear the sign bit, as in smallOrder
 	return slices.Contains(smallOrder, hex.EncodeToString(k[:]))
 }
 
@@ -122,26 +122,30 @@ func ParseNetworkID(s string) (NetworkID, error) {
 	return NetworkID(b), err
 }
 
+// printHash returns the text form of an ID: the prefix, followed by the hash and its checksum in
+// base32.
 func printHash(prefix string, hash []byte) string {
 	var raw, out [80]byte // on the stack, because a proxy prints an ID for each call
 	return string(text.AppendEncode(append(out[:0], prefix...), append(append(raw[:0], hash...), checksum(prefix, hash)...)))
 }
 
-func parseHash(what, prefix, s string) (out [sha256.Size]byte, err error) {
+// parseHash reverses printHash and verifies the checksum. The kind of ID, such as "node ID", appears
+// in errors.
+func parseHash(kind, prefix, s string) (out [sha256.Size]byte, err error) {
 	rest, ok := strings.CutPrefix(s, prefix)
 	if !ok {
-		return out, fmt.Errorf("parse %s: must start with %q", what, prefix)
+		return out, fmt.Errorf("parse %s: must start with %q", kind, prefix)
 	}
 	b, err := decodeText(rest, sha256.Size+checksumSize)
 	if err != nil {
-		return out, fmt.Errorf("parse %s: %w", what, err)
+		return out, fmt.Errorf("parse %s: %w", kind, err)
 	}
 	if len(b) != sha256.Size+checksumSize {
 		return out, fmt.Errorf("parse %s: got %d characters after the prefix, expected %d",
-			what, len(rest), text.EncodedLen(sha256.Size+checksumSize))
+			kind, len(rest), text.EncodedLen(sha256.Size+checksumSize))
 	}
 	if string(checksum(prefix, b[:sha256.Size])) != string(b[sha256.Size:]) {
-		return out, fmt.Errorf("parse %s: checksum mismatch: a character is wrong or missing", what)
+		return out, fmt.Errorf("parse %s: checksum mismatch: a character is wrong or missing", kind)
 	}
 	return [sha256.Size]byte(b[:sha256.Size]), nil
 }
@@ -159,6 +163,8 @@ func decodeText(s string, limit int) ([]byte, error) {
 	return b, nil
 }
 
+// checksum returns the bytes that detect a typing error in a text form. They cover the prefix too,
+// so an ID or token is not valid with the prefix of another kind.
 func checksum(prefix string, b []byte) []byte {
 	sum := sha256.Sum256(append([]byte(prefix), b...))
 	return sum[:checksumSize]

@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// Random node IDs and network IDs survive a round trip through their text forms.
 func TestIDsPrintAndParse(t *testing.T) {
 	random := seededRandom("ids")
 	for range 200 {
@@ -20,23 +21,26 @@ func TestIDsPrintAndParse(t *testing.T) {
 	}
 }
 
+// Node IDs and token IDs differ for different keys, and a token ID also depends on the nominator. Only the zero values
+// report IsZero.
 func TestIDOfAKey(t *testing.T) {
 	a, b := namedIdentity(t, "a").Key(), namedIdentity(t, "b").Key()
-	pin, other := a.ID().Pin(), b.ID().Pin()
-	if a.ID() == b.ID() || a.TokenID(pin) == b.TokenID(pin) || a.TokenID(pin) == a.TokenID(other) {
+	pinA, pinB := a.ID().Pin(), b.ID().Pin()
+	if a.ID() == b.ID() || a.TokenID(pinA) == b.TokenID(pinA) || a.TokenID(pinA) == a.TokenID(pinB) {
 		t.Error("different keys or nominators produced the same node ID or token ID")
 	}
 	if a.IsZero() || !(Key{}).IsZero() || a.ID().IsZero() || !(ID{}).IsZero() || !(NetworkID{}).IsZero() || NetworkID(a.ID()).IsZero() {
 		t.Error("IsZero is wrong for a Key, ID or NetworkID")
 	}
-	if a.TokenID(pin).IsZero() || !(TokenID{}).IsZero() {
+	if a.TokenID(pinA).IsZero() || !(TokenID{}).IsZero() {
 		t.Error("IsZero is wrong for a TokenID")
 	}
-	if id, token := a.ID(), a.TokenID(pin); string(id[:8]) == string(token[:]) {
+	if id, token := a.ID(), a.TokenID(pinA); string(id[:8]) == string(token[:]) {
 		t.Error("the token ID is a prefix of the same key's node ID")
 	}
 }
 
+// Short, Pin and HasPrefix abbreviate an ID to its start, and Compare orders IDs byte by byte.
 func TestIDShortForms(t *testing.T) {
 	id := namedIdentity(t, "a").ID()
 	s := id.String()
@@ -49,11 +53,12 @@ func TestIDShortForms(t *testing.T) {
 	if got := NetworkID(id).Pin(); string(got[:]) != string(id[:16]) {
 		t.Errorf("NetworkID.Pin() = %x, want the first 16 bytes of %x", got, id)
 	}
-	for text, want := range map[string]bool{
+	// A prefix must have the 6 characters of "g2gn1_" and at least one more.
+	for prefix, want := range map[string]bool{
 		"": false, "g2gn1_": false, s[:7]: true, s[:20]: true, s: true, s + "a": false, s[6:]: false, strings.ToUpper(s[:9]): false, "g2gw1_" + s[6:9]: false,
 	} {
-		if id.HasPrefix(text) != want {
-			t.Errorf("HasPrefix(%q) = %t, want %t", text, !want, want)
+		if id.HasPrefix(prefix) != want {
+			t.Errorf("HasPrefix(%q) = %t, want %t", prefix, !want, want)
 		}
 	}
 	low, high := ID{1}, ID{1, 0, 1}
@@ -62,13 +67,15 @@ func TestIDShortForms(t *testing.T) {
 	}
 }
 
+// ParseID and ParseNetworkID reject a wrong prefix, length, alphabet or checksum. The text form of an ID has a prefix of 6
+// characters, followed by 58 in base32.
 func TestParseIDRefuses(t *testing.T) {
-	const wrong = "parse node ID: checksum mismatch: a character is wrong or missing"
+	const badChecksum = "parse node ID: checksum mismatch: a character is wrong or missing"
 	const malformed = "parse node ID: a character is wrong or missing"
 	id := namedIdentity(t, "a").ID()
 	s := id.String()
-	// The last base32 character has two padding bits, which must be zero.
-	spare := s[:63] + string("abcdefghijklmnopqrstuvwxyz234567"[strings.IndexByte("abcdefghijklmnopqrstuvwxyz234567", s[63])|1])
+	// The last base32 character has two padding bits, which must be zero. Set the lower one.
+	paddingSet := s[:63] + string("abcdefghijklmnopqrstuvwxyz234567"[strings.IndexByte("abcdefghijklmnopqrstuvwxyz234567", s[63])|1])
 	for _, c := range []struct{ text, want string }{
 		{"", `parse node ID: must start with "g2gn1_"`},
 		{NetworkID(id).String(), `parse node ID: must start with "g2gn1_"`},
@@ -84,8 +91,8 @@ func TestParseIDRefuses(t *testing.T) {
 		{s[:20] + "1" + s[21:], malformed},
 		{s[:20] + "=" + s[21:], malformed},
 		{s[:6] + strings.ToUpper(s[6:]), malformed},
-		{spare, malformed},
-		{"g2gn1_" + NetworkID(id).String()[6:], wrong},
+		{paddingSet, malformed},
+		{"g2gn1_" + NetworkID(id).String()[6:], badChecksum},
 	} {
 		got, err := ParseID(c.text)
 		expectRejected(t, got, err, c.want)
@@ -96,6 +103,7 @@ func TestParseIDRefuses(t *testing.T) {
 	expectRejected(t, network, err, "parse network ID: checksum mismatch: a character is wrong or missing")
 }
 
+// An ID is rejected if the character at any position is replaced, or if it is cut off at any length.
 func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
 	s := namedIdentity(t, "a").ID().String()
 	for i := range s {
@@ -111,6 +119,7 @@ func TestParseIDRefusesEveryWrongCharacter(t *testing.T) {
 	}
 }
 
+// KeyFrom accepts exactly 32 bytes.
 func TestKeyFromRefuses(t *testing.T) {
 	want := namedIdentity(t, "a").Key()
 	if got, err := KeyFrom(want[:]); err != nil || got != want {
@@ -129,6 +138,7 @@ func TestKeyFromRefuses(t *testing.T) {
 	}
 }
 
+// The two valid modes survive a round trip through their names. Other values are invalid, and other names do not parse.
 func TestModesPrintAndParse(t *testing.T) {
 	for _, m := range []Mode{Server, Client} {
 		if got, err := ParseMode(m.String()); err != nil || got != m || !m.Valid() {

@@ -13,6 +13,7 @@ import (
 	"testing"
 )
 
+// An identity keeps its key and its encoding in a round trip through PEM.
 func TestIdentityPEMRoundTrip(t *testing.T) {
 	i := namedIdentity(t, "a")
 	data, err := i.MarshalPEM()
@@ -28,10 +29,11 @@ func TestIdentityPEMRoundTrip(t *testing.T) {
 	}
 }
 
+// ParseIdentity accepts only an Ed25519 key in a PKCS #8 PEM block, and its errors do not quote the input.
 func TestParseIdentityRefuses(t *testing.T) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), seededRandom("ecdsa"))
 	noError(t, err)
-	other, err := x509.MarshalPKCS8PrivateKey(private)
+	ecdsaDER, err := x509.MarshalPKCS8PrivateKey(private)
 	noError(t, err)
 	block := func(kind string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}) }
 	for _, c := range []struct {
@@ -40,9 +42,9 @@ func TestParseIdentityRefuses(t *testing.T) {
 	}{
 		{nil, "parse identity: no PEM block of type PRIVATE KEY"},
 		{[]byte("secret"), "parse identity: no PEM block of type PRIVATE KEY"},
-		{block("EC PRIVATE KEY", other), "parse identity: no PEM block of type PRIVATE KEY"},
+		{block("EC PRIVATE KEY", ecdsaDER), "parse identity: no PEM block of type PRIVATE KEY"},
 		{block("PRIVATE KEY", []byte("secret")), "parse identity: not a PKCS #8 key"},
-		{block("PRIVATE KEY", other), "parse identity: unsupported key type *ecdsa.PrivateKey, expected Ed25519"},
+		{block("PRIVATE KEY", ecdsaDER), "parse identity: unsupported key type *ecdsa.PrivateKey, expected Ed25519"},
 	} {
 		got, err := ParseIdentity(c.data)
 		expectRejected(t, got, err, c.want)
@@ -56,6 +58,8 @@ func (p stubSigner) Public() crypto.PublicKey { return p.key }
 
 func (stubSigner) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) { return nil, nil }
 
+// IdentityFrom rejects a signer whose public key is not a well-formed Ed25519 key. NewIdentity fails if the source of
+// randomness runs out.
 func TestIdentityFromRefuses(t *testing.T) {
 	for _, c := range []struct {
 		key  crypto.PublicKey
@@ -76,31 +80,34 @@ func TestIdentityFromRefuses(t *testing.T) {
 // An identity backed by an external signer, such as a hardware key, can sign but cannot be exported. If the signer fails, no
 // operation returns a partial result.
 func TestIdentityWithExternalSigner(t *testing.T) {
-	i := namedIdentity(t, "a")
-	elsewhere, err := IdentityFrom(struct{ crypto.Signer }{i.signer})
+	identity := namedIdentity(t, "a")
+	// The wrapper hides the signer's type, so the identity cannot reach the private key.
+	external, err := IdentityFrom(struct{ crypto.Signer }{identity.signer})
 	noError(t, err)
-	e, err := elsewhere.Seal(DomainContact, NetworkID{}, []byte("x"))
+	e, err := external.Seal(DomainContact, NetworkID{}, []byte("x"))
 	noError(t, err)
 	noError(t, e.Verify(DomainContact, NetworkID{}))
-	data, err := elsewhere.MarshalPEM()
+	data, err := external.MarshalPEM()
 	expectRejected(t, data, err, "marshal identity: cannot export a key held by an external signer")
 
+	// Each operation that signs reports the signer's error, "no answer".
 	nw := newNetwork(t, "hardware")
-	envelope, err := withFailingSigner(i).Seal(DomainContact, NetworkID{}, nil)
+	envelope, err := withFailingSigner(identity).Seal(DomainContact, NetworkID{}, nil)
 	expectRejected(t, envelope, err, "sign g2g/contact/v1: no answer")
-	genesis, err := Found(seededRandom("x"), withFailingSigner(i), "name", testTime)
+	genesis, err := Found(seededRandom("x"), withFailingSigner(identity), "name", testTime)
 	expectRejected(t, genesis, err, "create network: sign g2g/genesis/v1: no answer")
-	chain, err := AdmitRoot(withFailingSigner(nw.founder), nw.genesis, i.Key(), testTime)
+	chain, err := AdmitRoot(withFailingSigner(nw.founder), nw.genesis, identity.Key(), testTime)
 	expectRejected(t, chain, err, "sign g2g/admission/v1: no answer")
-	leaf, err := MintLeaf(seededRandom("x"), withFailingSigner(i), nw.genesis.Network(), Chain{}, 1, testTime, LeafBackdate)
+	leaf, err := MintLeaf(seededRandom("x"), withFailingSigner(identity), nw.genesis.Network(), Chain{}, 1, testTime, LeafBackdate)
 	expectRejected(t, leaf, err, "create certificate: sign g2g/leaf/v1: no answer")
-	token, err := NewToken(seededRandom("x"), Server, testTime, nw.genesis.Network(), i.ID(), nil)
+	token, err := NewToken(seededRandom("x"), Server, testTime, nw.genesis.Network(), identity.ID(), nil)
 	noError(t, err)
-	tokenSignature, identitySignature, err := token.Claim(withFailingSigner(i), Binding{})
+	tokenSignature, identitySignature, err := token.Claim(withFailingSigner(identity), Binding{})
 	expectRejected(t, tokenSignature, err, "sign g2g/register-identity/v1: no answer")
 	expectRejected(t, identitySignature, err, "sign g2g/register-identity/v1: no answer")
 }
 
+// Seal signs a payload of MaxPayload bytes, but not one byte more.
 func TestSigningEnforcesMaxPayload(t *testing.T) {
 	i := namedIdentity(t, "a")
 	e, err := i.Seal(DomainContact, NetworkID{1}, make([]byte, MaxPayload))

@@ -58,14 +58,15 @@ func (c LeafClaims) Fingerprint() string { return hex.EncodeToString(c.Hash[:]) 
 // leafPayload returns what the identity key signs for a certificate: every value that the verifier
 // compares with the certificate's own fields.
 func leafPayload(spki []byte, notBefore, notAfter time.Time, epoch uint64, chain []byte) []byte {
-	key, links := sha256.Sum256(spki), sha256.Sum256(chain)
+	keyHash := sha256.Sum256(spki)
+	chainHash := sha256.Sum256(chain)
 	w := make(writer, 0, 128)
 	w.u8(leafVersion)
-	w.raw(key[:])
+	w.raw(keyHash[:])
 	w.time(notBefore.Unix())
 	w.time(notAfter.Unix())
 	w.u64(epoch)
-	w.raw(links[:])
+	w.raw(chainHash[:])
 	return w
 }
 
@@ -79,7 +80,9 @@ func MintLeaf(random io.Reader, identity *Identity, network NetworkID, chain Cha
 	return mintLeaf(identity, public, private, network, chain.Bytes(), epoch, now.Add(-LeafBackdate), now.Add(life))
 }
 
+// mintLeaf is MintLeaf for a given key pair, encoded chain and validity period.
 func mintLeaf(identity *Identity, public ed25519.PublicKey, private ed25519.PrivateKey, network NetworkID, chain []byte, epoch uint64, notBefore, notAfter time.Time) (*Leaf, error) {
+	// X.509 stores whole seconds.
 	notBefore, notAfter = notBefore.UTC().Truncate(time.Second), notAfter.UTC().Truncate(time.Second)
 	spki, err := x509.MarshalPKIXPublicKey(public)
 	if err != nil {
@@ -114,6 +117,8 @@ func signLeaf(public ed25519.PublicKey, private ed25519.PrivateKey, notBefore, n
 	if err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
 	}
+	// Read the claims back as a peer would. The clock is not known here, so verify at the last
+	// moment of the validity period.
 	claims, err := VerifyLeaf(notAfter, [][]byte{der})
 	if err != nil {
 		return nil, fmt.Errorf("create certificate: %w", err)
@@ -157,6 +162,7 @@ func VerifyLeaf(now time.Time, certificates [][]byte) (LeafClaims, error) {
 // is wrong. Test for it with [errors.Is].
 var ErrValidity = errors.New("certificate is outside its validity period")
 
+// A validityError matches ErrValidity but keeps the text of the error that it holds.
 type validityError struct{ error }
 
 func (validityError) Unwrap() error { return ErrValidity }
@@ -171,6 +177,8 @@ func (c LeafClaims) VerifyLife(now time.Time) error {
 	return nil
 }
 
+// openLeaf verifies a certificate's self-signature and the signature by the node's identity key, and
+// returns the claims. It does not check the validity period.
 func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if _, ok := cert.PublicKey.(ed25519.PublicKey); !ok {
 		return LeafClaims{}, fmt.Errorf("unsupported key type %T, expected Ed25519", cert.PublicKey)
@@ -205,7 +213,9 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	return c, nil
 }
 
-func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, what string) ([]byte, error) {
+// extension returns the value of the extension with the given OID, which must occur exactly once.
+// The name appears in the error.
+func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, name string) ([]byte, error) {
 	var found []byte
 	count := 0
 	for _, e := range cert.Extensions {
@@ -215,7 +225,7 @@ func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, what string) (
 		}
 	}
 	if count != 1 {
-		return nil, fmt.Errorf("found %d %s extensions, expected exactly one", count, what)
+		return nil, fmt.Errorf("found %d %s extensions, expected exactly one", count, name)
 	}
 	return found, nil
 }
@@ -223,12 +233,12 @@ func extension(cert *x509.Certificate, oid asn1.ObjectIdentifier, what string) (
 // checkLife checks the validity period. Its errors include both times, because a wrong clock is the
 // usual cause and is otherwise hard to find.
 func (c LeafClaims) checkLife(now time.Time) error {
-	const clock = "2006-01-02 15:04:05 UTC"
+	const layout = "2006-01-02 15:04:05 UTC"
 	switch {
 	case now.Add(Tolerance).Before(c.NotBefore):
-		return fmt.Errorf("not valid before %s, local time is %s", c.NotBefore.UTC().Format(clock), now.UTC().Format(clock))
+		return fmt.Errorf("not valid before %s, local time is %s", c.NotBefore.UTC().Format(layout), now.UTC().Format(layout))
 	case now.Add(-Tolerance).After(c.NotAfter):
-		return fmt.Errorf("expired at %s, local time is %s", c.NotAfter.UTC().Format(clock), now.UTC().Format(clock))
+		return fmt.Errorf("expired at %s, local time is %s", c.NotAfter.UTC().Format(layout), now.UTC().Format(layout))
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (nw testNetwork) leaf(t testing.TB, label string) *Leaf {
 // A draft holds the parts of a certificate, so that a test can change any of them as an attacker would.
 type draft struct {
 	notBefore, notAfter time.Time
-	extensions          []pkix.Extension
+	extensions          []pkix.Extension // the identity extension, then the chain extension
 	public              crypto.PublicKey
 	signer              crypto.Signer
 }
@@ -57,16 +57,17 @@ func (d draft) der(t testing.TB) []byte {
 	return der
 }
 
-// set returns a copy of d with a new value for extension n: 0 is the identity, and 1 is the chain.
-func (d draft) set(n int, value []byte) draft {
+// withExtension returns a copy of d with a new value for extension n: 0 is the identity, and 1 is the chain.
+func (d draft) withExtension(n int, value []byte) draft {
 	d.extensions = append([]pkix.Extension(nil), d.extensions...)
 	d.extensions[n].Value = value
 	return d
 }
 
+// VerifyLeaf returns the claims that a certificate was created with. A node without a network can have a certificate too.
 func TestCertificateVerifies(t *testing.T) {
 	nw := newNetwork(t, "home")
-	leaf := nw.leaf(t, "leaf")
+	leaf := nw.leaf(t, "leaf") // the root's, with epoch 7, valid from an hour ago for 24 more hours
 	got, err := VerifyLeaf(testTime, leaf.Certificate.Certificate)
 	noError(t, err)
 	if got.Key != nw.root.Key() || got.ID != nw.root.ID() || got.Network != nw.genesis.Network() || got.Epoch != 7 || string(got.Chain) != string(nw.rootChain.Bytes()) ||
@@ -76,9 +77,11 @@ func TestCertificateVerifies(t *testing.T) {
 	if got.Fingerprint() != leaf.Claims.Fingerprint() || got.Fingerprint() == nw.leaf(t, "another").Claims.Fingerprint() {
 		t.Error("the fingerprint changed in verification, or equals that of another certificate")
 	}
-	alone, err := MintLeaf(seededRandom("leaf"), nw.root, NetworkID{}, Chain{}, 0, testTime, time.Hour)
+
+	// A node that has not joined yet has no network ID and no chain.
+	unjoined, err := MintLeaf(seededRandom("leaf"), nw.root, NetworkID{}, Chain{}, 0, testTime, time.Hour)
 	noError(t, err)
-	if got := alone.Claims; !got.Network.IsZero() || len(got.Chain) != 0 || got.Epoch != 0 {
+	if got := unjoined.Claims; !got.Network.IsZero() || len(got.Chain) != 0 || got.Epoch != 0 {
 		t.Errorf("certificate without a network: got claims %+v, want zero network, chain and epoch", got)
 	}
 }
@@ -86,16 +89,17 @@ func TestCertificateVerifies(t *testing.T) {
 // A certificate is accepted from NotBefore to NotAfter, with five minutes of tolerance for clock skew at both ends.
 func TestCertificateValidityPeriod(t *testing.T) {
 	nw := newNetwork(t, "home")
-	leaf := nw.leaf(t, "leaf").Certificate.Certificate
+	leaf := nw.leaf(t, "leaf").Certificate.Certificate // valid from an hour before testTime until 24 hours after it
 	for _, c := range []struct {
 		now  time.Time
-		want string
+		want string // empty if the certificate is accepted
 	}{
 		{testTime.Add(-time.Hour - 5*time.Minute), ""},
 		{testTime.Add(-time.Hour - 5*time.Minute - time.Nanosecond), "invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-09-21 13:08:19 UTC"},
 		{testTime.Add(-time.Hour - 30*24*time.Hour), "invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-08-22 13:13:20 UTC"},
 		{testTime.Add(24*time.Hour + 5*time.Minute), ""},
 		{testTime.Add(24*time.Hour + 5*time.Minute + time.Nanosecond), "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2026-09-22 14:18:20 UTC"},
+		// The error shows UTC, whatever the local time zone.
 		{testTime.Add(365 * 24 * time.Hour).In(time.FixedZone("east", 7200)), "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2027-09-21 14:13:20 UTC"},
 	} {
 		got, err := VerifyLeaf(c.now, leaf)
@@ -107,6 +111,8 @@ func TestCertificateValidityPeriod(t *testing.T) {
 	}
 }
 
+// VerifyLeaf rejects every malformed or modified certificate, even if the attacker has its private key and signs it again.
+// The error wraps ErrSeal exactly if the signature by the identity key is invalid.
 func TestVerifyLeafRefuses(t *testing.T) {
 	const badIdentitySignature = "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed"
 	const badSelfSignature = "invalid certificate: the certificate is not signed by its own key"
@@ -117,50 +123,52 @@ func TestVerifyLeafRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	identityExt, chain := good.extensions[0].Value, good.extensions[1].Value
-	longer, _ := nw.chainOfDepth(t, 2)
-	other := draftOf(t, nw.leaf(t, "another"))
+	otherChain, _ := nw.chainOfDepth(t, 2)
+	otherCert := draftOf(t, nw.leaf(t, "another"))
 	outsider := namedIdentity(t, "stranger").Key()
 	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), seededRandom("ecdsa"))
 	noError(t, err)
 	rsaKey, err := rsa.GenerateKey(seededRandom("rsa"), 2048)
 	noError(t, err)
-	with := func(change func(*draft)) []byte { d := good; change(&d); return d.der(t) }
+	derWith := func(change func(*draft)) []byte { d := good; change(&d); return d.der(t) }
 	der := leaf.Certificate.Certificate[0]
-	_, garbage := x509.ParseCertificate([]byte("garbage"))
+	_, parseErr := x509.ParseCertificate([]byte("garbage"))
 	for _, c := range []struct {
 		what string
 		der  []byte
 		want string
 	}{
-		{"garbage", []byte("garbage"), "invalid certificate: " + garbage.Error()},
+		{"garbage", []byte("garbage"), "invalid certificate: " + parseErr.Error()},
 		{"trailing bytes", append(der[:len(der):len(der)], 0), "invalid certificate: x509: trailing data"},
 		{"oversized", make([]byte, MaxLeaf+1), "certificate is too large: 8193 bytes (maximum 8192)"},
 		{"broken self-signature", flipBit(der, 8*len(der)-20), badSelfSignature},
 		{"changed after self-signing", flipBit(der, 8*20), badSelfSignature},
-		{"signed by another key", with(func(d *draft) { d.signer = other.signer }), badSelfSignature},
-		{"signed by a key of another kind", with(func(d *draft) { d.signer = ecdsaKey }), badSelfSignature},
-		{"an ECDSA key", with(func(d *draft) { d.signer, d.public = ecdsaKey, ecdsaKey.Public() }), "invalid certificate: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
-		{"an RSA key", with(func(d *draft) { d.signer, d.public = rsaKey, rsaKey.Public() }), "invalid certificate: unsupported key type *rsa.PublicKey, expected Ed25519"},
-		{"no extension", with(func(d *draft) { d.extensions = nil }), "invalid certificate: found 0 identity extensions, expected exactly one"},
-		{"no identity", with(func(d *draft) { d.extensions = d.extensions[1:] }), "invalid certificate: found 0 identity extensions, expected exactly one"},
-		{"no chain", with(func(d *draft) { d.extensions = d.extensions[:1] }), "invalid certificate: found 0 chain extensions, expected exactly one"},
-		{"two identities", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[0]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.1"`},
-		{"two chains", with(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[1]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.2"`},
-		{"unknown version", good.set(0, flipBit(identityExt, 1)).der(t), "invalid certificate: identity extension: unsupported version 3, expected 1"},
-		{"empty identity", good.set(0, nil).der(t), "invalid certificate: identity extension: truncated input: 0 bytes left, need 1"},
-		{"short identity", good.set(0, identityExt[:len(identityExt)-1]).der(t), "invalid certificate: identity extension: truncated input: 63 bytes left, need 64"},
-		{"trailing bytes in the identity", good.set(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t), "invalid certificate: identity extension: unexpected trailing bytes"},
-		{"another identity's key", good.set(0, append(append([]byte{1}, outsider[:]...), identityExt[33:]...)).der(t), badIdentitySignature},
-		{"another network", good.set(0, flipBit(identityExt, 8*40)).der(t), badIdentitySignature},
-		{"another epoch", good.set(0, flipBit(identityExt, 8*72)).der(t), badIdentitySignature},
-		{"broken identity signature", good.set(0, flipBit(identityExt, 8*100)).der(t), badIdentitySignature},
-		{"malleated signature (S + L)", good.set(0, append(identityExt[:73:73], malleateSignature(identityExt[73:])...)).der(t), badIdentitySignature},
-		{"another chain", good.set(1, longer.Bytes()).der(t), badIdentitySignature},
-		{"empty chain", good.set(1, nil).der(t), badIdentitySignature},
-		{"trailing bytes in the chain", good.set(1, append(chain[:len(chain):len(chain)], 0)).der(t), badIdentitySignature},
-		{"extended with the stolen certificate key", with(func(d *draft) { d.notAfter = testTime.AddDate(50, 0, 0) }), badIdentitySignature},
-		{"backdated with the stolen certificate key", with(func(d *draft) { d.notBefore = testTime.AddDate(-1, 0, 0) }), badIdentitySignature},
-		{"extensions copied to the attacker's key", with(func(d *draft) { d.public, d.signer = other.public, other.signer }), badIdentitySignature},
+		{"signed by another key", derWith(func(d *draft) { d.signer = otherCert.signer }), badSelfSignature},
+		{"signed by a key of another kind", derWith(func(d *draft) { d.signer = ecdsaKey }), badSelfSignature},
+		{"an ECDSA key", derWith(func(d *draft) { d.signer, d.public = ecdsaKey, ecdsaKey.Public() }), "invalid certificate: unsupported key type *ecdsa.PublicKey, expected Ed25519"},
+		{"an RSA key", derWith(func(d *draft) { d.signer, d.public = rsaKey, rsaKey.Public() }), "invalid certificate: unsupported key type *rsa.PublicKey, expected Ed25519"},
+		{"no extension", derWith(func(d *draft) { d.extensions = nil }), "invalid certificate: found 0 identity extensions, expected exactly one"},
+		{"no identity", derWith(func(d *draft) { d.extensions = d.extensions[1:] }), "invalid certificate: found 0 identity extensions, expected exactly one"},
+		{"no chain", derWith(func(d *draft) { d.extensions = d.extensions[:1] }), "invalid certificate: found 0 chain extensions, expected exactly one"},
+		{"two identities", derWith(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[0]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.1"`},
+		{"two chains", derWith(func(d *draft) { d.extensions = append(d.extensions[:2:2], d.extensions[1]) }), `invalid certificate: x509: certificate contains duplicate extension with OID "2.25.1793266418.2"`},
+		// The identity extension holds the version in byte 0, then the identity key (from byte 1), the network ID (33), the
+		// epoch (65) and the signature (73). flipBit counts in bits.
+		{"unknown version", good.withExtension(0, flipBit(identityExt, 1)).der(t), "invalid certificate: identity extension: unsupported version 3, expected 1"},
+		{"empty identity", good.withExtension(0, nil).der(t), "invalid certificate: identity extension: truncated input: 0 bytes left, need 1"},
+		{"short identity", good.withExtension(0, identityExt[:len(identityExt)-1]).der(t), "invalid certificate: identity extension: truncated input: 63 bytes left, need 64"},
+		{"trailing bytes in the identity", good.withExtension(0, append(identityExt[:len(identityExt):len(identityExt)], 0)).der(t), "invalid certificate: identity extension: unexpected trailing bytes"},
+		{"another identity's key", good.withExtension(0, append(append([]byte{1}, outsider[:]...), identityExt[33:]...)).der(t), badIdentitySignature},
+		{"another network", good.withExtension(0, flipBit(identityExt, 8*40)).der(t), badIdentitySignature},
+		{"another epoch", good.withExtension(0, flipBit(identityExt, 8*72)).der(t), badIdentitySignature},
+		{"broken identity signature", good.withExtension(0, flipBit(identityExt, 8*100)).der(t), badIdentitySignature},
+		{"malleated signature (S + L)", good.withExtension(0, append(identityExt[:73:73], malleateSignature(identityExt[73:])...)).der(t), badIdentitySignature},
+		{"another chain", good.withExtension(1, otherChain.Bytes()).der(t), badIdentitySignature},
+		{"empty chain", good.withExtension(1, nil).der(t), badIdentitySignature},
+		{"trailing bytes in the chain", good.withExtension(1, append(chain[:len(chain):len(chain)], 0)).der(t), badIdentitySignature},
+		{"extended with the stolen certificate key", derWith(func(d *draft) { d.notAfter = testTime.AddDate(50, 0, 0) }), badIdentitySignature},
+		{"backdated with the stolen certificate key", derWith(func(d *draft) { d.notBefore = testTime.AddDate(-1, 0, 0) }), badIdentitySignature},
+		{"extensions copied to the attacker's key", derWith(func(d *draft) { d.public, d.signer = otherCert.public, otherCert.signer }), badIdentitySignature},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			got, err := VerifyLeaf(testTime, [][]byte{c.der})
@@ -170,6 +178,8 @@ func TestVerifyLeafRefuses(t *testing.T) {
 			}
 		})
 	}
+
+	// A peer must present exactly one certificate.
 	got, err := VerifyLeaf(testTime, nil)
 	expectRejected(t, got, err, "peer presented 0 certificates, expected exactly one")
 	got, err = VerifyLeaf(testTime, [][]byte{der, der})
@@ -184,9 +194,11 @@ func TestStolenCertificateKeyCannotExtendValidity(t *testing.T) {
 	later := testTime.AddDate(0, 1, 0)
 	got, err := VerifyLeaf(later, leaf.Certificate.Certificate)
 	expectRejected(t, got, err, "invalid certificate: expired at 2026-09-22 14:13:20 UTC, local time is 2026-10-21 14:13:20 UTC")
-	d := draftOf(t, leaf)
-	d.notAfter = later.Add(time.Hour)
-	got, err = VerifyLeaf(later, [][]byte{d.der(t)})
+
+	// The attacker extends the validity period and signs the certificate again with the stolen key.
+	reissued := draftOf(t, leaf)
+	reissued.notAfter = later.Add(time.Hour)
+	got, err = VerifyLeaf(later, [][]byte{reissued.der(t)})
 	expectRejected(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
@@ -194,23 +206,26 @@ func TestStolenCertificateKeyCannotExtendValidity(t *testing.T) {
 func TestCertificateOfWeakKeyIsRefused(t *testing.T) {
 	nw := newNetwork(t, "home")
 	d := draftOf(t, nw.leaf(t, "leaf"))
-	key := Key{1}
+	weakKey := Key{1} // a point of small order
 	spki, err := x509.MarshalPKIXPublicKey(d.public)
 	noError(t, err)
-	signature := forgeSignature(key, signedMessage(DomainLeaf, nw.genesis.Network(), leafPayload(spki, d.notBefore, d.notAfter, 7, d.extensions[1].Value)))
+	signature := forgeSignature(weakKey, signedMessage(DomainLeaf, nw.genesis.Network(), leafPayload(spki, d.notBefore, d.notAfter, 7, d.extensions[1].Value)))
 	if signature == nil {
 		t.Fatal("test setup: could not forge a signature for the weak key")
 	}
+
+	// Build an identity extension with the weak key and the forged signature. 7 is the certificate's epoch.
 	identityExt := writer{leafVersion}
-	identityExt.raw(key[:])
+	identityExt.raw(weakKey[:])
 	network := nw.genesis.Network()
 	identityExt.raw(network[:])
 	identityExt.u64(7)
 	identityExt.raw(signature)
-	got, err := VerifyLeaf(testTime, [][]byte{d.set(0, identityExt).der(t)})
+	got, err := VerifyLeaf(testTime, [][]byte{d.withExtension(0, identityExt).der(t)})
 	expectRejected(t, got, err, "invalid certificate: identity extension: invalid signature: key, validity period, epoch or chain differs from what was signed")
 }
 
+// A valid certificate is rejected if any one bit is flipped.
 func TestCertificateRefusesBitFlips(t *testing.T) {
 	nw := newNetwork(t, "home")
 	der := nw.leaf(t, "leaf").Certificate.Certificate[0]
@@ -221,17 +236,21 @@ func TestCertificateRefusesBitFlips(t *testing.T) {
 	}
 }
 
+// No certificate is created if the source of randomness runs out, or if peers would reject the result.
 func TestMintLeafRefuses(t *testing.T) {
 	nw := newNetwork(t, "home")
 	network := nw.genesis.Network()
 	leaf, err := MintLeaf(strings.NewReader("short"), nw.root, network, nw.rootChain, 1, testTime, time.Hour)
 	expectRejected(t, leaf, err, "create certificate: unexpected EOF")
+	// The validity period ends before it starts.
 	leaf, err = MintLeaf(seededRandom("leaf"), nw.root, network, nw.rootChain, 1, testTime, -2*time.Hour)
 	expectRejected(t, leaf, err, "create certificate: invalid certificate: not valid before 2026-09-21 13:13:20 UTC, local time is 2026-09-21 12:13:20 UTC")
 	public, private, err := ed25519.GenerateKey(seededRandom("leaf"))
 	noError(t, err)
+	// The chain leaves too little space for the rest of the certificate.
 	leaf, err = mintLeaf(nw.root, public, private, network, make([]byte, MaxLeaf-256), 1, testTime, testTime.Add(time.Hour))
 	expectRejected(t, leaf, err, "create certificate: certificate is too large: 8387 bytes (maximum 8192)")
+	// X.509 cannot encode a year after 9999.
 	leaf, err = mintLeaf(nw.root, public, private, network, nil, 1, testTime, testTime.AddDate(9000, 0, 0))
 	if err == nil || leaf != nil || !strings.HasPrefix(err.Error(), "create certificate: ") {
 		t.Errorf("certificate valid until the year 11026: got error %v, want a creation error and no certificate", err)
@@ -242,6 +261,7 @@ func TestMintLeafRefuses(t *testing.T) {
 func TestLongestChainFitsInCertificate(t *testing.T) {
 	nw := newNetwork(t, "home")
 	chain, last := nw.chainOfDepth(t, MaxDepth)
+	// The epoch has its top bit set, which the serial number also uses. The claims must still report it exactly.
 	leaf, err := MintLeaf(seededRandom("leaf"), last, nw.genesis.Network(), chain, 1<<63+5, testTime, time.Hour)
 	noError(t, err)
 	if n := len(leaf.Certificate.Certificate[0]); n > MaxLeaf/2 || leaf.Claims.Epoch != 1<<63+5 {
@@ -253,14 +273,14 @@ func TestLongestChainFitsInCertificate(t *testing.T) {
 func TestCertificateWorksInTLSHandshake(t *testing.T) {
 	nw := newNetwork(t, "home")
 	leaf := nw.leaf(t, "leaf")
-	here, there := net.Pipe()
-	defer here.Close()
-	defer there.Close()
+	clientEnd, serverEnd := net.Pipe()
+	defer clientEnd.Close()
+	defer serverEnd.Close()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{leaf.Certificate}, ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true,
 		SessionTicketsDisabled: true,
 	}
-	server, client := tls.Server(there, config), tls.Client(here, config)
+	server, client := tls.Server(serverEnd, config), tls.Client(clientEnd, config)
 	done := make(chan error, 1)
 	go func() { done <- server.Handshake() }()
 	noError(t, client.Handshake())

@@ -16,6 +16,7 @@ const escapedPrefix = "g2g.x."
 // "g2g.x." followed by the name, with each dot, underscore, colon and uppercase letter replaced by
 // a dot and two hexadecimal digits. The wire form is limited to [MaxName] bytes.
 func EncodeMessageName(name string) (string, error) {
+	// A name that passes CheckName needs no escaping, and escaping cannot repair a wrong length.
 	if err := CheckName(name); err == nil || name == "" || len(name) > MaxName {
 		return name, err
 	}
@@ -30,8 +31,8 @@ func EncodeMessageName(name string) (string, error) {
 			return "", fmt.Errorf("name %q: must contain only letters, digits, hyphens, dots, underscores and colons", name)
 		}
 	}
-	if over := len(wire) - MaxName; over > 0 {
-		return "", fmt.Errorf("name %q: too long by %d once uppercase letters and punctuation are escaped", name, over)
+	if excess := len(wire) - MaxName; excess > 0 {
+		return "", fmt.Errorf("name %q: too long by %d once uppercase letters and punctuation are escaped", name, excess)
 	}
 	return string(wire), nil
 }
@@ -42,10 +43,12 @@ func DecodeMessageName(wire string) string {
 	if !ok {
 		return wire
 	}
+	// The escapes are those of a URL, with a dot in place of the percent sign.
 	name, err := url.PathUnescape(strings.ReplaceAll(escaped, ".", "%"))
 	if err != nil {
 		return wire
 	}
+	// Decode only what EncodeMessageName can have produced, so the result is always a valid name.
 	if again, err := EncodeMessageName(name); err != nil || again != wire {
 		return wire
 	}

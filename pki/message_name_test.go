@@ -5,7 +5,9 @@ import (
 	"testing"
 )
 
+// Each valid name has the listed wire form and decodes from it again. An empty wire form marks an invalid name.
 func TestMessageNames(t *testing.T) {
+	// With the prefix and one escape, 54 letters fill the 63 bytes of MaxName exactly.
 	for name, want := range map[string]string{
 		"deploy.v-2":                  "deploy.v-2",
 		"reload_config":               "g2g.x.reload.5fconfig",

@@ -78,6 +78,7 @@ func printable(s string) bool {
 	return !strings.ContainsFunc(s, func(c rune) bool { return !unicode.IsPrint(c) || c == unicode.ReplacementChar })
 }
 
+// payload returns the encoding of the nomination that its nominator signs.
 func (n Nomination) payload() []byte {
 	w := make(writer, 0, 256)
 	w.u8(nominationVersion)
@@ -133,6 +134,7 @@ func OpenNomination(e Envelope, network NetworkID) (Nomination, error) {
 	return n, nil
 }
 
+// parseNomination parses the result of Nomination.payload. The caller must validate it with Check.
 func parseNomination(b []byte) (Nomination, error) {
 	r := reader{b: b}
 	r.version(nominationVersion)
@@ -159,6 +161,7 @@ func (n Nomination) TokenID() TokenID { return n.TokenKey.TokenID(n.Nominator.ID
 func (n Nomination) WithUse(joiner ID, now time.Time) Nomination {
 	n.Version++
 	n.Used++
+	// Limiting the capacity makes append copy the list, which the previous version still uses.
 	n.Users = append(n.Users[:len(n.Users):len(n.Users)], TokenUse{Joiner: joiner, At: now.Unix()})
 	if len(n.Users) > MaxUsers {
 		n.Users = n.Users[len(n.Users)-MaxUsers:]

@@ -20,6 +20,7 @@ func (nw testNetwork) nomination(t testing.TB) Nomination {
 	}
 }
 
+// A nomination survives Seal and OpenNomination with typical, minimal and maximal field values.
 func TestNominationRoundTrip(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, n := range []Nomination{
@@ -43,7 +44,7 @@ func TestNominationRoundTrip(t *testing.T) {
 // Check, Seal and OpenNomination all reject each invalid field.
 func TestNominationFields(t *testing.T) {
 	nw := newNetwork(t, "home")
-	const month = 30 * 24 * 3600
+	const maxTTL = 30 * 24 * 3600
 	for _, c := range []struct {
 		want   string
 		change func(*Nomination)
@@ -55,7 +56,7 @@ func TestNominationFields(t *testing.T) {
 		{"invalid number of uses 10001: must be between 1 and 10000", func(n *Nomination) { n.Uses = 10_001 }},
 		{"invalid TTL of 0 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore }},
 		{"invalid TTL of -1 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore - 1 }},
-		{"invalid TTL of 2592001 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore + month + 1 }},
+		{"invalid TTL of 2592001 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotAfter = n.NotBefore + maxTTL + 1 }},
 		{"invalid TTL of 2 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotBefore, n.NotAfter = -1, 1 }},
 		{"invalid TTL of -1 seconds: must be between 1 and 2592000 seconds", func(n *Nomination) { n.NotBefore, n.NotAfter = math.MinInt64, math.MaxInt64 }},
 		{"label is too long: 64 bytes (maximum 63)", func(n *Nomination) { n.Label = strings.Repeat("x", 64) }},
@@ -72,6 +73,7 @@ func TestNominationFields(t *testing.T) {
 		{"inconsistent use counts: 17 recorded, 17 used, 20 allowed", func(n *Nomination) { n.Uses, n.Used, n.Users = 20, 17, make([]TokenUse, 17) }},
 		{"revocation time is before 1970", func(n *Nomination) { n.RevokedAt = -1 }},
 	} {
+		// Before the change, the nomination is in server mode, may nominate, and has recorded 2 of its 3 uses.
 		n := nw.nomination(t)
 		c.change(&n)
 		expectRejected(t, nil, n.Check(), c.want)
@@ -80,14 +82,17 @@ func TestNominationFields(t *testing.T) {
 		if len(n.Users) > MaxUsers || !n.Mode.Valid() {
 			continue // the parser reports these with different messages
 		}
+		// Sign the payload directly, which bypasses the validation in Nomination.Seal.
 		e, err = nw.root.Seal(DomainNomination, n.Network, n.payload())
 		noError(t, err)
 		got, err := OpenNomination(e, n.Network)
 		expectRejected(t, got, err, "parse nomination: "+c.want)
 	}
-	longest := nw.nomination(t)
-	longest.NotAfter = longest.NotBefore + month
-	noError(t, longest.Check())
+
+	// A TTL of exactly 30 days is valid.
+	longestLived := nw.nomination(t)
+	longestLived.NotAfter = longestLived.NotBefore + maxTTL
+	noError(t, longestLived.Check())
 }
 
 // Only the nominator can sign a nomination, and OpenNomination rejects wrong signatures and malformed payloads.
@@ -102,33 +107,34 @@ func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 		noError(t, err)
 		return e
 	}
-	elsewhere := n
-	elsewhere.Network = away.genesis.Network()
+	foreign := n
+	foreign.Network = away.genesis.Network()
 	payload := n.payload()
-	at := func(i int, v byte) []byte {
+	withByte := func(i int, v byte) []byte {
 		b := bytes.Clone(payload)
 		b[i] = v
 		return b
 	}
-	names := 1 + 3*32 + 2 + 8 + 8 + 4 + 32 // offset of the label
-	count := len(payload) - 2*40 - 1       // offset of the number of recorded uses, which take 40 bytes each
+	labelOffset := 1 + 3*32 + 2 + 8 + 8 + 4 + 32 // of the label's length byte
+	countOffset := len(payload) - 2*40 - 1       // of the number of recorded uses, which take 40 bytes each
 	for _, c := range []struct {
 		e    Envelope
 		want string
 	}{
 		{sign(other, DomainNomination, network, payload), "invalid signature: the signing key or network does not match the record"},
-		{sign(nw.root, DomainNomination, network, elsewhere.payload()), "invalid signature: the signing key or network does not match the record"},
+		{sign(nw.root, DomainNomination, network, foreign.payload()), "invalid signature: the signing key or network does not match the record"},
 		{sign(nw.root, DomainNomination, away.genesis.Network(), payload), "invalid signature"},
 		{sign(nw.root, DomainContact, network, payload), "invalid signature"},
 		{Envelope{Key: nw.root.Key(), Payload: make([]byte, MaxPayload+1)}, "payload is too large: 6145 bytes (maximum 6144)"},
 		{sign(nw.root, DomainNomination, network, nil), "truncated input: 0 bytes left, need 1"},
-		{sign(nw.root, DomainNomination, network, at(0, 2)), "unsupported version 2, expected 1"},
-		{sign(nw.root, DomainNomination, network, at(97, 0)), "mode 0 is unknown"},
-		{sign(nw.root, DomainNomination, network, at(98, 2)), "flag 2 is neither 0 nor 1"},
-		{sign(nw.root, DomainNomination, network, at(names, 255)), "truncated input: 111 bytes left, need 255"},
-		{sign(nw.root, DomainNomination, network, at(count, 17)), "too many recorded token uses: 17 (maximum 16)"},
-		{sign(nw.root, DomainNomination, network, at(count, 3)), "truncated input: 0 bytes left, need 32"},
-		{sign(nw.root, DomainNomination, network, at(count, 1)), "unexpected trailing bytes"},
+		// Byte 0 is the version, byte 97 is the mode and byte 98 is the MayNominate flag.
+		{sign(nw.root, DomainNomination, network, withByte(0, 2)), "unsupported version 2, expected 1"},
+		{sign(nw.root, DomainNomination, network, withByte(97, 0)), "mode 0 is unknown"},
+		{sign(nw.root, DomainNomination, network, withByte(98, 2)), "flag 2 is neither 0 nor 1"},
+		{sign(nw.root, DomainNomination, network, withByte(labelOffset, 255)), "truncated input: 111 bytes left, need 255"},
+		{sign(nw.root, DomainNomination, network, withByte(countOffset, 17)), "too many recorded token uses: 17 (maximum 16)"},
+		{sign(nw.root, DomainNomination, network, withByte(countOffset, 3)), "truncated input: 0 bytes left, need 32"},
+		{sign(nw.root, DomainNomination, network, withByte(countOffset, 1)), "unexpected trailing bytes"},
 		{sign(nw.root, DomainNomination, network, append(bytes.Clone(payload), 0)), "unexpected trailing bytes"},
 	} {
 		got, err := OpenNomination(c.e, network)
@@ -141,7 +147,7 @@ func TestNominationRefusesWrongSignerAndMalformedPayload(t *testing.T) {
 
 // WithUse and Revoked increase the version and leave the original unchanged. Only the latest MaxUsers uses are listed.
 func TestNominationWithUseAndRevoked(t *testing.T) {
-	n := newNetwork(t, "home").nomination(t)
+	n := newNetwork(t, "home").nomination(t) // has version 5 and 2 uses
 	n.Uses, n.RevokedAt = 100, 0
 	before := n.payload()
 	used := n
@@ -149,7 +155,9 @@ func TestNominationWithUseAndRevoked(t *testing.T) {
 		used = used.WithUse(ID{byte(i)}, testTime.Add(time.Duration(i)*time.Second))
 		noError(t, used.Check())
 	}
-	if used.Used != 22 || used.Version != 25 || len(used.Users) != MaxUsers || used.Users[MaxUsers-1] != (TokenUse{ID{19}, testTime.Unix() + 19}) || used.Users[0].Joiner != (ID{4}) {
+	// Users holds the last 16 joiners, whose IDs are 4 to 19.
+	if used.Used != 22 || used.Version != 25 || len(used.Users) != MaxUsers ||
+		used.Users[MaxUsers-1] != (TokenUse{ID{19}, testTime.Unix() + 19}) || used.Users[0].Joiner != (ID{4}) {
 		t.Errorf("after 20 more uses: got %v, want 22 uses, version 25 and the latest MaxUsers joiners", used)
 	}
 	revoked := n.Revoked(testTime)

@@ -16,6 +16,7 @@ type Query struct {
 	Payload []byte // as it is transmitted, which includes the query's tags
 }
 
+// signed returns the bytes that the sender signs. They include the payload only as a hash.
 func (q Query) signed() []byte {
 	hash := sha256.Sum256(q.Payload)
 	w := make(writer, 0, 128)

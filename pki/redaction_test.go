@@ -44,13 +44,16 @@ func prints(v any) []string {
 	return out
 }
 
+// No way of printing a token, identity or certificate reveals a secret, whether the value is printed directly or inside a
+// pointer, slice, map or struct.
 func TestSecretsNeverPrint(t *testing.T) {
 	type exported struct {
 		T Token
 		I *Identity
 		L *Leaf
 	}
-	type hidden struct {
+	// fmt calls no methods on unexported fields, so these cannot rely on String or Format for redaction.
+	type unexported struct {
 		t Token
 		i *Identity
 		l *Leaf
@@ -63,26 +66,28 @@ func TestSecretsNeverPrint(t *testing.T) {
 	standing := nw.standing(t, 1, Server)
 	leaf, err := MintLeaf(seededRandom("leaf"), i, nw.genesis.Network(), nw.rootChain, 7, testTime, time.Hour)
 	noError(t, err)
-	var found []string
+
+	// Collect the strings that would show a leak.
+	var forbidden []string
 	for _, secret := range [][]byte{
 		token.seed.reveal(),
 		i.signer.(keySigner).key().Seed(),
 		token.identity().signer.(keySigner).key().Seed(),
 		leaf.Certificate.PrivateKey.(keySigner).key().Seed(),
-		[]byte(token.Reveal()[60:]),
+		[]byte(token.Reveal()[60:]), // a part of the text form
 		standing.seed.reveal(),
 		standing.identity().signer.(keySigner).key().Seed(),
 		[]byte(standing.Reveal()[60:]),
 	} {
-		found = append(found, traces(secret)...)
+		forbidden = append(forbidden, traces(secret)...)
 	}
 	for _, v := range []any{
-		token, &token, []Token{token}, map[string]Token{"a": token}, exported{token, i, leaf}, &exported{token, i, leaf}, hidden{token, i, leaf, *leaf}, &hidden{token, i, leaf, *leaf},
-		standing, &standing, []Token{standing}, exported{standing, i, leaf}, hidden{standing, i, leaf, *leaf}, &hidden{standing, i, leaf, *leaf}, standing.identity(),
+		token, &token, []Token{token}, map[string]Token{"a": token}, exported{token, i, leaf}, &exported{token, i, leaf}, unexported{token, i, leaf, *leaf}, &unexported{token, i, leaf, *leaf},
+		standing, &standing, []Token{standing}, exported{standing, i, leaf}, unexported{standing, i, leaf, *leaf}, &unexported{standing, i, leaf, *leaf}, standing.identity(),
 		i, *i, []*Identity{i}, token.identity(), *token.identity(), leaf, *leaf, []Leaf{*leaf}, leaf.Claims,
 	} {
 		for _, printed := range prints(v) {
-			for _, trace := range found {
+			for _, trace := range forbidden {
 				if strings.Contains(printed, trace) {
 					t.Errorf("%T prints its secret: %.200s", v, printed)
 				}
@@ -93,22 +98,23 @@ func TestSecretsNeverPrint(t *testing.T) {
 
 // This is the positive control for TestSecretsNeverPrint: its search finds a secret that is not redacted.
 func TestSecretSearchFindsUnredactedSecrets(t *testing.T) {
-	secret := seededRandom("seed")
+	random := seededRandom("seed")
 	var seed [seedSize]byte
-	_, _ = secret.Read(seed[:])
+	_, _ = random.Read(seed[:])
 	for _, v := range []any{seed, seed[:], struct{ s [seedSize]byte }{seed}, text.EncodeToString(seed[:])} {
-		hit := false
+		found := false
 		for _, printed := range prints(v) {
 			for _, trace := range traces(seed[:]) {
-				hit = hit || strings.Contains(printed, trace)
+				found = found || strings.Contains(printed, trace)
 			}
 		}
-		if !hit {
+		if !found {
 			t.Errorf("the search missed the unredacted secret in %T", v)
 		}
 	}
 }
 
+// With fmt and slog, a token prints as its prefix and public ID, and an identity prints as its node ID.
 func TestSecretsPrintAsPublicIDs(t *testing.T) {
 	nw := newNetwork(t, "redaction")
 	token, err := NewToken(seededRandom("seed"), Client, testTime, nw.genesis.Network(), nw.root.ID(), nil)

@@ -30,6 +30,8 @@ func NewRoles(names ...string) (Roles, error) {
 	return r, r.checkLength()
 }
 
+// rolesOf returns the set of the given names without validating them. It reorders names. A list that
+// contains AnyRole is reduced to that one name.
 func rolesOf(names []string) Roles {
 	if slices.Contains(names, AnyRole) {
 		return Roles{AnyRole}
@@ -77,7 +79,7 @@ func (r Roles) Union(other Roles) Roles { return rolesOf(append(r.Names(), other
 
 // Intersect returns the roles that are in both sets.
 func (r Roles) Intersect(other Roles) Roles {
-	if r.names == AnyRole {
+	if r.names == AnyRole { // Without cannot remove single roles from AnyRole
 		return other
 	}
 	return r.Without(r.Without(other))

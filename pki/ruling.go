@@ -62,7 +62,7 @@ type Ruling struct {
 	KeepsExpiry bool
 }
 
-// pins returns the kept list as it is encoded.
+// pins returns the kept list as it is encoded: Kept, followed by expiryMarker if KeepsExpiry is set.
 func (r Ruling) pins() []ChainPin {
 	if r.KeepsExpiry {
 		return append(slices.Clip(r.Kept), expiryMarker)
@@ -117,7 +117,7 @@ func (r Ruling) Payload() []byte {
 	return w
 }
 
-// Seal validates the record and returns it in an envelope signed by sealer.
+// Seal validates the record and returns it in an envelope signed by signer.
 func (r Ruling) Seal(signer *Identity, network NetworkID) (Envelope, error) {
 	if err := r.Check(); err != nil {
 		return Envelope{}, fmt.Errorf("sign revocation record: %w", err)
@@ -152,10 +152,12 @@ func ParseRuling(payload []byte) (Ruling, error) {
 	return r, nil
 }
 
+// parseRuling parses the result of Ruling.Payload. The caller must validate it with Check.
 func parseRuling(b []byte) (out Ruling, err error) {
 	r := reader{b: b}
 	r.version(rulingVersion)
 	out.Version = r.u64()
+	// The length of the subject shows whether it is a node ID or a token ID.
 	switch subject := r.short(); len(subject) {
 	case len(out.Node):
 		out.Node = ID(subject)
@@ -173,6 +175,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	for range r.u8() {
 		out.Kept = append(out.Kept, ChainPin(r.raw(len(ChainPin{}))))
 	}
+	// KeepsExpiry has no field of its own; see expiryMarker.
 	if last := len(out.Kept) - 1; last >= 0 && out.Kept[last] == expiryMarker {
 		out.Kept = out.Kept[:last]
 		out.KeepsExpiry = true
@@ -294,26 +297,30 @@ func (e *Eviction) Error() string {
 // was revoked by a record that exempts this member and does not set KeepsExpiry. Judge does not
 // compare ends with the current time; use [Over] for that.
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
-	var authorities []Key
-	kept := 0 // subjects before this link are evicted; a record exempts the chain from here on
-	for i, a := range c.links {
+	var authorities []Key // the keys that may evict the current link, starting with the founder key
+	// A record can evict an ancestor and exempt one of its descendants. exemptFrom is the index of the
+	// deepest such descendant's link so far. The subjects before that link gain no authority.
+	exemptFrom := 0
+	for i, link := range c.links {
 		if i == 0 {
-			authorities = append(authorities, a.Nominator)
+			authorities = append(authorities, link.Nominator) // the founder key
 		}
-		decisive := r.decisive(authorities, a)
+		decisive := r.decisive(authorities, link)
 		for _, record := range decisive {
-			k := c.firstKept(record, i)
-			if k < 0 {
+			exemptLink := c.firstKept(record, i)
+			if exemptLink < 0 {
 				return 0, c.eviction(record, i)
 			}
-			kept = max(kept, k)
+			exemptFrom = max(exemptFrom, exemptLink)
 		}
-		lifted := slices.ContainsFunc(decisive, func(r Ruling) bool { return !r.KeepsExpiry })
-		if a.standing() && !lifted {
-			ends = a.IssuedAt
+		// Any decisive record exempts this chain, or the loop above would have returned. Such a record
+		// cancels the expiry of a standing token, unless it sets KeepsExpiry.
+		expiryCanceled := slices.ContainsFunc(decisive, func(r Ruling) bool { return !r.KeepsExpiry })
+		if link.standing() && !expiryCanceled {
+			ends = link.IssuedAt
 		}
-		if i >= kept && !a.standing() {
-			authorities = append(authorities, a.Subject)
+		if i >= exemptFrom && !link.standing() {
+			authorities = append(authorities, link.Subject)
 		}
 	}
 	return ends, nil
@@ -330,33 +337,39 @@ func (r *Rulings) JudgeSender(own, sender Chain) error {
 		return nil
 	}
 	records := r.about[subject{node: sender.Subject().ID()}]
+	// Try each signer along the chain own, starting with the founder key at index -1.
 	for i := -1; i < own.Depth() && len(records) > 0; i++ {
 		signer := own.links[0].Nominator
 		if i >= 0 {
 			signer = own.links[i].Subject
 		}
 		record, ok := records[signer]
+		// Skip a signer that has no record about the sender, or that is itself evicted.
 		if _, err := r.Judge(own.Until(i)); !ok || err != nil {
 			continue
 		}
-		if _, ancestor := sender.Place(signer.ID()); ancestor || i < 0 || slices.Contains(record.Kept, sender.Pin()) {
-			return nil // Judge has applied the record already
+		// Judge already applies the records of the founder key and of the sender's own ancestors.
+		// Any other signer's record counts unless it exempts the sender's chain.
+		_, isAncestor := sender.Place(signer.ID())
+		if isAncestor || i < 0 || slices.Contains(record.Kept, sender.Pin()) {
+			return nil
 		}
 		return &Eviction{Ruling: record}
 	}
 	return nil
 }
 
-// decisive returns the records that decide on a link: those of the first of the authorities that
-// has a record about its subject or its token.
+// decisive returns the records that decide whether link a is evicted. They all come from one signer:
+// the first in authorities that has a record about the link's subject or token.
 func (r *Rulings) decisive(authorities []Key, a Admission) (out []Ruling) {
 	if r.IsEmpty() { // the usual case, which needs no hashes
 		return nil
 	}
-	node, token := r.about[subject{node: a.Subject.ID()}], r.about[subject{token: a.token()}]
-	for _, s := range authorities {
-		for _, by := range []map[Key]Ruling{node, token} {
-			if record, ok := by[s]; ok {
+	aboutNode := r.about[subject{node: a.Subject.ID()}]
+	aboutToken := r.about[subject{token: a.token()}]
+	for _, signer := range authorities {
+		for _, bySigner := range []map[Key]Ruling{aboutNode, aboutToken} {
+			if record, ok := bySigner[signer]; ok {
 				out = append(out, record)
 			}
 		}
@@ -380,12 +393,15 @@ func (c Chain) firstKept(r Ruling, i int) int {
 	return -1
 }
 
+// eviction returns the error for a chain whose link i is evicted by r. The error names an ancestor,
+// unless link i admits the member itself or is that of the member's standing token.
 func (c Chain) eviction(r Ruling, i int) *Eviction {
 	e := &Eviction{Ruling: r, Founder: r.Sealer == c.links[0].Nominator}
 	if i == len(c.links)-1 || c.links[i].standing() {
 		return e
 	}
 	e.Above = c.links[i].Subject.ID().Short()
+	// In a record about a token, Name is the token's label and not the ancestor's name.
 	if !r.Node.IsZero() && r.Name != "" {
 		e.Above = r.Name
 	}

@@ -92,12 +92,13 @@ func (e Envelope) AppendBinary(b []byte) []byte {
 func ParseEnvelope(b []byte) (Envelope, error) {
 	r := reader{b: b}
 	e := Envelope{Key: r.key()}
-	n := int(r.u16())
-	if n > MaxPayload {
-		r.fail(fmt.Errorf("payload is too large: %d bytes (maximum %d)", n, MaxPayload))
-		n = 0
+	payloadSize := int(r.u16())
+	if payloadSize > MaxPayload {
+		r.fail(fmt.Errorf("payload is too large: %d bytes (maximum %d)", payloadSize, MaxPayload))
+		payloadSize = 0
 	}
-	e.Payload, e.Seal = bytes.Clone(r.raw(n)), bytes.Clone(r.raw(SealSize))
+	e.Payload = bytes.Clone(r.raw(payloadSize))
+	e.Seal = bytes.Clone(r.raw(SealSize))
 	if err := r.done(); err != nil {
 		return Envelope{}, fmt.Errorf("parse envelope: %w", err)
 	}

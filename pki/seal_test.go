@@ -11,20 +11,23 @@ var domains = []Domain{
 	DomainGenesis, DomainAdmission, DomainLeaf, DomainNomination, DomainContact, DomainRegisterToken, DomainRegisterIdentity,
 }
 
+// A signature verifies in the domain that it was made for, and fails with ErrSeal in the others.
 func TestSignatureVerifiesInOneDomainOnly(t *testing.T) {
 	i := namedIdentity(t, "a")
-	for _, made := range domains {
-		e, err := i.Seal(made, NetworkID{1}, []byte("payload"))
+	for _, signedFor := range domains {
+		e, err := i.Seal(signedFor, NetworkID{1}, []byte("payload"))
 		noError(t, err)
-		for _, used := range domains {
-			if err := e.Verify(used, NetworkID{1}); (err == nil) != (made == used) || err != nil && !errors.Is(err, ErrSeal) {
+		for _, verifiedFor := range domains {
+			if err := e.Verify(verifiedFor, NetworkID{1}); (err == nil) != (signedFor == verifiedFor) || (err != nil && !errors.Is(err, ErrSeal)) {
 				t.Errorf("signed for %s, verified for %s: got error %v, want ErrSeal exactly if the domains differ",
-					made, used, err)
+					signedFor, verifiedFor, err)
 			}
 		}
 	}
 }
 
+// Verify returns ErrSeal if the key, payload, signature or network differs from what was signed. An oversized payload has
+// its own error.
 func TestSignatureRefusesTampering(t *testing.T) {
 	i := namedIdentity(t, "a")
 	payload, network := []byte("payload"), NetworkID{1}
@@ -32,25 +35,25 @@ func TestSignatureRefusesTampering(t *testing.T) {
 	noError(t, err)
 	noError(t, good.Verify(DomainContact, network))
 	key := i.Key()
-	with := func(signature []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: signature} }
+	withSignature := func(signature []byte) Envelope { return Envelope{Key: key, Payload: payload, Seal: signature} }
 	for name, e := range map[string]Envelope{
 		"another key":       {Key: namedIdentity(t, "b").Key(), Payload: payload, Seal: good.Seal},
 		"no key":            {Payload: payload, Seal: good.Seal},
 		"longer payload":    {Key: key, Payload: append(payload[:7:7], 0), Seal: good.Seal},
 		"shorter payload":   {Key: key, Payload: payload[:6], Seal: good.Seal},
 		"no payload":        {Key: key, Seal: good.Seal},
-		"no signature":      with(nil),
-		"short signature":   with(good.Seal[:63]),
-		"long signature":    with(append(good.Seal[:64:64], 0)),
-		"zero signature":    with(make([]byte, 64)),
-		"malleated (S + L)": with(malleateSignature(good.Seal)),
+		"no signature":      withSignature(nil),
+		"short signature":   withSignature(good.Seal[:63]),
+		"long signature":    withSignature(append(good.Seal[:64:64], 0)),
+		"zero signature":    withSignature(make([]byte, 64)),
+		"malleated (S + L)": withSignature(malleateSignature(good.Seal)),
 	} {
 		if err := e.Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
 			t.Errorf("%s: got error %v, want ErrSeal", name, err)
 		}
 	}
 	for bit := range SealSize * 8 {
-		if err := with(flipBit(good.Seal, bit)).Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
+		if err := withSignature(flipBit(good.Seal, bit)).Verify(DomainContact, network); !errors.Is(err, ErrSeal) {
 			t.Errorf("signature bit %d flipped: got error %v, want ErrSeal", bit, err)
 		}
 	}
@@ -59,8 +62,8 @@ func TestSignatureRefusesTampering(t *testing.T) {
 			t.Errorf("in network %s: got error %v, want ErrSeal", other, err)
 		}
 	}
-	over := Envelope{Key: key, Payload: make([]byte, MaxPayload+1), Seal: good.Seal}
-	expectRejected(t, nil, over.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
+	oversized := Envelope{Key: key, Payload: make([]byte, MaxPayload+1), Seal: good.Seal}
+	expectRejected(t, nil, oversized.Verify(DomainContact, network), "payload is too large: 6145 bytes (maximum 6144)")
 }
 
 // Fields are length-prefixed, so different inputs never produce the same signed message.
@@ -69,11 +72,12 @@ func TestSignedMessageIsUnambiguous(t *testing.T) {
 	for _, d := range []Domain{"", "a", "ab", "b", "a\x00"} {
 		for _, payload := range []string{"", "a", "b", "ab", "\x00", "\x00\x00"} {
 			for _, network := range []NetworkID{{}, {'a'}, {'b'}, {31: 'a'}} {
-				message, what := string(signedMessage(d, network, []byte(payload))), string(d)+"|"+payload+"|"+network.String()
+				message := string(signedMessage(d, network, []byte(payload)))
+				inputs := string(d) + "|" + payload + "|" + network.String()
 				if other, ok := seen[message]; ok {
-					t.Errorf("%q and %q produce the same signed message", what, other)
+					t.Errorf("%q and %q produce the same signed message", inputs, other)
 				}
-				seen[message] = what
+				seen[message] = inputs
 			}
 		}
 	}
@@ -85,17 +89,18 @@ func TestSignatureOfWeakKeyIsRefused(t *testing.T) {
 	message := signedMessage(DomainContact, NetworkID{1}, []byte("payload"))
 	forgeries := 0
 	for _, y := range smallOrder {
-		for _, sign := range []byte{0, 0x80} {
+		for _, signBit := range []byte{0, 0x80} {
 			b, err := hex.DecodeString(y)
 			noError(t, err)
 			key := Key(b)
-			key[31] |= sign
+			key[31] |= signBit
 			if signature := forgeSignature(key, message); signature != nil {
 				forgeries++
 				expectRejected(t, nil, Envelope{Key: key, Payload: []byte("payload"), Seal: signature}.Verify(DomainContact, NetworkID{1}), "invalid signature")
 			}
 		}
 	}
+	// Not every weak key has a forgery for this message, but enough must for the test to be meaningful.
 	if forgeries < 8 {
 		t.Errorf("test setup: forged %d signatures, want at least 8", forgeries)
 	}
@@ -104,16 +109,17 @@ func TestSignatureOfWeakKeyIsRefused(t *testing.T) {
 	}
 }
 
+// An envelope survives a round trip and still verifies, for payload sizes from 0 to MaxPayload.
 func TestEnvelopeParses(t *testing.T) {
-	for _, n := range []int{0, 1, 255, 256, MaxPayload} {
-		e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, bytes.Repeat([]byte{7}, n))
+	for _, size := range []int{0, 1, 255, 256, MaxPayload} {
+		e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, bytes.Repeat([]byte{7}, size))
 		noError(t, err)
-		b := e.AppendBinary([]byte("before"))[6:]
+		b := e.AppendBinary([]byte("before"))[6:] // the encoding follows the 6 existing bytes
 		got, err := ParseEnvelope(b)
 		noError(t, err)
 		noError(t, got.Verify(DomainContact, NetworkID{1}))
 		if !bytes.Equal(got.AppendBinary(nil), b) {
-			t.Errorf("an envelope with a payload of %d bytes changed in a round trip", n)
+			t.Errorf("an envelope with a payload of %d bytes changed in a round trip", size)
 		}
 	}
 }
@@ -131,11 +137,13 @@ func TestEnvelopeDoesNotAliasInput(t *testing.T) {
 	}
 }
 
+// ParseEnvelope rejects truncated input, trailing bytes and an oversized payload.
 func TestParseEnvelopeRefuses(t *testing.T) {
 	e, err := namedIdentity(t, "a").Seal(DomainContact, NetworkID{1}, []byte("payload"))
 	noError(t, err)
-	good := e.AppendBinary(nil)
-	long := append(append([]byte(nil), good[:32]...), 0x18, 0x01)
+	good := e.AppendBinary(nil) // 32 bytes of key, 2 of length, 7 of payload and 64 of signature
+	// The key, followed by a payload length of MaxPayload+1.
+	oversizedHeader := append(append([]byte(nil), good[:32]...), 0x18, 0x01)
 	for _, c := range []struct {
 		b    []byte
 		want string
@@ -147,8 +155,8 @@ func TestParseEnvelopeRefuses(t *testing.T) {
 		{good[:41], "parse envelope: truncated input: 0 bytes left, need 64"},
 		{good[:104], "parse envelope: truncated input: 63 bytes left, need 64"},
 		{append(good[:105:105], 0), "parse envelope: unexpected trailing bytes"},
-		{long, "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
-		{append(long, make([]byte, 6145+64)...), "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		{oversizedHeader, "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
+		{append(oversizedHeader, make([]byte, 6145+64)...), "parse envelope: payload is too large: 6145 bytes (maximum 6144)"},
 	} {
 		got, err := ParseEnvelope(c.b)
 		expectRejected(t, got, err, c.want)

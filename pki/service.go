@@ -43,6 +43,8 @@ func checkService(name string, tcp bool) error {
 	return nil
 }
 
+// checkIdentifier validates one dot-separated part of a service name. If tcp is set, the part may
+// contain hyphens, except at its start and end.
 func checkIdentifier(part string, tcp bool) error {
 	const rule = "each part must contain only letters, digits and underscores, and must not start with a digit"
 	if part == "" {
@@ -51,6 +53,7 @@ func checkIdentifier(part string, tcp bool) error {
 	for i, c := range []byte(part) {
 		switch {
 		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c == '_', i > 0 && c >= '0' && c <= '9':
+			// Allowed in every service name.
 		case !tcp:
 			return errors.New(rule)
 		case c != '-':

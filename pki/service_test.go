@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// CheckServiceName accepts dot-separated protobuf identifiers, except in the reserved package g2g.
 func TestServiceNames(t *testing.T) {
 	longest := strings.Repeat("a", MaxServiceName)
 	for _, good := range []string{"Echo", "grpc.health.v1.Health", "a.b_2.C", "_a", "g2gs.Echo", longest} {
@@ -30,6 +31,7 @@ func TestServiceNames(t *testing.T) {
 	}
 }
 
+// A selector accepts a service name with hyphens inside its parts, as a TCP service has. CheckServiceName does not.
 func TestHyphensInSelectors(t *testing.T) {
 	longest := "a-" + strings.Repeat("b", maxHyphenated-2)
 	for _, name := range []string{"redis-cache", "db-1.eu--west", "g2g-db", longest} {

@@ -31,7 +31,8 @@ func (a Admission) admits() Mode {
 	return Mode(a.Token[len(standingMark)])
 }
 
-// token returns the ID of the link's token, also if the link is that of a standing token.
+// token returns the ID of the token that the link's subject joined with. For a standing token's own
+// link, whose Token field holds standingMark instead, it derives that token's ID from its key.
 func (a Admission) token() TokenID {
 	if a.standing() {
 		return a.Subject.TokenID(a.Nominator.ID().Pin())
@@ -49,14 +50,14 @@ type beyondToken string
 func (b beyondToken) Error() string { return string(b) }
 func (beyondToken) Unwrap() error   { return ErrBeyondToken }
 
-// checkStanding checks the link below a standing token against the token's restrictions.
-func (a Admission) checkStanding(token Admission) error {
+// checkStanding checks a against the restrictions of the standing token whose link precedes it.
+func (a Admission) checkStanding(tokenLink Admission) error {
 	switch {
 	case a.MayNominate:
 		return beyondToken("a member admitted by a standing token must not be allowed to nominate")
-	case a.Mode != token.admits():
-		return beyondToken(fmt.Sprintf("claims %s mode, but its standing token grants %s mode", a.Mode, token.admits()))
-	case a.Token != token.token():
+	case a.Mode != tokenLink.admits():
+		return beyondToken(fmt.Sprintf("claims %s mode, but its standing token grants %s mode", a.Mode, tokenLink.admits()))
+	case a.Token != tokenLink.token():
 		return beyondToken("token ID does not match the standing token in the previous link")
 	}
 	return nil
@@ -95,7 +96,7 @@ func NewStanding(
 		if above.Subject() != maker.Key() {
 			return fail(errors.New("the admission chain does not belong to the issuer"))
 		}
-		if above.Depth()+1 >= MaxDepth {
+		if above.Depth()+1 >= MaxDepth { // the token and the joining node each need a link
 			return fail(fmt.Errorf("this node's admission chain is too long (%d links); "+
 				"use a member with a shorter chain, or add one with g2g join --founder-key", above.Depth()))
 		}
@@ -105,6 +106,8 @@ func NewStanding(
 		return Token{}, Ruling{}, err
 	}
 	ends := now.Add(life + life/3).Unix()
+	// The token's key must be a server that may nominate, or it could not sign the next link. The
+	// mode that the token grants follows standingMark in the Token field.
 	link := Admission{
 		Network: network, Subject: t.Key(), Nominator: maker.Key(), Mode: Server, MayNominate: true,
 		Depth: uint8(above.Depth() + 1), IssuedAt: ends, //nolint:gosec // at most MaxDepth
@@ -114,16 +117,17 @@ func NewStanding(
 	if t.chain, err = above.extend(maker, link); err != nil {
 		return fail(err)
 	}
-	r := Ruling{
+	announcement := Ruling{
 		Sealer: maker.Key(), Token: t.ID(), Version: rulingTime(now), Until: ends, Mode: mode, Joins: t.NotAfter, Name: label,
 	}
-	if err := r.Check(); err != nil {
+	if err := announcement.Check(); err != nil {
 		return fail(err)
 	}
-	return t, r, nil
+	return t, announcement, nil
 }
 
-// rulingTime returns the version of the first revocation record about a subject.
+// rulingTime returns the lowest version for a revocation record that is signed at time now: the time
+// in Unix milliseconds, but at least 1.
 func rulingTime(now time.Time) uint64 { return uint64(max(1, now.UnixMilli())) }
 
 // Next returns the version number for a record that supersedes r. The result is the greater of

@@ -35,16 +35,17 @@ func CheckTags(tags []string) error {
 	if len(tags) > MaxTags {
 		return fmt.Errorf("too many tags: %d (maximum %d)", len(tags), MaxTags)
 	}
-	last, size := "", 0
+	previousKey := ""
+	size := 0
 	for _, tag := range tags {
 		if err := CheckTag(tag); err != nil {
 			return err
 		}
 		key, _, _ := strings.Cut(tag, "=")
-		if strings.Compare(key, last) <= 0 {
+		if strings.Compare(key, previousKey) <= 0 {
 			return fmt.Errorf("tag %q: keys must be unique and sorted", tag)
 		}
-		last = key
+		previousKey = key
 		size += len(tag)
 		if size > MaxTagBytes {
 			return fmt.Errorf("total size of tags exceeds %d bytes", MaxTagBytes)
@@ -67,9 +68,9 @@ var invisible = &unicode.RangeTable{
 
 // CompareTags compares two key=value tags by key and returns -1, 0 or +1.
 func CompareTags(a, b string) int {
-	k, _, _ := strings.Cut(a, "=")
-	l, _, _ := strings.Cut(b, "=")
-	return strings.Compare(k, l)
+	keyA, _, _ := strings.Cut(a, "=")
+	keyB, _, _ := strings.Cut(b, "=")
+	return strings.Compare(keyA, keyB)
 }
 
 // CheckTag returns an error unless tag is a valid key=value pair. A key consists of 1 to

@@ -105,8 +105,11 @@ func (t Token) Reveal() string {
 	return t.prefix() + text.EncodeToString(w)
 }
 
+// prefix returns the start of the token's text form.
 func (t Token) prefix() string { return tokenPrefix(t.Mode, t.Standing()) }
 
+// tokenPrefix returns the start of a token's text form, which encodes its mode and whether it is
+// standing.
 func tokenPrefix(mode Mode, standing bool) string {
 	switch {
 	case mode == Client && standing:
@@ -133,27 +136,29 @@ func ParseToken(s string) (Token, error) {
 	if err != nil {
 		return Token{}, fmt.Errorf("parse token: %w", err)
 	}
-	body := len(b) - checksumSize
-	if body < 0 || string(checksum(tokenPrefix(t.Mode, standing), b[:body])) != string(b[body:]) {
+	bodySize := len(b) - checksumSize
+	if bodySize < 0 || string(checksum(tokenPrefix(t.Mode, standing), b[:bodySize])) != string(b[bodySize:]) {
 		return Token{}, fmt.Errorf("parse token: checksum mismatch: a character is wrong or missing")
 	}
-	if err := t.parseBody(b[:body], standing); err != nil {
+	if err := t.parseBody(b[:bodySize], standing); err != nil {
 		return Token{}, fmt.Errorf("parse token: %w", err)
 	}
 	return t, nil
 }
 
+// parseBody fills t from the decoded bytes of a token, without the checksum. t.Mode must be set. A
+// standing token's bytes end with the admission chain of its key, whose signatures are not verified.
 func (t *Token) parseBody(b []byte, standing bool) error {
 	r := reader{b: b}
 	t.NotAfter = r.time()
 	t.Network = Pin(r.raw(PinSize))
 	t.Nominator = Pin(r.raw(PinSize))
 	t.seed = newSecret(bytes.Clone(r.raw(seedSize)))
-	n := int(r.u8())
-	if n > MaxTokenAddresses {
-		return fmt.Errorf("too many addresses: %d (maximum %d)", n, MaxTokenAddresses)
+	addressCount := int(r.u8())
+	if addressCount > MaxTokenAddresses {
+		return fmt.Errorf("too many addresses: %d (maximum %d)", addressCount, MaxTokenAddresses)
 	}
-	for range n {
+	for range addressCount {
 		t.Addresses = append(t.Addresses, r.address())
 	}
 	if !standing {
@@ -166,7 +171,7 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	if err != nil {
 		return err
 	}
-	t.chain = Chain{links: links}.Until(len(links) - 1)
+	t.chain = Chain{links: links}.Until(len(links) - 1) // Until computes the chain's hash
 	if t.chain.last().admits() != t.Mode {
 		return errors.New("the embedded chain does not end in a standing token of the same mode")
 	}

@@ -15,8 +15,8 @@ func (nw testNetwork) token(t testing.TB, mode Mode, addresses ...string) Token 
 	return token
 }
 
-// minted encodes an arbitrary body as a token string with a valid checksum.
-func minted(prefix string, body []byte) string {
+// tokenText encodes an arbitrary body as a token string with a valid checksum.
+func tokenText(prefix string, body []byte) string {
 	return prefix + text.EncodeToString(append(body[:len(body):len(body)], checksum(prefix, body)...))
 }
 
@@ -28,14 +28,15 @@ func body(t testing.TB, token Token) []byte {
 	return b[:len(b)-checksumSize]
 }
 
+// Ordinary and standing tokens survive a round trip through their text form, which never exceeds MaxToken.
 func TestTokensPrintAndParse(t *testing.T) {
 	nw := newNetwork(t, "home")
-	name := longest + ":65535"
+	addr := longest + ":65535" // the longest possible address
 	for _, token := range []Token{
 		nw.token(t, Server), nw.token(t, Client), nw.token(t, Server, "192.0.2.1:7402"), nw.token(t, Client, "[2001:db8::1]:1", "a.example:65535"),
-		nw.token(t, Server, name, name, name, name, name, name, name, name),
+		nw.token(t, Server, addr, addr, addr, addr, addr, addr, addr, addr),
 		nw.standing(t, 0, Server), nw.standing(t, 1, Client, "192.0.2.1:7402"),
-		nw.standing(t, MaxDepth-2, Server, name, name, name, name, name, name, name, name), // the longest possible token
+		nw.standing(t, MaxDepth-2, Server, addr, addr, addr, addr, addr, addr, addr, addr), // the longest possible token
 	} {
 		s := token.Reveal()
 		got, err := ParseToken(s)
@@ -47,11 +48,13 @@ func TestTokensPrintAndParse(t *testing.T) {
 			t.Errorf("the token has %d characters, want at most %d", len(s), MaxToken)
 		}
 	}
+	// nw.token expires 30 minutes after testTime.
 	if got := nw.token(t, Server, "192.0.2.1:7402").NotAfter; got != testTime.Unix()+1800 {
 		t.Errorf("NotAfter = %d, want %d", got, testTime.Unix()+1800)
 	}
 }
 
+// The key of a token changes with its seed and its network, but not with its mode. nw.token always uses the same seed.
 func TestTokenKeyDependsOnSeedAndNetworkOnly(t *testing.T) {
 	nw, away := newNetwork(t, "home"), newNetwork(t, "away")
 	token := nw.token(t, Server)
@@ -69,6 +72,7 @@ func TestTokenKeyDependsOnSeedAndNetworkOnly(t *testing.T) {
 	}
 }
 
+// NewToken rejects an invalid mode or address list, and fails if it gets fewer than 16 random bytes.
 func TestNewTokenRefuses(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, c := range []struct {
@@ -88,67 +92,73 @@ func TestNewTokenRefuses(t *testing.T) {
 	}
 }
 
+// ParseToken rejects a wrong prefix, alphabet, length or checksum, and a malformed body behind a valid checksum.
 func TestParseTokenRefuses(t *testing.T) {
 	const (
-		neither   = `parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`
-		malformed = "parse token: a character is wrong or missing"
-		checksum  = "parse token: checksum mismatch: a character is wrong or missing"
+		badPrefix   = `parse token: not a g2g token: expected a prefix such as "g2gs1_" or "g2gc1_"`
+		malformed   = "parse token: a character is wrong or missing"
+		badChecksum = "parse token: checksum mismatch: a character is wrong or missing"
 	)
 	nw := newNetwork(t, "home")
 	server, client := nw.token(t, Server, "192.0.2.1:7402").Reveal(), nw.token(t, Client, "192.0.2.1:7402").Reveal()
-	head := body(t, nw.token(t, Server)) // ends with the count of addresses, 0
-	standing := body(t, nw.standing(t, 1, Server))
-	with := func(count byte, addresses string) string {
-		return minted(serverTokenPrefix, append(append(head[:56:56], count), addresses...))
+	// The 57 bytes of a token without addresses: expiry (8), network pin (16), nominator pin (16), seed (16) and a count of 0.
+	head := body(t, nw.token(t, Server))
+	standingBody := body(t, nw.standing(t, 1, Server))
+	withAddresses := func(count byte, addresses string) string {
+		return tokenText(serverTokenPrefix, append(append(head[:56:56], count), addresses...))
 	}
 	for _, c := range []struct{ text, want string }{
-		{"", neither},
-		{" " + server, neither},
-		{strings.ToUpper(server), neither},
-		{"g2gs3_" + server[6:], neither},
-		{"g2gs2_" + server[6:], checksum},
-		{nw.root.ID().String(), neither},
-		{"g2gs1_", checksum},
+		{"", badPrefix},
+		{" " + server, badPrefix},
+		{strings.ToUpper(server), badPrefix},
+		{"g2gs3_" + server[6:], badPrefix},
+		{"g2gs2_" + server[6:], badChecksum},
+		{nw.root.ID().String(), badPrefix},
+		{"g2gs1_", badChecksum},
 		{"g2gs1_aaaaaa", malformed},
-		{"g2gs1_aaaaaaaa", checksum},
+		{"g2gs1_aaaaaaaa", badChecksum},
 		{server + " ", malformed},
 		{server + "\n", malformed},
 		{server[:30] + "\n" + server[30:], malformed},
 		{server[:30] + "\r\n" + server[30:], malformed},
 		{server[:6] + strings.ToUpper(server[6:]), malformed},
 		{server + "=", malformed},
-		{"g2gc1_" + server[6:], checksum},
-		{"g2gs1_" + client[6:], checksum},
+		{"g2gc1_" + server[6:], badChecksum},
+		{"g2gs1_" + client[6:], badChecksum},
 		{"g2gs1_" + server, malformed},
 		{"g2gs1_" + strings.Repeat("a", 8180), "parse token: input is too long (8180 characters)"},
 		{"g2gs1_" + strings.Repeat("a", 8187), "parse token: input is too long: 8193 characters (maximum 8192)"},
 		{"g2gs1_" + strings.Repeat("a", 1<<20-6), "parse token: input is too long: 1048576 characters (maximum 8192)"},
-		{minted("g2gs1_", nil), "parse token: truncated input: 0 bytes left, need 8"},
-		{minted("g2gs1_", head[:20]), "parse token: truncated input: 12 bytes left, need 16"},
-		{minted("g2gs1_", head[:30]), "parse token: truncated input: 6 bytes left, need 16"},
-		{minted("g2gs1_", head[:55]), "parse token: truncated input: 15 bytes left, need 16"},
-		{minted("g2gs1_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
-		{minted("g2gs1_", append(head[:57:57], 0)), "parse token: unexpected trailing bytes"},
-		{with(1, ""), "parse token: truncated input: 0 bytes left, need 1"},
-		{with(9, ""), "parse token: too many addresses: 9 (maximum 8)"},
-		{with(1, "\x07"), "parse token: unknown address type 7"},
-		{with(1, "\x01\x09192.0.2.1\x00\x50"), "parse token: malformed address"},
-		{with(1, "\x01\x06secret\x00\x00"), "parse token: malformed address"},
-		{with(1, "\x04\xc0\x00\x02\x01\x00\x50\x00"), "parse token: unexpected trailing bytes"},
-		{minted("g2gs1_", standing), "parse token: unexpected trailing bytes"},
-		{minted("g2gs2_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
-		{minted("g2gs2_", append(head[:56:56], 1, 7)), "parse token: unknown address type 7"},
-		{minted("g2gs2_", head), "parse token: truncated input: 0 bytes left, need 1"},
-		{minted("g2gs2_", append(head[:57:57], 17)), "parse token: chain has 17 links, expected 1 to 16"},
-		{minted("g2gs2_", append(standing[:len(standing):len(standing)], 0)), "parse token: unexpected trailing bytes"},
-		{minted("g2gs2_", append(head[:57:57], nw.rootChain.Bytes()...)), "parse token: the embedded chain does not end in a standing token of the same mode"},
-		{minted("g2gc2_", standing), "parse token: the embedded chain does not end in a standing token of the same mode"},
+		// From here on, the checksum is valid and the body is malformed.
+		{tokenText("g2gs1_", nil), "parse token: truncated input: 0 bytes left, need 8"},
+		{tokenText("g2gs1_", head[:20]), "parse token: truncated input: 12 bytes left, need 16"},
+		{tokenText("g2gs1_", head[:30]), "parse token: truncated input: 6 bytes left, need 16"},
+		{tokenText("g2gs1_", head[:55]), "parse token: truncated input: 15 bytes left, need 16"},
+		{tokenText("g2gs1_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
+		{tokenText("g2gs1_", append(head[:57:57], 0)), "parse token: unexpected trailing bytes"},
+		{withAddresses(1, ""), "parse token: truncated input: 0 bytes left, need 1"},
+		{withAddresses(9, ""), "parse token: too many addresses: 9 (maximum 8)"},
+		{withAddresses(1, "\x07"), "parse token: unknown address type 7"},
+		{withAddresses(1, "\x01\x09192.0.2.1\x00\x50"), "parse token: malformed address"},
+		{withAddresses(1, "\x01\x06secret\x00\x00"), "parse token: malformed address"},
+		{withAddresses(1, "\x04\xc0\x00\x02\x01\x00\x50\x00"), "parse token: unexpected trailing bytes"},
+		// The prefixes g2gs2_ and g2gc2_ mark a standing token, whose body ends with a chain.
+		{tokenText("g2gs1_", standingBody), "parse token: unexpected trailing bytes"},
+		{tokenText("g2gs2_", head[:56]), "parse token: truncated input: 0 bytes left, need 1"},
+		{tokenText("g2gs2_", append(head[:56:56], 1, 7)), "parse token: unknown address type 7"},
+		{tokenText("g2gs2_", head), "parse token: truncated input: 0 bytes left, need 1"},
+		{tokenText("g2gs2_", append(head[:57:57], 17)), "parse token: chain has 17 links, expected 1 to 16"},
+		{tokenText("g2gs2_", append(standingBody[:len(standingBody):len(standingBody)], 0)), "parse token: unexpected trailing bytes"},
+		{tokenText("g2gs2_", append(head[:57:57], nw.rootChain.Bytes()...)), "parse token: the embedded chain does not end in a standing token of the same mode"},
+		{tokenText("g2gc2_", standingBody), "parse token: the embedded chain does not end in a standing token of the same mode"},
 	} {
 		got, err := ParseToken(c.text)
 		expectRejected(t, got, err, c.want)
 	}
 }
 
+// A token is rejected if a character is replaced or inserted at any position, or if it is cut off at any length. The error
+// for a replaced character does not quote the token.
 func TestParseTokenRefusesEveryChange(t *testing.T) {
 	nw := newNetwork(t, "home")
 	for _, token := range []Token{nw.token(t, Server, "192.0.2.1:7402"), nw.token(t, Client), nw.standing(t, 0, Server)} {

@@ -18,20 +18,22 @@ type signedLink struct {
 // forest returns random well-formed admissions. Some are forged, belong to another network, or have an unauthorized
 // nominator or a wrong depth. The first 8 name the founder key as their nominator.
 func forest(t *testing.T, r *rand.Rand, home, away testNetwork) []signedLink {
-	people := make([]*Identity, 12)
-	for i := range people {
-		people[i] = namedIdentity(t, fmt.Sprint("person ", i))
+	identities := make([]*Identity, 12)
+	for i := range identities {
+		identities[i] = namedIdentity(t, fmt.Sprint("person ", i))
 	}
-	pick := func() *Identity { return people[r.IntN(len(people))] }
+	pick := func() *Identity { return identities[r.IntN(len(identities))] }
 	var all []signedLink
 	addLink := func(nominator *Identity, depth uint8) {
 		nw, signer := home, nominator
+		// One link in 12 belongs to the other network, and one in 12 is signed by a random key.
 		if r.IntN(12) == 0 {
 			nw = away
 		}
 		if r.IntN(12) == 0 {
 			signer = pick()
 		}
+		// One link in 6 admits a client, and one in 6 forbids nominating.
 		a := Admission{
 			Network: nw.genesis.Network(), Subject: pick().Key(), Nominator: nominator.Key(), Mode: Mode(1 + r.IntN(6)/5), MayNominate: r.IntN(6) > 0, Depth: depth,
 		}
@@ -51,52 +53,55 @@ func isValidPath(path []signedLink, home testNetwork) bool {
 	if len(path) == 0 || len(path) > MaxDepth {
 		return false
 	}
-	above := home.founder.Key()
+	nominator := home.founder.Key()
 	var seen []Key
 	for i, a := range path {
-		good := a.Network == home.genesis.Network() && a.signer == a.Nominator && a.Nominator == above && int(a.Depth) == i+1 && !slices.Contains(seen, a.Subject)
+		valid := a.Network == home.genesis.Network() && a.signer == a.Nominator && a.Nominator == nominator &&
+			int(a.Depth) == i+1 && !slices.Contains(seen, a.Subject)
 		if i > 0 {
-			good = good && path[i-1].Mode == Server && path[i-1].MayNominate
+			valid = valid && path[i-1].Mode == Server && path[i-1].MayNominate
 		}
-		if !good {
+		if !valid {
 			return false
 		}
-		above, seen = a.Subject, append(seen, a.Subject)
+		nominator = a.Subject
+		seen = append(seen, a.Subject)
 	}
 	return true
 }
 
 // walk follows matching links from a random first link. The resulting path is often valid, or nearly so.
 func walk(r *rand.Rand, all []signedLink) []signedLink {
-	path := []signedLink{all[r.IntN(8)]}
+	path := []signedLink{all[r.IntN(8)]} // forest puts the founder key's 8 links first
 	for range r.IntN(5) {
 		last := path[len(path)-1]
-		var next []signedLink
+		var candidates []signedLink
 		for _, a := range all {
 			if a.Nominator == last.Subject && int(a.Depth) == len(path)+1 {
-				next = append(next, a)
+				candidates = append(candidates, a)
 			}
 		}
-		if len(next) == 0 {
+		if len(candidates) == 0 {
 			break
 		}
-		path = append(path, next[r.IntN(len(next))])
+		path = append(path, candidates[r.IntN(len(candidates))])
 	}
 	return path
 }
 
-// disturb modifies a path as an attacker could who has all links of the network but no private key.
+// disturb modifies a path as an attacker could who has all links of the network but no private key. One time in five, it
+// returns the path unchanged.
 func disturb(r *rand.Rand, path, all []signedLink) []signedLink {
 	i := r.IntN(len(path))
 	switch r.IntN(5) {
-	case 0:
+	case 0: // remove a link
 		return slices.Delete(slices.Clone(path), i, i+1)
-	case 1:
+	case 1: // insert a link
 		return slices.Insert(slices.Clone(path), i, all[r.IntN(len(all))])
-	case 2:
+	case 2: // replace a link
 		path = slices.Clone(path)
 		path[i] = all[r.IntN(len(all))]
-	case 3:
+	case 3: // swap two links
 		path = slices.Clone(path)
 		j := r.IntN(len(path))
 		path[i], path[j] = path[j], path[i]
@@ -104,6 +109,7 @@ func disturb(r *rand.Rand, path, all []signedLink) []signedLink {
 	return path
 }
 
+// VerifyChain accepts exactly those random sequences of links that the reference implementation, isValidPath, accepts.
 func TestVerifyChainMatchesReferenceModel(t *testing.T) {
 	testenv.Long(t)
 	home, away := newNetwork(t, "home"), newNetwork(t, "away")

@@ -74,8 +74,8 @@ func (t *Trust) JudgeWith(c LeafClaims, verify func([]byte, Genesis) (Chain, err
 	if err != nil {
 		return Member{}, fmt.Errorf("%w: %w", ErrStranger, err)
 	}
-	if min := t.MinEpoch[c.ID]; c.Epoch < min {
-		return Member{}, fmt.Errorf("%w: %w", ErrStranger, &RevokedLeaf{Epoch: c.Epoch, Lowest: min})
+	if lowest := t.MinEpoch[c.ID]; c.Epoch < lowest {
+		return Member{}, fmt.Errorf("%w: %w", ErrStranger, &RevokedLeaf{Epoch: c.Epoch, Lowest: lowest})
 	}
 	return Member{ID: c.ID, Chain: chain, Leaf: c, Ends: ends}, nil
 }

@@ -27,6 +27,7 @@ type vector struct {
 	Error string `json:"error,omitempty"`
 }
 
+// fields holds the named inputs or outputs of a vector. Its accessors panic on a malformed value.
 type fields map[string]string
 
 func (f fields) bytes(name string) []byte {
@@ -199,6 +200,7 @@ var kinds = map[string]func(fields) (fields, error){
 	},
 }
 
+// binding assembles a Binding from the inputs of a "binding" or "claim" vector.
 func (f fields) binding() Binding {
 	return Binding{
 		Exporter: [32]byte(f.bytes("exporter")), Nonce: [32]byte(f.bytes("nonce")), Network: f.network(), Acceptor: ID(f.bytes("acceptor")), Joiner: ID(f.bytes("joiner")),
@@ -223,12 +225,12 @@ func vectorFile() string { return filepath.Join("testdata", "vectors.json") }
 
 // The published vectors produce their recorded results, and equal those that makeVectors generates.
 func TestVectors(t *testing.T) {
-	made := makeVectors(t)
-	for i, v := range made {
-		made[i] = v.run()
+	generated := makeVectors(t)
+	for i, v := range generated {
+		generated[i] = v.run()
 	}
 	if *update {
-		b, err := json.MarshalIndent(made, "", "  ")
+		b, err := json.MarshalIndent(generated, "", "  ")
 		noError(t, err)
 		noError(t, os.WriteFile(vectorFile(), append(b, '\n'), 0o644))
 	}
@@ -236,25 +238,25 @@ func TestVectors(t *testing.T) {
 	noError(t, err)
 	var published []vector
 	noError(t, json.Unmarshal(b, &published))
-	if len(published) != len(made) {
+	if len(published) != len(generated) {
 		t.Fatalf("%d vectors are published, but %d are generated: run with -update and review the diff",
-			len(published), len(made))
+			len(published), len(generated))
 	}
-	count := map[bool]int{}
+	countByValidity := map[bool]int{} // by whether the vector is valid
 	for i, v := range published {
 		if got := v.run(); !reflect.DeepEqual(got, v) {
 			t.Errorf("%s: %s: got %v %q, want %v %q", v.Kind, v.Name, got.Out, got.Error, v.Out, v.Error)
 		}
-		if !reflect.DeepEqual(made[i], v) {
+		if !reflect.DeepEqual(generated[i], v) {
 			t.Errorf("%s: %s: the published vector differs from the generated one", v.Kind, v.Name)
 		}
-		count[v.Error == ""]++
+		countByValidity[v.Error == ""]++
 		if strings.HasPrefix(v.Name, "bad: ") != (v.Error != "") {
 			t.Errorf("%s: %s: got error %q, want an error exactly if the name starts with \"bad: \"", v.Kind, v.Name, v.Error)
 		}
 	}
-	if count[true] < 10 || count[false] < 30 {
-		t.Errorf("got %d valid and %d invalid vectors, want at least 10 and 30", count[true], count[false])
+	if countByValidity[true] < 10 || countByValidity[false] < 30 {
+		t.Errorf("got %d valid and %d invalid vectors, want at least 10 and 30", countByValidity[true], countByValidity[false])
 	}
 }
 
@@ -301,9 +303,9 @@ func TestProtocolPageShowsTheVectors(t *testing.T) {
 	if err != nil {
 		t.Fatalf("read the protocol page: %v", err)
 	}
-	before, rest, found := strings.Cut(string(b), vectorsBegin)
-	_, after, ended := strings.Cut(rest, vectorsEnd)
-	if !found || !ended {
+	before, rest, hasBegin := strings.Cut(string(b), vectorsBegin)
+	_, after, hasEnd := strings.Cut(rest, vectorsEnd)
+	if !hasBegin || !hasEnd {
 		t.Fatal("the page has no markers for the vectors")
 	}
 	want := before + section(t) + after
