@@ -25,7 +25,7 @@ func EncodeAdmission(a Admission) []byte {
 		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since, Expected: a.Expected,
 		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former,
 	}
-	if a.Name != "" {
+	if a.Name != "" { // the name comes from a signed member record, which contains the chain
 		pb.Contact = Envelope(a.Signed)
 	} else {
 		pb.Chain = a.Chain.Bytes()
@@ -34,8 +34,9 @@ func EncodeAdmission(a Admission) []byte {
 	return body
 }
 
-// Admission verifies a record from a peer. The member record in it may have expired. Known is a
-// record that this node has verified before, or zero; if it is the same, no signature is checked.
+// Admission verifies an admission record from a peer. The member record in it may have expired.
+// Known is an admission record that this node has verified before, or zero. If both contain the same
+// member record, no signature is checked.
 func (g *Gate) Admission(body []byte, known admissions.Record) (Admission, error) {
 	return parseAdmission(body, g.chain, func(e pki.Envelope) (string, pki.Chain, error) {
 		if known.Name != "" && sameEnvelope(known.Signed, e) {
@@ -54,19 +55,22 @@ func (g *Gate) Admission(body []byte, known admissions.Record) (Admission, error
 
 // ParseStoredAdmission reads a record from the node's own file, without checking signatures.
 func ParseStoredAdmission(body []byte, genesis pki.Genesis) (Admission, error) {
-	chainOf := func(b []byte) (pki.Chain, error) { return pki.VerifyChainKnowing(b, genesis, admissions.Trusted{}) }
-	return parseAdmission(body, chainOf, func(e pki.Envelope) (string, pki.Chain, error) {
+	parseChain := func(b []byte) (pki.Chain, error) { return pki.VerifyChainKnowing(b, genesis, admissions.Trusted{}) }
+	return parseAdmission(body, parseChain, func(e pki.Envelope) (string, pki.Chain, error) {
 		var pb gossippb.Contact
 		if proto.Unmarshal(e.Payload, &pb) != nil {
 			return "", pki.Chain{}, errors.New("malformed member record")
 		}
-		chain, err := chainOf(pb.GetChain())
+		chain, err := parseChain(pb.GetChain())
 		return pb.GetName(), chain, err
 	})
 }
 
+// parseAdmission decodes the result of EncodeAdmission, which contains either a bare admission chain
+// or a signed member record. It reads the former with parseChain. It reads the latter with
+// openRecord, which returns the member's name and chain.
 func parseAdmission(
-	body []byte, chainOf func([]byte) (pki.Chain, error), open func(pki.Envelope) (string, pki.Chain, error),
+	body []byte, parseChain func([]byte) (pki.Chain, error), openRecord func(pki.Envelope) (string, pki.Chain, error),
 ) (a Admission, err error) {
 	defer reject(&a, &err, "read admission record")
 	var pb gossippb.AdmissionRecord
@@ -79,10 +83,10 @@ func parseAdmission(
 		slices.ContainsFunc(pb.GetFormerNames(), func(name string) bool { return pki.CheckName(name) != nil }):
 		err = errors.New("former names are invalid or too many")
 	case pb.GetContact() == nil:
-		a.Chain, err = chainOf(pb.GetChain())
+		a.Chain, err = parseChain(pb.GetChain())
 	default:
 		if a.Signed, err = ParseEnvelope(pb.GetContact()); err == nil {
-			a.Name, a.Chain, err = open(a.Signed)
+			a.Name, a.Chain, err = openRecord(a.Signed)
 		}
 	}
 	a.Seen = pb.GetSeenMs()
@@ -96,10 +100,12 @@ func parseAdmission(
 	return a, err
 }
 
+// absenceMessage converts a report about an absent member to protobuf.
 func absenceMessage(r admissions.Report) *gossippb.Absence {
 	return &gossippb.Absence{Node: r.ID[:], Silent: r.Silent, SinceMs: r.Since}
 }
 
+// parseAbsence validates a report about an absent member.
 func parseAbsence(pb *gossippb.Absence) (r admissions.Report, err error) {
 	if len(pb.GetNode()) != len(r.ID) || pb.GetSinceMs() <= 0 {
 		return r, errors.New("absence: invalid node ID or timestamp")

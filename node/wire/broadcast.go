@@ -18,6 +18,7 @@ func (g *Gate) broadcasts(list []*gossippb.Broadcast) ([]broadcasts.Sealed, erro
 	return parseAll(list, maxBroadcasts, "broadcasts", g.broadcast)
 }
 
+// broadcast verifies the signature of a broadcast, and that the attached chain admits its sender.
 func (g *Gate) broadcast(pb *gossippb.Broadcast) (s broadcasts.Sealed, err error) {
 	if s.Statement, err = ParseEnvelope(pb.GetStatement()); err != nil {
 		return s, fmt.Errorf("broadcast: %w", err)

@@ -49,15 +49,21 @@ type claimer interface {
 	GetIdentitySeal() []byte
 }
 
+// claim validates the fields that both claim messages share, and returns the claim and the joiner's
+// member record. It rebuilds the binding from its arguments, and checks only the length of the
+// claim's two signatures.
 func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.Pin, exporter [pki.ExporterSize]byte, nonce [pki.NonceSize]byte) (pki.Claim, *view.Contact, error) {
-	key, err := pki.KeyFrom(pb.GetTokenKey())
+	tokenKey, err := pki.KeyFrom(pb.GetTokenKey())
 	if err != nil {
 		return pki.Claim{}, nil, fmt.Errorf("token: %w", err)
 	}
-	if a, b := len(pb.GetTokenSeal()), len(pb.GetIdentitySeal()); a != pki.SealSize || b != pki.SealSize {
-		return pki.Claim{}, nil, fmt.Errorf("signatures are %d and %d bytes long, expected %d each", a, b, pki.SealSize)
+	tokenSigSize := len(pb.GetTokenSeal())
+	identitySigSize := len(pb.GetIdentitySeal())
+	if tokenSigSize != pki.SealSize || identitySigSize != pki.SealSize {
+		return pki.Claim{}, nil, fmt.Errorf("signatures are %d and %d bytes long, expected %d each",
+			tokenSigSize, identitySigSize, pki.SealSize)
 	}
-	m, err := parseMode(pb.GetMode())
+	requestedMode, err := parseMode(pb.GetMode())
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
@@ -65,14 +71,14 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 	if err != nil {
 		return pki.Claim{}, nil, err
 	}
-	if record.Mode != m {
+	if record.Mode != requestedMode {
 		return pki.Claim{}, nil, fmt.Errorf("the node requested %s mode, but its member record specifies %s mode",
-			m, record.Mode)
+			requestedMode, record.Mode)
 	}
 	return pki.Claim{
-		Binding:      Bind(g.network, acceptor, exporter, nonce, key.TokenID(nominator), record),
+		Binding:      Bind(g.network, acceptor, exporter, nonce, tokenKey.TokenID(nominator), record),
 		Nominator:    nominator,
-		TokenKey:     key,
+		TokenKey:     tokenKey,
 		JoinerKey:    record.Key,
 		TokenSeal:    bytes.Clone(pb.GetTokenSeal()),
 		IdentitySeal: bytes.Clone(pb.GetIdentitySeal()),
@@ -94,14 +100,15 @@ func EncodeClaim(c pki.Claim, record *view.Contact) *gossippb.ClaimRequest {
 func (g *Gate) Decision(pb *gossippb.ClaimResponse, claim pki.Claim, nominator pki.ID) (chain pki.Chain, refusal *pki.Refusal, err error) {
 	defer reject(&refusal, &err, "read nominator's response")
 	if len(pb.GetChain()) == 0 {
-		reason, err := text("refusal", pb.GetRefusal())
+		reason, err := checkText("refusal", pb.GetRefusal())
 		return chain, &pki.Refusal{Reason: reason, Proven: pb.GetProven()}, err
 	}
 	chain, err = g.admission(pb.GetChain(), claim.JoinerKey, claim.Binding.Mode, nominator.Pin())
 	return chain, nil, err
 }
 
-// admission verifies the chain of a newly admitted node.
+// admission verifies the chain of a newly admitted node. The chain must admit joiner in the
+// requested mode, and the token's nominator must have issued the admission.
 func (g *Gate) admission(b []byte, joiner pki.Key, mode pki.Mode, nominator pki.Pin) (pki.Chain, error) {
 	chain, err := g.chain(b)
 	switch {

@@ -108,10 +108,12 @@ func encodePushRequest(m gossip.PushRequest) proto.Message {
 	return pb
 }
 
+// envelopes returns the signed form of each member record.
 func envelopes(records []*view.Contact) []*gossippb.Envelope {
 	return lists.Map(records, func(c *view.Contact) *gossippb.Envelope { return Envelope(c.Sealed) })
 }
 
+// joinHeartbeatBytes encodes the optional heartbeat of a join's sender, whose member record is c.
 func joinHeartbeatBytes(heartbeat view.Beat, c *view.Contact) []byte {
-	return ownHeartbeatBytes(gossip.IndexedBeat{Contact: low(c), Beat: heartbeat})
+	return ownHeartbeatBytes(gossip.IndexedBeat{Contact: lowSequence(c), Beat: heartbeat})
 }

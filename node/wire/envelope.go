@@ -32,11 +32,12 @@ func ParseEnvelope(pb *gossippb.Envelope) (pki.Envelope, error) {
 	return pki.Envelope{Key: key, Payload: bytes.Clone(pb.GetPayload()), Seal: bytes.Clone(pb.GetSeal())}, nil
 }
 
-// sameEnvelope compares all bytes.
+// sameEnvelope reports whether two envelopes have the same key, payload and signature.
 func sameEnvelope(a, b pki.Envelope) bool {
 	return a.Key == b.Key && bytes.Equal(a.Payload, b.Payload) && bytes.Equal(a.Seal, b.Seal)
 }
 
+// parseMode converts a mode from protobuf, and rejects unknown values.
 func parseMode(m gossippb.Mode) (pki.Mode, error) {
 	switch m {
 	case gossippb.Mode_MODE_SERVER:

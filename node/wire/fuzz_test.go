@@ -14,19 +14,20 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// FuzzContact signs the mutated payload, as a malicious member could.
+// The gate accepts only member records that SealContact would sign with the same fields. The fuzzed payload is correctly
+// signed, as a malicious member's could be.
 func FuzzContact(f *testing.F) {
 	nw := newNetwork()
 	f.Add(nw.signedServerRecord().Sealed.Payload, false)
 	f.Add(nw.sign(nw.joiner, nw.joinerRecord).Sealed.Payload, true)
 	f.Add(nw.largestRecord(100).Sealed.Payload, false)
-	f.Fuzz(func(t *testing.T, payload []byte, joiner bool) {
+	f.Fuzz(func(t *testing.T, payload []byte, asJoiner bool) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
 		}
 		gate := NewGate(nw.genesis) // a new gate, so that one input's cached state cannot affect the next
 		read, owner := gate.Contact, nw.server
-		if joiner {
+		if asJoiner {
 			read, owner = gate.JoinerContact, nw.joiner
 		}
 		c, err := read(now, nw.signPayload(owner, payload))
@@ -40,11 +41,12 @@ func FuzzContact(f *testing.F) {
 		if err != nil {
 			t.Fatalf("the gate accepted a record that SealContact refuses: %v", err)
 		}
+		// Compare only the fields, because one record can have several encodings. Copying turns empty slices into nil.
 		again.Sealed = c.Sealed
-		normal := *c
-		normal.Addresses, normal.Services = append([]string(nil), c.Addresses...), append([]string(nil), c.Services...)
-		normal.Serves = append([]string(nil), c.Serves...)
-		if !reflect.DeepEqual(again, &normal) {
+		normalized := *c
+		normalized.Addresses, normalized.Services = append([]string(nil), c.Addresses...), append([]string(nil), c.Services...)
+		normalized.Serves = append([]string(nil), c.Serves...)
+		if !reflect.DeepEqual(again, &normalized) {
 			t.Fatalf("\ngot  %+v\nwant %+v", again, c)
 		}
 	})
@@ -74,14 +76,16 @@ func fuzzMessage(f *testing.F, empty func() proto.Message, read func(proto.Messa
 	})
 }
 
+// Every exchange response that the gate accepts survives a round trip.
 func FuzzDelta(f *testing.F) {
 	nw := newNetwork()
-	sent := nw.requests()[1]
+	sent := nw.requests()[1] // the exchange
 	fuzzMessage(f, func() proto.Message { return &gossippb.ExchangeResponse{} },
 		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Response(now, pb, sent) },
 		nw.responses()[1])
 }
 
+// Every exchange request that the gate accepts survives a round trip.
 func FuzzExchangeRequest(f *testing.F) {
 	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.ExchangeRequest{} },
@@ -89,6 +93,7 @@ func FuzzExchangeRequest(f *testing.F) {
 		nw.requests()[1])
 }
 
+// Every hint request that the gate accepts survives a round trip.
 func FuzzHint(f *testing.F) {
 	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.HintRequest{} },
@@ -96,6 +101,7 @@ func FuzzHint(f *testing.F) {
 		gossip.HintRequest{Hints: hints(2)})
 }
 
+// Every response to two hints that the gate accepts survives a round trip.
 func FuzzRefutation(f *testing.F) {
 	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.HintResponse{} },
@@ -105,6 +111,7 @@ func FuzzRefutation(f *testing.F) {
 		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{nw.signedServerRecord()}})
 }
 
+// Every probe response that the gate accepts survives a round trip.
 func FuzzProbed(f *testing.F) {
 	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.ProbeResponse{} },
@@ -114,6 +121,7 @@ func FuzzProbed(f *testing.F) {
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: nw.signedServerRecord()}, gossip.ProbeResponse{})
 }
 
+// Every join request that the gate accepts survives a round trip.
 func FuzzJoin(f *testing.F) {
 	nw := newNetwork()
 	fuzzMessage(f, func() proto.Message { return &gossippb.JoinRequest{} },
@@ -121,14 +129,16 @@ func FuzzJoin(f *testing.F) {
 		nw.requests()[0])
 }
 
+// Every response to a pull of nominations that the gate accepts survives a round trip.
 func FuzzNominations(f *testing.F) {
 	nw := newNetwork()
-	sent := nw.requests()[3]
+	sent := nw.requests()[3] // the pull of nominations
 	fuzzMessage(f, func() proto.Message { return &gossippb.NominationsResponse{} },
 		func(pb proto.Message) (gossip.Message, error) { return NewGate(nw.genesis).Response(now, pb, sent) },
 		nw.responses()[3])
 }
 
+// Any list of heartbeats that parses encodes to the same bytes, and has only indexes below the limit.
 func FuzzBeats(f *testing.F) {
 	f.Add(heartbeatBytes([]gossip.IndexedBeat{beat(1, 9), beat(0, 8)}), 2)
 	f.Add([]byte{}, 0)
@@ -151,6 +161,7 @@ func FuzzBeats(f *testing.F) {
 	})
 }
 
+// Every claim that the gate accepts survives a round trip. A rejected claim yields zero values.
 func FuzzClaim(f *testing.F) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
@@ -160,20 +171,21 @@ func FuzzClaim(f *testing.F) {
 		if proto.Unmarshal(b, &pb) != nil {
 			return
 		}
-		got, c, err := NewGate(nw.genesis).Claim(now, &pb, nw.server.ID(), nw.token.Nominator)
+		got, record, err := NewGate(nw.genesis).Claim(now, &pb, nw.server.ID(), nw.token.Nominator)
 		if err != nil {
-			if c != nil || !reflect.DeepEqual(got, pki.Claim{}) {
-				t.Fatalf("got %+v and %+v with error %v, want zero values", got, c, err)
+			if record != nil || !reflect.DeepEqual(got, pki.Claim{}) {
+				t.Fatalf("got %+v and %+v with error %v, want zero values", got, record, err)
 			}
 			return
 		}
-		again, c2, err := NewGate(nw.genesis).Claim(now, roundTrip(t, EncodeClaim(got, c)), nw.server.ID(), nw.token.Nominator)
-		if err != nil || !reflect.DeepEqual(again, got) || !reflect.DeepEqual(c2, c) {
+		again, recordAgain, err := NewGate(nw.genesis).Claim(now, roundTrip(t, EncodeClaim(got, record)), nw.server.ID(), nw.token.Nominator)
+		if err != nil || !reflect.DeepEqual(again, got) || !reflect.DeepEqual(recordAgain, record) {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, got)
 		}
 	})
 }
 
+// ParseWelcome never panics, and returns the zero value with every error.
 func FuzzWelcome(f *testing.F) {
 	nw := newNetwork()
 	f.Add(testutil.Must(proto.Marshal(nw.welcome())))
@@ -189,7 +201,8 @@ func FuzzWelcome(f *testing.F) {
 	})
 }
 
-// FuzzSummary signs the mutated payload, as a member that lies about its data could.
+// The gate accepts only data signatures that are within the size limit of their form, and that SealSummary would sign in
+// the same way. The fuzzed payload is correctly signed, as a lying member's could be.
 func FuzzSummary(f *testing.F) {
 	nw := newNetwork()
 	f.Add(nw.summary(200).Sealed.Payload, true)
@@ -198,11 +211,11 @@ func FuzzSummary(f *testing.F) {
 		if len(payload) > pki.MaxPayload {
 			t.Skip()
 		}
-		read, most := signature.Parse, signature.MaxStatement
+		parse, maxSize := signature.Parse, signature.MaxStatement
 		if short {
-			read, most = signature.ParseShort, signature.MaxShortStatement
+			parse, maxSize = signature.ParseShort, signature.MaxShortStatement
 		}
-		s, err := nw.gate.summary(nw.signAsSummary(payload), read)
+		s, err := nw.gate.summary(nw.signAsSummary(payload), parse)
 		if err != nil {
 			if s != nil {
 				t.Fatalf("got %+v with error %v, want nil", s, err)
@@ -210,7 +223,7 @@ func FuzzSummary(f *testing.F) {
 			return
 		}
 		again, err := SealSummary(nw.server, nw.genesis.Network(), s.Statement)
-		if err != nil || !reflect.DeepEqual(again, s) || len(payload) > most {
+		if err != nil || !reflect.DeepEqual(again, s) || len(payload) > maxSize {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, again, s)
 		}
 	})

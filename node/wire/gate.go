@@ -66,15 +66,16 @@ func (g *Gate) VerifyChain(b []byte, genesis pki.Genesis) (pki.Chain, error) {
 	return g.chain(b)
 }
 
-// chain verifies a chain in the gate's network.
+// chain verifies an encoded admission chain in the gate's network. It skips the signatures of chains
+// and chain prefixes that are cached.
 func (g *Gate) chain(b []byte) (pki.Chain, error) {
 	hash := sha256.Sum256(b)
 	if c, ok := g.chains.get(hash); ok {
 		return c, nil
 	}
-	asked := links{cache: &g.links}
-	c, err := pki.VerifyChainKnowing(b, g.genesis, &asked)
-	if asked.unknown {
+	prefixes := links{cache: &g.links}
+	c, err := pki.VerifyChainKnowing(b, g.genesis, &prefixes)
+	if prefixes.unknown { // count only the chains that needed a signature check
 		g.counts.chains.Add(1)
 	}
 	if err == nil {
@@ -123,6 +124,8 @@ func (m *cache[V]) get(key [sha256.Size]byte) (V, bool) {
 	return v, ok
 }
 
+// put stores v under key. In a full cache, a new key displaces the oldest. Replacing a value does
+// not make its key younger.
 func (m *cache[V]) put(key [sha256.Size]byte, v V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -24,13 +24,15 @@ func (g *Gate) grants(list []*gossippb.Grant) ([]roles.Signed, error) {
 	})
 }
 
-func (g *Gate) grant(e pki.Envelope, chain []byte) (s roles.Signed, err error) {
+// grant verifies a signed grant and the encoded admission chain of its signer, which is empty for
+// the founder key.
+func (g *Gate) grant(e pki.Envelope, encodedChain []byte) (s roles.Signed, err error) {
 	defer reject(&s, &err, "grant")
-	signer, err := g.signerChain(chain, e.Key)
+	signerChain, err := g.signerChain(encodedChain, e.Key)
 	if err != nil {
 		return s, err
 	}
-	return roles.Open(e, signer, g.network)
+	return roles.Open(e, signerChain, g.network)
 }
 
 func grantMessage(s roles.Signed) *gossippb.Grant {
@@ -61,13 +63,15 @@ func (g *Gate) ParseGrant(b []byte) (roles.Signed, error) {
 	return s, err
 }
 
-// EncodeOwnGrants returns the grants that give a chain its roles, for a caller to present. Each is an
-// envelope with its length in two bytes. The signers' chains are prefixes of the caller's.
+// EncodeOwnGrants returns the grants that give a chain its roles, for a caller to present. Each is
+// an envelope with its length in two bytes. The signers' chains are omitted, because they are
+// prefixes of the caller's chain.
 func EncodeOwnGrants(set *roles.Set, chain pki.Chain) (b []byte) {
-	r, verdicts := set.Explain(chain)
-	for _, v := range verdicts {
-		if !r.Roles.IsZero() && v.Effect != (roles.Result{}) {
-			b = appendEnvelope(b, v.Statement)
+	result, verdicts := set.Explain(chain)
+	for _, verdict := range verdicts {
+		// A caller without roles presents nothing, and a grant without an effect proves nothing.
+		if !result.Roles.IsZero() && verdict.Effect != (roles.Result{}) {
+			b = appendEnvelope(b, verdict.Statement)
 		}
 	}
 	return b
@@ -75,27 +79,29 @@ func EncodeOwnGrants(set *roles.Set, chain pki.Chain) (b []byte) {
 
 // CallerGrants verifies and returns the grants from EncodeOwnGrants that are newer than those in set.
 func (g *Gate) CallerGrants(b []byte, caller pki.Chain, set *roles.Set) (newer []roles.Signed, err error) {
-	for n := 0; len(b) > 0; n++ {
+	for count := 0; len(b) > 0; count++ {
 		var e pki.Envelope
 		if e, b, err = cutEnvelope(b); err != nil {
 			return nil, err
 		}
-		stated, err := pki.ParseGrant(e.Payload)
-		stated.Signer = e.Key
-		place, inChain := caller.Place(e.Key.ID())
+		unverified, err := pki.ParseGrant(e.Payload)
+		unverified.Signer = e.Key
+		signerIndex, inChain := caller.Place(e.Key.ID())
 		switch {
 		case err != nil:
 			return nil, err
-		case n >= 2*caller.Depth():
+		case count >= 2*caller.Depth(): // at most two grants for each link
 			return nil, errors.New("too many grants for the admission chain")
-		case stated.Version <= set.Held(stated).Version:
-			continue
+		case unverified.Version <= set.Held(unverified).Version:
+			continue // not newer, so its signature needs no check
 		}
-		var chain []byte
+		// The signer's chain is a prefix of the caller's. A signer outside that chain gets none, and
+		// is accepted only if it is the founder key.
+		var signerChain []byte
 		if inChain {
-			chain = caller.Until(place).Bytes()
+			signerChain = caller.Until(signerIndex).Bytes()
 		}
-		s, err := g.grant(e, chain)
+		s, err := g.grant(e, signerChain)
 		if err != nil {
 			return nil, err
 		}

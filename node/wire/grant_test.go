@@ -14,8 +14,8 @@ import (
 
 var web = testutil.Must(pki.NewRoles("web"))
 
-// granted signs payload as a grant and attaches the given chain as the signer's.
-func (nw *testNetwork) granted(signer *pki.Identity, chain pki.Chain, payload []byte) roles.Signed {
+// signGrant signs payload as a grant and attaches the given chain as the signer's.
+func (nw *testNetwork) signGrant(signer *pki.Identity, chain pki.Chain, payload []byte) roles.Signed {
 	network := nw.genesis.Network()
 	return testutil.Must(roles.Open(testutil.Must(signer.Seal(pki.DomainGrant, network, payload)), chain, network))
 }
@@ -23,12 +23,14 @@ func (nw *testNetwork) granted(signer *pki.Identity, chain pki.Chain, payload []
 // grants returns valid grants. The last has a format that this version does not know.
 func (nw *testNetwork) grants() []roles.Signed {
 	return []roles.Signed{
-		nw.granted(nw.server, nw.serverChain, pki.Grant{Chain: nw.clientRecord.Chain.Hash(), Version: 1, Name: "leaf", Roles: web}.Payload()),
-		nw.granted(nw.founder, pki.Chain{}, pki.Grant{Token: pki.TokenID{1}, Version: 1<<64 - 1, Until: 9, MayGrant: roles.All}.Payload()),
-		nw.granted(nw.founder, pki.Chain{}, []byte{2, 0}),
+		nw.signGrant(nw.server, nw.serverChain, pki.Grant{Chain: nw.clientRecord.Chain.Hash(), Version: 1, Name: "leaf", Roles: web}.Payload()),
+		nw.signGrant(nw.founder, pki.Chain{}, pki.Grant{Token: pki.TokenID{1}, Version: 1<<64 - 1, Until: 9, MayGrant: roles.All}.Payload()),
+		nw.signGrant(nw.founder, pki.Chain{}, []byte{2, 0}),
 	}
 }
 
+// A grant is refused, both from a peer and from a file, if its signer is not a member that may nominate, its signature is
+// invalid or its payload is malformed.
 func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	nw := newNetwork()
 	payload := pki.Grant{Token: pki.TokenID{1}, Version: 1, Roles: web}.Payload()
@@ -37,9 +39,10 @@ func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	otherDomain.Statement = testutil.Must(nw.server.Seal(pki.DomainRuling, nw.genesis.Network(), payload))
 	malformed.Statement = testutil.Must(nw.server.Seal(pki.DomainGrant, nw.genesis.Network(), payload[:len(payload)-1]))
 	for name, g := range map[string]roles.Signed{
-		"no chain":         nw.granted(seededIdentity(9), pki.Chain{}, payload),
-		"another's chain":  nw.granted(seededIdentity(9), nw.serverChain, payload),
-		"may not nominate": nw.granted(nw.client, nw.clientRecord.Chain, payload),
+		// seededIdentity(9) is not a member.
+		"no chain":         nw.signGrant(seededIdentity(9), pki.Chain{}, payload),
+		"another's chain":  nw.signGrant(seededIdentity(9), nw.serverChain, payload),
+		"may not nominate": nw.signGrant(nw.client, nw.clientRecord.Chain, payload),
 		"changed":          changed, "other domain": otherDomain, "malformed": malformed,
 	} {
 		if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Grants: []roles.Signed{g}}})); err == nil {
@@ -51,9 +54,12 @@ func TestUnauthorizedAndMalformedGrantsAreRefused(t *testing.T) {
 	}
 }
 
+// CallerGrants returns the grants that a caller presents, unless the receiver already stores them. It rejects a modified
+// grant, too many grants and a signer outside the caller's chain.
 func TestCallerGrants(t *testing.T) {
 	nw := newNetwork()
-	grant, chain := nw.grants()[:1], nw.clientRecord.Chain
+	grant := nw.grants()[:1] // the server gives the client the role web
+	chain := nw.clientRecord.Chain
 	set := roles.New(pki.Key{}, rulings.New(pki.Key{}, nil), grant).Set()
 	presented := EncodeOwnGrants(set, chain)
 	if got, err := nw.gate.CallerGrants(presented, chain, nil); err != nil || !reflect.DeepEqual(got, grant) {
@@ -65,7 +71,7 @@ func TestCallerGrants(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"changed":  bytes.Replace(presented, []byte("web"), []byte("dba"), 1),
 		"too many": bytes.Repeat(presented, 2*chain.Depth()+1),
-		"outsider": appendEnvelope(nil, nw.granted(seededIdentity(9), pki.Chain{}, grant[0].Statement.Payload).Statement),
+		"outsider": appendEnvelope(nil, nw.signGrant(seededIdentity(9), pki.Chain{}, grant[0].Statement.Payload).Statement),
 	} {
 		if got, err := nw.gate.CallerGrants(b, chain, nil); err == nil {
 			t.Errorf("%s: accepted %+v", name, got)
@@ -73,6 +79,8 @@ func TestCallerGrants(t *testing.T) {
 	}
 }
 
+// The input is tried as a grant's payload and as a stored grant, which must survive a round trip if they parse, and as a
+// caller's grants, which must not cause a panic.
 func FuzzGrant(f *testing.F) {
 	nw := newNetwork()
 	for _, g := range nw.grants() {

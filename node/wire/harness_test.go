@@ -59,7 +59,8 @@ func newNetwork() *testNetwork {
 	return nw
 }
 
-// newMemberRecord returns an unsigned member record without addresses.
+// newMemberRecord returns an unsigned member record without addresses that expires 72 hours after now. The low 16 bits of
+// its sequence, which its heartbeats carry, are 2.
 func newMemberRecord(name string, mode pki.Mode, chain pki.Chain) view.Contact {
 	return view.Contact{
 		Name: name, Mode: mode, Sequence: 0x1_0002, NotAfter: now.Add(72 * time.Hour).Unix(), Epoch: 7, MinEpoch: 5, Incarnation: 3,
@@ -95,27 +96,30 @@ func (nw *testNetwork) binding(c *view.Contact) pki.Binding {
 
 // validClaim returns the joiner's claim to the token, and the joiner's signed record.
 func (nw *testNetwork) validClaim() (pki.Claim, *view.Contact) {
-	c := nw.sign(nw.joiner, nw.joinerRecord)
-	b := nw.binding(c)
-	token, self, err := nw.token.Claim(nw.joiner, b)
+	record := nw.sign(nw.joiner, nw.joinerRecord)
+	b := nw.binding(record)
+	tokenSignature, identitySignature, err := nw.token.Claim(nw.joiner, b)
 	if err != nil {
 		panic(err)
 	}
-	return pki.Claim{Binding: b, Nominator: nw.token.Nominator, TokenKey: nw.token.Key(), JoinerKey: nw.joiner.Key(), TokenSeal: token, IdentitySeal: self}, c
+	return pki.Claim{
+		Binding: b, Nominator: nw.token.Nominator, TokenKey: nw.token.Key(), JoinerKey: nw.joiner.Key(),
+		TokenSeal: tokenSignature, IdentitySeal: identitySignature,
+	}, record
 }
 
 // chainOfDepth returns a chain of the given depth and the identity of its last member. The identities
 // derive from seed.
 func (nw *testNetwork) chainOfDepth(depth int, seed byte) (pki.Chain, *pki.Identity) {
-	chain, above := nw.serverChain, nw.server
+	chain, nominator := nw.serverChain, nw.server
 	n := nw.nomination
 	n.Mode, n.MayNominate = pki.Server, true
 	for d := 2; d <= depth; d++ {
-		below := seededIdentity(seed + byte(d))
-		chain = testutil.Must(chain.Admit(above, below.Key(), n, now))
-		above = below
+		joiner := seededIdentity(seed + byte(d))
+		chain = testutil.Must(chain.Admit(nominator, joiner.Key(), n, now))
+		nominator = joiner
 	}
-	return chain, above
+	return chain, nominator
 }
 
 // largestRecord returns a member record whose payload has exactly pki.MaxPayload bytes.
@@ -126,10 +130,11 @@ func (nw *testNetwork) largestRecord(seed byte) *view.Contact {
 	for i := range view.MaxAddresses {
 		c.Addresses = append(c.Addresses, fmt.Sprintf("%s%02d.example.org:7401", bytes.Repeat([]byte{'x'}, 40), i))
 	}
+	// Add seed addresses of 59 characters while they fit, and fill the rest with a shorter one.
 	for i := 0; ; i++ {
 		next := slices.Concat(c.Services, []string{fmt.Sprintf("%s%02d.example.org:7401", bytes.Repeat([]byte{'y'}, 40), i)})
 		if remaining := pki.MaxPayload - payloadSize(nw, &c); remaining < 62 {
-			// A service costs two bytes more than its characters.
+			// A seed address takes two bytes more than its characters, for its tag and length.
 			c.Services = append(c.Services, string(bytes.Repeat([]byte{'z'}, remaining-2-len(":1")))+":1")
 			break
 		}

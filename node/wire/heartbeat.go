@@ -51,6 +51,7 @@ func parseHeartbeats(b []byte, limit int) ([]gossip.IndexedBeat, error) {
 	return heartbeats, nil
 }
 
+// parseHeartbeat decodes the first heartbeatSize bytes of b without validating the fields.
 func parseHeartbeat(b []byte) gossip.IndexedBeat {
 	return gossip.IndexedBeat{
 		Index:   int(binary.BigEndian.Uint16(b)),
@@ -63,31 +64,34 @@ func parseHeartbeat(b []byte) gossip.IndexedBeat {
 	}
 }
 
-// countOf returns the number of fixed-size items in b.
-func countOf(what string, b []byte, size, bound int) (int, error) {
+// countOf returns the number of items of the given size in b. It returns an error if the last item
+// is incomplete or there are more than limit. The items are called what in errors.
+func countOf(what string, b []byte, size, limit int) (int, error) {
 	if len(b)%size != 0 {
 		return 0, fmt.Errorf("%s: length %d is not a multiple of %d bytes", what, len(b), size)
 	}
-	if n := len(b) / size; n > bound {
-		return 0, fmt.Errorf("%d %s exceed the limit of %d", n, what, bound)
+	if n := len(b) / size; n > limit {
+		return 0, fmt.Errorf("%d %s exceed the limit of %d", n, what, limit)
 	}
 	return len(b) / size, nil
 }
 
-// checkIndexes returns an error if a heartbeat does not match the member record at its index.
-// Indexes below first refer to the digest.
-func checkIndexes(heartbeats []gossip.IndexedBeat, first int, records []*view.Contact) error {
+// checkIndexes returns an error if a heartbeat does not match the member record at its index. Index
+// firstRecord refers to records[0]. Lower indexes refer to entries of the request, such as its
+// digest, and are not checked here.
+func checkIndexes(heartbeats []gossip.IndexedBeat, firstRecord int, records []*view.Contact) error {
 	for _, b := range heartbeats {
-		if b.Index >= first && b.Contact != low(records[b.Index-first]) {
+		if b.Index >= firstRecord && b.Contact != lowSequence(records[b.Index-firstRecord]) {
 			return fmt.Errorf("heartbeat at index %d does not match its member record", b.Index)
 		}
 	}
 	return nil
 }
 
-// low returns the bits of a member record's sequence that a heartbeat carries.
-func low(c *view.Contact) uint16 { return uint16(c.Sequence) } //nolint:gosec // low bits are meant
+// lowSequence returns the low 16 bits of a member record's sequence, which a heartbeat carries.
+func lowSequence(c *view.Contact) uint16 { return uint16(c.Sequence) } //nolint:gosec // truncation is intended
 
+// heartbeatBytes encodes heartbeats in the format that parseHeartbeats reads.
 func heartbeatBytes(heartbeats []gossip.IndexedBeat) []byte {
 	b := make([]byte, 0, len(heartbeats)*heartbeatSize)
 	for _, heartbeat := range heartbeats {
@@ -100,7 +104,8 @@ func heartbeatBytes(heartbeats []gossip.IndexedBeat) []byte {
 	return b
 }
 
-// ageUnits rounds up, so that forwarding never makes a heartbeat younger, and saturates.
+// ageUnits converts a heartbeat's age to multiples of ageUnit, up to the maximum of 16 bits. It
+// rounds up, so that forwarding never makes a heartbeat younger.
 func ageUnits(age time.Duration) uint16 {
 	if age <= 0 {
 		return 0
@@ -114,6 +119,8 @@ func ageUnits(age time.Duration) uint16 {
 
 // parseOwnHeartbeat parses the optional heartbeat of a message's sender. Sequence is 0 for none.
 func parseOwnHeartbeat(b []byte) (gossip.IndexedBeat, error) {
+	// Only index 0 is valid, so there is at most one heartbeat. cmp.Or returns it, or the zero
+	// value.
 	heartbeats, err := parseHeartbeats(b, 1)
 	return cmp.Or(heartbeats...), err
 }
@@ -126,6 +133,8 @@ func checkOwnHeartbeat(heartbeat gossip.IndexedBeat, c *view.Contact) error {
 	return checkIndexes([]gossip.IndexedBeat{heartbeat}, 0, []*view.Contact{c})
 }
 
+// ownHeartbeatBytes encodes the optional heartbeat of a message's sender. It returns nil if Sequence
+// is 0, which means that there is none.
 func ownHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
 	if heartbeat.Sequence == 0 {
 		return nil
@@ -133,6 +142,8 @@ func ownHeartbeatBytes(heartbeat gossip.IndexedBeat) []byte {
 	return heartbeatBytes([]gossip.IndexedBeat{heartbeat})
 }
 
+// parseDigest decodes a digest of up to gossip.MaxDigest entries. The format is described above
+// heartbeatSize.
 func parseDigest(b []byte) ([]view.Version, error) {
 	digest := make([]view.Version, 0, min(len(b)/minDigestEntry, gossip.MaxDigest))
 	var sequence uint32
@@ -143,21 +154,23 @@ func parseDigest(b []byte) ([]view.Version, error) {
 		if len(b) < minDigestEntry {
 			return nil, errors.New("digest entry is truncated")
 		}
-		delta, n := binary.Varint(b[minDigestEntry-1:])
-		if n <= 0 || delta != int64(int32(delta)) { //nolint:gosec // that is the question
+		// The varint follows the 6 fixed bytes. minDigestEntry includes its first byte.
+		delta, deltaSize := binary.Varint(b[minDigestEntry-1:])
+		if deltaSize <= 0 || delta != int64(int32(delta)) { //nolint:gosec // the conversion is the range check
 			return nil, errors.New("sequence delta in digest entry is not a valid 32-bit varint")
 		}
-		sequence += uint32(delta) //nolint:gosec // modulo 2^32, as it was made
+		sequence += uint32(delta) //nolint:gosec // modulo 2^32, as in digestBytes
 		digest = append(digest, view.Version{
 			Hash:    binary.BigEndian.Uint32(b),
 			Beat:    uint32(binary.BigEndian.Uint16(b[4:])),
 			Contact: sequence,
 		})
-		b = b[minDigestEntry-1+n:]
+		b = b[minDigestEntry-1+deltaSize:]
 	}
 	return digest, nil
 }
 
+// digestBytes encodes a digest in the format that parseDigest reads.
 func digestBytes(digest []view.Version) []byte {
 	b := make([]byte, 0, len(digest)*(minDigestEntry+1))
 	var sequence uint32

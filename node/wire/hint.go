@@ -20,7 +20,8 @@ const (
 	hintStalled = 2
 )
 
-// parseHints parses up to gossip.MaxHints hints. It ignores bits of exited that belong to no hint.
+// parseHints parses up to gossip.MaxHints hints. Bit i of exited is the Exited flag of hint i. Bits
+// that belong to no hint are ignored.
 func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 	n, err := countOf("hints", b, hintSize, gossip.MaxHints)
 	if err != nil || n == 0 {
@@ -29,14 +30,15 @@ func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 	hints := make([]gossip.Hint, 0, n)
 	for ; len(b) > 0; b = b[hintSize:] {
 		rest := b[len(pki.ID{}):]
+		kind := rest[10]
 		h := gossip.Hint{
 			ID: pki.ID(b[:len(pki.ID{})]), Incarnation: binary.BigEndian.Uint64(rest),
-			Sequence: uint64(binary.BigEndian.Uint16(rest[8:])), Stalled: rest[10] == hintStalled,
-			Exited: exited>>len(hints)&1 == 1,
+			Sequence: uint64(binary.BigEndian.Uint16(rest[8:])), Stalled: kind == hintStalled,
+			Exited: exited>>len(hints)&1 == 1, // len(hints) is this hint's index
 		}
 		switch {
-		case rest[10] != hintSilent && rest[10] != hintStalled:
-			return nil, fmt.Errorf("unknown hint type %d, expected %d or %d", rest[10], hintSilent, hintStalled)
+		case kind != hintSilent && kind != hintStalled:
+			return nil, fmt.Errorf("unknown hint type %d, expected %d or %d", kind, hintSilent, hintStalled)
 		case h.Sequence > view.LadderLength:
 			return nil, fmt.Errorf("hint sequence %d is out of range (0 to %d)", h.Sequence, view.LadderLength)
 		}
@@ -45,6 +47,7 @@ func parseHints(b []byte, exited uint64) ([]gossip.Hint, error) {
 	return hints, nil
 }
 
+// hintBytes encodes hints in the format that parseHints reads. For the Exited flags, see exitedBits.
 func hintBytes(hints []gossip.Hint) []byte {
 	if len(hints) == 0 {
 		return nil
@@ -80,14 +83,19 @@ func hintRequest(pb *gossippb.HintRequest) (m gossip.HintRequest, err error) {
 	return m, err
 }
 
-func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hints int) (m gossip.HintResponse, err error) {
-	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hints, pb.GetContacts(), gossip.MaxContacts); err != nil {
+// hintResponse validates the response to a request with hintsSent hints. Heartbeat indexes below
+// that number refer to those hints, and the others to the response's member records.
+func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hintsSent int) (m gossip.HintResponse, err error) {
+	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hintsSent, pb.GetContacts(), gossip.MaxContacts)
+	if err != nil {
 		return m, err
 	}
 	m.Hints, err = parseHints(pb.GetHints(), pb.GetExited())
 	return m, err
 }
 
+// probeRequest validates a probe. Its Contact field holds the low 16 bits of a member record's
+// sequence.
 func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) {
 	if pb.GetContact() > math.MaxUint16 {
 		return m, fmt.Errorf("member record sequence %d does not fit in 16 bits", pb.GetContact())
@@ -97,6 +105,8 @@ func probeRequest(pb *gossippb.ProbeRequest) (m gossip.ProbeRequest, err error) 
 	return m, err
 }
 
+// probeResponse validates the response to a probe. Its heartbeat and its member record are both
+// optional, but must match if both are present.
 func (g *Gate) probeResponse(now time.Time, pb *gossippb.ProbeResponse) (m gossip.ProbeResponse, err error) {
 	if m.Beat, err = parseOwnHeartbeat(pb.GetBeat()); err != nil || pb.GetContact() == nil {
 		return m, err

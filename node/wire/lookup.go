@@ -56,7 +56,7 @@ type Version struct {
 
 // Check returns an error if a field is malformed or too large.
 func (l Lookup) Check() error {
-	service, _ := escapeService(l.Service)
+	service, _ := escapeService(l.Service) // only the wire form of a name with hyphens passes CheckServiceName
 	switch {
 	case len(l.Peer) > maxPeerText:
 		return fmt.Errorf("peer name or ID is too long: %d bytes (limit %d)", len(l.Peer), maxPeerText)
@@ -102,8 +102,9 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 		return l, fmt.Errorf("service name %.80q is not escaped", l.Service)
 	}
 	if pb.GetServiceEscaped() {
-		l.Service, _ = unescapeService(l.Service)
+		l.Service, _ = unescapeService(l.Service) // a name that is not a valid escape stays as it is
 	}
+	// The Through field holds one full node or token ID. Its prefix is one more subject.
 	switch through := pb.GetThrough(); len(through) {
 	case 0:
 	case len(pki.ID{}), len(pki.TokenID{}):
@@ -142,10 +143,12 @@ func ExpectedRecord(a admissions.Record) Record {
 	return r
 }
 
-// Lost reports whether r comes from one of those two. The sequence of a member record starts at 1.
+// Lost reports whether r comes from [LostRecord] or [ExpectedRecord]. Their sequence is 0, whereas
+// that of a real member record starts at 1.
 func (r Record) Lost() bool { return r.Sequence == 0 }
 
-// EncodeRecord returns the body of an answer to a lookup.
+// EncodeRecord returns the body of an answer to a lookup. If signed is true, the body contains the
+// signed member record, and otherwise only an unsigned summary of it.
 func EncodeRecord(r Record, signed bool) []byte {
 	pb := &gossippb.LookupRecord{
 		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own,
@@ -191,6 +194,8 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 	return r, err
 }
 
+// parseSummary validates the unsigned summary of a member record in a lookup's answer. The summary
+// contains neither the ID nor the name, so the caller supplies them.
 func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, error) {
 	mode, err := parseMode(pb.GetMode())
 	if err != nil {

@@ -24,16 +24,28 @@ func (nw *testNetwork) verify(e pki.Envelope) (*view.Contact, error) {
 	return nw.gate.Contact(now, Envelope(e))
 }
 
+// A valid lookup survives a round trip. Even with MaxKnown records or MaxSubjects subjects, it fits into a query that the
+// oldest nodes relay. EncodeLookup rejects malformed and oversized fields.
 func TestLookupRoundTrip(t *testing.T) {
 	known := slices.Repeat([]Version{{1 << 63, 1 << 62}}, MaxKnown)
-	for _, l := range []Lookup{{}, {Peer: "oak", Signed: true, Known: known}, {Service: "pkg.Search", Tags: []string{"a=b"}}, {Admissions: true, Subjects: make([]uint64, MaxSubjects)}} {
+	for _, l := range []Lookup{
+		{},
+		{Peer: "oak", Signed: true, Known: known},
+		{Service: "pkg.Search", Tags: []string{"a=b"}},
+		{Admissions: true, Subjects: make([]uint64, MaxSubjects)},
+	} {
 		payload := testutil.Must(EncodeLookup(l))
 		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.ShortQuestion {
 			t.Errorf("round trip of %d bytes (maximum ShortQuestion): error %v, got %+v, want %+v", len(payload), err, got, l)
 		}
 	}
-	for _, l := range []Lookup{{Peer: strings.Repeat("a", 129)}, {Service: "a b"}, {Tags: []string{"b=1", "a=1"}}, {Known: append(known, Version{})},
-		{Subjects: make([]uint64, MaxSubjects+1)}} {
+	for _, l := range []Lookup{
+		{Peer: strings.Repeat("a", 129)}, // one byte more than maxPeerText
+		{Service: "a b"},
+		{Tags: []string{"b=1", "a=1"}}, // not sorted
+		{Known: append(known, Version{})},
+		{Subjects: make([]uint64, MaxSubjects+1)},
+	} {
 		if _, err := EncodeLookup(l); err == nil {
 			t.Errorf("accepted %+v", l)
 		}
@@ -44,6 +56,7 @@ func TestLookupRoundTrip(t *testing.T) {
 func TestLookupRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
 	oak := Record{Contact: nw.signedServerRecord(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}
+	// A valid answer is read in both forms: as a signed record, and as an unsigned summary.
 	for _, signed := range []bool{true, false} {
 		verify := nw.verify
 		if !signed {
@@ -54,6 +67,8 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 			t.Errorf("signed %t: ParseRecord returned error %v and %+v, want %+v", signed, err, got, oak)
 		}
 	}
+
+	// A caller that asks for a signed record rejects all of these.
 	forged := *oak.Contact
 	forged.Sealed.Seal = make([]byte, pki.SealSize)
 	for what, c := range map[string]struct {
@@ -74,16 +89,18 @@ func TestLookupRecordsAreVerified(t *testing.T) {
 // Only a member can revoke its certificates, and its record does so even after it has expired.
 func TestRevocationsAreVerified(t *testing.T) {
 	nw := newNetwork()
-	read := func(at time.Time, list ...*gossippb.Envelope) (int, error) {
+	// pushRevocations passes the records to the gate at the given time, and returns how many it accepted.
+	pushRevocations := func(at time.Time, list ...*gossippb.Envelope) (int, error) {
 		m, err := nw.gate.Request(at, &gossippb.PushRequest{Revocations: list})
 		push, _ := m.(gossip.PushRequest)
 		return len(push.Revocations), err
 	}
-	good := Envelope(nw.signedServerRecord().Sealed)
-	if n, err := read(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
+	good := Envelope(nw.signedServerRecord().Sealed) // has a MinEpoch, and expires in 72 hours
+	if n, err := pushRevocations(now.Add(20*24*time.Hour), good); n != 1 || err != nil {
 		t.Errorf("expired record: got %d revocations, %v; want 1", n, err)
 	}
-	if n, err := read(now.Add(-MaxContactLife), good); n != 0 || err != nil {
+	// By this earlier clock, the record expires more than MaxContactLife from now.
+	if n, err := pushRevocations(now.Add(-MaxContactLife), good); n != 0 || err != nil {
 		t.Errorf("record from the far future: got %d revocations, %v; want 0 and no error", n, err)
 	}
 	forged := Envelope(nw.signedServerRecord().Sealed)
@@ -94,12 +111,14 @@ func TestRevocationsAreVerified(t *testing.T) {
 		"without effect":  {nw.editedServerRecord(func(c *gossippb.Contact) { c.MinEpoch = 0 })},
 		"too many":        slices.Repeat([]*gossippb.Envelope{good}, 65),
 	} {
-		if _, err := read(now, list...); err == nil {
+		if _, err := pushRevocations(now, list...); err == nil {
 			t.Errorf("accepted revocations that are %s", what)
 		}
 	}
 }
 
+// The input is tried as a lookup, which must survive a round trip if it parses, and as an unsigned answer, whose fields
+// must be valid if it parses.
 func FuzzLookup(f *testing.F) {
 	nw := newNetwork()
 	f.Add(testutil.Must(EncodeLookup(Lookup{Peer: "oak", Tags: []string{"a=b"}, Known: []Version{{1, 2}}})))
@@ -121,12 +140,14 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
 	oak := nw.signedServerRecord()
 	signed := admissions.Record{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
+	// A record with a signed name and one with only a chain both survive a round trip.
 	for _, want := range []admissions.Record{signed, {Chain: oak.Chain, Running: true}} {
 		body := EncodeAdmission(Admission{Record: want, Since: 3})
 		got, err := NewGate(nw.genesis).Admission(body, admissions.Record{})
 		if err != nil || !reflect.DeepEqual(got, Admission{want, 3}) {
 			t.Errorf("Admission returned error %v and %+v, want %+v", err, got, Admission{want, 3})
 		}
+		// Change the name, or the chain if the record has no name.
 		forged := bytes.Replace(body, []byte("oak"), []byte("elm"), 1)
 		if want.Name == "" {
 			forged[len(oak.Chain.Bytes())] ^= 1 // in the last signature
@@ -135,11 +156,13 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 			t.Errorf("accepted %+v", got)
 		}
 	}
-	other := seededIdentity(77)
+
+	// An outsider signs a member record that has its own key and name, but oak's chain.
+	outsider := seededIdentity(77)
 	var pb gossippb.Contact
 	testutil.NoError(t, proto.Unmarshal(oak.Sealed.Payload, &pb))
-	pb.Key, pb.Name = keyBytes(other.Key()), "laptop"
-	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(other, testutil.Must(proto.Marshal(&pb)))))
+	pb.Key, pb.Name = keyBytes(outsider.Key()), "laptop"
+	signed.Signed = testutil.Must(ParseEnvelope(nw.signPayload(outsider, testutil.Must(proto.Marshal(&pb)))))
 	if got, err := NewGate(nw.genesis).Admission(EncodeAdmission(Admission{Record: signed}), admissions.Record{}); err == nil {
 		t.Errorf("accepted the name %q, which another key signed for the chain", got.Name)
 	}

@@ -28,6 +28,8 @@ func (g *Gate) JoinerContact(now time.Time, pb *gossippb.Envelope) (*view.Contac
 	return g.memberRecord(now, pb, checkJoiner)
 }
 
+// checkMember returns an error unless the record's admission chain admits the record's key in the
+// record's mode.
 func checkMember(c *view.Contact) error {
 	switch {
 	case c.Chain.IsZero():
@@ -40,6 +42,7 @@ func checkMember(c *view.Contact) error {
 	return nil
 }
 
+// checkJoiner returns an error if the record of a joining node has an admission chain.
 func checkJoiner(c *view.Contact) error {
 	if !c.Chain.IsZero() {
 		return errors.New("a joining node must not already have an admission chain")
@@ -47,15 +50,17 @@ func checkJoiner(c *view.Contact) error {
 	return nil
 }
 
-// memberRecord verifies and parses a member record, then applies check and the expiry checks.
+// memberRecord verifies and parses a member record, or takes it from the cache. In both cases, it
+// then applies check and the expiry checks.
 func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*view.Contact) error) (*view.Contact, error) {
 	e, err := ParseEnvelope(pb)
 	if err != nil {
 		return nil, fmt.Errorf("read member record: %w", err)
 	}
-	newest, _ := g.contacts.get(e.Key)
-	c, known := newest, newest != nil && sameEnvelope(newest.Sealed, e)
-	if known {
+	newest, _ := g.contacts.get(e.Key) // nil if no record of this node is cached
+	c := newest
+	cached := newest != nil && sameEnvelope(newest.Sealed, e)
+	if cached {
 		g.counts.known.Add(1)
 	} else {
 		g.counts.contacts.Add(1)
@@ -69,13 +74,15 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 	if err != nil {
 		return nil, fmt.Errorf("read member record of %s: %w", c.ID.Short(), err)
 	}
+	// A replayed older record must not displace the newest one from the cache.
 	if newest == nil || c.Sequence > newest.Sequence {
 		g.contacts.put(e.Key, c)
 	}
 	return c, nil
 }
 
-// open performs the checks that do not depend on the clock.
+// open verifies the signature and the admission chain, if any, of a member record and parses it. It
+// checks nothing that depends on the clock, and not whether the chain admits the record's key.
 func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	if err := e.Verify(pki.DomainContact, g.network); err != nil {
 		return nil, err
@@ -105,7 +112,8 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	return c, nil
 }
 
-// parseMemberRecord parses the fields that need no verification.
+// parseMemberRecord parses and validates the fields of a member record, except for its network, key
+// and admission chain.
 func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if low, high := pb.GetProtocolMin(), pb.GetProtocolMax(); !supports(low, high) {
 		return nil, fmt.Errorf("the peer supports protocol versions %d to %d, but this node uses version %d",
@@ -141,7 +149,9 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
 	}
-	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter { // a record outlives its certificate, unless the clock was set
+	// A record outlives its certificate. A later certificate expiry means that the owner's clock was
+	// changed, and is ignored.
+	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter {
 		c.LeafEnds = ends
 	}
 	if err := checkFields(c); err != nil {
@@ -171,7 +181,8 @@ func checkFields(c *view.Contact) error {
 	return checkDescription(c)
 }
 
-// checkDescription validates the name, addresses, tags and gRPC services of a member record.
+// checkDescription validates the name, addresses, seed addresses, relays, tags and services of a
+// member record.
 func checkDescription(c *view.Contact) error {
 	if err := pki.CheckName(c.Name); err != nil {
 		return err
@@ -195,9 +206,9 @@ func checkDescription(c *view.Contact) error {
 }
 
 // checkAddresses returns an error if an address is invalid or repeated, or if there are too many.
-func checkAddresses(what string, list []string, bound int) error {
-	if len(list) > bound {
-		return fmt.Errorf("%d %s exceed the limit of %d", len(list), what, bound)
+func checkAddresses(what string, list []string, limit int) error {
+	if len(list) > limit {
+		return fmt.Errorf("%d %s exceed the limit of %d", len(list), what, limit)
 	}
 	seen := make(map[string]bool, len(list))
 	for _, a := range list {
@@ -217,10 +228,12 @@ type untimely string
 
 func (u untimely) Error() string { return string(u) }
 
+// checkLife returns an untimely error if a member record that is valid until notAfter, in Unix
+// seconds, expired more than pki.Tolerance ago or expires more than MaxContactLife from now.
 func checkLife(now time.Time, notAfter int64) error {
-	switch at := now.Unix(); {
+	switch nowUnix := now.Unix(); {
 	case now.Add(-pki.Tolerance).Unix() > notAfter:
-		return untimely(fmt.Sprintf("the record expired %s ago", pki.Span(at-max(notAfter, 0))))
+		return untimely(fmt.Sprintf("the record expired %s ago", pki.Span(nowUnix-max(notAfter, 0))))
 	case now.Add(MaxContactLife).Unix() < notAfter:
 		return untimely(fmt.Sprintf("the record expires more than %d days from now; check the clocks on both nodes",
 			MaxContactLife/(24*time.Hour)))

@@ -18,27 +18,33 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// The gate returns exactly the member record that was signed, with or without its optional fields.
 func TestMemberRecordRoundTrip(t *testing.T) {
 	nw := newNetwork()
 	left := nw.serverRecord
 	left.Left = true
-	edge := nw.serverRecord
-	edge.Period, edge.MinEpoch, edge.Addresses, edge.Services, edge.Serves = view.MaxPeriod, edge.Epoch, nil, nil, nil
+	atLimits := nw.serverRecord
+	atLimits.Period = view.MaxPeriod
+	atLimits.MinEpoch = atLimits.Epoch
+	atLimits.Addresses = nil
+	atLimits.Services = nil
+	atLimits.Serves = nil
 	routed := nw.serverRecord
 	routed.Offers = []view.Offer{
 		{Name: "a.B", Flags: view.OfferGzip | view.OfferChecked}, {Name: "db", Flags: view.OfferTCP | view.OfferUnhealthy},
-		{Name: "z.Future", Flags: 1 << 7},
+		{Name: "z.Future", Flags: 1 << 7}, // a flag that this version does not know
 	}
 	routed.Serves = view.Available(routed.Offers)
 	relayed := nw.serverRecord
-	relayed.Relays, relayed.OffersRelay = []view.Relay{{Address: "a:1"}, {Address: "b:1", Throttled: true}}, true
+	relayed.Relays = []view.Relay{{Address: "a:1"}, {Address: "b:1", Throttled: true}}
+	relayed.OffersRelay = true
 	for name, c := range map[string]*view.Contact{
 		"relayed": nw.sign(nw.server, relayed),
 		"routed":  nw.sign(nw.server, routed),
 		"server":  nw.signedServerRecord(),
 		"client":  nw.sign(nw.client, nw.clientRecord),
 		"left":    nw.sign(nw.server, left),
-		"edge":    nw.sign(nw.server, edge),
+		"edge":    nw.sign(nw.server, atLimits),
 		"largest": nw.largestRecord(100),
 	} {
 		got, err := nw.gate.Contact(now, Envelope(c.Sealed))
@@ -56,6 +62,7 @@ func TestMemberRecordRoundTrip(t *testing.T) {
 	}
 }
 
+// A member record with a field from a later version is accepted, and its payload keeps that field for forwarding.
 func TestMemberRecordIgnoresUnknownFields(t *testing.T) {
 	nw := newNetwork()
 	payload := slices.Concat(nw.signedServerRecord().Sealed.Payload, []byte{0xa2, 0x06, 3, 'n', 'e', 'w'}) // field 100
@@ -65,6 +72,7 @@ func TestMemberRecordIgnoresUnknownFields(t *testing.T) {
 	}
 }
 
+// A member record is accepted if its range of protocol versions includes this node's version.
 func TestMemberRecordAcceptsWiderProtocolRange(t *testing.T) {
 	nw := newNetwork()
 	pb := nw.editedServerRecord(func(c *gossippb.Contact) { c.ProtocolMin, c.ProtocolMax = 0, 9 })
@@ -73,11 +81,13 @@ func TestMemberRecordAcceptsWiderProtocolRange(t *testing.T) {
 	}
 }
 
+// The gate refuses a correctly signed member record with any one invalid field. Each case changes the server's valid
+// record, which has three addresses, two services, epoch 7 and minimum epoch 5.
 func TestMemberRecordRefusals(t *testing.T) {
 	nw := newNetwork()
 	id := nw.server.ID().Short()
-	other := newOther()
-	long := strings.Repeat("a", 64)
+	other := newOtherNetwork()
+	longName := strings.Repeat("a", 64)
 	for name, c := range map[string]struct {
 		change func(*gossippb.Contact)
 		want   string
@@ -86,7 +96,7 @@ func TestMemberRecordRefusals(t *testing.T) {
 		"network length":       {func(c *gossippb.Contact) { c.Network = nil }, "read member record: the record belongs to another network"},
 		"key":                  {func(c *gossippb.Contact) { c.Key = keyBytes(nw.client.Key()) }, "read member record: the key in the record does not match the signing key"},
 		"no name":              {func(c *gossippb.Contact) { c.Name = "" }, `read member record: name "": must be 1 to 63 characters long`},
-		"long name":            {func(c *gossippb.Contact) { c.Name = long }, `read member record: name "` + long + `": must be 1 to 63 characters long`},
+		"long name":            {func(c *gossippb.Contact) { c.Name = longName }, `read member record: name "` + longName + `": must be 1 to 63 characters long`},
 		"name":                 {func(c *gossippb.Contact) { c.Name = "Oak\n" }, `read member record: name "Oak\n": must contain only lowercase letters, digits, hyphens and dots`},
 		"no mode":              {func(c *gossippb.Contact) { c.Mode = 0 }, "read member record: unknown mode 0"},
 		"mode":                 {func(c *gossippb.Contact) { c.Mode = 3 }, "read member record: unknown mode 3"},
@@ -130,6 +140,7 @@ func TestMemberRecordRefusals(t *testing.T) {
 			func(c *gossippb.Contact) { c.Chain = other.serverChain.Bytes() },
 			"read member record: verify chain: link 1: belongs to network " + other.genesis.Network().String() + ", expected " + nw.genesis.Network().String(),
 		},
+		// One second beyond pki.Tolerance, or beyond MaxContactLife.
 		"expired":              {func(c *gossippb.Contact) { c.NotAfter = now.Unix() - 301 }, "read member record of " + id + ": the record expired 5m1s ago"},
 		"long ago expired":     {func(c *gossippb.Contact) { c.NotAfter = -1 << 63 }, "read member record of " + id + ": the record expired 500000h ago"},
 		"expiry too far ahead": {func(c *gossippb.Contact) { c.NotAfter = now.Unix() + 90*86400 + 1 }, "read member record of " + id + ": the record expires more than 90 days from now; check the clocks on both nodes"},
@@ -147,8 +158,8 @@ func TestMemberRecordRefusals(t *testing.T) {
 	}
 }
 
-// newOther returns a second network with the same keys.
-func newOther() *testNetwork {
+// newOtherNetwork returns a second network with the same keys.
+func newOtherNetwork() *testNetwork {
 	nw := newNetwork()
 	nw.genesis = testutil.Must(pki.Found(strings.NewReader(strings.Repeat("x", 16)), nw.founder, "away", now))
 	nw.serverChain = testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.server.Key(), now))
@@ -157,10 +168,12 @@ func newOther() *testNetwork {
 	return nw
 }
 
+// The gate refuses a member record whose envelope is malformed, whose signature is invalid for this key, network and
+// domain, or whose payload is not valid protobuf.
 func TestEnvelopeRefusals(t *testing.T) {
 	nw := newNetwork()
 	good := nw.signedServerRecord().Sealed
-	other := newOther()
+	other := newOtherNetwork()
 	for name, c := range map[string]struct {
 		pb   *gossippb.Envelope
 		want string
@@ -186,6 +199,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 	}
 }
 
+// The gate refuses the record of a client-mode member that lists an address, a service or a relay.
 func TestClientHasNoAddresses(t *testing.T) {
 	nw := newNetwork()
 	pb := memberRecordPayload(nw.genesis.Network(), nw.sign(nw.client, nw.clientRecord))
@@ -211,10 +225,12 @@ func TestCachedRecordIsRecheckedForMembershipAndExpiry(t *testing.T) {
 		if _, err := nw.gate.JoinerContact(now, joiner); err != nil {
 			t.Fatal(err)
 		}
+		// Neither cached record is accepted in the role of the other.
 		_, err := nw.gate.JoinerContact(now, member)
 		expectError(t, err, "read member record of "+nw.server.ID().Short()+": a joining node must not already have an admission chain")
 		_, err = nw.gate.Contact(now, joiner)
 		expectError(t, err, "read member record of "+nw.joiner.ID().Short()+": missing admission chain")
+		// The record is valid for 72 hours.
 		_, err = nw.gate.Contact(now.Add(72*time.Hour+pki.Tolerance+time.Second), member)
 		expectError(t, err, "read member record of "+nw.server.ID().Short()+": the record expired 5m1s ago")
 	}
@@ -223,6 +239,7 @@ func TestCachedRecordIsRecheckedForMembershipAndExpiry(t *testing.T) {
 // A record is accepted at both limits: expired by exactly the tolerance, and expiring in exactly MaxContactLife.
 func TestMemberRecordExpiryBoundaries(t *testing.T) {
 	nw := newNetwork()
+	// The record expires 72 hours after now.
 	for _, at := range []time.Time{now.Add(72*time.Hour + pki.Tolerance), now.Add(72*time.Hour - MaxContactLife)} {
 		c, err := nw.gate.Contact(at, Envelope(nw.signedServerRecord().Sealed))
 		if err != nil {
@@ -233,9 +250,11 @@ func TestMemberRecordExpiryBoundaries(t *testing.T) {
 	}
 }
 
+// SealContact refuses a record with an invalid field. For an oversized record, its error names the largest part.
 func TestSignMemberRecordRefusals(t *testing.T) {
 	nw := newNetwork()
-	many := func(list *[]string, n int) {
+	// addLongAddresses appends n distinct addresses of 184 characters.
+	addLongAddresses := func(list *[]string, n int) {
 		for i := range n {
 			*list = append(*list, strings.Repeat("a", 60)+"."+strings.Repeat(string(rune('a'+i%26)), 60)+"."+strings.Repeat(string(rune('a'+i/26)), 60)+":1")
 		}
@@ -249,9 +268,9 @@ func TestSignMemberRecordRefusals(t *testing.T) {
 		"chain":  {func(c *view.Contact) { c.Chain = nw.clientChain }, "sign member record: the admission chain belongs to another node (" + nw.client.ID().Short() + ")"},
 		"period": {func(c *view.Contact) { c.Period += time.Microsecond }, "sign member record: heartbeat interval 1.000001s is not a whole number of milliseconds"},
 		"addresses": {func(c *view.Contact) {
-			many(&c.Services, 17)
+			addLongAddresses(&c.Services, 17)
 			c.Addresses = nil
-			many(&c.Addresses, 16)
+			addLongAddresses(&c.Addresses, 16)
 			c.Addresses[0] = strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":1"
 			c.Services = c.Services[:16]
 		}, "sign member record: record is too large (6232 bytes, maximum 6144): 16 advertised addresses use 3015 bytes"},
@@ -261,7 +280,7 @@ func TestSignMemberRecordRefusals(t *testing.T) {
 				c.Serves = append(c.Serves, fmt.Sprintf("%s%02d", strings.Repeat("a", 120), i))
 			}
 		}, "sign member record: record is too large (7884 bytes, maximum 6144): 60 gRPC service names use 7320 bytes"},
-		"services": {func(c *view.Contact) { many(&c.Services, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
+		"services": {func(c *view.Contact) { addLongAddresses(&c.Services, 60) }, "sign member record: record is too large (11641 bytes, maximum 6144): 61 seed addresses use 11062 bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			contact := nw.serverRecord
@@ -276,24 +295,27 @@ func TestSignMemberRecordRefusals(t *testing.T) {
 	}
 }
 
+// The cache never exceeds maxCached entries, and keeps the latest values of the keys that were added last.
 func TestCacheIsBounded(t *testing.T) {
 	var m cache[int]
 	key := func(i int) [32]byte { return [32]byte{byte(i), byte(i >> 8), byte(i >> 16)} }
 	for i := range 3*maxCached + 7 {
 		m.put(key(i), -1)
-		m.put(key(i), i)
+		m.put(key(i), i) // replaces the value without taking another entry
 		if len(m.values) > maxCached {
 			t.Fatalf("the cache holds %d values, want at most %d", len(m.values), maxCached)
 		}
 	}
 	for i := range 3*maxCached + 7 {
 		v, ok := m.get(key(i))
-		if want := i >= 2*maxCached+7; ok != want || ok && v != i {
+		want := i >= 2*maxCached+7 // the last maxCached keys
+		if ok != want || (ok && v != i) {
 			t.Fatalf("get(key %d) = %d, %v; want its value, and present = %t", i, v, ok, want)
 		}
 	}
 }
 
+// Reading the same member record twice returns the same pointer, which shows that the second read used the cache.
 func TestCachedMemberRecordIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
 	first := testutil.Must(nw.gate.Contact(now, Envelope(nw.signedServerRecord().Sealed)))
@@ -319,6 +341,7 @@ func TestNewerMemberRecordReplacesOlderInCache(t *testing.T) {
 	}
 }
 
+// The gate returns a cached chain without verifying it. The test caches a chain under bytes that would never verify.
 func TestCachedChainIsNotVerifiedAgain(t *testing.T) {
 	nw := newNetwork()
 	nw.gate.chains.put(sha256.Sum256([]byte("no chain")), nw.clientChain)
@@ -362,22 +385,26 @@ func TestRecalledChainSkipsVerification(t *testing.T) {
 	if nw.clientChain.Hash() == nw.serverChain.Hash() || testutil.Must(nw.gate.chain(good)).Hash() != nw.clientChain.Hash() {
 		t.Fatal("Hash is equal for different chains, or differs for the same chain")
 	}
-	again := NewGate(nw.genesis)
-	again.Recall(nw.serverChain.Hash())
-	again.Recall(nw.clientChain.Hash())
-	again.Recall(pki.Chain{}.Hash())
+
+	// After a restart, the gate recalls both prefixes of the client's chain. It ignores the zero hash.
+	restarted := NewGate(nw.genesis)
+	restarted.Recall(nw.serverChain.Hash())
+	restarted.Recall(nw.clientChain.Hash())
+	restarted.Recall(pki.Chain{}.Hash())
 	for i := range good {
 		changed := bytes.Clone(good)
 		changed[i]++
-		if _, err := again.chain(changed); err == nil {
+		if _, err := restarted.chain(changed); err == nil {
 			t.Fatalf("the chain was accepted with byte %d changed", i)
 		}
 	}
-	refused := again.Counts().Chains
-	if _, err := again.chain(good); err != nil || again.Counts().Chains != refused {
+
+	// The count of verified chains grows only if a signature is checked.
+	verifiedBefore := restarted.Counts().Chains
+	if _, err := restarted.chain(good); err != nil || restarted.Counts().Chains != verifiedBefore {
 		t.Errorf("the recalled chain was rejected or verified again (error %v)", err)
 	}
-	if len(again.links.values) != 2 {
-		t.Errorf("got %d cached chain prefixes, want 2", len(again.links.values))
+	if len(restarted.links.values) != 2 {
+		t.Errorf("got %d cached chain prefixes, want 2", len(restarted.links.values))
 	}
 }

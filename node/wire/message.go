@@ -38,13 +38,14 @@ func (g *Gate) Request(now time.Time, m proto.Message) (gossip.Message, error) {
 			return gossip.ReachRequest{Address: m.GetAddress()}, pki.CheckAddress(m.GetAddress())
 		})
 	}
-	if pull, name, err := g.pullRequest(now, m); name != "" {
+	if pull, name, err := g.pullRequest(now, m); name != "" { // an empty name means that m is not a pull
 		return accept(name, func() (gossip.Message, error) { return pull, err })
 	}
 	return nil, fmt.Errorf("read request: unsupported request type %T", m)
 }
 
-// Response validates the response to the request sent.
+// Response validates m as the response to the request sent, and returns the corresponding value of
+// package gossip. It rejects a response whose type does not match the request.
 func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (gossip.Message, error) {
 	switch m := m.(type) {
 	case *gossippb.JoinResponse:
@@ -78,6 +79,8 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 			return accept("reachability response", func() (gossip.Message, error) { return reachResponse(m) })
 		}
 	default:
+		// Any other valid response answers a pull, and must carry the kind of record that was
+		// requested.
 		pull, name, err := g.pullResponse(now, m)
 		if sent, ok := sent.(gossip.PullRequest); ok && name != "" && sent.Kind == pull.Kind {
 			return accept(name, func() (gossip.Message, error) { return pull, err })
@@ -86,17 +89,18 @@ func (g *Gate) Response(now time.Time, m proto.Message, sent gossip.Message) (go
 	return nil, fmt.Errorf("read response: %T is not a valid response to %T", m, sent)
 }
 
-// accept calls read, and never returns a partly parsed message together with an error.
-func accept(what string, read func() (gossip.Message, error)) (gossip.Message, error) {
+// accept calls read and returns its message. If read fails, accept discards the partly parsed
+// message, and returns the error with the message's name as a prefix.
+func accept(name string, read func() (gossip.Message, error)) (gossip.Message, error) {
 	m, err := read()
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", what, err)
+		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	return m, nil
 }
 
-// reject is deferred by a function with named results. If that fails, reject adds a prefix to the
-// error and clears the partly parsed value.
+// reject is deferred by a function with named results. If that function returns an error, reject
+// adds a prefix to the error and clears the partly parsed value.
 func reject[T any](value *T, err *error, prefix string) {
 	if *err != nil {
 		*value, *err = *new(T), fmt.Errorf("%s: %w", prefix, *err)
@@ -144,59 +148,64 @@ func ParseObserved(s string) error {
 	return nil
 }
 
-// memberRecords verifies up to bound member records, and checks their number first. A record that
-// is invalid only by the local clock or by the limits of a standing token yields nil. Neither clock
-// skew nor a member that an older version accepts may cost the rest of the message.
-func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, bound int) ([]*view.Contact, error) {
-	return parseAll(list, bound, "member records", func(pb *gossippb.Envelope) (*view.Contact, error) {
+// memberRecords verifies up to limit member records, and checks their number first. A record that is
+// invalid only by the local clock or by the limits of a standing token yields a nil entry instead of
+// an error. An honest peer can send both kinds, because of clock skew or because it runs an older
+// version, so they must not invalidate the rest of the message.
+func (g *Gate) memberRecords(now time.Time, list []*gossippb.Envelope, limit int) ([]*view.Contact, error) {
+	return parseAll(list, limit, "member records", func(pb *gossippb.Envelope) (*view.Contact, error) {
 		c, err := g.Contact(now, pb)
-		if _, late := errors.AsType[untimely](err); late || errors.Is(err, pki.ErrBeyondToken) {
+		if _, isUntimely := errors.AsType[untimely](err); isUntimely || errors.Is(err, pki.ErrBeyondToken) {
 			return nil, nil
 		}
 		return c, err
 	})
 }
 
-// introduced verifies the member records that a newcomer receives, which have no heartbeats.
+// introduced verifies the member records that a joining node receives, which have no heartbeats.
 func (g *Gate) introduced(now time.Time, list []*gossippb.Envelope) ([]*view.Contact, error) {
 	_, records, err := g.recordsWithHeartbeats(now, nil, 0, list, gossip.MaxIntroduced)
 	return records, err
 }
 
-// recordsWithHeartbeats parses heartbeats, and verifies up to bound member records. Those must match
-// the heartbeats from index first on.
-func (g *Gate) recordsWithHeartbeats(now time.Time, encoded []byte, first int, list []*gossippb.Envelope, bound int) ([]gossip.IndexedBeat, []*view.Contact, error) {
-	heartbeats, err := parseHeartbeats(encoded, first+len(list))
+// recordsWithHeartbeats parses heartbeats and verifies up to limit member records. A heartbeat with
+// index firstRecord+i must match record i. Lower indexes refer to entries of the request. The
+// records that memberRecords skips are removed with their heartbeats.
+func (g *Gate) recordsWithHeartbeats(
+	now time.Time, encodedHeartbeats []byte, firstRecord int, list []*gossippb.Envelope, limit int,
+) ([]gossip.IndexedBeat, []*view.Contact, error) {
+	heartbeats, err := parseHeartbeats(encodedHeartbeats, firstRecord+len(list))
 	if err != nil {
 		return nil, nil, err
 	}
-	records, err := g.memberRecords(now, list, bound)
+	records, err := g.memberRecords(now, list, limit)
 	if err != nil {
 		return nil, nil, err
 	}
-	heartbeats, records = dropSkipped(heartbeats, first, records)
-	return heartbeats, records, checkIndexes(heartbeats, first, records)
+	heartbeats, records = dropSkipped(heartbeats, firstRecord, records)
+	return heartbeats, records, checkIndexes(heartbeats, firstRecord, records)
 }
 
-// dropSkipped removes the nil member records and their heartbeats, and renumbers the rest. Indexes
-// below first refer to the digest.
-func dropSkipped(heartbeats []gossip.IndexedBeat, first int, records []*view.Contact) ([]gossip.IndexedBeat, []*view.Contact) {
+// dropSkipped removes the nil member records and their heartbeats, and renumbers the other
+// heartbeats. Index firstRecord refers to records[0]. Lower indexes refer to entries of the request,
+// and stay unchanged.
+func dropSkipped(heartbeats []gossip.IndexedBeat, firstRecord int, records []*view.Contact) ([]gossip.IndexedBeat, []*view.Contact) {
 	if !slices.Contains(records, nil) {
 		return heartbeats, records
 	}
-	indexes := make([]int, len(records)) // new index of each record; -1 if it is dropped
+	newIndexes := make([]int, len(records)) // new index of each record; -1 if it is dropped
 	var kept []*view.Contact
 	for i, c := range records {
-		indexes[i] = -1
+		newIndexes[i] = -1
 		if c != nil {
-			indexes[i] = first + len(kept)
+			newIndexes[i] = firstRecord + len(kept)
 			kept = append(kept, c)
 		}
 	}
 	var out []gossip.IndexedBeat
 	for _, b := range heartbeats {
-		if b.Index >= first {
-			b.Index = indexes[b.Index-first]
+		if b.Index >= firstRecord {
+			b.Index = newIndexes[b.Index-firstRecord]
 		}
 		if b.Index >= 0 {
 			out = append(out, b)
@@ -227,7 +236,10 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	return m, err
 }
 
-func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digest int) (m gossip.ExchangeResponse, err error) {
+// exchangeResponse validates the response to an exchange whose digest had digestLen entries.
+// Heartbeat indexes below that number refer to the digest, and the others to the response's member
+// records.
+func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, digestLen int) (m gossip.ExchangeResponse, err error) {
 	m.AliveHash = pb.GetAliveHash()
 	m.Hashes = recordHashes(pb)
 	m.DataHash = pb.GetDataHash()
@@ -235,7 +247,8 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	m.Passive = pb.GetPassive()
 	m.Gives = pb.GetGives()
 	m.Idle = pb.GetIdle()
-	if m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digest, pb.GetContacts(), gossip.MaxContacts); err != nil {
+	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digestLen, pb.GetContacts(), gossip.MaxContacts)
+	if err != nil {
 		return m, err
 	}
 	if m.Hints, err = parseHints(pb.GetHints(), pb.GetExited()); err != nil {
@@ -245,9 +258,12 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	return m, err
 }
 
+// pushRequest validates a push. It answers no request, so all heartbeat indexes refer to its own
+// member records.
 func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.PushRequest, err error) {
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
-	m.Hashes[gossip.Rulings], m.Hashes[gossip.Grants] = pb.GetRulingsHash(), pb.GetGrantsHash()
+	m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
+	m.Hashes[gossip.Grants] = pb.GetGrantsHash()
 	if m.Absences, err = parseAll(pb.GetAbsences(), admissions.MaxReports, "absences", parseAbsence); err != nil {
 		return m, err
 	}
@@ -258,10 +274,11 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	return m, err
 }
 
+// reachResponse validates the result of a reachability check. An empty error text means success.
 func reachResponse(m *gossippb.ReachResponse) (gossip.Message, error) {
 	if m.GetError() == "" {
 		return gossip.ReachResponse{}, nil
 	}
-	why, err := text("reason", m.GetError())
-	return gossip.ReachResponse{Error: why, Slow: m.GetSlow()}, err
+	reason, err := checkText("reason", m.GetError())
+	return gossip.ReachResponse{Error: reason, Slow: m.GetSlow()}, err
 }

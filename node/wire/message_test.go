@@ -21,12 +21,14 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// beat returns a heartbeat for the entry at index. contact is the low 16 bits of the member record's sequence.
-func beat(index int, contact uint16) gossip.IndexedBeat {
-	return gossip.IndexedBeat{Index: index, Contact: contact, Beat: view.Beat{Sequence: 17, Age: 250 * time.Millisecond, Link: view.Link{1, 2, 3}}}
+// beat returns a heartbeat for the entry at index. recordSequence is the low 16 bits of the member record's sequence, which
+// is 2 for the records of testNetwork.
+func beat(index int, recordSequence uint16) gossip.IndexedBeat {
+	return gossip.IndexedBeat{Index: index, Contact: recordSequence, Beat: view.Beat{Sequence: 17, Age: 250 * time.Millisecond, Link: view.Link{1, 2, 3}}}
 }
 
-// requests returns valid requests of every kind, with most fields set.
+// requests returns valid requests of every kind, with most fields set. Tests select the first four by index: the join (0),
+// the exchange (1), the push (2) and the pull of nominations (3).
 func (nw *testNetwork) requests() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
@@ -36,7 +38,14 @@ func (nw *testNetwork) requests() []gossip.Message {
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
 			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
 		},
-		gossip.PushRequest{Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)}, Reached: true, Parted: true, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2}, Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}}, Records: gossip.Records{Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants()}},
+		gossip.PushRequest{
+			Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)},
+			Reached: true, Parted: true, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2},
+			Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}},
+			Records: gossip.Records{
+				Rulings: nw.rulings(), Revocations: []*view.Contact{oak}, Broadcasts: nw.broadcasts(), Grants: nw.grants(),
+			},
+		},
 		gossip.PullRequest{Kind: gossip.Nominations, Versions: []tokens.Version{{Token: pki.TokenID{1}, Version: 2}, {Token: pki.TokenID{3}, Version: 1<<64 - 1}}},
 		gossip.ReachRequest{Address: "10.0.0.1:7401"},
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
@@ -79,27 +88,30 @@ func (nw *testNetwork) responses() []gossip.Message {
 	}
 }
 
+// Every kind of request and response passes through Encode, protobuf and the gate unchanged.
 func TestMessagesRoundTrip(t *testing.T) {
 	nw := newNetwork()
 	requests := nw.requests()
-	for i, want := range requests {
-		got, err := nw.gate.Request(now, roundTrip(t, Encode(want)))
-		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%T: %v\ngot  %+v\nwant %+v", want, err, got, want)
+	for i, request := range requests {
+		got, err := nw.gate.Request(now, roundTrip(t, Encode(request)))
+		if err != nil || !reflect.DeepEqual(got, request) {
+			t.Errorf("%T: %v\ngot  %+v\nwant %+v", request, err, got, request)
 		}
-		answer := nw.responses()[i]
-		got, err = nw.gate.Response(now, roundTrip(t, Encode(answer)), want)
-		if err != nil || !reflect.DeepEqual(got, answer) {
-			t.Errorf("%T: %v\ngot  %+v\nwant %+v", answer, err, got, answer)
+		response := nw.responses()[i]
+		got, err = nw.gate.Response(now, roundTrip(t, Encode(response)), request)
+		if err != nil || !reflect.DeepEqual(got, response) {
+			t.Errorf("%T: %v\ngot  %+v\nwant %+v", response, err, got, response)
 		}
 	}
 }
 
-// The samples that the other tests encode, measure and parse include every kind of record.
+// The sample messages that the other tests encode, measure and parse include every kind of record. The gate also refuses
+// the response for one kind if the pull asked for another.
 func TestSamplesCoverEveryRecordKind(t *testing.T) {
 	nw := newNetwork()
 	requests, responses := nw.requests(), nw.responses()
 	for kind := range gossip.NumRecordKinds {
+		// Index 1 is the exchange.
 		if requests[1].(gossip.ExchangeRequest).Hashes[kind] == 0 || responses[1].(gossip.ExchangeResponse).Hashes[kind] == 0 {
 			t.Errorf("kind %d has no hash in the exchange", kind)
 		}
@@ -108,8 +120,8 @@ func TestSamplesCoverEveryRecordKind(t *testing.T) {
 			if !ok || pull.Kind != kind {
 				continue
 			}
-			other := gossip.PullRequest{Kind: (kind + 1) % gossip.NumRecordKinds}
-			if _, err := nw.gate.Response(now, Encode(responses[i]), other); err == nil {
+			otherKind := gossip.PullRequest{Kind: (kind + 1) % gossip.NumRecordKinds}
+			if _, err := nw.gate.Response(now, Encode(responses[i]), otherKind); err == nil {
 				t.Errorf("kind %d is accepted as the response to a pull of another kind", kind)
 			}
 		}
@@ -122,6 +134,7 @@ func TestSamplesCoverEveryRecordKind(t *testing.T) {
 	}
 }
 
+// Requests without mandatory fields may be empty. A join needs a member record, but no heartbeat.
 func TestEmptyMessages(t *testing.T) {
 	nw := newNetwork()
 	for _, m := range []proto.Message{&gossippb.ExchangeRequest{}, &gossippb.PushRequest{}, &gossippb.NominationsRequest{}} {
@@ -129,14 +142,14 @@ func TestEmptyMessages(t *testing.T) {
 			t.Errorf("empty %T: got error %v, want none", m, err)
 		}
 	}
-	quiet := nw.requests()[0].(gossip.JoinRequest)
-	quiet.Beat = view.Beat{}
-	got, err := nw.gate.Request(now, Encode(quiet))
-	if err != nil || !reflect.DeepEqual(got, quiet) {
-		t.Errorf("join without a heartbeat: got %+v, %v; want %+v", got, err, quiet)
+	noHeartbeat := nw.requests()[0].(gossip.JoinRequest)
+	noHeartbeat.Beat = view.Beat{}
+	got, err := nw.gate.Request(now, Encode(noHeartbeat))
+	if err != nil || !reflect.DeepEqual(got, noHeartbeat) {
+		t.Errorf("join without a heartbeat: got %+v, %v; want %+v", got, err, noHeartbeat)
 	}
-	var none *gossippb.JoinRequest
-	got, err = nw.gate.Request(now, none)
+	var nilJoin *gossippb.JoinRequest
+	got, err = nw.gate.Request(now, nilJoin)
 	expectError(t, err, "read join: read member record: missing envelope")
 	if got != nil {
 		t.Errorf("got %+v along with the error, want the zero value", got)
@@ -160,9 +173,12 @@ func TestObservedAddressIsNotEncodedInRequests(t *testing.T) {
 	}
 }
 
+// The gate refuses a request of an unknown type, or with any malformed or oversized field, and returns no partial message.
 func TestRequestRefusals(t *testing.T) {
 	nw := newNetwork()
 	oak := Envelope(nw.signedServerRecord().Sealed)
+	// beat(i, s) is a heartbeat for index i and a member record with sequence s. oak's record has sequence 2 in its low 16
+	// bits. An encoded hint has 43 bytes, and ends with its sequence (2 bytes) and its kind.
 	for name, c := range map[string]struct {
 		pb   proto.Message
 		want string
@@ -209,6 +225,8 @@ func TestRequestRefusals(t *testing.T) {
 	}
 }
 
+// The gate refuses a response that does not match the request, or that has any malformed or oversized field, and returns no
+// partial message.
 func TestResponseRefusals(t *testing.T) {
 	nw := newNetwork()
 	oak := Envelope(nw.signedServerRecord().Sealed)
@@ -216,6 +234,9 @@ func TestResponseRefusals(t *testing.T) {
 	join, exchange, push, nominations := requests[0], requests[1], requests[2], requests[3]
 	badSignature := Envelope(testutil.Must(nw.nomination.Seal(nw.server)))
 	badSignature.Seal[0]++
+	// beat(i, s) is a heartbeat for index i and a member record with sequence s. oak's record has sequence 2 in its low 16
+	// bits. The digest of the exchange has two entries, so index 2 is the response's first member record. An encoded
+	// heartbeat has 24 bytes, and a hint has 43.
 	for name, c := range map[string]struct {
 		pb   proto.Message
 		sent gossip.Message
@@ -263,10 +284,12 @@ func TestResponseRefusals(t *testing.T) {
 	}
 }
 
+// parseHeartbeats rejects a wrong length or count, an index that is repeated or not below the limit (here 3), and a
+// sequence that is out of range.
 func TestHeartbeatRefusals(t *testing.T) {
-	raw := func(index, contact, sequence, age uint16) []byte {
+	encode := func(index, recordSequence, sequence, age uint16) []byte {
 		b := make([]byte, heartbeatSize)
-		for i, v := range []uint16{index, contact, sequence, age} {
+		for i, v := range []uint16{index, recordSequence, sequence, age} {
 			binary.BigEndian.PutUint16(b[2*i:], v)
 		}
 		return b
@@ -275,13 +298,13 @@ func TestHeartbeatRefusals(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		"cut":           {raw(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
+		"cut":           {encode(0, 0, 1, 0)[:23], "heartbeats: length 23 is not a multiple of 24 bytes"},
 		"too many":      {make([]byte, 65*heartbeatSize), "65 heartbeats exceed the limit of 64"},
-		"index":         {raw(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
-		"maximum index": {raw(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
-		"twice":         {slices.Concat(raw(1, 0, 1, 0), raw(0, 0, 1, 0), raw(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
-		"zero":          {raw(0, 0, 0, 0), "heartbeat sequence 0 is out of range (1 to 4096)"},
-		"too high":      {raw(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
+		"index":         {encode(3, 0, 1, 0), "heartbeat index 3 is out of range (3 entries)"},
+		"maximum index": {encode(65535, 0, 1, 0), "heartbeat index 65535 is out of range (3 entries)"},
+		"twice":         {slices.Concat(encode(1, 0, 1, 0), encode(0, 0, 1, 0), encode(1, 0, 2, 0)), "duplicate heartbeat at index 1"},
+		"zero":          {encode(0, 0, 0, 0), "heartbeat sequence 0 is out of range (1 to 4096)"},
+		"too high":      {encode(0, 0, 4097, 0), "heartbeat sequence 4097 is out of range (1 to 4096)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := parseHeartbeats(c.b, 3)
@@ -291,12 +314,15 @@ func TestHeartbeatRefusals(t *testing.T) {
 			}
 		})
 	}
-	got, err := parseHeartbeats(slices.Concat(raw(2, 65535, 4096, 65535), raw(0, 1, 1, 1)), 3)
+
+	// The largest valid values are accepted. An age is in units of 10 ms.
+	got, err := parseHeartbeats(slices.Concat(encode(2, 65535, 4096, 65535), encode(0, 1, 1, 1)), 3)
 	if err != nil || got[0].Sequence != 4096 || got[0].Age != 655350*time.Millisecond || got[0].Contact != 65535 || got[1].Age != 10*time.Millisecond {
 		t.Errorf("parseHeartbeats = %+v, %v; want the maximum values in the first heartbeat and age 10ms in the second", got, err)
 	}
 }
 
+// A heartbeat's age is rounded up to units of 10 ms, and limited to the range of 16 bits.
 func TestAgesRoundUpAndSaturate(t *testing.T) {
 	for age, want := range map[time.Duration]uint16{
 		-time.Hour: 0, 0: 0, 1: 1, 10 * time.Millisecond: 1, 10*time.Millisecond + 1: 2, time.Second: 100,
@@ -315,7 +341,7 @@ func TestLargestMessagesFit(t *testing.T) {
 	for i := range gossip.MaxIntroduced + 1 {
 		contacts = append(contacts, nw.largestRecord(byte(20*i+10)))
 	}
-	fitting := contacts[:gossip.MaxContactBytes/contacts[0].Size()] // all have one size
+	fitting := contacts[:gossip.MaxContactBytes/contacts[0].Size()] // as many as one message may carry; all have the same size
 	var beats []gossip.IndexedBeat
 	for i := range gossip.MaxBeats {
 		beats = append(beats, gossip.IndexedBeat{Index: i, Beat: view.Beat{Sequence: view.LadderLength, Age: time.Hour}})
@@ -325,13 +351,17 @@ func TestLargestMessagesFit(t *testing.T) {
 		versions[i].Version = 1<<64 - 1
 	}
 	n := nw.nomination
-	n.Label, n.Uses, n.Used, n.For, n.Version = strings.Repeat("l", pki.MaxLabel), pki.MaxUses, pki.MaxUses, nw.joiner.ID(), 1<<64-1
+	n.Label = strings.Repeat("l", pki.MaxLabel)
+	n.Uses = pki.MaxUses
+	n.Used = pki.MaxUses
+	n.For = nw.joiner.ID()
+	n.Version = 1<<64 - 1
 	n.Users = make([]pki.TokenUse, pki.MaxUsers)
 	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(nw.server))}}, tokens.MaxBatch)
 	claim, _ := nw.validClaim()
-	longest := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"
+	longestAddress := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"
 	token := nw.token
-	token.Addresses = slices.Repeat([]string{longest}, pki.MaxTokenAddresses)
+	token.Addresses = slices.Repeat([]string{longestAddress}, pki.MaxTokenAddresses)
 	observed := "2001:db8:1111:2222:3333:4444:5555:6666"
 	for name, pb := range map[string]proto.Message{
 		"join":                 Encode(gossip.JoinRequest{Contact: contacts[0], Beat: beats[0].Beat, Active: true, Urgent: true}),
@@ -349,14 +379,15 @@ func TestLargestMessagesFit(t *testing.T) {
 		"admitted":             &gossippb.RegisterAdmitted{Chain: contacts[0].Chain.Bytes(), ObservedAddress: observed, Contacts: envelopes(contacts[1:])},
 		"welcome":              &gossippb.RegisterWelcome{Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(contacts[0].Sealed), Nonce: make([]byte, 32), TimeMs: 1 << 62},
 	} {
-		n := proto.Size(pb)
-		t.Logf("%s: %d bytes", name, n)
-		if n >= MaxMessage {
-			t.Errorf("%s: got %d bytes, want fewer than %d", name, n, MaxMessage)
+		size := proto.Size(pb)
+		t.Logf("%s: %d bytes", name, size)
+		if size >= MaxMessage {
+			t.Errorf("%s: got %d bytes, want fewer than %d", name, size, MaxMessage)
 		}
 	}
 }
 
+// Encode takes messages by value, so a pointer to one is an unknown type. The panic names that type.
 func TestEncodePanicsOnUnknownType(t *testing.T) {
 	defer func() {
 		if got := recover(); got != "wire: cannot encode message type *gossip.PushResponse" {
@@ -371,34 +402,41 @@ func TestEncodePanicsOnUnknownType(t *testing.T) {
 func TestRecordsWithBadExpiryAreDropped(t *testing.T) {
 	nw := newNetwork()
 	oak := nw.signedServerRecord()
+	// Each expiry is one second beyond a limit: MaxContactLife or pki.Tolerance.
 	for what, notAfter := range map[string]int64{"lives too long": now.Unix() + 90*86400 + 1, "expired": now.Unix() - 301} {
-		other := nw.clientRecord
-		other.NotAfter = notAfter
-		late := nw.sign(nw.client, other)
-		push := gossip.PushRequest{Contacts: []*view.Contact{late, oak, late, oak}, Beats: []gossip.IndexedBeat{beat(2, low(late)), beat(3, 2), beat(1, 2), beat(0, low(late))}}
+		unsigned := nw.clientRecord
+		unsigned.NotAfter = notAfter
+		badExpiry := nw.sign(nw.client, unsigned)
+
+		// In a push, records 0 and 2 are dropped. The heartbeats of records 1 and 3 get the indexes 0 and 1.
+		push := gossip.PushRequest{Contacts: []*view.Contact{badExpiry, oak, badExpiry, oak}, Beats: []gossip.IndexedBeat{beat(2, lowSequence(badExpiry)), beat(3, 2), beat(1, 2), beat(0, lowSequence(badExpiry))}}
 		got, err := nw.gate.Request(now, roundTrip(t, Encode(push)))
 		want := gossip.PushRequest{Contacts: []*view.Contact{oak, oak}, Beats: []gossip.IndexedBeat{beat(1, 2), beat(0, 2)}}
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, pushed: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
-		asked := gossip.ExchangeRequest{Digest: make([]view.Version, 2)}
-		answer := gossip.ExchangeResponse{Contacts: []*view.Contact{late, oak}, Beats: []gossip.IndexedBeat{beat(1, 9), beat(2, low(late)), beat(3, 2)}}
-		got, err = nw.gate.Response(now, roundTrip(t, Encode(answer)), asked)
+
+		// In an exchange response, indexes 0 and 1 refer to the digest and stay. Index 2 is dropped, and 3 becomes 2.
+		request := gossip.ExchangeRequest{Digest: make([]view.Version, 2)}
+		response := gossip.ExchangeResponse{Contacts: []*view.Contact{badExpiry, oak}, Beats: []gossip.IndexedBeat{beat(1, 9), beat(2, lowSequence(badExpiry)), beat(3, 2)}}
+		got, err = nw.gate.Response(now, roundTrip(t, Encode(response)), request)
 		if want := (gossip.ExchangeResponse{Contacts: []*view.Contact{oak}, Beats: []gossip.IndexedBeat{beat(1, 9), beat(2, 2)}}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, in an answer: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
-		joined := gossip.JoinResponse{Contact: oak, Contacts: []*view.Contact{late, oak}}
+
+		// In a join response, an introduced member's record is dropped. A join with such a record as its own is refused.
+		joined := gossip.JoinResponse{Contact: oak, Contacts: []*view.Contact{badExpiry, oak}}
 		got, err = nw.gate.Response(now, roundTrip(t, Encode(joined)), gossip.JoinRequest{})
 		if want := (gossip.JoinResponse{Contact: oak, Contacts: []*view.Contact{oak}}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s, introduced: %v\ngot  %+v\nwant %+v", what, err, got, want)
 		}
-		if got, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.JoinRequest{Contact: late}))); err == nil {
+		if got, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.JoinRequest{Contact: badExpiry}))); err == nil {
 			t.Errorf("%s: a join with that record was accepted: %+v", what, got)
 		}
 		// If the record has another defect too, the whole message is refused.
-		wrong := roundTrip(t, Encode(push)).(*gossippb.PushRequest)
-		wrong.Contacts[0].Seal[0]++
-		if got, err := nw.gate.Request(now, wrong); err == nil {
+		forged := roundTrip(t, Encode(push)).(*gossippb.PushRequest)
+		forged.Contacts[0].Seal[0]++
+		if got, err := nw.gate.Request(now, forged); err == nil {
 			t.Errorf("%s: a push with an invalid signature was accepted: %+v", what, got)
 		}
 	}

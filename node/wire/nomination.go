@@ -8,6 +8,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// nominations verifies the signatures and fields of a list of nominations. Package tokens checks
+// whether their signers may nominate.
 func (g *Gate) nominations(list []*gossippb.Envelope) ([]tokens.Sealed, error) {
 	return parseAll(list, tokens.MaxBatch, "nominations", func(pb *gossippb.Envelope) (n tokens.Sealed, err error) {
 		if n.Sealed, err = ParseEnvelope(pb); err == nil {
@@ -19,6 +21,7 @@ func (g *Gate) nominations(list []*gossippb.Envelope) ([]tokens.Sealed, error) {
 
 func nominationMessage(n tokens.Sealed) *gossippb.Envelope { return Envelope(n.Sealed) }
 
+// nominationVersions validates the list of nominations that a peer already holds.
 func nominationVersions(list []*gossippb.NominationVersion) ([]tokens.Version, error) {
 	return parseAll(list, tokens.MaxNominations, "nomination versions", parseVersion)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// withOffers adds to pb what offers say beyond the names in pb.Serves, and returns pb.
+// withOffers adds the flags of each offer and the names of the unhealthy offers to pb, and returns
+// pb. The names of the healthy offers must already be in pb.Serves.
 func withOffers(pb *gossippb.Contact, offers []view.Offer) *gossippb.Contact {
 	for _, o := range offers {
 		pb.ServiceFlags = append(pb.ServiceFlags, byte(o.Flags&^view.OfferUnhealthy))
@@ -21,15 +22,18 @@ func withOffers(pb *gossippb.Contact, offers []view.Offer) *gossippb.Contact {
 	return pb
 }
 
-// parseOffers is the inverse of withOffers. checkOffers validates the result.
+// parseOffers is the inverse of withOffers. It returns nil if pb has neither flags nor unhealthy
+// services. The caller must validate the result with checkServes.
 func parseOffers(pb *gossippb.Contact) ([]view.Offer, error) {
-	flags, count := pb.GetServiceFlags(), len(pb.GetServes())+len(pb.GetUnhealthy())
+	flags := pb.GetServiceFlags()
+	count := len(pb.GetServes()) + len(pb.GetUnhealthy())
 	switch {
 	case len(flags) == 0 && len(pb.GetUnhealthy()) == 0:
 		return nil, nil
 	case len(flags) != count || count > view.MaxServes:
 		return nil, fmt.Errorf("%d service flags for %d services (maximum %d)", len(flags), count, view.MaxServes)
 	}
+	// The flags follow the sorted order of all names, healthy or not.
 	names := slices.Concat(pb.GetServes(), pb.GetUnhealthy())
 	slices.Sort(names)
 	offers := make([]view.Offer, count)

@@ -35,8 +35,8 @@ func Query(pb *gossippb.QueryRequest) (r fanout.Request, err error) {
 
 // microseconds converts n to a duration, saturating on overflow.
 func microseconds(n uint64) time.Duration {
-	const most = math.MaxInt64 / int64(time.Microsecond)
-	return time.Duration(min(n, uint64(most))) * time.Microsecond //nolint:gosec // min keeps it in range
+	const maxMicroseconds = math.MaxInt64 / int64(time.Microsecond)
+	return time.Duration(min(n, uint64(maxMicroseconds))) * time.Microsecond //nolint:gosec // min keeps it in range
 }
 
 // EncodeQuery is the inverse of Query.
@@ -51,17 +51,17 @@ func EncodeQuery(r fanout.Request) *gossippb.QueryRequest {
 // QueryAnswers validates one message of a peer's response to a query, and adds it to into.
 func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
 	into.LeaveOut(int(min(pb.GetLeftOut(), fanout.MaxLeftOut)))
-	for _, one := range pb.GetAnswers() {
-		if err := addAnswer(one, into); err != nil {
+	for _, entry := range pb.GetAnswers() {
+		if err := addAnswer(entry, into); err != nil {
 			return fmt.Errorf("read answers: %w", err)
 		}
 	}
-	for _, one := range pb.GetMembers() {
-		if len(one.GetNode()) != len(pki.ID{}) {
-			return fmt.Errorf("read answers: node ID is %d bytes long, expected %d", len(one.GetNode()), len(pki.ID{}))
+	for _, entry := range pb.GetMembers() {
+		if len(entry.GetNode()) != len(pki.ID{}) {
+			return fmt.Errorf("read answers: node ID is %d bytes long, expected %d", len(entry.GetNode()), len(pki.ID{}))
 		}
-		reason := fanout.Reason(min(one.GetMissed(), math.MaxUint8)) //nolint:gosec // min keeps it in range
-		if err := into.AddMember(fanout.Member{ID: pki.ID(one.GetNode()), Name: one.GetName(), Reason: reason}); err != nil {
+		reason := fanout.Reason(min(entry.GetMissed(), math.MaxUint8)) //nolint:gosec // min keeps it in range
+		if err := into.AddMember(fanout.Member{ID: pki.ID(entry.GetNode()), Name: entry.GetName(), Reason: reason}); err != nil {
 			return fmt.Errorf("read answers: %w", err)
 		}
 	}
@@ -75,6 +75,8 @@ var coverages = map[gossippb.Coverage]fanout.Coverage{
 	gossippb.Coverage_COVERAGE_PARTIAL:  fanout.Partial,
 }
 
+// addAnswer validates one answer and adds it to into. An entry without a node ID continues the body
+// of the previous answer.
 func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 	if len(pb.GetNode()) == 0 {
 		return into.Extend(pb.GetBody())
@@ -102,46 +104,52 @@ func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 // they do when the request's Room is 0. An answer that does not fit continues in the next message.
 func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 	return func(yield func(*gossippb.QueryAnswers) bool) {
-		pb, left := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)}, fanout.MaxBytes //nolint:gosec // bounded
+		pb := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)} //nolint:gosec // bounded
+		capacity := fanout.MaxBytes                              // remaining capacity of pb
 		for _, a := range r.Answers {
-			one, body := encodeAnswer(a), a.Body
-			for one != nil {
-				const frame = 8 // of the answer, and of its body
-				size := frame + proto.Size(one)
-				if size+min(1, len(body)) > left {
+			entry := encodeAnswer(a)
+			body := a.Body // the part that is not encoded yet
+			for entry != nil {
+				const overhead = 8 // tags and lengths of the entry and of its body
+				size := overhead + proto.Size(entry)
+				// Start a new message unless the entry fits with at least one byte of its body.
+				if size+min(1, len(body)) > capacity {
 					if !yield(pb) {
 						return
 					}
-					pb, left = &gossippb.QueryAnswers{}, fanout.MaxBytes
+					pb = &gossippb.QueryAnswers{}
+					capacity = fanout.MaxBytes
 				}
-				n := min(len(body), left-size)
-				one.Body, body = body[:n:n], body[n:]
-				pb.Answers = append(pb.Answers, one)
-				left -= size + n
-				if one = nil; len(body) > 0 {
-					one = &gossippb.QueryAnswer{}
+				n := min(len(body), capacity-size)
+				entry.Body, body = body[:n:n], body[n:]
+				pb.Answers = append(pb.Answers, entry)
+				capacity -= size + n
+				entry = nil
+				if len(body) > 0 {
+					entry = &gossippb.QueryAnswer{} // without a node ID, it continues the answer
 				}
 			}
 		}
 		for _, m := range r.Members {
-			const frame = 4
-			one := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason)}
-			size := frame + proto.Size(one)
-			if size > left {
+			const overhead = 4 // tag and length of the entry
+			entry := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason)}
+			size := overhead + proto.Size(entry)
+			if size > capacity {
 				if !yield(pb) {
 					return
 				}
-				pb, left = &gossippb.QueryAnswers{}, fanout.MaxBytes
+				pb = &gossippb.QueryAnswers{}
+				capacity = fanout.MaxBytes
 			}
-			pb.Members = append(pb.Members, one)
-			left -= size
+			pb.Members = append(pb.Members, entry)
+			capacity -= size
 		}
 		pb.Coverage = gossippb.Coverage(r.Coverage) // the two use the same numbers
 		yield(pb)
 	}
 }
 
-// encodeAnswer leaves the body to the caller.
+// encodeAnswer converts an answer to protobuf without its body, which the caller may have to split.
 func encodeAnswer(a fanout.Answer) *gossippb.QueryAnswer {
 	pb := &gossippb.QueryAnswer{
 		Node: a.ID[:], Name: a.Name, Hops: uint32(a.Hops), ElapsedUs: uint64(a.Elapsed.Microseconds()), //nolint:gosec // checked

@@ -36,9 +36,9 @@ func encoded(r fanout.Response) (pb *gossippb.QueryAnswers) {
 	return pb
 }
 
-// read assembles a response from its messages.
-func read(to fanout.Request, messages iter.Seq[*gossippb.QueryAnswers]) (fanout.Response, error) {
-	into := to.Gather()
+// read assembles the response to a request from its messages, as the sender of the request would.
+func read(request fanout.Request, messages iter.Seq[*gossippb.QueryAnswers]) (fanout.Response, error) {
+	into := request.Gather()
 	for pb := range messages {
 		if err := QueryAnswers(pb, into); err != nil {
 			return fanout.Response{}, err
@@ -47,10 +47,12 @@ func read(to fanout.Request, messages iter.Seq[*gossippb.QueryAnswers]) (fanout.
 	return into.Response()
 }
 
+// only returns a sequence that consists of the one message pb.
 func only(pb *gossippb.QueryAnswers) iter.Seq[*gossippb.QueryAnswers] {
 	return slices.Values([]*gossippb.QueryAnswers{pb})
 }
 
+// response returns a valid response to queryRequest with two answers.
 func response() fanout.Response {
 	return fanout.Response{LeftOut: 3, Answers: []fanout.Answer{
 		{ID: pki.ID{1}, Name: "ada", Hops: 2, Elapsed: 20 * time.Millisecond, Body: []byte("three"), Links: []fanout.Link{{Peer: [8]byte{2}, Latency: time.Millisecond}, {Peer: [8]byte{3}}}},
@@ -58,17 +60,20 @@ func response() fanout.Response {
 	}}
 }
 
+// A query and its response survive encoding and validation unchanged.
 func TestQueriesRoundTrip(t *testing.T) {
-	r, err := Query(EncodeQuery(queryRequest()))
-	if err != nil || !reflect.DeepEqual(r, queryRequest()) {
-		t.Errorf("Query returned error %v and %+v, want the original request", err, r)
+	gotRequest, err := Query(EncodeQuery(queryRequest()))
+	if err != nil || !reflect.DeepEqual(gotRequest, queryRequest()) {
+		t.Errorf("Query returned error %v and %+v, want the original request", err, gotRequest)
 	}
-	a, err := read(queryRequest(), EncodeQueryAnswers(response()))
-	if err != nil || !reflect.DeepEqual(a, response()) {
-		t.Errorf("%v\ngot  %+v\nwant %+v", err, a, response())
+	gotResponse, err := read(queryRequest(), EncodeQueryAnswers(response()))
+	if err != nil || !reflect.DeepEqual(gotResponse, response()) {
+		t.Errorf("%v\ngot  %+v\nwant %+v", err, gotResponse, response())
 	}
 }
 
+// A query or an answer with any one invalid field is refused. Each table maps the expected error to the change that causes
+// it.
 func TestQueryRefusals(t *testing.T) {
 	for want, change := range map[string]func(*gossippb.QueryRequest){
 		"read query: query ID is 0 bytes long, expected 16":                                            func(q *gossippb.QueryRequest) { q.Id = nil },
@@ -115,16 +120,17 @@ func TestLargestAnswersFit(t *testing.T) {
 		"long":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: bytes.Repeat([]byte("0123456789"), 20_000), Error: strings.Repeat("a", fanout.MaxError)},
 		"full":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: make([]byte, fanout.MaxAnswer)},
 	} {
-		to := fanout.Request{Hops: 1}
+		request := fanout.Request{Hops: 1}
 		if len(a.Body) > fanout.ShortAnswer {
-			to.Room = fanout.MaxRoom
+			request.Room = fanout.MaxRoom
 		}
+		// Start with the maximum number of copies of the answer, and remove some until the response is within the limits.
 		var r fanout.Response
 		for i := range fanout.MaxAnswers {
 			a.ID = pki.ID{1, byte(i >> 8), byte(i)}
 			r.Answers = append(r.Answers, a)
 		}
-		for r.Check(to) != nil {
+		for r.Check(request) != nil {
 			r.Answers = r.Answers[1:]
 		}
 		r.LeftOut = fanout.MaxLeftOut
@@ -134,17 +140,20 @@ func TestLargestAnswersFit(t *testing.T) {
 			largest = max(largest, proto.Size(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: pb}}))
 		}
 		t.Logf("%s: %d answers in %d messages, of at most %d bytes", name, len(r.Answers), messages, largest)
-		if largest >= MaxMessage || len(r.Answers) < 3 || to.Room == 0 && messages != 1 {
+		splitWithoutRoom := request.Room == 0 && messages != 1
+		tooFewAnswers := len(r.Answers) < 3 // for a meaningful test
+		if largest >= MaxMessage || tooFewAnswers || splitWithoutRoom {
 			t.Errorf("%s: got %d answers in %d messages of at most %d bytes, want 3 or more, below MaxMessage, split only with Room",
 				name, len(r.Answers), messages, largest)
 		}
-		if got, err := read(to, EncodeQueryAnswers(r)); err != nil || !reflect.DeepEqual(got, r) {
+		if got, err := read(request, EncodeQueryAnswers(r)); err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%s: reassembly failed or changed the response: error %v, %d of %d answers",
 				name, err, len(got.Answers), len(r.Answers))
 		}
 	}
 }
 
+// Any response that is accepted is accepted again after encoding, with the same numbers of answers and omitted answers.
 func FuzzQueryAnswers(f *testing.F) {
 	f.Add(testutil.Must(proto.Marshal(encoded(response()))))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -29,6 +29,7 @@ type exchange interface {
 	GetGrantsHash() uint64
 }
 
+// recordHashes returns the hashes of the sender's record tables from an exchange.
 func recordHashes(pb exchange) gossip.Hashes {
 	return gossip.Hashes{
 		gossip.Nominations: pb.GetNominationsHash(), gossip.Rulings: pb.GetRulingsHash(),
@@ -36,6 +37,7 @@ func recordHashes(pb exchange) gossip.Hashes {
 	}
 }
 
+// exchangeRequestWith returns a request in which only the hashes of the record tables are set.
 func exchangeRequestWith(h gossip.Hashes) *gossippb.ExchangeRequest {
 	return &gossippb.ExchangeRequest{
 		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
@@ -43,6 +45,7 @@ func exchangeRequestWith(h gossip.Hashes) *gossippb.ExchangeRequest {
 	}
 }
 
+// exchangeResponseWith returns a response in which only the hashes of the record tables are set.
 func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 	return &gossippb.ExchangeResponse{
 		NominationsHash: h[gossip.Nominations], RulingsHash: h[gossip.Rulings],
@@ -50,6 +53,8 @@ func exchangeResponseWith(h gossip.Hashes) *gossippb.ExchangeResponse {
 	}
 }
 
+// pushRequestWith returns a push in which only the signed records of r are set. Nominations are not
+// pushed.
 func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
 	return &gossippb.PushRequest{
 		Rulings: lists.Map(r.Rulings, rulingMessage), Revocations: envelopes(r.Revocations),
@@ -57,6 +62,7 @@ func pushRequestWith(r gossip.Records) *gossippb.PushRequest {
 	}
 }
 
+// pushedRecords verifies the signed records in a push, apart from its ordinary member records.
 func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.Records, err error) {
 	if r.Rulings, err = g.rulings(pb.GetRulings()); err != nil {
 		return r, err
@@ -71,6 +77,7 @@ func (g *Gate) pushedRecords(now time.Time, pb *gossippb.PushRequest) (r gossip.
 	return r, err
 }
 
+// encodePullRequest converts a pull to the request type for its kind of record.
 func encodePullRequest(m gossip.PullRequest) proto.Message {
 	held := hashBytes(m.Held)
 	offset, total := uint32(m.Offset), uint32(m.Total) //nolint:gosec // counts of records in a table
@@ -91,6 +98,7 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	panic(fmt.Sprintf("wire: cannot encode record kind %d", m.Kind))
 }
 
+// encodePullResponse converts the response to a pull to the message type for its kind of record.
 func encodePullResponse(m gossip.PullResponse) proto.Message {
 	switch m.Kind {
 	case gossip.Nominations:
@@ -116,7 +124,8 @@ type offer interface {
 // pullRequest validates a pull and returns its name for errors, or "" if pb is another message.
 func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullRequest, name string, err error) {
 	if o, ok := pb.(offer); ok {
-		m.Offset, m.Total = int(min(o.GetOffset(), math.MaxInt32)), int(min(o.GetTotal(), math.MaxInt32))
+		m.Offset = int(min(o.GetOffset(), math.MaxInt32))
+		m.Total = int(min(o.GetTotal(), math.MaxInt32))
 	}
 	switch pb := pb.(type) {
 	case *gossippb.NominationsRequest:
@@ -124,31 +133,32 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		m.Versions, err = nominationVersions(pb.GetVersions())
 	case *gossippb.RulingsRequest:
 		m.Kind, name = gossip.Rulings, "rulings"
-		if m.Held, err = hashes(pb.GetHeld(), rulings.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), rulings.Max); err == nil {
 			m.Offered.Rulings, err = g.rulings(pb.GetOffered())
 		}
 	case *gossippb.RevocationsRequest:
 		m.Kind, name = gossip.Revocations, "certificate revocations"
-		if m.Held, err = hashes(pb.GetHeld(), revocations.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), revocations.Max); err == nil {
 			m.Offered.Revocations, err = g.revocations(now, pb.GetOffered())
 		}
 	case *gossippb.GrantsRequest:
 		m.Kind, name = gossip.Grants, "grants"
-		if m.Held, err = hashes(pb.GetHeld(), roles.MaxHashes); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), roles.MaxHashes); err == nil {
 			m.Offered.Grants, err = g.grants(pb.GetOffered())
 		}
 	case *gossippb.BroadcastsRequest:
 		m.Kind, name = gossip.Broadcasts, "broadcasts"
 		m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
 		m.Hashes[gossip.Grants] = pb.GetGrantsHash()
-		if m.Held, err = hashes(pb.GetHeld(), broadcasts.Max); err == nil {
+		if m.Held, err = parseHashes(pb.GetHeld(), broadcasts.Max); err == nil {
 			m.Offered.Broadcasts, err = g.broadcasts(pb.GetTold())
 		}
 	}
 	return m, name, err
 }
 
-// pullResponse is like pullRequest for the response.
+// pullResponse validates the response to a pull and returns its name for errors, or "" if pb is
+// another message.
 func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullResponse, name string, err error) {
 	switch pb := pb.(type) {
 	case *gossippb.NominationsResponse:
@@ -179,7 +189,9 @@ func (g *Gate) pullResponse(now time.Time, pb proto.Message) (m gossip.PullRespo
 	return m, name, err
 }
 
-// parseAll checks the length of a list before it parses the elements. It stops at the first error.
+// parseAll returns the result of parse for each element of list, and stops at the first error. It
+// rejects a list with more than limit elements before it parses any. The elements are called what in
+// that error.
 func parseAll[P proto.Message, V any](list []P, limit int, what string, parse func(P) (V, error)) (out []V, err error) {
 	if len(list) > limit {
 		return nil, fmt.Errorf("too many %s: %d (maximum %d)", what, len(list), limit)
@@ -195,14 +207,16 @@ func parseAll[P proto.Message, V any](list []P, limit int, what string, parse fu
 	return out, nil
 }
 
+// hashBytes encodes record hashes as 8 big-endian bytes each.
 func hashBytes(hashes []uint64) []byte {
 	b, _ := binary.Append(nil, binary.BigEndian, hashes) // fails only for other types
 	return b
 }
 
-func hashes(b []byte, most int) (held []uint64, err error) {
-	if len(b)%8 != 0 || len(b) > 8*most {
-		return nil, fmt.Errorf("hash list is %d bytes long, expected a multiple of 8 up to %d", len(b), 8*most)
+// parseHashes decodes the result of hashBytes, which may hold up to limit hashes.
+func parseHashes(b []byte, limit int) (held []uint64, err error) {
+	if len(b)%8 != 0 || len(b) > 8*limit {
+		return nil, fmt.Errorf("hash list is %d bytes long, expected a multiple of 8 up to %d", len(b), 8*limit)
 	}
 	for ; len(b) > 0; b = b[8:] {
 		held = append(held, binary.BigEndian.Uint64(b))

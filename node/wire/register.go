@@ -117,11 +117,12 @@ func ParseDone(pb *gossippb.RegisterDone) (why string, err error) {
 	if pb.GetDialBackError() == "" {
 		return "", nil
 	}
-	return text("dial-back error", pb.GetDialBackError())
+	return checkText("dial-back error", pb.GetDialBackError())
 }
 
-// text validates a line that is shown to a user. It must be non-empty, short and printable.
-func text(what, s string) (string, error) {
+// checkText returns s, a peer's text that is shown to a user, if it is non-empty, short and
+// printable. The text is called what in errors.
+func checkText(what, s string) (string, error) {
 	if s == "" || len(s) > maxText {
 		return "", fmt.Errorf("%s is %d bytes long, expected 1 to %d", what, len(s), maxText)
 	}

@@ -14,9 +14,11 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// A claim travels unchanged from the joiner through the acceptor to the nominator, where it is still valid.
 func TestClaimRoundTrip(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
+	// The acceptor reads the joiner's claim.
 	r, err := nw.gate.RegisterClaim(now, roundTrip(t, EncodeRegisterClaim(claim, contact, nw.token)), nw.exporter, nw.nonce, nw.server.ID())
 	if err != nil {
 		t.Fatal(err)
@@ -25,6 +27,8 @@ func TestClaimRoundTrip(t *testing.T) {
 	if !reflect.DeepEqual(r, want) {
 		t.Errorf("\ngot  %+v\nwant %+v", r, want)
 	}
+
+	// The acceptor forwards the claim, and the nominator reads and verifies it.
 	got, joiner, err := nw.gate.Claim(now, roundTrip(t, EncodeClaim(r.Claim, r.Contact)), nw.server.ID(), nw.token.Nominator)
 	if err != nil || !reflect.DeepEqual(got, claim) || !reflect.DeepEqual(joiner, contact) {
 		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, claim)
@@ -41,12 +45,13 @@ func TestClaimRoundTrip(t *testing.T) {
 func TestTamperedClaimFailsVerification(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
-	otherContact := nw.joinerRecord
-	otherContact.Sequence++
-	other := nw.sign(nw.joiner, otherContact)
-	server := nw.joinerRecord
-	server.Mode = pki.Server
-	asServer := nw.sign(nw.joiner, server)
+	// Three valid member records that the claim's signatures do not cover.
+	newerRecord := nw.joinerRecord
+	newerRecord.Sequence++
+	newer := nw.sign(nw.joiner, newerRecord)
+	serverModeRecord := nw.joinerRecord
+	serverModeRecord.Mode = pki.Server
+	asServer := nw.sign(nw.joiner, serverModeRecord)
 	impostor := nw.sign(nw.client, nw.joinerRecord)
 	for name, c := range map[string]struct {
 		change   func(*gossippb.ClaimRequest)
@@ -56,7 +61,7 @@ func TestTamperedClaimFailsVerification(t *testing.T) {
 		"nonce":         {func(c *gossippb.ClaimRequest) { c.Nonce[0]++ }, nw.server.ID()},
 		"acceptor":      {func(*gossippb.ClaimRequest) {}, nw.client.ID()},
 		"token":         {func(c *gossippb.ClaimRequest) { c.TokenKey = keyBytes(nw.client.Key()) }, nw.server.ID()},
-		"member record": {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(other.Sealed) }, nw.server.ID()},
+		"member record": {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(newer.Sealed) }, nw.server.ID()},
 		"joiner":        {func(c *gossippb.ClaimRequest) { c.Contact = Envelope(impostor.Sealed) }, nw.server.ID()},
 		"mode": {func(c *gossippb.ClaimRequest) {
 			c.Contact, c.Mode = Envelope(asServer.Sealed), gossippb.Mode_MODE_SERVER
@@ -66,6 +71,7 @@ func TestTamperedClaimFailsVerification(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pb := roundTrip(t, EncodeClaim(claim, contact))
 			c.change(pb)
+			// The gate accepts the claim, because it is well-formed. Only Verify checks the signatures.
 			got, _, err := nw.gate.Claim(now, pb, c.acceptor, nw.token.Nominator)
 			if err != nil {
 				t.Fatal(err)
@@ -78,6 +84,7 @@ func TestTamperedClaimFailsVerification(t *testing.T) {
 	}
 }
 
+// The nominator's gate refuses a forwarded claim with any one malformed field, and returns zero values.
 func TestClaimRefusals(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
@@ -107,6 +114,7 @@ func TestClaimRefusals(t *testing.T) {
 	}
 }
 
+// The acceptor's gate refuses a joiner's claim with any one malformed field, and returns the zero value.
 func TestRegisterClaimRefusals(t *testing.T) {
 	nw := newNetwork()
 	claim, contact := nw.validClaim()
@@ -131,12 +139,14 @@ func TestRegisterClaimRefusals(t *testing.T) {
 	}
 }
 
+// welcome returns the server's valid welcome message. The server's clock is 7 ms ahead of now.
 func (nw *testNetwork) welcome() *gossippb.RegisterWelcome {
 	return &gossippb.RegisterWelcome{
 		Protocol: 1, Genesis: nw.genesis.Bytes(), Contact: Envelope(nw.signedServerRecord().Sealed), Nonce: nw.nonce[:], TimeMs: now.UnixMilli() + 7,
 	}
 }
 
+// ParseWelcome returns the genesis record, member record, nonce and time of a valid welcome message.
 func TestWelcome(t *testing.T) {
 	nw := newNetwork()
 	got, err := ParseWelcome(now, roundTrip(t, nw.welcome()), nw.token.Network)
@@ -146,8 +156,9 @@ func TestWelcome(t *testing.T) {
 	}
 }
 
+// The joiner refuses a welcome message that is malformed, or that is not from a server-mode member of the token's network.
 func TestWelcomeRefusals(t *testing.T) {
-	nw, other := newNetwork(), newOther()
+	nw, other := newNetwork(), newOtherNetwork()
 	for name, c := range map[string]struct {
 		change func(*gossippb.RegisterWelcome)
 		want   string
@@ -175,6 +186,7 @@ func TestWelcomeRefusals(t *testing.T) {
 	}
 }
 
+// CheckHello accepts a joiner only if its range of protocol versions includes version 1.
 func TestHello(t *testing.T) {
 	if err := CheckHello(&gossippb.RegisterHello{ProtocolMin: 1, ProtocolMax: 4}); err != nil {
 		t.Error(err)
@@ -183,9 +195,12 @@ func TestHello(t *testing.T) {
 	expectError(t, CheckHello(nil), "read hello: the joiner speaks protocol 0 to 0, this node 1")
 }
 
+// The joiner accepts an admission only if the chain is valid, admits the joiner in the token's mode, and is signed by the
+// token's nominator.
 func TestAdmitted(t *testing.T) {
 	nw := newNetwork()
 	chain := testutil.Must(nw.serverChain.Admit(nw.server, nw.joiner.Key(), nw.nomination, now))
+	// This chain grants server mode, but the token is for a client.
 	byFounder := testutil.Must(pki.AdmitRoot(nw.founder, nw.genesis, nw.joiner.Key(), now))
 	good := &gossippb.RegisterAdmitted{Chain: chain.Bytes(), ObservedAddress: "2001:db8::9", Contacts: []*gossippb.Envelope{Envelope(nw.signedServerRecord().Sealed)}}
 	got, err := nw.gate.Admitted(now, roundTrip(t, good), nw.joiner.Key(), pki.Client, nw.token.Nominator)
@@ -213,10 +228,14 @@ func TestAdmitted(t *testing.T) {
 			}
 		})
 	}
+
+	// The chain is valid, but the token names another nominator.
 	_, err = nw.gate.Admitted(now, good, nw.joiner.Key(), pki.Client, nw.client.ID().Pin())
 	expectError(t, err, "read admission: the admission was signed by "+nw.server.ID().Short()+", which did not issue the token")
 }
 
+// The acceptor reads the nominator's response as either a valid chain for the joiner or a printable refusal, and rejects
+// anything else.
 func TestDecision(t *testing.T) {
 	nw := newNetwork()
 	claim, _ := nw.validClaim()
@@ -248,10 +267,13 @@ func TestDecision(t *testing.T) {
 			}
 		})
 	}
+
+	// The chain is valid, but was not signed by the node that was asked as the nominator.
 	_, _, err = nw.gate.Decision(&gossippb.ClaimResponse{Chain: chain.Bytes()}, claim, nw.client.ID())
 	expectError(t, err, "read nominator's response: the admission was signed by "+nw.server.ID().Short()+", which did not issue the token")
 }
 
+// ParseDone returns the dial-back error, which is empty on success, and rejects one with non-printable characters.
 func TestDone(t *testing.T) {
 	for in, want := range map[string]string{"": "", "dial 10.0.0.1:7401: refused": "dial 10.0.0.1:7401: refused"} {
 		if got, err := ParseDone(&gossippb.RegisterDone{DialBackError: in}); got != want || err != nil {
@@ -265,6 +287,7 @@ func TestDone(t *testing.T) {
 	}
 }
 
+// Both messages that carry a claim implement claimer, which the compiler checks. Their getters also work on nil messages.
 func TestBothClaimMessagesImplementClaimer(t *testing.T) {
 	for _, m := range []claimer{(*gossippb.ClaimRequest)(nil), (*gossippb.RegisterClaim)(nil)} {
 		if m.GetContact() != nil || proto.Size(m.(proto.Message)) != 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
+// parseRelays returns the relays of a member record. Bit i of ThrottledRelays belongs to relay i.
 func parseRelays(pb *gossippb.Contact) (relays []view.Relay) {
 	for i, address := range pb.GetRelays() {
 		relays = append(relays, view.Relay{Address: address, Throttled: pb.GetThrottledRelays()>>i&1 == 1})
@@ -15,6 +16,7 @@ func parseRelays(pb *gossippb.Contact) (relays []view.Relay) {
 	return relays
 }
 
+// encodeRelays is the inverse of parseRelays.
 func encodeRelays(relays []view.Relay) (addresses []string, throttled uint32) {
 	for i, r := range relays {
 		addresses = append(addresses, r.Address)
@@ -25,6 +27,7 @@ func encodeRelays(relays []view.Relay) (addresses []string, throttled uint32) {
 	return addresses, throttled
 }
 
+// checkRelays validates the relays of a member record.
 func checkRelays(c *view.Contact) error {
 	if c.Mode == pki.Client && (len(c.Relays) > 0 || c.OffersRelay) {
 		return errors.New("a client-mode member cannot use or offer a relay")

@@ -15,6 +15,7 @@ import (
 // because the revocation outlives it.
 func (g *Gate) Revocation(e pki.Envelope) (c *view.Contact, err error) {
 	defer reject(&c, &err, "certificate revocation")
+	// Verify the record unless exactly these bytes are cached.
 	c, known := g.contacts.get(e.Key)
 	if !known || !sameEnvelope(c.Sealed, e) {
 		c, err = g.open(e)
@@ -28,8 +29,9 @@ func (g *Gate) Revocation(e pki.Envelope) (c *view.Contact, err error) {
 	return c, err
 }
 
-// revocations verifies a list of revocations. Like memberRecords, it skips the records that are
-// invalid only by the local clock or by the limits of a standing token.
+// revocations verifies a list of certificate revocations. It skips, without an error, a record whose
+// chain violates the limits of a standing token or that expires too far in the future by the local
+// clock. See memberRecords for the reason.
 func (g *Gate) revocations(now time.Time, list []*gossippb.Envelope) (records []*view.Contact, err error) {
 	if len(list) > revocations.MaxBatch {
 		return nil, fmt.Errorf("too many certificate revocations: %d (maximum %d)", len(list), revocations.MaxBatch)

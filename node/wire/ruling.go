@@ -22,6 +22,7 @@ func (g *Gate) rulings(list []*gossippb.Ruling) ([]rulings.Sealed, error) {
 	})
 }
 
+// ruling verifies one revocation record and the admission chain of its signer.
 func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 	if s.Statement, err = ParseEnvelope(pb.GetStatement()); err != nil {
 		return s, err
@@ -33,7 +34,8 @@ func (g *Gate) ruling(pb *gossippb.Ruling) (s rulings.Sealed, err error) {
 	return s, err
 }
 
-// signerChain verifies the chain that comes with a record. It is zero for the founder key.
+// signerChain verifies the encoded chain that comes with a record signed by key. The chain must
+// admit key as a member that may nominate. The founder key has no chain, so its result is zero.
 func (g *Gate) signerChain(b []byte, key pki.Key) (pki.Chain, error) {
 	if key == g.genesis.Founder {
 		if len(b) > 0 {
@@ -73,6 +75,7 @@ func EncodeRuling(s rulings.Sealed) []byte {
 	return append(appendEnvelope(nil, s.Statement), s.Chain.Bytes()...)
 }
 
+// appendEnvelope appends the envelope's length in two bytes, and then the envelope, to b.
 func appendEnvelope(b []byte, e pki.Envelope) []byte {
 	encoded := e.AppendBinary(nil)
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(encoded))), encoded...) //nolint:gosec // less than 7,000 bytes

@@ -33,49 +33,52 @@ func TestUnauthorizedRevocationRecordsAreRefused(t *testing.T) {
 	nw := newNetwork()
 	r := pki.Ruling{Node: pki.ID{1}, Out: true, Version: 1}
 	good := nw.signRevocation(nw.server, nw.serverChain, r)
-	pods := nw.nomination
-	pods.Mode = pki.Server // and may not nominate
-	pod := seededIdentity(9)
-	podChain := testutil.Must(nw.serverChain.Admit(nw.server, pod.Key(), pods, now))
-	elsewhere := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), nw.founder, "other", now))
+	noNominate := nw.nomination
+	noNominate.Mode = pki.Server // MayNominate stays false
+	barred := seededIdentity(9)
+	barredChain := testutil.Must(nw.serverChain.Admit(nw.server, barred.Key(), noNominate, now))
+	otherGenesis := testutil.Must(pki.Found(bytes.NewReader(bytes.Repeat([]byte{7}, 16)), nw.founder, "other", now))
 	foreign := good
-	foreign.Statement = testutil.Must(r.Seal(nw.server, elsewhere.Network()))
-	foreignChain := nw.signRevocation(nw.server, testutil.Must(pki.AdmitRoot(nw.founder, elsewhere, nw.server.Key(), now)), r)
+	foreign.Statement = testutil.Must(r.Seal(nw.server, otherGenesis.Network()))
+	foreignChain := nw.signRevocation(nw.server, testutil.Must(pki.AdmitRoot(nw.founder, otherGenesis, nw.server.Key(), now)), r)
 	modified := good
 	modified.Statement.Payload = append([]byte(nil), good.Statement.Payload...)
 	modified.Statement.Payload[5] ^= 1
 	for what, c := range map[string]struct {
 		ruling rulings.Sealed
-		why    string
+		want   string
 	}{
 		"no chain":                     {nw.signRevocation(nw.joiner, pki.Chain{}, r), "parse chain: truncated input: 0 bytes left, need 1"},
 		"another's chain":              {nw.signRevocation(nw.joiner, nw.serverChain, r), "the admission chain belongs to " + nw.server.ID().Short() + ", not to the signer"},
 		"in client mode":               {nw.signRevocation(nw.client, nw.clientChain, r), "signer " + nw.client.ID().Short() + " is not allowed to admit or evict nodes"},
-		"may not nominate":             {nw.signRevocation(pod, podChain, r), "signer " + pod.ID().Short() + " is not allowed to admit or evict nodes"},
+		"may not nominate":             {nw.signRevocation(barred, barredChain, r), "signer " + barred.ID().Short() + " is not allowed to admit or evict nodes"},
 		"of another network":           {foreign, "parse revocation record: invalid signature"},
-		"a chain of another network":   {foreignChain, "verify chain: link 1: belongs to network " + elsewhere.Network().String() + ", expected " + nw.genesis.Network().String()},
+		"a chain of another network":   {foreignChain, "verify chain: link 1: belongs to network " + otherGenesis.Network().String() + ", expected " + nw.genesis.Network().String()},
 		"modified payload":             {modified, "parse revocation record: invalid signature"},
 		"the founder key with a chain": {nw.signRevocation(nw.founder, nw.serverChain, r), "a record signed by the founder key must not include an admission chain"},
 	} {
 		t.Log(what)
+		// A valid record is followed by the invalid one, in a push and in the response to a pull.
 		list := []rulings.Sealed{good, c.ruling}
 		_, err := nw.gate.Request(now, roundTrip(t, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: list}})))
-		expectError(t, err, "read push: revocation record: "+c.why)
+		expectError(t, err, "read push: revocation record: "+c.want)
 		_, err = nw.gate.Response(now, roundTrip(t, Encode(gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: list}})), gossip.PullRequest{Kind: gossip.Rulings})
-		expectError(t, err, "read revocation records response: revocation record: "+c.why)
+		expectError(t, err, "read revocation records response: revocation record: "+c.want)
 	}
 }
 
 // A message with too many revocation records, or with a malformed or oversized list of hashes, is refused.
 func TestTooManyRevocationRecords(t *testing.T) {
 	nw := newNetwork()
+	// Two records for every 200 bytes of a batch exceed maxRulings, which allows one for every 160.
 	many := slices.Repeat(nw.rulings(), rulings.MaxBatchBytes/200)
 	if _, err := nw.gate.Request(now, Encode(gossip.PushRequest{Records: gossip.Records{Rulings: many}})); err == nil {
 		t.Errorf("a push with %d revocation records was accepted", len(many))
 	}
-	for _, n := range []int{7, 8*rulings.Max + 8} {
-		if _, err := nw.gate.Request(now, &gossippb.RulingsRequest{Held: make([]byte, n)}); err == nil {
-			t.Errorf("a list of hashes of %d bytes was accepted", n)
+	// A hash has 8 bytes. One list has an incomplete hash, and the other has one too many.
+	for _, size := range []int{7, 8*rulings.Max + 8} {
+		if _, err := nw.gate.Request(now, &gossippb.RulingsRequest{Held: make([]byte, size)}); err == nil {
+			t.Errorf("a list of hashes of %d bytes was accepted", size)
 		}
 	}
 }
@@ -84,11 +87,12 @@ func TestTooManyRevocationRecords(t *testing.T) {
 func TestBatchOfShortestRevocationRecordsIsAccepted(t *testing.T) {
 	nw := newNetwork()
 	table := rulings.New(pki.Key{}, nil)
+	// The shortest record is about a token, and signed by the founder key, which needs no chain.
 	for i := range 400 {
 		table.Take(now, []rulings.Sealed{nw.signRevocation(nw.founder, pki.Chain{}, pki.Ruling{Token: pki.TokenID{byte(i), byte(i >> 8), 1}, Out: true, Version: 1})})
 	}
-	answer := gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: table.Missing(nil, rand.New(rand.NewPCG(1, 1)))}}
-	if _, err := nw.gate.Response(now, roundTrip(t, Encode(answer)), gossip.PullRequest{Kind: gossip.Rulings}); err != nil || len(answer.Rulings) == 0 {
-		t.Errorf("batch of %d records: got error %v, want a non-empty batch that is accepted", len(answer.Rulings), err)
+	response := gossip.PullResponse{Kind: gossip.Rulings, Records: gossip.Records{Rulings: table.Missing(nil, rand.New(rand.NewPCG(1, 1)))}}
+	if _, err := nw.gate.Response(now, roundTrip(t, Encode(response)), gossip.PullRequest{Kind: gossip.Rulings}); err != nil || len(response.Rulings) == 0 {
+		t.Errorf("batch of %d records: got error %v, want a non-empty batch that is accepted", len(response.Rulings), err)
 	}
 }

@@ -28,6 +28,8 @@ func escapeService(name string) (wire string, escaped bool) {
 	if !strings.Contains(name, "-") {
 		return name, false
 	}
+	// Only ParseSelector validates a name with hyphens. Its result differs if the text also has
+	// tags.
 	if s, err := pki.ParseSelector(name); err != nil || s.Service != name {
 		return name, false
 	}
@@ -58,21 +60,21 @@ func unescapeOffers(c *view.Contact) {
 // renameOffers applies rename to the offers that have exactly the given TCP and escape flags, and
 // inverts the escape flag of those that it changes. It does not write to the slices that c held.
 func renameOffers(c *view.Contact, flags view.OfferFlags, rename func(string) (string, bool)) {
-	var offers []view.Offer
+	var renamed []view.Offer // a copy of c.Offers, made at the first change
 	for i, o := range c.Offers {
 		if o.Flags&(view.OfferTCP|offerEscaped) != flags {
 			continue
 		}
 		if name, changed := rename(o.Name); changed {
-			if offers == nil {
-				offers = slices.Clone(c.Offers)
+			if renamed == nil {
+				renamed = slices.Clone(c.Offers)
 			}
-			offers[i] = view.Offer{Name: name, Flags: o.Flags ^ offerEscaped}
+			renamed[i] = view.Offer{Name: name, Flags: o.Flags ^ offerEscaped}
 		}
 	}
-	if offers != nil {
-		slices.SortFunc(offers, func(a, b view.Offer) int { return strings.Compare(a.Name, b.Name) })
-		c.Offers, c.Serves = offers, view.Available(offers)
+	if renamed != nil {
+		slices.SortFunc(renamed, func(a, b view.Offer) int { return strings.Compare(a.Name, b.Name) })
+		c.Offers, c.Serves = renamed, view.Available(renamed)
 	}
 }
 

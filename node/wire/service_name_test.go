@@ -21,6 +21,8 @@ func (nw *testNetwork) offer(offers ...view.Offer) (*view.Contact, error) {
 	return SealContact(nw.server, nw.genesis.Network(), c)
 }
 
+// A TCP service name with a hyphen is escaped on the wire, and restored in both signed records and unsigned summaries.
+// Other names are sent as they are.
 func TestHyphenatedServicesInRecords(t *testing.T) {
 	nw := newNetwork()
 	offers := []view.Offer{
@@ -33,6 +35,7 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 	own := testutil.Must(nw.offer(offers...))
 	var pb gossippb.Contact
 	testutil.NoError(t, proto.Unmarshal(own.Sealed.Payload, &pb))
+	// The flags follow the sorted wire names: 1 is TCP, 2 is gzip, and 17 is TCP with the escape flag.
 	if !slices.Equal(pb.GetServes(), []string{"g2g_x.a__b", "g2g_x.redis__cache", "pkg.Search", "redis_cache"}) ||
 		!slices.Equal(pb.GetUnhealthy(), []string{"g2g_x.a_0b.c__d"}) || !slices.Equal(pb.GetServiceFlags(), []byte{17, 1, 17, 2, 1}) {
 		t.Errorf("sent %q and %q with flags %v", pb.GetServes(), pb.GetUnhealthy(), pb.GetServiceFlags())
@@ -49,6 +52,7 @@ func TestHyphenatedServicesInRecords(t *testing.T) {
 	}
 }
 
+// A node cannot offer a gRPC service with a hyphen, a reserved name, or two services that have the same wire form.
 func TestServicesThatCannotBeEscaped(t *testing.T) {
 	for want, offers := range map[string][]view.Offer{
 		`service name "a-b"`:  {{Name: "a-b"}}, // gRPC
@@ -61,7 +65,8 @@ func TestServicesThatCannotBeEscaped(t *testing.T) {
 	}
 }
 
-// A name is read as it is unless it has both flags and is exactly the wire form of a valid name.
+// A name is read as it is unless it has both the TCP flag (1) and the escape flag (16), and is exactly the wire form of a
+// valid name with a hyphen.
 func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
 	read := func(name string, flags byte) (*view.Contact, error) {
 		nw := newNetwork()
@@ -71,8 +76,13 @@ func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
 		name  string
 		flags byte
 	}{
-		{"g2g_x.a__b", 1}, {"g2g_x.a__b", 16}, {"a__b", 17}, {"g2g_x.postgres", 17}, {"g2g_x.a_0b", 17}, {"g2g_x.a__b_c", 17},
-		{"g2g_x.g2g.Gossip", 17}, {"g2g_x.g2g.a__b", 17}, {"g2g_x.__a", 17}, {"g2g_x.a__" + strings.Repeat("b", 59), 17},
+		{"g2g_x.a__b", 1}, {"g2g_x.a__b", 16}, // only one of the flags
+		{"a__b", 17},                               // no prefix
+		{"g2g_x.postgres", 17}, {"g2g_x.a_0b", 17}, // no hyphen
+		{"g2g_x.a__b_c", 17},                             // an unescaped underscore
+		{"g2g_x.g2g.Gossip", 17}, {"g2g_x.g2g.a__b", 17}, // reserved
+		{"g2g_x.__a", 17}, // a leading hyphen
+		{"g2g_x.a__" + strings.Repeat("b", 59), 17}, // too long for a name with a hyphen
 	} {
 		if got, err := read(c.name, c.flags); err != nil || !slices.Equal(got.Serves, []string{c.name}) {
 			t.Errorf("%v: got %+v, %v; want the name unchanged", c, got, err)
@@ -83,6 +93,8 @@ func TestOnlyCanonicalEscapesAreDecoded(t *testing.T) {
 	}
 }
 
+// A service name with a hyphen and a name that only looks escaped are sent as the same text, but a lookup still
+// distinguishes them. An unescaped hyphen on the wire is rejected.
 func TestHyphenatedServicesInLookups(t *testing.T) {
 	for _, service := range []string{"redis-cache", "g2g_x.redis__cache"} {
 		l := Lookup{Service: service}
@@ -109,12 +121,14 @@ func FuzzServiceName(f *testing.F) {
 			return err == nil && s.Service == name
 		}
 		wire, escaped := escapeService(text)
-		if err := pki.CheckServiceName(wire); valid(text) != (err == nil) || escaped && pki.CheckServiceName(text) == nil {
+		// Exactly the valid names have an acceptable wire form, and only those that need it are escaped.
+		if err := pki.CheckServiceName(wire); valid(text) != (err == nil) || (escaped && pki.CheckServiceName(text) == nil) {
 			t.Fatalf("%q is sent as %q: %v", text, wire, err)
 		}
 		if name, _ := unescapeService(wire); escaped && name != text {
 			t.Fatalf("%q is sent as %q and read as %q", text, wire, name)
 		}
+		// Any text that decodes is the wire form of a valid name that needs escaping.
 		if name, decoded := unescapeService(text); decoded {
 			if again, _ := escapeService(name); again != text || !valid(name) || pki.CheckServiceName(name) == nil {
 				t.Fatalf("%q is read as %q, which is sent as %q", text, name, again)

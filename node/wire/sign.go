@@ -17,16 +17,17 @@ import (
 // rejects what a gate would reject, apart from the checks against the clock.
 func SealContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (signed *view.Contact, err error) {
 	defer reject(&signed, &err, "sign member record")
-	if signed, err = payload(identity, network, c); err == nil {
+	if signed, err = unsignedRecord(identity, network, c); err == nil {
 		signed.Sealed, err = identity.Seal(pki.DomainContact, network, signed.Sealed.Payload)
 	}
 	return signed, err
 }
 
-// payload returns the member record, complete except for its signature.
-func payload(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
+// unsignedRecord returns a copy of c as the member record of identity, complete except for its
+// signature.
+func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
 	c.Key, c.ID = identity.Key(), identity.ID()
-	// A member record is immutable.
+	// A member record is immutable, so it must not share slices with the caller.
 	c.Addresses = slices.Clone(c.Addresses)
 	c.Services = slices.Clone(c.Services)
 	c.Serves = slices.Clone(c.Serves)
@@ -68,6 +69,8 @@ func encodeContact(network pki.NetworkID, c view.Contact, chain []byte) ([]byte,
 	return b, nil
 }
 
+// checkOwn validates a node's own member record before it is encoded. The record of a joining node
+// has no chain.
 func checkOwn(c *view.Contact) error {
 	if err := checkFields(c); err != nil {
 		return err
@@ -81,6 +84,7 @@ func checkOwn(c *view.Contact) error {
 	return checkMember(c)
 }
 
+// memberRecordPayload converts a member record, whose services must be in wire form, to protobuf.
 func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 	relays, throttled := encodeRelays(c.Relays)
 	return withOffers(&gossippb.Contact{
@@ -111,23 +115,25 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 	}, c.Offers)
 }
 
-// largestPart returns an error that names the part that an operator could make smaller.
-func largestPart(c *view.Contact, chain int) error {
-	addresses := size(c.Addresses)
-	services := size(c.Services)
-	serves := size(c.Serves)
+// largestPart returns an error that names the largest of the parts of an oversized member record
+// that an operator could make smaller. chainBytes is the size of the encoded admission chain.
+func largestPart(c *view.Contact, chainBytes int) error {
+	addressBytes := totalLength(c.Addresses)
+	seedBytes := totalLength(c.Services)
+	serviceBytes := totalLength(c.Serves)
 	switch {
-	case serves >= max(addresses, services, chain):
-		return fmt.Errorf("%d gRPC service names use %d bytes", len(c.Serves), serves)
-	case services >= addresses && services >= chain:
-		return fmt.Errorf("%d seed addresses use %d bytes", len(c.Services), services)
-	case addresses >= chain:
-		return fmt.Errorf("%d advertised addresses use %d bytes", len(c.Addresses), addresses)
+	case serviceBytes >= max(addressBytes, seedBytes, chainBytes):
+		return fmt.Errorf("%d gRPC service names use %d bytes", len(c.Serves), serviceBytes)
+	case seedBytes >= addressBytes && seedBytes >= chainBytes:
+		return fmt.Errorf("%d seed addresses use %d bytes", len(c.Services), seedBytes)
+	case addressBytes >= chainBytes:
+		return fmt.Errorf("%d advertised addresses use %d bytes", len(c.Addresses), addressBytes)
 	}
-	return fmt.Errorf("the %d-link admission chain uses %d bytes", chain/admissionSize, chain)
+	return fmt.Errorf("the %d-link admission chain uses %d bytes", chainBytes/admissionSize, chainBytes)
 }
 
-func size(list []string) (n int) {
+// totalLength returns the sum of the lengths of the strings.
+func totalLength(list []string) (n int) {
 	for _, s := range list {
 		n += len(s)
 	}

@@ -13,11 +13,12 @@ import (
 // SealSummary signs this node's data signature. It rejects what a gate would reject.
 func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Statement) (*view.Summary, error) {
 	payload := s.AppendBinary(nil)
-	read := signature.Parse
+	// Parse the payload as a receiver would, to reject it before it is signed.
+	parse := signature.Parse
 	if s.IsShort() {
-		read = signature.ParseShort
+		parse = signature.ParseShort
 	}
-	if _, err := read(payload); err != nil {
+	if _, err := parse(payload); err != nil {
 		return nil, fmt.Errorf("sign data signature: %w", err)
 	}
 	signed, err := identity.Seal(pki.DomainSignature, network, payload)
@@ -27,8 +28,9 @@ func SealSummary(identity *pki.Identity, network pki.NetworkID, s signature.Stat
 	return view.NewSummary(s, signed), nil
 }
 
-// summary verifies an optional data signature in the form that read parses.
-func (g *Gate) summary(pb *gossippb.Envelope, read func([]byte) (signature.Statement, error)) (*view.Summary, error) {
+// summary verifies an optional data signature, and decodes it with parse, which decides between the
+// short and the full form. It returns nil if pb is nil.
+func (g *Gate) summary(pb *gossippb.Envelope, parse func([]byte) (signature.Statement, error)) (*view.Summary, error) {
 	if pb == nil {
 		return nil, nil
 	}
@@ -39,7 +41,7 @@ func (g *Gate) summary(pb *gossippb.Envelope, read func([]byte) (signature.State
 	if err := e.Verify(pki.DomainSignature, g.network); err != nil {
 		return nil, fmt.Errorf("read data signature of %s: %w", e.Key.ID().Short(), err)
 	}
-	s, err := read(e.Payload)
+	s, err := parse(e.Payload)
 	if err != nil {
 		return nil, fmt.Errorf("read data signature of %s: %w", e.Key.ID().Short(), err)
 	}
@@ -51,6 +53,7 @@ func (g *Gate) signatureResponse(pb *gossippb.SignatureResponse) (m gossip.Signa
 	return m, err
 }
 
+// summaryEnvelope converts an optional data signature to protobuf.
 func summaryEnvelope(s *view.Summary) *gossippb.Envelope {
 	if s == nil {
 		return nil

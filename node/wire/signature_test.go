@@ -46,38 +46,40 @@ func (nw *testNetwork) signAsSummary(payload []byte) *gossippb.Envelope {
 // response.
 func TestSignatureRefusals(t *testing.T) {
 	nw := newNetwork()
-	invalid := func(change func(*signature.Statement)) *gossippb.Envelope {
+	// signChanged correctly signs a statement of dimension 3 with one defect.
+	signChanged := func(change func(*signature.Statement)) *gossippb.Envelope {
 		s := statement(3)
 		change(&s)
 		return nw.signAsSummary(s.AppendBinary(nil))
 	}
-	broken := Envelope(nw.summary(3).Sealed)
-	broken.Payload[9]++
-	other := testutil.Must(nw.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
+	tampered := Envelope(nw.summary(3).Sealed)
+	tampered.Payload[9]++
+	otherNetwork := testutil.Must(nw.server.Seal(pki.DomainSignature, pki.NetworkID{1}, statement(3).AppendBinary(nil)))
+	// The table maps a part of the expected error to the envelope that causes it.
 	for want, e := range map[string]*gossippb.Envelope{
-		"invalid signature":                                           broken,
-		"mean[1] is NaN":                                              invalid(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
-		"mean[0] is +Inf":                                             invalid(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
-		"10000 dimensions exceed the limit of 4096":                   invalid(func(s *signature.Statement) { s.Dimension = 10_000 }),
-		"histogram[2] is -1":                                          invalid(func(s *signature.Statement) { s.Histogram[2] = -1 }),
-		"mean has 2 coordinates, expected 3":                          invalid(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
-		"incarnation and version must be at least 1":                  invalid(func(s *signature.Statement) { s.Version = 0 }),
-		"mean and histogram must be empty when the sample count is 0": invalid(func(s *signature.Statement) { s.Count = 0 }),
+		"invalid signature":                                           tampered,
+		"mean[1] is NaN":                                              signChanged(func(s *signature.Statement) { s.Mean[1] = float32(math.NaN()) }),
+		"mean[0] is +Inf":                                             signChanged(func(s *signature.Statement) { s.Mean[0] = float32(math.Inf(1)) }),
+		"10000 dimensions exceed the limit of 4096":                   signChanged(func(s *signature.Statement) { s.Dimension = 10_000 }),
+		"histogram[2] is -1":                                          signChanged(func(s *signature.Statement) { s.Histogram[2] = -1 }),
+		"mean has 2 coordinates, expected 3":                          signChanged(func(s *signature.Statement) { s.Mean = s.Mean[:2] }),
+		"incarnation and version must be at least 1":                  signChanged(func(s *signature.Statement) { s.Version = 0 }),
+		"mean and histogram must be empty when the sample count is 0": signChanged(func(s *signature.Statement) { s.Count = 0 }),
 		"signature is 0 bytes long":                                   {Key: keyBytes(nw.server.Key())},
 		"payload is too large: 6145 bytes":                            {Key: keyBytes(nw.server.Key()), Payload: make([]byte, pki.MaxPayload+1)},
 		"truncated input":                                             nw.signAsSummary(nil),
 	} {
-		check := func(m gossip.Message, err error) {
+		expectRefused := func(m gossip.Message, err error) {
 			t.Helper()
 			if m != nil || err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %+v, %v, want %q", m, err, want)
 			}
 		}
-		check(nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: proto.CloneOf(e)}))
-		check(nw.gate.Response(now, &gossippb.ExchangeResponse{Signature: proto.CloneOf(e)}, gossip.ExchangeRequest{}))
-		check(nw.gate.Response(now, &gossippb.SignatureResponse{Signature: e}, gossip.SignatureRequest{}))
+		expectRefused(nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: proto.CloneOf(e)}))
+		expectRefused(nw.gate.Response(now, &gossippb.ExchangeResponse{Signature: proto.CloneOf(e)}, gossip.ExchangeRequest{}))
+		expectRefused(nw.gate.Response(now, &gossippb.SignatureResponse{Signature: e}, gossip.SignatureRequest{}))
 	}
-	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(other)}); err == nil {
+	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(otherNetwork)}); err == nil {
 		t.Error("a data signature of another network was accepted")
 	}
 	if _, err := nw.gate.Request(now, &gossippb.ExchangeRequest{Signature: Envelope(nw.full(129).Sealed)}); err == nil {
@@ -89,9 +91,9 @@ func TestSignatureRefusals(t *testing.T) {
 	if m, err := nw.gate.Response(now, &gossippb.SignatureResponse{}, gossip.SignatureRequest{}); err != nil || m != (gossip.SignatureResponse{}) {
 		t.Errorf("response without a data signature: got %+v, %v; want an empty response", m, err)
 	}
-	bad := statement(3)
-	bad.Mean[0] = float32(math.NaN())
-	if s, err := SealSummary(nw.server, nw.genesis.Network(), bad); err == nil || s != nil {
+	withNaN := statement(3)
+	withNaN.Mean[0] = float32(math.NaN())
+	if s, err := SealSummary(nw.server, nw.genesis.Network(), withNaN); err == nil || s != nil {
 		t.Error("SealSummary signed a statement with a NaN, which every receiver refuses")
 	}
 }

@@ -17,15 +17,17 @@ func Size(m gossip.Message) int {
 	switch m := m.(type) {
 	case gossip.ExchangeRequest:
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
-			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
-			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
+			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
+			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
+			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
-			longTagged(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
-			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) + flagSize(m.Idle)*3/2 + flagSize(m.Gives)
+			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
+			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) +
+			flagSize(m.Idle)*3/2 + flagSize(m.Gives) // Idle has a two-byte tag, so it takes 3 bytes instead of 2
 	case gossip.PushRequest:
 		if !m.IsZero() || len(m.Absences) > 0 {
-			break
+			break // a push with signed records or absences is encoded below
 		}
 		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
 	case gossip.HintRequest:
@@ -65,8 +67,8 @@ func probeHeartbeatSize(b gossip.IndexedBeat) int {
 	return bytesSize(heartbeatSize)
 }
 
-// fixedSize returns the size of 8-byte fields with numbers below 16, whose tags take one byte. Here
-// and below, zero values are omitted.
+// fixedSize returns the size of 8-byte fields with numbers below 16, whose tags take one byte. Like
+// the other size functions, it counts nothing for a zero value, which protobuf omits.
 func fixedSize(values ...uint64) (n int) {
 	for _, v := range values {
 		if v != 0 {
@@ -76,8 +78,8 @@ func fixedSize(values ...uint64) (n int) {
 	return n
 }
 
-// longTagged is fixedSize for field numbers from 16 on, whose tags take two bytes.
-func longTagged(values ...uint64) (n int) {
+// longTagFixedSize is fixedSize for field numbers from 16 on, whose tags take two bytes.
+func longTagFixedSize(values ...uint64) (n int) {
 	for _, v := range values {
 		if v != 0 {
 			n += 2 + 8
@@ -87,8 +89,9 @@ func longTagged(values ...uint64) (n int) {
 }
 
 // hashesSize returns the size of the table hashes. Only the first two have field numbers below 16.
-func hashesSize(h gossip.Hashes) int { return fixedSize(h[:2]...) + longTagged(h[2:]...) }
+func hashesSize(h gossip.Hashes) int { return fixedSize(h[:2]...) + longTagFixedSize(h[2:]...) }
 
+// flagSize returns the size of a boolean field with a one-byte tag.
 func flagSize(set bool) int {
 	if set {
 		return 2
@@ -96,7 +99,7 @@ func flagSize(set bool) int {
 	return 0
 }
 
-// bytesSize returns the size of a field of n bytes.
+// bytesSize returns the size of a field of n bytes, including its one-byte tag and its length.
 func bytesSize(n int) int {
 	if n == 0 {
 		return 0
@@ -111,6 +114,7 @@ func envelopesSize(records []*view.Contact) (n int) {
 	return n
 }
 
+// envelopeSize returns the size of a field that holds e, including its one-byte tag and its length.
 func envelopeSize(e pki.Envelope) int {
 	return 1 + protowire.SizeBytes(bytesSize(len(e.Key))+bytesSize(len(e.Payload))+bytesSize(len(e.Seal)))
 }
@@ -129,7 +133,7 @@ var zeroSignature = make([]byte, pki.SealSize)
 // accepts. Signing would cost more than everything else that a simulated node does in a second. All
 // holders of the record share its memory.
 func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Contact) (*view.Contact, error) {
-	signed, err := payload(identity, network, c)
+	signed, err := unsignedRecord(identity, network, c)
 	if err != nil {
 		return nil, fmt.Errorf("create member record: %w", err)
 	}

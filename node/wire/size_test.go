@@ -17,9 +17,10 @@ import (
 
 // anyMessage returns a random message of one of the kinds that the simulator sends most often.
 func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
-	zero := func(v uint64) uint64 { return v * uint64(r.IntN(2)) }
+	// maybeZero returns v or 0 with equal probability, because protobuf omits zero fields.
+	maybeZero := func(v uint64) uint64 { return v * uint64(r.IntN(2)) }
 	beats := make([]gossip.IndexedBeat, r.IntN(gossip.MaxBeats+1))
-	some := contacts[:r.IntN(len(contacts)+1)]
+	someRecords := contacts[:r.IntN(len(contacts)+1)]
 	hints := make([]gossip.Hint, r.IntN(gossip.MaxHints+1))
 	for i := range hints {
 		hints[i].Exited = r.IntN(32) == 0
@@ -27,25 +28,27 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 	switch r.IntN(6) {
 	case 0:
 		return gossip.ExchangeRequest{
-			Salt: zero(r.Uint64()), AliveHash: zero(r.Uint64()), Hashes: gossip.Hashes{gossip.Nominations: zero(r.Uint64())}, Beats: beats,
+			Salt: maybeZero(r.Uint64()), AliveHash: maybeZero(r.Uint64()), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(r.Uint64())}, Beats: beats,
 			Digest: make([]view.Version, r.IntN(gossip.MaxDigest+1)), Full: r.IntN(2) > 0, Active: r.IntN(2) > 0, Hints: hints,
 		}
 	case 1:
-		return gossip.ExchangeResponse{AliveHash: zero(1), Hashes: gossip.Hashes{gossip.Nominations: zero(2)}, Beats: beats, Contacts: some, Passive: r.IntN(2) > 0, Hints: hints}
+		return gossip.ExchangeResponse{AliveHash: maybeZero(1), Hashes: gossip.Hashes{gossip.Nominations: maybeZero(2)}, Beats: beats, Contacts: someRecords, Passive: r.IntN(2) > 0, Hints: hints}
 	case 2:
 		return gossip.HintRequest{Hints: hints}
 	case 3:
-		return gossip.HintResponse{Beats: beats, Contacts: some, Hints: hints}
+		return gossip.HintResponse{Beats: beats, Contacts: someRecords, Hints: hints}
 	case 4:
-		m := gossip.ProbeRequest{Contact: uint16(zero(r.Uint64() >> r.IntN(64))), Beat: beat(0, 2)}
-		m.Beat.Sequence *= uint64(r.IntN(2))
+		m := gossip.ProbeRequest{Contact: uint16(maybeZero(r.Uint64() >> r.IntN(64))), Beat: beat(0, 2)}
+		m.Beat.Sequence *= uint64(r.IntN(2)) // 0 means that there is no heartbeat
 		return m
 	}
-	return gossip.PushRequest{Beats: beats, Contacts: some, Parted: r.IntN(2) > 0}
+	return gossip.PushRequest{Beats: beats, Contacts: someRecords, Parted: r.IntN(2) > 0}
 }
 
+// Size equals the length of the protobuf encoding, for the sample messages of every kind and for random ones.
 func TestSizeMatchesEncoding(t *testing.T) {
-	nw, r := newNetwork(), rand.New(rand.NewPCG(1, 2))
+	nw := newNetwork()
+	r := rand.New(rand.NewPCG(1, 2))
 	messages := slices.Concat(nw.requests(), nw.responses())
 	count := testenv.ByTier(20, 200, 200)
 	for range count {
@@ -61,20 +64,22 @@ func TestSizeMatchesEncoding(t *testing.T) {
 // An unsigned record has the same payload and encoded size as the signed one, but the gate refuses it.
 func TestUnsignedRecordHasSameSize(t *testing.T) {
 	nw := newNetwork()
-	sealed := nw.signedServerRecord()
+	signed := nw.signedServerRecord()
 	c := testutil.Must(UnsealedContact(nw.server, nw.genesis.Network(), nw.serverRecord))
-	if !bytes.Equal(c.Sealed.Payload, sealed.Sealed.Payload) || c.ID != sealed.ID {
-		t.Errorf("got  %+v\nwant %+v", c, sealed)
+	if !bytes.Equal(c.Sealed.Payload, signed.Sealed.Payload) || c.ID != signed.ID {
+		t.Errorf("got  %+v\nwant %+v", c, signed)
 	}
 	push := func(c *view.Contact) gossip.Message { return gossip.PushRequest{Contacts: []*view.Contact{c}} }
-	if got, want := Size(push(c)), Size(push(sealed)); got != want {
+	if got, want := Size(push(c)), Size(push(signed)); got != want {
 		t.Errorf("Size of the unsigned record's push = %d, want %d", got, want)
 	}
 	if _, err := nw.gate.Contact(now, Envelope(c.Sealed)); err == nil {
 		t.Error("the gate accepted an unsigned record")
 	}
-	wrong := nw.serverRecord
-	wrong.Name = "no name"
-	_, err := UnsealedContact(nw.server, nw.genesis.Network(), wrong)
+
+	// UnsealedContact still validates the fields.
+	badName := nw.serverRecord
+	badName.Name = "no name"
+	_, err := UnsealedContact(nw.server, nw.genesis.Network(), badName)
 	expectError(t, err, "create member record: "+pki.CheckName("no name").Error())
 }
