@@ -61,6 +61,7 @@ func (s Sealed) Hash() uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
+// at returns the time at which the broadcast was sent, by its sender's clock.
 func (i ID) at() time.Time { return time.UnixMilli(int64(min(i.Number, 1<<62))) } //nolint:gosec // min keeps it in range
 
 // A Table holds the unexpired broadcasts and the IDs of all recent ones. It is not safe for
@@ -81,8 +82,9 @@ func New(heard []ID) *Table {
 	return t
 }
 
-// lives reports whether a broadcast is neither expired nor dated in the future.
-func lives(id ID, now time.Time) bool {
+// isLive reports whether a broadcast has not expired and is dated less than pki.Tolerance ahead of
+// now.
+func isLive(id ID, now time.Time) bool {
 	age := now.Sub(id.at())
 	return age < Life && age > -pki.Tolerance
 }
@@ -90,22 +92,23 @@ func lives(id ID, now time.Time) bool {
 // Expired reports whether the broadcast with the given number is too old for a table to take it.
 func Expired(number uint64, now time.Time) bool { return now.Sub(ID{Number: number}.at()) >= Life }
 
-// Take stores the unexpired broadcasts that the table lacks. It returns those that this node has
-// never received, oldest first.
+// Take stores the unexpired broadcasts that the table lacks, within the limits. It returns those
+// that this node has never received, oldest first, and whether it stored any. After a restart, a
+// broadcast can be stored again without being new.
 func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool) {
-	heard := map[pki.Key]int{}
+	idsPerSender := map[pki.Key]int{}
 	if len(list) > 0 {
 		for id := range t.heard { // the order does not matter
-			heard[id.Sender]++
+			idsPerSender[id.Sender]++
 		}
 	}
 	for _, s := range list {
 		id := s.ID()
-		if _, held := t.live[id]; held || !lives(id, now) {
+		if _, held := t.live[id]; held || !isLive(id, now) {
 			continue
 		}
 		full := len(t.live) >= Max || t.of[s.Sender] >= MaxOfOne
-		tooManyIDs := !t.heard[id] && heard[s.Sender] >= maxHeard
+		tooManyIDs := !t.heard[id] && idsPerSender[s.Sender] >= maxHeard
 		if full || tooManyIDs {
 			continue
 		}
@@ -115,7 +118,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 		changed = true
 		if !t.heard[id] {
 			t.heard[id] = true
-			heard[s.Sender]++
+			idsPerSender[s.Sender]++
 			news = append(news, s)
 		}
 	}
@@ -132,31 +135,37 @@ func (t *Table) Next(now time.Time, sender pki.Key) (uint64, error) {
 		return 0, fmt.Errorf("%w: try again in %s", ErrFull, t.retryAfter(now, sender))
 	}
 	number := uint64(max(1, now.UnixMilli()))
+	// The number must exceed the sender's earlier ones. The exception is one that is too far ahead
+	// because the clock was set back: peers would reject its successor.
 	for id := range t.heard { // the order does not matter
 		next := ID{sender, id.Number + 1}
-		if id.Sender == sender && lives(next, now) { // otherwise, the clock was set back and peers would reject it
+		if id.Sender == sender && isLive(next, now) {
 			number = max(number, next.Number)
 		}
 	}
 	return number, nil
 }
 
-// retryAfter returns how long it takes until another broadcast of the sender fits.
+// retryAfter returns how long it takes until another broadcast of the sender fits, which is at least
+// a second.
 func (t *Table) retryAfter(now time.Time, sender pki.Key) time.Duration {
-	first := now.Add(Life)
+	earliest := now.Add(Life)
 	for id := range t.live { // the order does not matter
-		if end := id.at().Add(Life); (t.of[sender] < MaxOfOne || id.Sender == sender) && end.Before(first) {
-			first = end
+		expiry := id.at().Add(Life)
+		// A sender at its own limit must wait for one of its own broadcasts to expire.
+		freesCapacity := t.of[sender] < MaxOfOne || id.Sender == sender
+		if freesCapacity && expiry.Before(earliest) {
+			earliest = expiry
 		}
 	}
-	return max(time.Second, first.Sub(now).Round(time.Second))
+	return max(time.Second, earliest.Sub(now).Round(time.Second))
 }
 
 // Forget drops expired broadcasts and IDs, and reports whether there were any.
 func (t *Table) Forget(now time.Time) bool {
 	before := len(t.live) + len(t.heard)
 	for id := range t.live { // the order does not matter
-		if !lives(id, now) {
+		if !isLive(id, now) {
 			delete(t.live, id)
 			t.of[id.Sender]--
 			if t.of[id.Sender] == 0 {
@@ -172,11 +181,12 @@ func (t *Table) Forget(now time.Time) bool {
 	return true
 }
 
-// Withhold stops passing on the broadcasts of evicted senders. They still count toward the limits,
-// which bound the number of remembered IDs.
-func (t *Table) Withhold(out func(pki.Chain) bool) {
+// Withhold stops passing on the broadcasts of the senders for whose chains evicted returns true, and
+// resumes it for all others. Withheld broadcasts still count toward the limits, which bound the
+// number of remembered IDs.
+func (t *Table) Withhold(evicted func(pki.Chain) bool) {
 	for id, s := range t.live { // the order does not matter
-		s.withheld = out(s.Chain)
+		s.withheld = evicted(s.Chain)
 		t.live[id] = s
 	}
 }
@@ -217,6 +227,7 @@ func (t *Table) Of(sender pki.Key, random *rand.Rand) []Sealed {
 	return t.batch(random, func(s Sealed) bool { return s.Sender == sender })
 }
 
+// batch returns as many of the wanted broadcasts as fit in one message, except for withheld ones.
 func (t *Table) batch(random *rand.Rand, wanted func(Sealed) bool) []Sealed {
 	return records.Pick(t.All(), random, func(s Sealed) bool { return s.withheld || !wanted(s) })
 }

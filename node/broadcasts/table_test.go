@@ -24,14 +24,19 @@ func (t *Table) deliver(now time.Time, list ...Sealed) int {
 
 // A broadcast is delivered once, even if it arrives again, after a restart, or as a later replay.
 func TestBroadcastIsDeliveredOnce(t *testing.T) {
-	table, b := New(nil), from(1, start)
+	table := New(nil)
+	b := from(1, start)
 	if table.deliver(start, b, b) != 1 || table.deliver(start.Add(time.Second), b) != 0 {
 		t.Error("the broadcast was not delivered exactly once")
 	}
-	again := New(table.Heard())
-	if news, changed := again.Take(start.Add(time.Minute), []Sealed{b}); len(news) > 0 || !changed || again.Hash() != table.Hash() {
+
+	// A restart keeps only the IDs, so the broadcast is stored again but is not new.
+	restarted := New(table.Heard())
+	if news, changed := restarted.Take(start.Add(time.Minute), []Sealed{b}); len(news) > 0 || !changed || restarted.Hash() != table.Hash() {
 		t.Error("after a restart, the broadcast was delivered again or not stored for forwarding")
 	}
+
+	// The table remembers the ID at least until the broadcast has expired.
 	for age := time.Duration(0); age < time.Hour; age += 30 * time.Second {
 		table.Forget(start.Add(age))
 		table = New(table.Heard()) // a restart
@@ -46,6 +51,7 @@ func TestBroadcastIsDeliveredOnce(t *testing.T) {
 
 // A broadcast is accepted if its time is less than Life in the past and less than pki.Tolerance in the future.
 func TestWrongClocks(t *testing.T) {
+	// The table maps the broadcast's date, relative to now, to the number that is delivered.
 	for ahead, want := range map[time.Duration]int{
 		-Life: 0, -Life + time.Second: 1, 0: 1, pki.Tolerance - time.Second: 1, pki.Tolerance: 0, 1000 * time.Hour: 0,
 	} {
@@ -65,6 +71,7 @@ func TestWrongClocks(t *testing.T) {
 // A member that floods the table uses only its own quota, so others can still broadcast.
 func TestFloodIsLimitedPerSender(t *testing.T) {
 	table := New(nil)
+	// Sender 1 floods the table, and sender 2 is the other member.
 	for i := range 1000 {
 		table.deliver(start, from(1, start.Add(time.Duration(i)*time.Millisecond)))
 	}
@@ -86,12 +93,15 @@ func TestFloodIsLimitedPerSender(t *testing.T) {
 // A full table drops nothing early, because a dropped broadcast could be delivered again.
 func TestFullTable(t *testing.T) {
 	table := New(nil)
+	// Each sender uses its whole quota, so only the limit of the table is exceeded.
 	for i := range Max + 100 {
 		table.deliver(start, from(byte(i/MaxOfOne), start.Add(time.Duration(i)*time.Millisecond)))
 	}
+	// The very first broadcast is still known, so its replay is not delivered.
 	if len(table.Held()) != Max || table.deliver(start, from(0, start)) != 0 {
 		t.Errorf("%d broadcasts are stored, want %d and no replay delivered", len(table.Held()), Max)
 	}
+	// Sender 200 has sent nothing, but the table has no capacity for it either.
 	if _, err := table.Next(start, pki.Key{200}); !errors.Is(err, ErrFull) {
 		t.Errorf("Next on a full table: got %v, want ErrFull", err)
 	}
@@ -99,7 +109,9 @@ func TestFullTable(t *testing.T) {
 
 // Two tables converge by pulling from each other, even if that takes several messages.
 func TestTablesConverge(t *testing.T) {
-	a, b, random := New(nil), New(nil), rand.New(rand.NewPCG(1, 2))
+	a, b := New(nil), New(nil)
+	random := rand.New(rand.NewPCG(1, 2))
+	// Each table starts with half of the broadcasts, which is more than one message holds.
 	for i := range 200 {
 		s := from(byte(i), start)
 		s.Statement.Payload = make([]byte, pki.MaxBroadcast)

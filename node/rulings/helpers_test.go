@@ -49,10 +49,12 @@ func (s signer) issue(r pki.Ruling) Sealed {
 	return Sealed{Ruling: r, Statement: pki.Envelope{Key: s.Key(), Payload: r.Payload()}, Chain: s.chain}
 }
 
+// evict returns a record by s that evicts the node id.
 func (s signer) evict(id pki.ID, version uint64) Sealed {
 	return s.issue(pki.Ruling{Node: id, Version: version, Out: true})
 }
 
+// undo returns a record by s that withdraws its eviction of the node id.
 func (s signer) undo(id pki.ID, version uint64) Sealed {
 	return s.issue(pki.Ruling{Node: id, Version: version})
 }
@@ -67,6 +69,7 @@ func (s signer) flood(n, pins int) []Sealed {
 	return list
 }
 
+// nodeID returns a distinct node ID for each n. None belongs to a member of the test network.
 func nodeID(n int) pki.ID {
 	id := pki.ID{1}
 	binary.BigEndian.PutUint32(id[1:], uint32(n))
@@ -85,11 +88,13 @@ func accepts(table *Table, s Sealed) bool {
 	return len(table.Take(now, []Sealed{s})) == 1
 }
 
+// holds reports whether the table stores exactly this record.
 func holds(table *Table, s Sealed) bool {
 	r, ok := table.Held(s.Sealer, s.Ruling)
 	return ok && bytes.Equal(r.Payload(), s.Payload())
 }
 
+// isEvicted reports whether the table's records evict the member s.
 func isEvicted(table *Table, s signer) bool {
 	_, err := table.Set().Judge(s.chain)
 	return err != nil

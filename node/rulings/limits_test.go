@@ -12,8 +12,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// One signer fills the table, and a newcomer's record then displaces one only if it has a higher priority. The table's own
+// records (self) come first, then those of signers closer to the founder, and last those of evicted signers.
 func TestFullTableDropsOnlyLowerPriorityRecords(t *testing.T) {
 	testenv.Long(t)
+	// Small records reach the limit on their number first. Records padded with pins reach the limit on their size.
 	for limit, pins := range map[string]int{"count limit": 0, "byte limit": pki.MaxKept} {
 		for _, c := range []struct {
 			name              string
@@ -31,18 +34,19 @@ func TestFullTableDropsOnlyLowerPriorityRecords(t *testing.T) {
 		} {
 			t.Run(limit+"/"+c.name, func(t *testing.T) {
 				table := tableWith()
+				// sibling plays the evicted signer.
 				if c.flooder.ID() == sibling.ID() || c.newcomer.ID() == sibling.ID() {
 					table = tableWith(founder.evict(sibling.ID(), 1))
 				}
-				size := c.flooder.flood(1, pins)[0].Size()
-				table.Take(now, c.flooder.flood(min(Max, MaxBytes/size)+1, pins))
-				if all := table.All(); len(all) < Max && sizeOf(all)+size <= MaxBytes {
+				recordSize := c.flooder.flood(1, pins)[0].Size()
+				table.Take(now, c.flooder.flood(min(Max, MaxBytes/recordSize)+1, pins))
+				if all := table.All(); len(all) < Max && sizeOf(all)+recordSize <= MaxBytes {
 					t.Fatalf("table stopped at %d records of %d bytes", len(all), sizeOf(all))
 				}
 				// The first record may still fit into the bytes that the flood left over.
-				records := c.newcomer.flood(2, pins)
-				table.Take(now, records)
-				if got := holds(table, records[1]); got != c.want {
+				offered := c.newcomer.flood(2, pins)
+				table.Take(now, offered)
+				if got := holds(table, offered[1]); got != c.want {
 					t.Errorf("stored = %t, want %t", got, c.want)
 				}
 				checkInvariants(t, table)
@@ -51,10 +55,13 @@ func TestFullTableDropsOnlyLowerPriorityRecords(t *testing.T) {
 	}
 }
 
+// A full table drops the record of an evicted signer (sibling) first, and then those of the deepest signers.
 func TestFullTableDropsEvictedSignersThenTheDeepest(t *testing.T) {
 	victims := slices.Concat(sibling.flood(1, 0), grandchild.flood(1, 0), child.flood(1, 0))
+	// The three victims, the eviction and Max-4 of root's records fill the table.
 	table := tableWith(slices.Concat(victims, []Sealed{root.evict(sibling.ID(), 1)}, root.flood(Max, 0)[4:])...)
 	for i, victim := range victims {
+		// Each new record by the founder key displaces the next victim.
 		if !holds(table, victim) || !accepts(table, founder.evict(nodeID(i), 1)) || holds(table, victim) {
 			t.Fatalf("record %d was not dropped in its turn", i)
 		}
@@ -64,6 +71,7 @@ func TestFullTableDropsEvictedSignersThenTheDeepest(t *testing.T) {
 	}
 }
 
+// Two tables that overflow with the same input drop the same records, whatever the iteration order of their maps.
 func TestFullTablesDropTheSameRecords(t *testing.T) {
 	list := slices.Concat(child.flood(Max, 0), root.flood(10, 0))
 	if a, b := tableWith(list...), tableWith(list...); a.Hash() != b.Hash() {
@@ -71,6 +79,7 @@ func TestFullTablesDropTheSameRecords(t *testing.T) {
 	}
 }
 
+// A table that is at its limit on number or size still accepts a new version of a stored record.
 func TestFullTableAcceptsUpdates(t *testing.T) {
 	for _, pins := range []int{0, pki.MaxKept} {
 		flood := child.flood(Max, pins)
@@ -87,9 +96,11 @@ func TestFullTableAcceptsUpdates(t *testing.T) {
 // A batch can replace a record that was already a candidate for dropping. Here its signer has
 // rejoined closer to the founder, so the update has a higher priority than the original.
 func TestUpdateWithinABatchKeepsItsOwnPriority(t *testing.T) {
+	// The table is full. The record of "deepest" is the first candidate for dropping, and grandchild's is the second.
 	table := tableWith(slices.Concat(
 		self.admit("deepest").flood(1, 0), grandchild.flood(1, 0), child.flood(Max-2, 0))...)
 	update := founder.admit("grandchild").evict(nodeID(0), 2)
+	// The first record causes the ranking. The third must not displace the update because of the original's rank.
 	batch := []Sealed{root.evict(nodeID(0), 1), update, root.evict(nodeID(1), 1)}
 	table.Take(now, batch)
 	for i, s := range batch {
@@ -100,6 +111,7 @@ func TestUpdateWithinABatchKeepsItsOwnPriority(t *testing.T) {
 	checkInvariants(t, table)
 }
 
+// At every depth of the signer, Size covers the content of a record with the most pins, and the record fits in one batch.
 func TestSizeCoversPayloadSignatureAndChain(t *testing.T) {
 	for s := root; ; s = s.admit(fmt.Sprint("depth ", s.chain.Depth())) {
 		record := s.flood(1, pki.MaxKept)[0]
@@ -113,6 +125,7 @@ func TestSizeCoversPayloadSignatureAndChain(t *testing.T) {
 	}
 }
 
+// Each signer may have a burst of records pushed at once, and then one per second. Each step tries twice the burst.
 func TestSpreadsIsRateLimitedPerSigner(t *testing.T) {
 	table := tableWith()
 	for _, step := range []struct {
@@ -138,13 +151,16 @@ func TestSpreadsIsRateLimitedPerSigner(t *testing.T) {
 	}
 }
 
+// If dropping a lower-priority record would not free enough bytes for a new one, the table must not drop it and then reject
+// the new record anyway.
 func TestRejectedRecordDropsNothing(t *testing.T) {
 	eviction := grandchild.evict(self.ID(), 1)
 	table := tableWith(eviction)
+	// Fill the byte limit with large records, which outrank the small eviction but not each other.
 	flood := child.flood(Max, 250)
-	fits := (MaxBytes - eviction.Size()) / flood[0].Size()
-	table.Take(now, flood[:fits])
-	if !accepts(table, flood[fits]) && !holds(table, eviction) {
+	fitting := (MaxBytes - eviction.Size()) / flood[0].Size()
+	table.Take(now, flood[:fitting])
+	if !accepts(table, flood[fitting]) && !holds(table, eviction) {
 		t.Error("a rejected record displaced another")
 	}
 	checkInvariants(t, table)
@@ -154,11 +170,14 @@ func TestRejectedRecordDropsNothing(t *testing.T) {
 // candidate for dropping. Its size must not be subtracted twice.
 func TestUpdateWithAShorterChainKeepsTheByteLimit(t *testing.T) {
 	table := tableWith(slices.Concat(grandchild.flood(1, 150), root.flood(800, pki.MaxKept))...)
+	// Fill the remaining bytes with ever smaller records, until not even the smallest fits.
 	for i := Max; table.bytes+root.evict(nodeID(i), 1).Size() <= MaxBytes; i++ {
 		table.put(root.issue(pki.Ruling{Node: nodeID(i), Version: 1, Kept: make([]pki.ChainPin, min(100, (MaxBytes-table.bytes)/200))}))
 	}
 	table.changed()
 	checkInvariants(t, table)
+
+	// The update is larger than grandchild's original record. checkInvariants checks the byte limit.
 	update := pki.Ruling{Node: nodeID(0), Version: 2, Out: true, Kept: make([]pki.ChainPin, pki.MaxKept)}
 	table.Take(now, []Sealed{root.admit("grandchild").issue(update)})
 	checkInvariants(t, table)
@@ -168,10 +187,11 @@ func TestUpdateWithAShorterChainKeepsTheByteLimit(t *testing.T) {
 func TestEvictionDisplacesTheRecordsOfItsSubject(t *testing.T) {
 	honest := grandchild.evict(nodeID(0), 1)
 	table := tableWith(append(sibling.flood(7, 0), honest)...)
-	table.Limit = 8
+	table.Limit = 8 // the table is full
 	if _, err := table.Displaces(now, []Sealed{root.evict(nodeID(1), 1)}); !errors.Is(err, records.ErrFull) {
 		t.Errorf("Displaces for a record that would drop one in force: got %v, want ErrFull", err)
 	}
+	// Together with the eviction of sibling, the same record displaces one that is no longer in force.
 	batch := []Sealed{root.evict(nodeID(1), 1), root.evict(sibling.ID(), 1)}
 	if dropped, err := table.Displaces(now, batch); err != nil || len(dropped) != 2 {
 		t.Errorf("Displaces returned %d records, %v; want 2", len(dropped), err)
@@ -181,9 +201,11 @@ func TestEvictionDisplacesTheRecordsOfItsSubject(t *testing.T) {
 	}
 }
 
+// A replayed eviction that its signer has since withdrawn must not lower the priority of its subject's records. Otherwise,
+// the deeper grandchild's record would displace one of sibling's.
 func TestReplayedEvictionDisplacesNothing(t *testing.T) {
 	table := tableWith(append(sibling.flood(7, 0), root.issue(pki.Ruling{Node: sibling.ID(), Version: 2}))...)
-	table.Limit = 8
+	table.Limit = 8 // the table is full
 	if taken := table.Take(now, []Sealed{root.evict(sibling.ID(), 1), grandchild.evict(nodeID(0), 1)}); len(taken) > 0 {
 		t.Errorf("took %d records, want 0", len(taken))
 	}
@@ -191,15 +213,17 @@ func TestReplayedEvictionDisplacesNothing(t *testing.T) {
 
 // An old network's table stays full. If nodes kept different records, they would pull from each other forever.
 func TestTablesFullOfEvictedSignersConverge(t *testing.T) {
-	old, eviction := sibling.flood(13, 0), root.evict(sibling.ID(), 1)
-	token := sibling.issue(pki.Ruling{Token: pki.TokenID{1}, Mode: pki.Server, Version: 1})
-	a, b := tableWith(append(old[:6:6], token, eviction)...), tableWith(append(old[6:], eviction)...)
+	old := sibling.flood(13, 0)
+	eviction := root.evict(sibling.ID(), 1)
+	announcement := sibling.issue(pki.Ruling{Token: pki.TokenID{1}, Mode: pki.Server, Version: 1})
+	// Each table holds the eviction and 7 different records of the evicted sibling. Only a has the standing token's.
+	a, b := tableWith(append(old[:6:6], announcement, eviction)...), tableWith(append(old[6:], eviction)...)
 	a.Limit, b.Limit = 8, 8
 	for range 3 {
 		a.Take(now, b.All())
 		b.Take(now, a.All())
 	}
-	if a.Hash() != b.Hash() || !holds(b, token) {
-		t.Errorf("tables equal = %t and standing token kept = %t, want both", a.Hash() == b.Hash(), holds(b, token))
+	if a.Hash() != b.Hash() || !holds(b, announcement) {
+		t.Errorf("tables equal = %t and standing token kept = %t, want both", a.Hash() == b.Hash(), holds(b, announcement))
 	}
 }

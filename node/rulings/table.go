@@ -43,6 +43,7 @@ func (s Sealed) Hash() uint64 {
 // Size returns an upper bound for the record's size in a message, in bytes.
 func (s Sealed) Size() int { return len(s.Statement.Payload) + pki.SealSize + 192*s.Chain.Depth() + 64 }
 
+// A key identifies the records of one signer about one subject. A table holds one record per key.
 type key struct {
 	signer pki.Key
 	node   pki.ID
@@ -85,21 +86,25 @@ func New(self pki.Key, saved []Sealed) *Table {
 	return t
 }
 
-// Take stores and returns the records that are newer than those in the table.
+// Take stores and returns the records that are newer than those in the table. It skips records that
+// expired long ago, that a reinstatement discards, or that do not fit.
 func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	wanted := func(s Sealed) bool {
 		held, known := t.entries[keyOf(s.Ruling)]
 		return !outdated(s.Ruling, now) && (!known || newer(s, held.Sealed)) && !t.discarded(s)
 	}
-	full := victims{batch: lists.Filter(list, wanted)}
+	ranking := victims{batch: lists.Filter(list, wanted)}
 	var dropped []key
-	for _, s := range full.batch {
-		if !wanted(s) || !t.makeSpace(s, &full) {
+	for _, s := range ranking.batch {
+		// Check again, because an earlier record of the batch may have superseded or discarded s.
+		if !wanted(s) || !t.makeSpace(s, &ranking) {
 			continue
 		}
 		t.put(s)
 		taken = append(taken, s)
 	}
+	// A new reinstatement can discard records that are already stored, including those of this
+	// batch.
 	if slices.ContainsFunc(taken, func(s Sealed) bool { return !s.Node.IsZero() && s.Joins != 0 }) {
 		for k, e := range t.entries { // the order does not matter
 			if t.discarded(e.Sealed) {
@@ -117,15 +122,18 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	return taken
 }
 
-// Displaces returns the records that members would drop to take list. It also returns an error if one
-// of them is in force, or if members would not take all of list.
+// Displaces returns the records that members would drop to store list, without changing the table.
+// It also returns an error if one of those records is in force, because its signer is not evicted,
+// or if members would not store all of list.
 func (t *Table) Displaces(now time.Time, list []Sealed) (dropped []Sealed, err error) {
+	// The copy has no self key, because other members do not protect this node's records.
 	trial := &Table{Limit: t.Limit, entries: maps.Clone(t.entries), bytes: t.bytes, set: t.set}
 	fits := len(trial.Take(now, list)) == len(list)
 	for _, e := range t.sorted() {
 		if _, held := trial.entries[keyOf(e.Ruling)]; !held && !trial.discarded(e.Sealed) {
-			_, evicted := trial.set.Judge(e.Chain)
-			dropped, fits = append(dropped, e.Sealed), fits && evicted != nil
+			_, signerEviction := trial.set.Judge(e.Chain)
+			dropped = append(dropped, e.Sealed)
+			fits = fits && signerEviction != nil
 		}
 	}
 	if !fits {
@@ -138,31 +146,36 @@ func (t *Table) Displaces(now time.Time, list []Sealed) (dropped []Sealed, err e
 // which an ancestor or the founder key has since reinstated it. The reinstatement could not list the
 // effects of s, because members reject the calls of an evicted node.
 func (t *Table) discarded(s Sealed) bool {
-	return (s.Out || !s.Node.IsZero()) && t.Discards(s.Chain, s.Version) // not if it announces a standing token
+	discardable := s.Out || !s.Node.IsZero()             // a record about a token is discarded only if it evicts
+	return discardable && t.Discards(s.Chain, s.Version) // a version is the time of signing in Unix milliseconds
 }
 
 // Discards reports whether the owner of chain was evicted at a time in Unix milliseconds, according
 // to the record that has since reinstated it.
 func (t *Table) Discards(chain pki.Chain, at uint64) bool {
-	signer := chain.Subject().ID()
+	owner := chain.Subject().ID()
+	// The nominators in the chain are the owner's ancestors and the founder key. A reinstatement by
+	// one of them covers the time from Joins, in seconds, until Version, in milliseconds.
 	return slices.ContainsFunc(chain.Links(), func(a pki.Admission) bool {
-		vouch := t.entries[key{signer: a.Nominator, node: signer}]
+		vouch := t.entries[key{signer: a.Nominator, node: owner}]
 		return !vouch.Out && vouch.Joins > 0 && at/1000 >= uint64(vouch.Joins) && at < vouch.Version
 	})
 }
 
-// newer reports whether a replaces held, which has the same signer and subject. The higher version
-// wins, then an eviction, then the lower hash.
-func newer(a, held Sealed) bool {
+// newer reports whether candidate replaces held, which has the same signer and subject. The higher
+// version wins, then an eviction, then the lower hash.
+func newer(candidate, held Sealed) bool {
 	switch {
-	case a.Version != held.Version:
-		return a.Version > held.Version
-	case a.Out != held.Out:
-		return a.Out
+	case candidate.Version != held.Version:
+		return candidate.Version > held.Version
+	case candidate.Out != held.Out:
+		return candidate.Out
 	}
-	return a.Hash() < held.Hash()
+	return candidate.Hash() < held.Hash()
 }
 
+// put stores s in place of any record with the same key. It checks no limit, and the caller must
+// call changed afterward.
 func (t *Table) put(s Sealed) {
 	k := keyOf(s.Ruling)
 	t.drop(k)
@@ -170,6 +183,7 @@ func (t *Table) put(s Sealed) {
 	t.bytes += s.Size()
 }
 
+// drop removes the record with key k, if there is one. The caller must call changed afterward.
 func (t *Table) drop(k key) {
 	if old, ok := t.entries[k]; ok {
 		t.bytes -= old.Size()
@@ -184,6 +198,7 @@ type victims struct {
 	list  []victim     // in reverse order of removal
 }
 
+// A victim is a stored record that may be dropped, with its priority for removal; see Table.rank.
 type victim struct {
 	key
 	entry
@@ -195,14 +210,16 @@ func (v victim) yieldsTo(s Sealed, rank int) bool {
 	if v.rank != rank {
 		return v.rank > rank
 	}
-	// The hash breaks ties among evicted signers, so that tables that stay full of their records become equal.
+	// Ranks from pki.MaxDepth on belong to evicted signers. The hash breaks ties among their records,
+	// so that tables that stay full of them become equal.
 	return rank >= pki.MaxDepth && v.hash <= s.Hash()
 }
 
 // makeSpace drops records from a full table until s fits, and reports whether it does. It first
 // drops those of evicted signers, then those signed farthest from the founder. A member that signs
 // thousands thus displaces none of its ancestors' records.
-func (t *Table) makeSpace(s Sealed, all *victims) bool {
+func (t *Table) makeSpace(s Sealed, ranking *victims) bool {
+	// count and bytes describe the table as it would be with s in it.
 	count := len(t.entries) + 1
 	bytes := t.bytes + s.Size()
 	if old, ok := t.entries[keyOf(s.Ruling)]; ok {
@@ -210,19 +227,19 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 		bytes -= old.Size()
 	}
 	limit := cmp.Or(t.Limit, Max)
-	if all.set == nil && (count > limit || bytes > MaxBytes) {
-		t.rankAll(all)
+	if ranking.set == nil && (count > limit || bytes > MaxBytes) {
+		t.rankAll(ranking) // once per batch, and only if the table overflows
 	}
 	// Choose all victims before dropping any, so that a rejected record changes nothing.
-	rest := all.list
+	candidates := ranking.list
 	var chosen []key
 	for count > limit || bytes > MaxBytes {
-		if len(rest) == 0 {
+		if len(candidates) == 0 {
 			return false
 		}
-		v := rest[len(rest)-1]
-		rest = rest[:len(rest)-1]
-		if !v.yieldsTo(s, t.rank(all.set, s)) {
+		v := candidates[len(candidates)-1]
+		candidates = candidates[:len(candidates)-1]
+		if !v.yieldsTo(s, t.rank(ranking.set, s)) {
 			return false
 		}
 		if held, ok := t.entries[v.key]; !ok || held.hash != v.hash || v.key == keyOf(s.Ruling) {
@@ -232,38 +249,42 @@ func (t *Table) makeSpace(s Sealed, all *victims) bool {
 		bytes -= v.Size()
 		chosen = append(chosen, v.key)
 	}
-	all.list = rest
+	ranking.list = candidates
 	for _, k := range chosen {
 		t.drop(k)
 	}
 	return true
 }
 
-func (t *Table) rankAll(all *victims) {
-	after := &Table{entries: maps.Clone(t.entries)}
-	for _, s := range all.batch {
-		if newer(s, after.entries[keyOf(s.Ruling)].Sealed) {
-			after.put(s)
+// rankAll fills in ranking.set and ranking.list. It ranks the stored records by the evictions that
+// would be in force if the whole batch were stored.
+func (t *Table) rankAll(ranking *victims) {
+	withBatch := &Table{entries: maps.Clone(t.entries)}
+	for _, s := range ranking.batch {
+		if newer(s, withBatch.entries[keyOf(s.Ruling)].Sealed) {
+			withBatch.put(s)
 		}
 	}
-	after.changed()
-	all.set = after.set
+	withBatch.changed()
+	ranking.set = withBatch.set
 	for k, e := range t.entries { // sorted below
-		all.list = append(all.list, victim{k, e, t.rank(all.set, e.Sealed)})
+		ranking.list = append(ranking.list, victim{k, e, t.rank(ranking.set, e.Sealed)})
 	}
-	slices.SortFunc(all.list, func(a, b victim) int {
+	slices.SortFunc(ranking.list, func(a, b victim) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(b.hash, a.hash))
 	})
 }
 
-// rank returns a record's priority for removal. A higher rank is dropped first.
+// rank returns a record's priority for removal. A higher rank is dropped first. This node's own
+// records rank lowest, and those of signers that are evicted according to set rank highest.
+// Otherwise, a deeper signer means a higher rank.
 func (t *Table) rank(set *pki.Rulings, s Sealed) int {
-	switch _, err := set.Judge(s.Chain); {
+	switch _, signerEviction := set.Judge(s.Chain); {
 	case s.Sealer == t.self:
 		return -1
-	case err != nil && s.Mode != 0 && !s.Out: // it lists a standing token, which may have been kept
+	case signerEviction != nil && s.Mode != 0 && !s.Out: // it announces a standing token, which the eviction may have exempted
 		return pki.MaxDepth
-	case err != nil:
+	case signerEviction != nil:
 		return pki.MaxDepth + s.Chain.Depth()
 	}
 	return s.Chain.Depth()
@@ -308,6 +329,7 @@ func (t *Table) All() []Sealed {
 	return out
 }
 
+// sorted returns the entries by descending version, and then by hash.
 func (t *Table) sorted() []entry {
 	return slices.SortedFunc(maps.Values(t.entries), func(a, b entry) int {
 		return cmp.Or(cmp.Compare(b.Version, a.Version), cmp.Compare(a.hash, b.hash))
@@ -320,10 +342,11 @@ func (t *Table) Held(signer pki.Key, about pki.Ruling) (pki.Ruling, bool) {
 	return s.Ruling, ok
 }
 
-// Spreads reports whether a signer's new record may be pushed. Exchanges spread the rest of a
-// flood.
+// Spreads reports whether a signer's new record may be pushed to peers, and counts it against that
+// signer's rate limit. Records beyond the limit spread only through exchanges.
 func (t *Table) Spreads(now time.Time, signer pki.Key) bool { return t.pushes.Allow(now, signer) }
 
+// outdated reports whether a record expired more than keptFor ago. One with no Until never expires.
 func outdated(r pki.Ruling, now time.Time) bool {
 	return r.Until != 0 && now.Add(-keptFor).Unix() > r.Until
 }

@@ -17,7 +17,9 @@ func randomRecords(random *rand.Rand, n int) []Sealed {
 	list := make([]Sealed, n)
 	for i := range list {
 		r := subjects[random.IntN(len(subjects))]
-		r.Version, r.Out, r.Reason = 1+random.Uint64N(3), random.IntN(2) == 0, fmt.Sprint(random.IntN(3))
+		r.Version = 1 + random.Uint64N(3)
+		r.Out = random.IntN(2) == 0
+		r.Reason = fmt.Sprint(random.IntN(3))
 		list[i] = signers[random.IntN(len(signers))].issue(r)
 	}
 	return list
@@ -31,6 +33,7 @@ func TestTablesConvergeInAnyOrder(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			list := randomRecords(random, 60)
 			want := tableWith(list...)
+			// No record in the list may beat the one that the table kept for its signer and subject.
 			for _, s := range list {
 				r, ok := want.Held(s.Sealer, s.Ruling)
 				winner := Sealed{Ruling: r, Statement: pki.Envelope{Payload: r.Payload()}}
@@ -44,6 +47,7 @@ func TestTablesConvergeInAnyOrder(t *testing.T) {
 				}
 			}
 
+			// Another table receives the records in another order and in small batches.
 			random.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 			got := tableWith()
 			for batch := range slices.Chunk(list, 1+random.IntN(8)) {
@@ -63,6 +67,8 @@ func TestTablesConvergeInAnyOrder(t *testing.T) {
 	}
 }
 
+// An eviction is withdrawn only by a higher version from the same signer. Replays of lower versions change nothing, and the
+// state survives a restart. The last argument of evict and undo is the version.
 func TestOnlyTheSignerCanUndoAnEviction(t *testing.T) {
 	table := tableWith()
 	for _, step := range []struct {
@@ -88,13 +94,15 @@ func TestOnlyTheSignerCanUndoAnEviction(t *testing.T) {
 	}
 }
 
-// Otherwise a member could keep an eviction from replicating by signing the same payload first.
+// Records with the same payload but different signers have different hashes. Otherwise, a member could keep an eviction
+// from replicating by signing the same payload first.
 func TestHashCoversTheSigner(t *testing.T) {
 	if root.evict(child.ID(), 1).Hash() == child.evict(child.ID(), 1).Hash() {
 		t.Error("records from different signers have the same hash")
 	}
 }
 
+// Later updates do not modify the results that Set and Hashes have returned.
 func TestSnapshotsSurviveUpdates(t *testing.T) {
 	eviction := root.evict(child.ID(), 1)
 	table := tableWith(eviction)
@@ -108,6 +116,8 @@ func TestSnapshotsSurviveUpdates(t *testing.T) {
 	}
 }
 
+// A record stays in force for keptFor after it expires, and is then dropped and not accepted again. A record without an
+// expiry is never dropped.
 func TestExpiredRecordsAreKeptForAGracePeriod(t *testing.T) {
 	expiring := root.issue(pki.Ruling{Node: child.ID(), Version: 1, Out: true, Until: now.Unix()})
 	table := tableWith(expiring, root.evict(sibling.ID(), 1))
@@ -127,6 +137,7 @@ func TestExpiredRecordsAreKeptForAGracePeriod(t *testing.T) {
 	checkInvariants(t, table)
 }
 
+// An empty table catches up with a large one through batches that fit in a message and hold only records that it lacks.
 func TestMissingReplicatesInBoundedBatches(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	from := tableWith(slices.Concat(root.flood(300, 0), self.flood(30, pki.MaxKept))...)
@@ -151,6 +162,7 @@ func TestMissingEventuallyOffersEveryRecord(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	table := tableWith(child.flood(records, pki.MaxKept)...)
 	offered := map[pki.ID]bool{}
+	// The records are too large for one batch. The peer reports no hashes, as if it had rejected them all.
 	for range 100 {
 		for _, s := range table.Missing(nil, random) {
 			offered[s.Node] = true
@@ -164,6 +176,8 @@ func TestMissingEventuallyOffersEveryRecord(t *testing.T) {
 // A reinstatement discards what its subject signed in its period, whichever arrives first, but only if
 // an ancestor signed it.
 func TestReinstatementDiscardsItsPeriod(t *testing.T) {
+	// vouch reinstates child, which was evicted from second 10 to second 20. A record's version is the time of its signing
+	// in milliseconds, so the period covers versions 10,000 to 19,999.
 	vouch := func(by signer) Sealed { return by.issue(pki.Ruling{Node: child.ID(), Joins: 10, Version: 20_000}) }
 	announce := child.issue(pki.Ruling{Token: pki.TokenID{1}, Version: 15_000})
 	for _, c := range []struct {
@@ -172,13 +186,13 @@ func TestReinstatementDiscardsItsPeriod(t *testing.T) {
 	}{
 		{vouch(root), child.evict(nodeID(1), 10_000), false},
 		{vouch(founder), child.undo(nodeID(1), 19_999), false},
-		{vouch(root), child.evict(nodeID(1), 9_999), true},
-		{vouch(root), child.evict(nodeID(1), 20_000), true},
-		{vouch(root), announce, true},
-		{vouch(root), grandchild.evict(nodeID(1), 15_000), true},
-		{vouch(sibling), child.evict(nodeID(1), 15_000), true},
-		{vouch(grandchild), child.evict(nodeID(1), 15_000), true},
-		{root.undo(child.ID(), 20_000), child.evict(nodeID(1), 15_000), true},
+		{vouch(root), child.evict(nodeID(1), 9_999), true},                    // before the period
+		{vouch(root), child.evict(nodeID(1), 20_000), true},                   // after the period
+		{vouch(root), announce, true},                                         // announces a token
+		{vouch(root), grandchild.evict(nodeID(1), 15_000), true},              // signed by another member
+		{vouch(sibling), child.evict(nodeID(1), 15_000), true},                // not an ancestor
+		{vouch(grandchild), child.evict(nodeID(1), 15_000), true},             // not an ancestor
+		{root.undo(child.ID(), 20_000), child.evict(nodeID(1), 15_000), true}, // states no period
 	} {
 		for _, order := range [][]Sealed{{c.vouch, c.record}, {c.record, c.vouch}} {
 			table := tableWith(order[0])

@@ -56,7 +56,7 @@ func (t *Table) Nominate(now time.Time, req Request) (token pki.Token, n pki.Nom
 	if err != nil {
 		return pki.Token{}, pki.Nomination{}, err
 	}
-	victim, ok := t.wants(now, n)
+	victim, ok := t.decide(now, n)
 	if !ok {
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("too many tokens: this node already tracks %d; "+
 			"wait for some to expire", len(t.entries))
@@ -96,8 +96,10 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	if c.Binding.Network != t.cfg.Genesis.Network() {
 		return pki.Chain{}, false, &pki.Refusal{Reason: "the claim is for another network"}
 	}
-	if done, ok := t.claims[claimKey{c.Binding.Token, c.Binding.Joiner}]; ok && c.Binding.Mode == n.Mode {
-		if chain, err = pki.VerifyChain(done.Chain, t.cfg.Genesis); err == nil {
+	// A joiner that repeats its claim gets its earlier chain, even if the token has since expired or
+	// been used up, unless the joiner was evicted.
+	if earlier, ok := t.claims[claimKey{c.Binding.Token, c.Binding.Joiner}]; ok && c.Binding.Mode == n.Mode {
+		if chain, err = pki.VerifyChain(earlier.Chain, t.cfg.Genesis); err == nil {
 			err = t.checkEvicted(chain)
 		}
 		if err != nil {
@@ -117,7 +119,8 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	return chain, true, nil
 }
 
-// use admits a joiner whose claim has been verified.
+// use admits a joiner whose claim has been verified. It returns the joiner's new chain, and records
+// the use in the nomination and as a claim.
 func (t *Table) use(now time.Time, n pki.Nomination, c pki.Claim) (pki.Chain, error) {
 	chain, err := t.cfg.Chain.Admit(t.cfg.Identity, c.JoinerKey, n, now)
 	if err != nil {
@@ -135,7 +138,8 @@ func (t *Table) use(now time.Time, n pki.Nomination, c pki.Claim) (pki.Chain, er
 	return chain, nil
 }
 
-// checkEvicted rejects a joiner whose identity or token was evicted by this node or an ancestor.
+// checkEvicted returns a *pki.Refusal if this node or an ancestor has evicted the joiner's identity
+// or token.
 func (t *Table) checkEvicted(chain pki.Chain) error {
 	if t.cfg.Out == nil {
 		return nil
@@ -145,7 +149,7 @@ func (t *Table) checkEvicted(chain pki.Chain) error {
 		return nil
 	}
 	reason := err.Error()
-	if why, ok := errors.AsType[*pki.Eviction](err); ok && why.Ruling.Node == chain.Subject().ID() {
+	if eviction, ok := errors.AsType[*pki.Eviction](err); ok && eviction.Ruling.Node == chain.Subject().ID() {
 		reason += "; with a new identity it can join"
 	}
 	return &pki.Refusal{Reason: reason, Proven: true}
@@ -166,20 +170,20 @@ func (t *Table) renew(n pki.Nomination) error {
 
 // Revoke revokes one of this node's tokens, given its ID or a unique prefix. Changed is false if it
 // was already revoked.
-func (t *Table) Revoke(now time.Time, text string) (n pki.Nomination, changed bool, err error) {
-	var found []pki.Nomination
-	for i, n := range t.entries {
-		if text != "" && strings.HasPrefix(t.ids[i].String(), text) && t.own(n.Nomination) {
-			found = append(found, n.Nomination)
+func (t *Table) Revoke(now time.Time, prefix string) (n pki.Nomination, changed bool, err error) {
+	var matches []pki.Nomination
+	for i, entry := range t.entries {
+		if prefix != "" && strings.HasPrefix(t.ids[i].String(), prefix) && t.own(entry.Nomination) {
+			matches = append(matches, entry.Nomination)
 		}
 	}
-	if len(found) != 1 {
-		return n, false, fmt.Errorf("revoke %.32q: %w", text, NoMatch(len(found)))
+	if len(matches) != 1 {
+		return n, false, fmt.Errorf("revoke %.32q: %w", prefix, NoMatch(len(matches)))
 	}
-	if found[0].RevokedAt != 0 {
-		return found[0], false, nil
+	if matches[0].RevokedAt != 0 {
+		return matches[0], false, nil
 	}
-	n = found[0].Revoked(now)
+	n = matches[0].Revoked(now)
 	if err := t.renew(n); err != nil {
 		return pki.Nomination{}, false, fmt.Errorf("revoke: %w", err)
 	}

@@ -15,39 +15,44 @@ const (
 // A clock detects changes of the wall clock, so that a wrong time does not drop valid records for
 // good.
 type clock struct {
-	wall     time.Time     // when it was last read
-	ran, set time.Duration // monotonic time since the start, at the last reading and the last change
+	wall              time.Time     // the wall clock at the last reading
+	uptime, changedAt time.Duration // monotonic time since the start, at the last reading and the last change
 }
 
-// steady reports whether the wall clock has matched the monotonic clock for clockTrust.
-func (c *clock) steady(wall time.Time, ran time.Duration) bool {
-	if off := wall.Sub(c.wall) - (ran - c.ran); !c.wall.IsZero() && off.Abs() > pki.Tolerance {
-		c.set = ran
+// steady records a reading of the wall clock and of the monotonic time since the start. It reports
+// whether the two have advanced together, within pki.Tolerance per reading, for at least clockTrust.
+func (c *clock) steady(wall time.Time, uptime time.Duration) bool {
+	jump := wall.Sub(c.wall) - (uptime - c.uptime)
+	if !c.wall.IsZero() && jump.Abs() > pki.Tolerance {
+		c.changedAt = uptime
 	}
-	c.wall, c.ran = wall, ran
-	return ran-c.set >= clockTrust
+	c.wall, c.uptime = wall, uptime
+	return uptime-c.changedAt >= clockTrust
 }
 
-// outdated reports whether no member needs the nomination anymore.
+// outdated reports whether the nomination expired more than keptFor ago, so that no member needs it.
 func outdated(n pki.Nomination, now time.Time) bool {
 	return now.Add(-keptFor).Unix() > n.NotAfter
 }
 
 // Forget drops nominations that expired long ago, with their claims. It is called about once a minute.
 func (t *Table) Forget(now time.Time) {
+	// Round(0) strips the monotonic reading, which leaves the wall clock.
 	if !t.clock.steady(now.Round(0), now.Sub(t.began)) {
 		return
 	}
-	kept, ids := make([]Sealed, 0, len(t.entries)), make([]pki.TokenID, 0, len(t.ids))
+	kept := make([]Sealed, 0, len(t.entries))
+	keptIDs := make([]pki.TokenID, 0, len(t.ids))
 	for i, n := range t.entries {
 		if outdated(n.Nomination, now) {
 			t.changes.drop = append(t.changes.drop, t.ids[i])
 		} else {
-			kept, ids = append(kept, n), append(ids, t.ids[i])
+			kept = append(kept, n)
+			keptIDs = append(keptIDs, t.ids[i])
 		}
 	}
 	if len(kept) < len(t.entries) {
-		t.entries, t.ids = kept, ids
+		t.entries, t.ids = kept, keptIDs
 		t.rehash()
 		t.dropClaims()
 	}

@@ -9,12 +9,12 @@ import (
 )
 
 // RevokeOutstanding revokes every token of this node that has uses left, and returns the new
-// records. It is for a table from a backup, which may lack later uses and revocations. It first
-// takes the newer nominations, which are from the state that the backup replaces.
+// records. It is for a table restored from a backup, which may lack later uses and revocations. It
+// first stores the nominations in newer, which come from the state that the backup replaces.
 func (t *Table) RevokeOutstanding(now time.Time, newer []Sealed) ([]pki.Nomination, error) {
 	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
 	for _, n := range newer {
-		if victim, ok := t.wants(now, n.Nomination); ok {
+		if victim, ok := t.decide(now, n.Nomination); ok {
 			t.take(n, victim)
 		}
 	}
@@ -33,9 +33,10 @@ func (t *Table) RevokeOutstanding(now time.Time, newer []Sealed) ([]pki.Nominati
 	return revoked, nil
 }
 
-// revokeIfLost returns the record to keep for a nomination from a peer. A node saves its tokens
-// before it reveals them. If it learns of a usable one of its own, it has therefore lost the record
-// of that token's uses, through a restore or with its state file, so it revokes the token.
+// revokeIfLost returns the record to store for a new nomination from a peer: n itself, or its
+// revocation if n is a token of this node that has uses left. A node saves its tokens before it
+// reveals them. A peer can therefore have newer information about one only if this node has lost
+// state, through a restore or with its state file, and may not know all uses of the token.
 func (t *Table) revokeIfLost(now time.Time, n Sealed) (Sealed, error) {
 	if !t.outstanding(now, n.Nomination) {
 		return n, nil

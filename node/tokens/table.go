@@ -136,21 +136,23 @@ func (t *Table) Versions() []Version {
 	return out
 }
 
-// Newer returns one batch of the nominations that versions lacks or has older. It starts at a
-// random position, so that records that the peer rejects cannot hide the others forever.
+// Newer returns one batch of the nominations that a peer needs, given the versions that it holds:
+// those that it lacks or holds in an older version. The batch starts at a random position, so that
+// records that the peer rejects cannot hide the others forever.
 func (t *Table) Newer(versions []Version) (out []Sealed) {
 	held := make(map[pki.TokenID]uint64, len(versions))
 	for _, v := range versions {
 		held[v.Token] = v.Version
 	}
-	start, size := t.cfg.Random.IntN(1+len(t.entries)), 0
+	start := t.cfg.Random.IntN(1 + len(t.entries)) // the 1 keeps IntN from panicking for an empty table
+	size := 0
 	for k := range t.entries {
 		i := (k + start) % len(t.entries)
 		n := t.entries[i]
 		if v, ok := held[t.ids[i]]; ok && v >= n.Version {
 			continue
 		}
-		size += len(n.Sealed.Payload) + 128
+		size += len(n.Sealed.Payload) + 128 // with the key, the signature and their framing
 		if len(out) == MaxBatch || size > maxBatchBytes {
 			break
 		}
@@ -159,13 +161,17 @@ func (t *Table) Newer(versions []Version) (out []Sealed) {
 	return out
 }
 
+// own reports whether this node issued the nomination.
 func (t *Table) own(n pki.Nomination) bool { return n.Nominator == t.cfg.Identity.Key() }
 
+// find returns the index of a token's nomination and true, or the index at which to insert it and
+// false.
 func (t *Table) find(id pki.TokenID) (int, bool) {
 	return slices.BinarySearchFunc(t.ids, id, func(a, b pki.TokenID) int { return strings.Compare(string(a[:]), string(b[:])) })
 }
 
-// set stores n without updating the hash. The caller must have cloned shared entries.
+// set inserts n or replaces the nomination of the same token, without updating the hash. It modifies
+// t.entries in place, so the caller must first clone that slice if a snapshot may hold it.
 func (t *Table) set(n Sealed) {
 	id := n.TokenID()
 	i, ok := t.find(id)
@@ -173,9 +179,11 @@ func (t *Table) set(n Sealed) {
 		t.entries[i] = n
 		return
 	}
-	t.entries, t.ids = slices.Insert(t.entries, i, n), slices.Insert(t.ids, i, id)
+	t.entries = slices.Insert(t.entries, i, n)
+	t.ids = slices.Insert(t.ids, i, id)
 }
 
+// rehash recomputes t.hash from the ID and version of every nomination.
 func (t *Table) rehash() {
 	h := sha256.New()
 	for i, n := range t.entries {

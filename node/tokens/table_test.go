@@ -57,19 +57,21 @@ func newWorld(t *testing.T, names ...string) (*world, []*member) {
 	return w, members
 }
 
+// member adds a member with the given chain and an empty table, and makes it known to all others.
 func (w *world) member(name string, chain pki.Chain) *member {
 	m := &member{w: w, who: testutil.Identity(name), chain: chain}
 	w.chains[m.who.ID()] = chain
-	m.start(nil, nil)
+	m.restart(nil, nil)
 	return m
 }
 
+// admits adds a member that m admitted with the mode and permissions of n.
 func (m *member) admits(name string, n pki.Nomination) *member {
 	return m.w.member(name, testutil.Must(m.chain.Admit(m.who, testutil.Identity(name).Key(), n, m.w.now)))
 }
 
-// start creates the member's table from saved state, as after a restart.
-func (m *member) start(nominations []Sealed, claims []ClaimRecord) {
+// restart replaces the member's table with a new one that holds only the given saved state.
+func (m *member) restart(nominations []Sealed, claims []ClaimRecord) {
 	w := m.w
 	m.Table = New(Config{
 		Identity: m.who, Genesis: w.genesis, Chain: m.chain, Random: w.r, Secrets: secrets{w.r},
@@ -87,8 +89,8 @@ func (w *world) newNomination(by *pki.Identity) (pki.Token, Sealed) {
 	return token, Sealed{n, testutil.Must(n.Seal(by))}
 }
 
-// many returns count nominations by one member.
-func (w *world) many(by *member, count int) []Sealed {
+// nominationsBy returns count nominations by one member.
+func (w *world) nominationsBy(by *member, count int) []Sealed {
 	list := make([]Sealed, count)
 	for i := range list {
 		_, list[i] = w.newNomination(by.who)
@@ -96,6 +98,7 @@ func (w *world) many(by *member, count int) []Sealed {
 	return list
 }
 
+// nominate issues a token, and stops the test if that fails.
 func (m *member) nominate(req Request) pki.Token {
 	m.w.t.Helper()
 	token, _, err := m.Nominate(m.w.now, req)
@@ -124,15 +127,16 @@ func (w *world) signClaim(token pki.Token, joiner *pki.Identity, b pki.Binding) 
 	}
 }
 
-var once = Request{Mode: pki.Server, Life: time.Hour, Uses: 1}
+// singleUse requests a server-mode token that can be used once, within an hour.
+var singleUse = Request{Mode: pki.Server, Life: time.Hour, Uses: 1}
 
 // A joiner that repeats its claim gets the same chain, even if the token has since been revoked and expired and the
 // nominator has restarted. Only the first claim produces changes to save.
 func TestUseIsCountedOnce(t *testing.T) {
 	w, members := newWorld(t, "a")
 	a := members[0]
-	token := a.nominate(once)
-	a.Changes()
+	token := a.nominate(singleUse)
+	a.Changes() // discard the changes of the setup
 	chain, first, err := a.Admit(w.now, w.claim(token, "x", pki.Server))
 	if err != nil || !first || chain.Subject() != testutil.Identity("x").Key() || chain.Nominator() != a.who.ID() {
 		t.Fatalf("Admit: got first = %t, a chain of %s and error %v; want x admitted by a", first, chain.Subject().ID(), err)
@@ -141,12 +145,14 @@ func TestUseIsCountedOnce(t *testing.T) {
 	if len(put) != 1 || put[0].Used != 1 || len(drop) > 0 || len(claims) != 1 {
 		t.Errorf("Changes = %v, %v, %v; want one used nomination and one claim", put, drop, claims)
 	}
+
+	// The token is revoked and expires, and the nominator restarts.
 	if _, _, err := a.Revoke(w.now, token.ID().String()); err != nil {
 		t.Error(err)
 	}
 	nominations, claims := a.Nominations(), a.Claims()
 	w.now = w.now.Add(2 * time.Hour)
-	a.start(nominations, claims)
+	a.restart(nominations, claims)
 	again, first, err := a.Admit(w.now, w.claim(token, "x", pki.Server))
 	if err != nil || first || !bytes.Equal(again.Bytes(), chain.Bytes()) {
 		t.Errorf("repeated claim: got first = %t, same chain = %t, error %v; want false, true, nil",
@@ -161,8 +167,8 @@ func TestUseIsCountedOnce(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
-	token, used, revoked := a.nominate(once), a.nominate(once), a.nominate(once)
-	others := b.nominate(once)
+	token, used, revoked := a.nominate(singleUse), a.nominate(singleUse), a.nominate(singleUse)
+	tokenOfB := b.nominate(singleUse)
 	a.Take(w.now, b.Nominations())
 	if _, _, err := a.Admit(w.now, w.claim(used, "x", pki.Server)); err != nil {
 		t.Fatal(err)
@@ -173,7 +179,7 @@ func TestRefusals(t *testing.T) {
 	brokenToken, brokenIdentity := w.claim(token, "x", pki.Server), w.claim(token, "x", pki.Server)
 	brokenToken.TokenSeal[0] ^= 1
 	brokenIdentity.IdentitySeal[0] ^= 1
-	a.Changes()
+	a.Changes() // discard the changes of the setup
 	hash := a.Hash()
 	for _, c := range []struct {
 		name, reason string
@@ -184,7 +190,7 @@ func TestRefusals(t *testing.T) {
 		{"invalid identity signature", "the identity's seal does not fit this connection", true, brokenIdentity},
 		{"a token without a nomination", "no nomination of this node stands behind the token", false, w.claim(testutil.Must(pki.NewToken(
 			secrets{w.r}, pki.Server, w.now.Add(time.Hour), w.genesis.Network(), a.who.ID(), nil)), "x", pki.Server)},
-		{"another member's token", "no nomination of this node stands behind the token", false, w.claim(others, "x", pki.Server)},
+		{"another member's token", "no nomination of this node stands behind the token", false, w.claim(tokenOfB, "x", pki.Server)},
 		{"another network", "the claim is for another network", false, w.signClaim(token, testutil.Identity("x"), pki.Binding{Token: token.ID(), Mode: pki.Server})},
 		{"another mode", "the token admits in server mode, client mode was asked for", true, w.claim(token, "x", pki.Client)},
 		{"another mode than before", "the token admits in server mode, client mode was asked for", true, w.claim(used, "x", pki.Client)},
@@ -212,11 +218,12 @@ func TestClaimsAreBounded(t *testing.T) {
 	if _, _, err := a.Admit(w.now, w.claim(token, "x", pki.Server)); err != nil {
 		t.Fatal(err)
 	}
+	// Restart with x's claim and enough others to reach the limit. The token still has one use left.
 	claims := a.Claims()
 	for i := range MaxClaims - 1 {
 		claims = append(claims, ClaimRecord{Token: token.ID(), Joiner: pki.ID{byte(i), byte(i >> 8), 1}})
 	}
-	a.start(a.Nominations(), claims)
+	a.restart(a.Nominations(), claims)
 	if _, _, err := a.Admit(w.now, w.claim(token, "y", pki.Server)); err == nil || err.Error() != "the nominator keeps as many claims as it can" {
 		t.Errorf("new joiner at the limit: got %v, want a refusal", err)
 	}
@@ -225,15 +232,17 @@ func TestClaimsAreBounded(t *testing.T) {
 	}
 }
 
+// Nominate fails and stores nothing if the node may not nominate, or if the request is invalid.
 func TestNominateRefusals(t *testing.T) {
 	_, members := newWorld(t, "a")
-	for name, n := range map[string]pki.Nomination{
+	// The table maps the expected error to the node's own admission. The error also serves as the node's name.
+	for want, n := range map[string]pki.Nomination{
 		"this node joined with a token that does not allow it to nominate": {Mode: pki.Server},
 		"a client-mode member may not nominate":                            {Mode: pki.Client},
 	} {
-		m := members[0].admits(name, n)
-		if _, _, err := m.Nominate(start, once); err == nil || err.Error() != name || len(m.Nominations()) > 0 {
-			t.Errorf("Nominate: got %v, want %q and no nomination", err, name)
+		m := members[0].admits(want, n)
+		if _, _, err := m.Nominate(start, singleUse); err == nil || err.Error() != want || len(m.Nominations()) > 0 {
+			t.Errorf("Nominate: got %v, want %q and no nomination", err, want)
 		}
 	}
 	_, _, err := members[0].Nominate(start, Request{Mode: pki.Server, Life: time.Hour})
@@ -246,29 +255,31 @@ func TestNominateRefusals(t *testing.T) {
 func TestRevokeNamesOneOwnToken(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
-	others := b.nominate(once)
+	tokenOfB := b.nominate(singleUse)
 	a.Take(w.now, b.Nominations())
-	token := a.nominate(once)
+	token := a.nominate(singleUse)
 	if _, changed, err := a.Revoke(w.now, ""); changed || !errors.Is(err, ErrNoToken) {
 		t.Errorf("empty prefix with one own token: got %v, want ErrNoToken", err)
 	}
-	byFirst := map[string]bool{token.ID().String()[:1]: true}
-	for shared := false; !shared; { // until two IDs start with the same character
-		first := a.nominate(once).ID().String()[:1]
-		if shared = byFirst[first]; shared {
-			if _, changed, err := a.Revoke(w.now, first); changed || !errors.Is(err, ErrNoToken) {
+	seenPrefixes := map[string]bool{token.ID().String()[:1]: true}
+	for shared := false; !shared; { // issue tokens until two IDs start with the same character
+		prefix := a.nominate(singleUse).ID().String()[:1]
+		shared = seenPrefixes[prefix]
+		if shared {
+			if _, changed, err := a.Revoke(w.now, prefix); changed || !errors.Is(err, ErrNoToken) {
 				t.Errorf("ambiguous prefix: got %v, want ErrNoToken", err)
 			}
 		}
-		byFirst[first] = true
+		seenPrefixes[prefix] = true
 	}
-	if _, changed, err := a.Revoke(w.now, others.ID().String()); changed || !errors.Is(err, ErrNoToken) {
+	if _, changed, err := a.Revoke(w.now, tokenOfB.ID().String()); changed || !errors.Is(err, ErrNoToken) {
 		t.Errorf("another member's token: got %v, want ErrNoToken", err)
 	}
-	for _, want := range []bool{true, false} {
+	// A unique prefix revokes the token. Only the first call changes it.
+	for _, wantChanged := range []bool{true, false} {
 		n, changed, err := a.Revoke(w.now, token.ID().String()[:12])
-		if err != nil || changed != want || n.RevokedAt != w.now.Unix() || n.Version != 2 {
-			t.Errorf("Revoke: got changed = %t, version %d, error %v; want %t and version 2", changed, n.Version, err, want)
+		if err != nil || changed != wantChanged || n.RevokedAt != w.now.Unix() || n.Version != 2 {
+			t.Errorf("Revoke: got changed = %t, version %d, error %v; want %t and version 2", changed, n.Version, err, wantChanged)
 		}
 	}
 	if n, ok := a.Nomination(token.ID()); !ok || n.RevokedAt == 0 {
@@ -281,10 +292,12 @@ func TestListsHandedOutDoNotChange(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
 	token := a.nominate(Request{Mode: pki.Server, Life: time.Hour, Uses: 3})
-	others := w.many(b, 2)
+	others := w.nominationsBy(b, 2)
 	a.Take(w.now, others)
-	seen := a.Nominations()
-	before := slices.Clone(seen)
+	snapshot := a.Nominations()
+	before := slices.Clone(snapshot)
+
+	// Update the table through Take, Admit and Revoke.
 	others[0].Version++
 	a.Take(w.now, others)
 	if _, _, err := a.Admit(w.now, w.claim(token, "x", pki.Server)); err != nil {
@@ -293,7 +306,7 @@ func TestListsHandedOutDoNotChange(t *testing.T) {
 	if _, _, err := a.Revoke(w.now, token.ID().String()); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.EqualFunc(seen, before, func(x, y Sealed) bool { return x.TokenID() == y.TokenID() && x.Version == y.Version }) {
+	if !slices.EqualFunc(snapshot, before, func(x, y Sealed) bool { return x.TokenID() == y.TokenID() && x.Version == y.Version }) {
 		t.Error("an update changed an earlier result of Nominations")
 	}
 }
@@ -301,10 +314,14 @@ func TestListsHandedOutDoNotChange(t *testing.T) {
 // A response fits in a message, however large the nominations are, and still holds at least half a batch.
 func TestAnswersAreBoundedInBytes(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
-	a, list := members[0], w.many(members[1], MaxBatch)
+	a := members[0]
+	list := w.nominationsBy(members[1], MaxBatch)
+	// Give each nomination the maximum size.
 	for i := range list {
 		n := &list[i]
-		n.Label, n.Uses, n.Used = strings.Repeat("x", pki.MaxLabel), pki.MaxUsers, pki.MaxUsers
+		n.Label = strings.Repeat("x", pki.MaxLabel)
+		n.Uses = pki.MaxUsers
+		n.Used = pki.MaxUsers
 		for k := range pki.MaxUsers {
 			n.Users = append(n.Users, pki.TokenUse{Joiner: pki.ID{byte(k)}})
 		}
@@ -312,12 +329,12 @@ func TestAnswersAreBoundedInBytes(t *testing.T) {
 	}
 	a.Take(w.now, list)
 	size := 0
-	answer := a.Newer(nil)
-	for _, n := range answer {
+	batch := a.Newer(nil)
+	for _, n := range batch {
 		size += len(n.Sealed.Payload) + len(n.Sealed.Key) + len(n.Sealed.Seal)
 	}
-	if size > 48<<10 || len(answer) < MaxBatch/2 {
-		t.Errorf("got %d nominations of %d bytes, want at least MaxBatch/2 in at most 48 KiB", len(answer), size)
+	if size > 48<<10 || len(batch) < MaxBatch/2 {
+		t.Errorf("got %d nominations of %d bytes, want at least MaxBatch/2 in at most 48 KiB", len(batch), size)
 	}
 }
 
@@ -325,11 +342,13 @@ func TestAnswersAreBoundedInBytes(t *testing.T) {
 func TestRefusedNominationsDoNotStarveOthers(t *testing.T) {
 	w, members := newWorld(t, "a", "b", "gone")
 	a, b, gone := members[0], members[1], members[2]
-	a.Take(w.now, w.many(gone, 300))
+	// a holds several batches of nominations that b refuses, because their nominator is no longer known.
+	a.Take(w.now, w.nominationsBy(gone, 300))
 	delete(w.chains, gone.who.ID())
 	for range 5 {
-		a.nominate(once)
+		a.nominate(singleUse)
 	}
+	// Each pull starts at a random position, so a's own 5 nominations eventually arrive.
 	for range 100 {
 		b.Take(w.now, a.Newer(b.Versions()))
 	}
@@ -342,12 +361,14 @@ func TestRefusedNominationsDoNotStarveOthers(t *testing.T) {
 func TestTablesConverge(t *testing.T) {
 	w, members := newWorld(t, "a", "b", "c")
 	a, b := members[0], members[1]
-	a.Take(w.now, w.many(members[2], 300))
+	a.Take(w.now, w.nominationsBy(members[2], 300))
 	token := a.nominate(Request{Mode: pki.Server, Life: time.Hour, Uses: 3, Label: strings.Repeat("x", pki.MaxLabel)})
 	b.Take(w.now, a.Nominations())
 	if a.Hash() != b.Hash() {
 		t.Fatal("two equal tables have different hashes")
 	}
+
+	// A use changes one nomination, and only that one is sent.
 	if _, _, err := a.Admit(w.now, w.claim(token, "x", pki.Server)); err != nil {
 		t.Fatal(err)
 	}
@@ -360,11 +381,13 @@ func TestTablesConverge(t *testing.T) {
 	if newer := a.Newer(b.Versions()); len(newer) > 0 || b.Take(w.now, a.Nominations()) > 0 {
 		t.Errorf("Newer returned %d nominations for an equal table, want no updates", len(newer))
 	}
-	b.start(nil, nil)
-	for answers := 0; a.Hash() != b.Hash(); answers++ {
+
+	// An empty table catches up with all 301 nominations in the minimum number of batches.
+	b.restart(nil, nil)
+	for responses := 0; a.Hash() != b.Hash(); responses++ {
 		newer := a.Newer(b.Versions())
-		if len(newer) > MaxBatch || answers > 301/MaxBatch {
-			t.Fatalf("got %d nominations in response %d, want full batches of at most MaxBatch", len(newer), answers)
+		if len(newer) > MaxBatch || responses > 301/MaxBatch {
+			t.Fatalf("got %d nominations in response %d, want full batches of at most MaxBatch", len(newer), responses)
 		}
 		b.Take(w.now, newer)
 	}

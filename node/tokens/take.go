@@ -12,11 +12,11 @@ import (
 func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
 	t.entries = slices.Clone(t.entries) // a snapshot may hold the old slice
 	for _, n := range list {
-		victim, ok := t.wants(now, n.Nomination)
+		victim, ok := t.decide(now, n.Nomination)
 		if !ok {
 			continue
 		}
-		if n, err := t.revokeIfLost(now, n); err == nil {
+		if n, err := t.revokeIfLost(now, n); err == nil { // a token whose revocation cannot be signed is skipped
 			t.take(n, victim)
 			taken++
 		}
@@ -25,48 +25,57 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
 	return taken
 }
 
+// take drops the nomination of the token victim, if there is one, stores n, and records both changes
+// for saving. The caller must have cloned t.entries, and must update the hash.
 func (t *Table) take(n Sealed, victim pki.TokenID) {
-	id, c := n.TokenID(), &t.changes
+	id := n.TokenID()
+	unsaved := &t.changes
 	if i, ok := t.find(victim); ok {
-		t.entries, t.ids = slices.Delete(t.entries, i, i+1), slices.Delete(t.ids, i, i+1)
-		c.drop = append(c.drop, victim)
+		t.entries = slices.Delete(t.entries, i, i+1)
+		t.ids = slices.Delete(t.ids, i, i+1)
+		unsaved.drop = append(unsaved.drop, victim)
 		if t.own(n.Nomination) {
 			t.dropClaims()
 		}
 	}
 	t.set(n)
-	c.put = append(c.put, n)
-	// A nomination that was just dropped may return, and the store applies drops last.
-	c.drop = slices.DeleteFunc(c.drop, func(t pki.TokenID) bool { return t == id })
+	unsaved.put = append(unsaved.put, n)
+	// If n was displaced since the last save, cancel that drop, because the store applies drops last.
+	unsaved.drop = slices.DeleteFunc(unsaved.drop, func(dropped pki.TokenID) bool { return dropped == id })
 }
 
-// wants reports whether to store a nomination, and returns the one to drop for it, or zero.
-func (t *Table) wants(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
+// decide reports whether to store a nomination. If that requires dropping another one, victim is the
+// ID of its token, and otherwise zero.
+func (t *Table) decide(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
 	own := t.own(n) // after a restore, peers may have a newer version
 	authorized := own || t.mayNominate(n.Nominator)
 	postdated := n.NotBefore > now.Add(pki.MaxTokenLife).Unix()
 	if !authorized || outdated(n, now) || postdated {
 		return victim, false
 	}
+	// An update needs no capacity. The nominators can differ only if two token IDs collide.
 	if i, ok := t.find(n.TokenID()); ok {
 		return victim, t.entries[i].Nominator == n.Nominator && t.entries[i].Version < n.Version
 	}
-	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // this node's own always fit
-	full := t.count(n.Nominator) >= MaxOfOne
-	if !full && (own || others < MaxNominations-MaxOfOne) {
+	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // MaxOfOne is reserved for this node's own
+	nominatorFull := t.count(n.Nominator) >= MaxOfOne
+	if !nominatorFull && (own || others < MaxNominations-MaxOfOne) {
 		return victim, true
 	}
-	if victim, ok := t.expired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
+	// There is no capacity. An unexpired nomination may displace an expired one of the same
+	// nominator.
+	if victim, ok := t.oldestExpired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
 		return victim, true
 	}
-	if full {
+	if nominatorFull {
 		return victim, false
 	}
-	return t.crowded(n.Nominator)
+	return t.fairShareVictim(n.Nominator)
 }
 
+// mayNominate reports whether this node knows the member, and its chain allows it to nominate.
 func (t *Table) mayNominate(member pki.Key) bool {
-	chain, _ := t.cfg.Member(member.ID())
+	chain, _ := t.cfg.Member(member.ID()) // the zero chain of an unknown member may not nominate
 	return chain.MayNominate()
 }
 
@@ -85,13 +94,14 @@ func (t *Table) count(nominator pki.Key) (n int) {
 	return n
 }
 
-// expired returns a nominator's earliest expired nomination, to drop for a valid one. A node that
-// never runs for clockTrust would otherwise drop none.
-func (t *Table) expired(now time.Time, nominator pki.Key) (victim pki.TokenID, ok bool) {
-	ends := now.Unix() + 1
+// oldestExpired returns the token of a nominator that expired first, if any has expired, so that a
+// valid one can displace it. Forget is not enough, because it drops nothing on a node that never
+// runs for clockTrust.
+func (t *Table) oldestExpired(now time.Time, nominator pki.Key) (victim pki.TokenID, ok bool) {
+	earliest := now.Unix() + 1
 	for i, n := range t.entries {
-		if n.Nominator == nominator && n.NotAfter < ends {
-			ends = n.NotAfter
+		if n.Nominator == nominator && n.NotAfter < earliest {
+			earliest = n.NotAfter
 			victim = t.ids[i]
 			ok = true
 		}
@@ -99,12 +109,15 @@ func (t *Table) expired(now time.Time, nominator pki.Key) (victim pki.TokenID, o
 	return victim, ok
 }
 
-// crowded selects the nomination to drop from a full table for one of the given nominator. It takes
-// the earliest to expire among those of unknown nominators, or else of the nominator with the most,
-// if that has at least two more. A member that issues thousands thus displaces its own, and every
-// member in a view keeps some.
-func (t *Table) crowded(nominator pki.Key) (victim pki.TokenID, ok bool) {
+// fairShareVictim selects the nomination to drop from a full table for a new one of the given
+// nominator. It prefers those of unknown nominators. Otherwise, it takes one of the nominator with
+// the most nominations, if that has at least two more than the given nominator. Among the
+// candidates, it takes the earliest to expire. A member that issues thousands thus cannot displace
+// the few of another, and every member in a view keeps some.
+func (t *Table) fairShareVictim(nominator pki.Key) (victim pki.TokenID, ok bool) {
 	self := t.cfg.Identity.Key()
+	// A nominator's weight is its number of nominations. That of this node stays 0, which protects
+	// its own.
 	weight := map[pki.Key]int{self: 0}
 	for _, n := range t.entries {
 		_, seen := weight[n.Nominator]
@@ -116,14 +129,15 @@ func (t *Table) crowded(nominator pki.Key) (victim pki.TokenID, ok bool) {
 			weight[n.Nominator]++
 		}
 	}
-	most := weight[nominator] + 1
-	ends := int64(0)
+	// Find the greatest weight above this threshold, and the earliest expiry for that weight.
+	maxWeight := weight[nominator] + 1
+	earliest := int64(0)
 	for i, n := range t.entries {
 		w := weight[n.Nominator]
-		winsTie := ok && w == most && n.NotAfter < ends
-		if w > most || winsTie {
-			most = w
-			ends = n.NotAfter
+		winsTie := ok && w == maxWeight && n.NotAfter < earliest
+		if w > maxWeight || winsTie {
+			maxWeight = w
+			earliest = n.NotAfter
 			victim = t.ids[i]
 			ok = true
 		}

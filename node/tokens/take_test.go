@@ -18,9 +18,9 @@ func TestCopiedTokenKeyDoesNotHijackToken(t *testing.T) {
 	w, members := newWorld(t, "acceptor", "maker", "mallory")
 	acceptor, issuer, mallory := members[0], members[1], members[2]
 	token, honest := w.newNomination(issuer.who)
-	squat := honest.Nomination
-	squat.Nominator, squat.Version = mallory.who.Key(), 1<<64-1
-	if acceptor.Take(w.now, []Sealed{{squat, testutil.Must(squat.Seal(mallory.who))}}) != 1 {
+	copied := honest.Nomination
+	copied.Nominator, copied.Version = mallory.who.Key(), 1<<64-1
+	if acceptor.Take(w.now, []Sealed{{copied, testutil.Must(copied.Seal(mallory.who))}}) != 1 {
 		t.Fatal("test setup: the attacker's nomination was not accepted")
 	}
 	if n, ok := acceptor.Nomination(token.ID()); ok {
@@ -55,9 +55,9 @@ func TestCollidingTokenIDDoesNotReplaceNomination(t *testing.T) {
 // Nominations signed by a non-member, or by a member that may not nominate, are not stored.
 func TestUnauthorizedNominationsAreRefused(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
-	barred := members[1].admits("barred", pki.Nomination{Mode: pki.Server})
-	for by, want := range map[*pki.Identity]int{members[1].who: 1, barred.who: 0, testutil.Identity("stranger"): 0} {
-		_, n := w.newNomination(by)
+	barred := members[1].admits("barred", pki.Nomination{Mode: pki.Server}) // without MayNominate
+	for signer, want := range map[*pki.Identity]int{members[1].who: 1, barred.who: 0, testutil.Identity("stranger"): 0} {
+		_, n := w.newNomination(signer)
 		if got := members[0].Take(w.now, []Sealed{n}); got != want {
 			t.Errorf("nomination by %s: Take = %d, want %d", n.Nominator.ID().Short(), got, want)
 		}
@@ -72,7 +72,8 @@ func TestOldNominationsAreNotTaken(t *testing.T) {
 	newest := older
 	newest.Version = 2
 	a.Take(w.now, []Sealed{newest})
-	at := func(begins, ends time.Duration) Sealed {
+	// validBetween returns a new nomination whose validity period is given relative to now.
+	validBetween := func(begins, ends time.Duration) Sealed {
 		_, n := w.newNomination(b.who)
 		n.NotBefore, n.NotAfter = w.now.Add(begins).Unix(), w.now.Add(ends).Unix()
 		return n
@@ -83,9 +84,9 @@ func TestOldNominationsAreNotTaken(t *testing.T) {
 		n    Sealed
 		want int
 	}{
-		{"that ended an hour ago", at(-2*time.Hour, -time.Hour), 1},
-		{"that ended two days ago", at(-3*day, -2*day), 0},
-		{"that begins in two months", at(60*day, 61*day), 0},
+		{"that ended an hour ago", validBetween(-2*time.Hour, -time.Hour), 1},
+		{"that ended two days ago", validBetween(-3*day, -2*day), 0},
+		{"that begins in two months", validBetween(60*day, 61*day), 0},
 		{"that is older than the one held", older, 0},
 		{"that is held", newest, 0},
 	} {
@@ -99,13 +100,15 @@ func TestOldNominationsAreNotTaken(t *testing.T) {
 func TestRestoredNodeTakesItsOwnNewerNominations(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a, b := members[0], members[1]
-	token := a.nominate(once)
+	token := a.nominate(singleUse)
 	backup := a.Nominations()
 	if _, _, err := a.Admit(w.now, w.claim(token, "x", pki.Server)); err != nil {
 		t.Fatal(err)
 	}
 	b.Take(w.now, a.Nominations())
-	a.start(backup, nil)
+
+	// The backup predates x's use of the token, which a then learns from b.
+	a.restart(backup, nil)
 	a.Take(w.now, b.Newer(a.Versions()))
 	if _, _, err := a.Admit(w.now, w.claim(token, "y", pki.Server)); err == nil {
 		t.Error("a single-use token admitted a second joiner")
@@ -117,10 +120,10 @@ func TestRestoredNodeTakesItsOwnNewerNominations(t *testing.T) {
 func TestFloodDoesNotCrowdOutHonestNominations(t *testing.T) {
 	w, members := newWorld(t, "a", "honest", "mallory", "gone")
 	a, honest, mallory, gone := members[0], members[1], members[2], members[3]
-	if n := a.Take(w.now, w.many(mallory, MaxOfOne)); n != MaxNominations-MaxOfOne {
+	if n := a.Take(w.now, w.nominationsBy(mallory, MaxOfOne)); n != MaxNominations-MaxOfOne {
 		t.Fatalf("Take accepted %d of the flood, want %d", n, MaxNominations-MaxOfOne)
 	}
-	a.Changes()
+	a.Changes() // discard the changes of the flood
 	for range 3 {
 		_, n := w.newNomination(honest.who)
 		if a.Take(w.now, []Sealed{n}) != 1 {
@@ -130,19 +133,21 @@ func TestFloodDoesNotCrowdOutHonestNominations(t *testing.T) {
 			t.Errorf("got %d to save and %d to drop, want the honest one saved and another dropped", len(put), len(drop))
 		}
 	}
-	if n := a.Take(w.now, w.many(mallory, MaxOfOne)); n > 0 {
+	if n := a.Take(w.now, w.nominationsBy(mallory, MaxOfOne)); n > 0 {
 		t.Errorf("Take accepted %d of a second flood, want 0", n)
 	}
-	if n, all := a.count(honest.who.Key()), len(a.Nominations()); n != 3 || all != MaxNominations-MaxOfOne {
-		t.Errorf("%d of %d stored nominations are honest, want 3 in a full table", n, all)
+	if n, total := a.count(honest.who.Key()), len(a.Nominations()); n != 3 || total != MaxNominations-MaxOfOne {
+		t.Errorf("%d of %d stored nominations are honest, want 3 in a full table", n, total)
 	}
-	_, last := w.newNomination(gone.who)
-	a.Take(w.now, []Sealed{last})
+
+	// One nomination is stored whose nominator then becomes unknown. The next honest one displaces it.
+	_, orphaned := w.newNomination(gone.who)
+	a.Take(w.now, []Sealed{orphaned})
 	delete(w.chains, gone.who.ID())
 	_, n := w.newNomination(honest.who)
 	a.Changes()
 	a.Take(w.now, []Sealed{n})
-	if _, drop, _ := a.Changes(); !slices.Equal(drop, []pki.TokenID{last.TokenID()}) {
+	if _, drop, _ := a.Changes(); !slices.Equal(drop, []pki.TokenID{orphaned.TokenID()}) {
 		t.Errorf("dropped %v, want the unknown member's nomination", drop)
 	}
 }
@@ -151,19 +156,24 @@ func TestFloodDoesNotCrowdOutHonestNominations(t *testing.T) {
 func TestDisplacedAndReacceptedNominationIsSaved(t *testing.T) {
 	w, members := newWorld(t, "a", "b", "c", "away")
 	a, away := members[0], members[3]
-	a.Take(w.now, w.many(members[1], MaxOfOne-1))
-	_, first := w.newNomination(away.who)
-	a.Take(w.now, []Sealed{first})
-	a.Changes()
+	// Fill the capacity for other members. One of the nominations is away's.
+	a.Take(w.now, w.nominationsBy(members[1], MaxOfOne-1))
+	_, displaced := w.newNomination(away.who)
+	a.Take(w.now, []Sealed{displaced})
+	a.Changes() // the last save
+
+	// While away is unknown, its nomination is the first to be displaced.
 	delete(w.chains, away.who.ID())
-	a.Take(w.now, w.many(members[2], 1))
-	if _, ok := a.Nomination(first.TokenID()); ok {
+	a.Take(w.now, w.nominationsBy(members[2], 1))
+	if _, ok := a.Nomination(displaced.TokenID()); ok {
 		t.Fatal("test setup: the nomination was not displaced")
 	}
+
+	// away is known again, and its nomination returns.
 	w.chains[away.who.ID()] = away.chain
-	a.Take(w.now, []Sealed{first})
+	a.Take(w.now, []Sealed{displaced})
 	put, drop, _ := a.Changes()
-	if !slices.ContainsFunc(put, func(n Sealed) bool { return n.TokenID() == first.TokenID() }) || len(drop) != 1 || drop[0] == first.TokenID() {
+	if !slices.ContainsFunc(put, func(n Sealed) bool { return n.TokenID() == displaced.TokenID() }) || len(drop) != 1 || drop[0] == displaced.TokenID() {
 		t.Errorf("got %d to save and dropped %v, want the returned one saved and another dropped", len(put), drop)
 	}
 }
@@ -174,15 +184,17 @@ func TestNominationsOfAFullView(t *testing.T) {
 	w, members := newWorld(t, "a", "b")
 	a := members[0]
 	_, template := w.newNomination(members[1].who)
+	// Make a full view of members known. They borrow b's chain, which may nominate.
 	for i := range view.MaxServers - 1 {
 		w.chains[testutil.Identity(fmt.Sprint("member ", i)).ID()] = members[1].chain
 	}
 	capacity := MaxNominations - MaxOfOne
-	all := []pki.Key{members[1].who.Key()}
+	nominators := []pki.Key{members[1].who.Key()}
 	for i := range view.MaxServers - 1 {
-		all = append(all, testutil.Identity(fmt.Sprint("member ", i)).Key())
+		nominators = append(nominators, testutil.Identity(fmt.Sprint("member ", i)).Key())
 	}
-	for _, key := range all {
+	for _, key := range nominators {
+		// Each member sends twice its fair share. Take checks no signatures, so copies of one nomination will do.
 		list := slices.Repeat([]Sealed{template}, capacity/(view.MaxServers/2))
 		for i := range list {
 			list[i].Nominator, list[i].TokenKey = key, pki.Key{byte(i)}
@@ -192,7 +204,7 @@ func TestNominationsOfAFullView(t *testing.T) {
 	if n := len(a.Nominations()); n != capacity {
 		t.Fatalf("%d nominations are stored, want %d", n, capacity)
 	}
-	for _, key := range all {
+	for _, key := range nominators {
 		if n := a.count(key); n < capacity/view.MaxServers-1 {
 			t.Errorf("%d nominations of one member are stored, want at least %d", n, capacity/view.MaxServers-1)
 		}
@@ -203,20 +215,26 @@ func TestNominationsOfAFullView(t *testing.T) {
 func TestOwnNominationsHaveReservedCapacity(t *testing.T) {
 	testenv.Long(t)
 	w, members := newWorld(t, "a", "b", "c", "late")
-	a, taken := members[0], 0
+	a := members[0]
+	taken := 0
+	// Two floods fill only the capacity for other members.
 	for _, by := range members[1:3] {
-		taken += a.Take(w.now, w.many(by, MaxOfOne))
+		taken += a.Take(w.now, w.nominationsBy(by, MaxOfOne))
 	}
 	if n := len(a.Nominations()); n != MaxNominations-MaxOfOne || taken < n {
 		t.Errorf("%d nominations of others are stored after %d were accepted, want %d", n, taken, MaxNominations-MaxOfOne)
 	}
+
+	// The node can still issue its full quota, but no more.
 	for range MaxOfOne {
-		a.nominate(once)
+		a.nominate(singleUse)
 	}
-	if _, _, err := a.Nominate(w.now, once); err == nil || err.Error() != "too many tokens: this node already tracks 2048; wait for some to expire" {
+	if _, _, err := a.Nominate(w.now, singleUse); err == nil || err.Error() != "too many tokens: this node already tracks 2048; wait for some to expire" {
 		t.Errorf("Nominate beyond the limit: got %v, want too many tokens", err)
 	}
-	if a.Take(w.now, w.many(members[3], 1)) != 1 || a.count(a.who.Key()) != MaxOfOne || len(a.Nominations()) != MaxNominations {
+
+	// Another member's nomination gets into the full table without displacing one of the node's own.
+	if a.Take(w.now, w.nominationsBy(members[3], 1)) != 1 || a.count(a.who.Key()) != MaxOfOne || len(a.Nominations()) != MaxNominations {
 		t.Errorf("%d of %d nominations are the node's own, want MaxOfOne of MaxNominations, including the new one",
 			a.count(a.who.Key()), len(a.Nominations()))
 	}
