@@ -8,7 +8,8 @@ import (
 )
 
 var domains = []Domain{
-	DomainGenesis, DomainAdmission, DomainLeaf, DomainNomination, DomainContact, DomainRegisterToken, DomainRegisterIdentity,
+	DomainGenesis, DomainAdmission, DomainLeaf, DomainNomination, DomainContact, DomainSignature, DomainRuling,
+	DomainGrant, DomainBroadcast, DomainQuery, DomainManifest, DomainRegisterToken, DomainRegisterIdentity,
 }
 
 // A signature verifies in the domain that it was made for, and fails with ErrSeal in the others.
