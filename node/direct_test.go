@@ -104,7 +104,7 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 		d.expectPath(d.laptop, "")
 		d.expectPath(d.relay, "this node is the peer's relay")
 		d.advance(time.Minute)
-		if s := d.relay.Node.relays.Hub.Stats(); s.Connections != 0 {
+		if s := d.relay.relays.Hub.Stats(); s.Connections != 0 {
 			t.Errorf("the relay has %d connections, want 0", s.Connections)
 		}
 		if paths := d.db.adminSnapshot().Relaying.Paths; paths["direct"] < 2 || paths["failed"]+paths["unsupported"] > 0 {

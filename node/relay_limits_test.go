@@ -150,7 +150,7 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 	// Connect the edge to the relay.
 	link := &transport.RelayLink{
 		Config: transport.PoolConfig{Source: edge.self, Registry: edge.self.Member().Registry, Dial: edge.dial},
-		Port:   edge.Node.relays.Port, Contact: edge.self.Contact, Up: func(gossip.RelayState) {},
+		Port:   edge.relays.Port, Contact: edge.self.Contact, Up: func(gossip.RelayState) {},
 	}
 	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
 	go func() { _ = link.Run(n.t.Context()) }()
@@ -311,7 +311,7 @@ func TestFullRelay(t *testing.T) {
 		// Fill the relay with fake edges.
 		var last *relay.Session
 		for i := range relay.MaxEdges {
-			last = testutil.Must(pub.Node.relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
+			last = testutil.Must(pub.relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
 		}
 		edge := n.addEdge()
 		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 256 members")

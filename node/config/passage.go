@@ -260,10 +260,10 @@ func samePort(a, b string) bool {
 	}
 	ipA, _ := netip.ParseAddr(hostA)
 	ipB, _ := netip.ParseAddr(cmp.Or(hostB, "::"))
-	switch {
-	case hostA == hostB:
+	if hostA == hostB {
 		return true
-	case hostA == "localhost":
+	}
+	if hostA == "localhost" {
 		return ipB.IsLoopback() || ipB.IsUnspecified()
 	}
 	return ipA.IsLoopback() && ipB.IsUnspecified()

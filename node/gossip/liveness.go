@@ -190,7 +190,8 @@ func (m *Machine) receiveProbe(now time.Time, from pki.ID, req ProbeRequest) Mes
 		}
 	}
 	resp := ProbeResponse{Beat: m.ownIndexedHeartbeat(now)}
-	if req.Contact != uint16(m.ownRecord.Sequence) { //nolint:gosec // low bits are meant
+	lowSequence := uint16(m.ownRecord.Sequence) //nolint:gosec // low bits are meant
+	if req.Contact != lowSequence {
 		resp.Contact = m.ownRecord
 	}
 	return resp

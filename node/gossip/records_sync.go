@@ -152,7 +152,8 @@ func (sr *signedRecords) pulled(now time.Time, c *call, resp PullResponse) {
 		return
 	}
 	table, state := &sr.tables[resp.Kind], sr.pullsFrom(from, resp.Kind)
-	changed, done := false, true
+	var changed bool
+	done := true
 	if table.collect == nil {
 		changed = table.take(now, from, resp.Records)
 	} else {
