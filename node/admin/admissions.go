@@ -10,7 +10,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// Admissions lists the members that some node has a record of.
+// Admissions streams the members that some node has a record of, in parts that each fit in a message.
+// The last message has no members, and says whether the list is complete.
 func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
 	lister := s.node.Admissions
 	if node, ok := s.node.(interface {
@@ -24,10 +25,10 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 	}
 	part, size := &adminpb.AdmissionsResponse{}, 0
 	for i, m := range list.Members {
-		pb := admissionOf(m)
-		pb.Grants = grantsOf(list.Grants[m.ID])
-		part.Members = append(part.Members, pb)
-		size += proto.Size(pb)
+		member := admissionOf(m)
+		member.Grants = grantsOf(list.Grants[m.ID])
+		part.Members = append(part.Members, member)
+		size += proto.Size(member)
 		if size < MaxMessage/2 && i < len(list.Members)-1 {
 			continue
 		}

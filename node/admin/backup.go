@@ -17,9 +17,13 @@ type BackupOptions struct{ SkipSamples, SkipGrants bool }
 
 // Backup streams an archive of the data directory.
 func (s *service) Backup(pb *adminpb.BackupRequest, stream grpc.ServerStreamingServer[adminpb.BackupResponse]) error {
-	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{SkipSamples: pb.GetSkipSamples(), SkipGrants: pb.GetMaxFormat() < 2})
+	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{
+		SkipSamples: pb.GetSkipSamples(),
+		SkipGrants:  pb.GetMaxFormat() < 2, // archive format 1 cannot hold grants.db
+	})
 }
 
+// A backupWriter sends the bytes that are written to it to a client, in chunks.
 type backupWriter struct {
 	stream grpc.ServerStreamingServer[adminpb.BackupResponse]
 }

@@ -30,7 +30,7 @@ func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balance
 		return nil
 	}
 	var all []*adminpb.Balancer
-	active, listed := map[string]uint32{}, map[string]int{}
+	active, listed := map[string]uint32{}, map[string]int{} // numbers of balancers, by service name without tags
 	node.EachBalancer(func(service, pick string, r balance.Report) {
 		name, _, _ := strings.Cut(service, "?")
 		idle := now.Sub(r.LastCall) > balancerIdleTime
@@ -66,6 +66,8 @@ func priority(b *adminpb.Balancer) int {
 	return 2
 }
 
+// balancerOf converts a balancer's report. For an idle balancer, it omits the recent figures, which are
+// outdated. It lists at most maxBalancedProviders providers, and drops the least used ones.
 func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Balancer {
 	b := &adminpb.Balancer{Service: utf8Of(service), Pick: pick, LastCallMs: unixMillis(r.LastCall), Idle: idle}
 	if !idle {

@@ -30,7 +30,8 @@ func TestOldFiguresAreNotReported(t *testing.T) {
 		ID: pki.ID{1}, Condition: balance.Busy, Running: 2, Calls: 9, Failures: 3, Share: 0.6, FailureRate: 0.25, ResponseTime: time.Second,
 	}}
 	s := &service{node: balancingNode{reports: map[string]balance.Report{
-		"db": {LastCall: now, Overflow: 0.4, Cause: balance.Busy, Providers: providers}, "db?never=called": {},
+		"db":              {LastCall: now, Overflow: 0.4, Cause: balance.Busy, Providers: providers},
+		"db?never=called": {}, // idle from the start, so it is never listed
 	}}}
 	want := &adminpb.Balancer{
 		Service: "db", Pick: "near", Calls: 9, LastCallMs: now.UnixMilli(), Overflow: 0.4, OverflowCause: "busy",
@@ -40,27 +41,33 @@ func TestOldFiguresAreNotReported(t *testing.T) {
 	}
 	wantMessage(t, s.balancers(now, "")[0], want)
 
+	// The balancer becomes idle, but two calls are still running.
 	later := now.Add(balancerIdleTime + time.Second)
 	want.Idle, want.Overflow, want.OverflowCause = true, 0, ""
 	want.Providers[0] = &adminpb.Balancer_Provider{Id: pki.ID{1}.String(), Running: 2, Calls: 9, Failures: 3}
 	wantMessage(t, s.balancers(later, "")[0], want)
 
+	// Those calls end. The node's report shares the providers slice.
 	providers[0].Running = 0
 	if got := s.balancers(later, ""); len(got) > 0 {
 		t.Errorf("idle without running calls: got %v, want no balancers", got)
 	}
 }
 
+// The limits on balancers per service, on all balancers and on providers drop the least used ones.
 func TestBalancerLimitsKeepTheBusiest(t *testing.T) {
 	now, reports := time.Now(), map[string]balance.Report{}
+	// The service db gets 100 selectors, and 100 other services get one each. Number i has made i calls.
 	for i := range uint64(100) {
 		r := balance.Report{LastCall: now, Providers: []balance.ProviderReport{{Calls: i}}}
 		reports[fmt.Sprint("db?n=", i)], reports[fmt.Sprint("db", i)] = r, r
 	}
+	// The balancer of plain "db" overflows, so it sorts first. It has 5 providers too many, and uses only the last one.
 	wide := balance.Report{LastCall: now, Overflow: 1, Providers: make([]balance.ProviderReport, maxBalancedProviders+5)}
 	wide.Providers[maxBalancedProviders+4].Share = 1
 	reports["db"] = wide
 	s := &service{node: balancingNode{reports: reports}}
+	// A name without tags matches all of its selectors, of which maxBalancersPerService are listed.
 	for selector, want := range map[string][]string{"db": {"db", "db?n=99", "db?n=98", "db?n=97"}, "db?n=1": {"db?n=1"}, "db1": {"db1"}} {
 		var got []string
 		for _, b := range s.balancers(now, selector) {

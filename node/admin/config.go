@@ -49,7 +49,8 @@ func (s *service) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.Conf
 	return resp, nil
 }
 
-// Reload reloads the node's configuration.
+// Reload reloads the node's configuration. It reports which settings have changed, which wait for a
+// restart, and which a flag or environment variable overrides.
 func (s *service) Reload(ctx context.Context, _ *adminpb.ReloadRequest) (*adminpb.ReloadResponse, error) {
 	before, err := s.node.ReloadConfig(ctx)
 	if err != nil {

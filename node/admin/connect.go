@@ -33,22 +33,22 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 	if !ok {
 		return s.UnimplementedAdminServer.Connect(stream)
 	}
-	first, err := stream.Recv()
+	first, err := stream.Recv() // err is reported below, together with the errors of validation
 	var list config.AllowList
 	if len(first.GetAllow()) > 0 {
 		list = config.Allow(first.GetAllow()...)
 	}
-	_, invalid := pki.ParseSelector(first.GetService())
-	if err := cmp.Or(invalid, list.Validate(), err); err != nil {
+	_, selectorErr := pki.ParseSelector(first.GetService())
+	if err := cmp.Or(selectorErr, list.Validate(), err); err != nil {
 		return invalidf("connect: %w", err)
 	}
-	t, check, err := node.DialService(stream.Context(), first.GetService(), list)
+	tunnel, check, err := node.DialService(stream.Context(), first.GetService(), list)
 	if check != (health.Check{}) {
 		_ = stream.Send(&adminpb.ConnectResponse{Path: checkOf(check)}) // a failure ends the stream's context
 	}
 	if err == nil {
-		defer t.Close()
-		err = carry(stream, first, t)
+		defer tunnel.Close()
+		err = carry(stream, first, tunnel)
 	}
 	if status.Code(err) != codes.Unknown && err != nil {
 		return tunnelError{err}
@@ -56,7 +56,8 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 	return err
 }
 
-// carry copies both ways between a client and its tunnel, and returns the status of the tunnel.
+// carry copies data both ways between a client and its tunnel, and returns the status of the tunnel.
+// The caller has already received the client's first request, whose data is written first.
 func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, t Tunnel) error {
 	go func() {
 		var err error

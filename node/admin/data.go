@@ -50,6 +50,7 @@ func (s *service) PublishSignature(ctx context.Context, pb *adminpb.PublishSigna
 // errNoCommit reports a load whose stream ended without a commit.
 var errNoCommit = errors.New("load data: the stream ended without a commit, so nothing was loaded")
 
+// loadStreamError returns errNoCommit if a load's stream has ended, and any other error unchanged.
 func loadStreamError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return invalid{errNoCommit}
@@ -77,16 +78,19 @@ func (s *service) PreviewData(stream loadStream) error {
 	return receiveSamples(stream, s.node.PreviewData)
 }
 
+// receiveSamples passes the batches of a stream to load, up to the one that commits, and sends the
+// result to the client. The first message says whether the samples replace the stored ones.
 func receiveSamples(stream loadStream, load func(ctx context.Context, replace bool, next nextBatch) (Loaded, error)) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return loadStreamError(err)
 	}
-	done := false
+	committed := false
 	loaded, err := load(stream.Context(), first.GetReplace(), func() (samples [][]float32, more bool, err error) {
-		if done {
+		if committed {
 			return nil, false, nil
 		}
+		// The first message has been received already, and is also the first batch.
 		pb := first
 		first = nil
 		if pb == nil {
@@ -94,7 +98,7 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 				return nil, false, loadStreamError(err)
 			}
 		}
-		done = pb.GetCommit()
+		committed = pb.GetCommit()
 		for _, sample := range pb.GetSamples() {
 			samples = append(samples, sample.GetValues())
 		}
@@ -117,9 +121,10 @@ func (s *service) ClearData(ctx context.Context, req *adminpb.ClearDataRequest) 
 	return &adminpb.ClearDataResponse{Removed: count(removed)}, nil
 }
 
-// PurgeData deletes the samples of an absent node.
+// PurgeData deletes the samples of an absent node, or those whose origin is unknown. The response
+// names the live servers that are too old to learn of the purge.
 func (s *service) PurgeData(ctx context.Context, req *adminpb.PurgeDataRequest) (*adminpb.PurgeDataResponse, error) {
-	var origin pki.ID
+	var origin pki.ID // zero for an unknown origin
 	if req.GetUnknown() != (req.GetOrigin() == "") {
 		return nil, invalidf("purge data: set either origin or unknown")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// ShowSignature converts the node's own signature and a peer's. The wanted values are those that fakeNode returns.
 func TestSignaturesAreShown(t *testing.T) {
 	w := newWorld(t)
 	api, _ := serve(t, &fakeNode{})
@@ -31,6 +32,7 @@ func TestSignaturesAreShown(t *testing.T) {
 	}
 }
 
+// The mean, histogram, count and hash reach the node, and the reply has the node's sequence number (8) and the hash.
 func TestSignatureIsPublished(t *testing.T) {
 	node := &fakeNode{}
 	api, _ := serve(t, node)
@@ -41,6 +43,8 @@ func TestSignatureIsPublished(t *testing.T) {
 	}
 }
 
+// A load succeeds only if its stream ends with a commit. The fake node records the batches that it receives,
+// or "given up" if reading one fails, and returns fixed totals.
 func TestLoadDataRequiresCommit(t *testing.T) {
 	node := &fakeNode{}
 	api, _ := serve(t, node)
@@ -66,29 +70,32 @@ func TestLoadDataRequiresCommit(t *testing.T) {
 	}
 }
 
+// Each request reaches the right method. The fake node shows which one by the number of samples that it removes:
+// 5 for ReplaceData, 9 for clearing its own samples, and 4 for clearing the received ones.
 func TestDataIsReplacedAndCleared(t *testing.T) {
 	api, _ := serve(t, &fakeNode{})
 	stream, err := api.LoadData(t.Context())
 	testutil.NoError(t, err)
 	testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Replace: true}))
 	testutil.NoError(t, stream.Send(&adminpb.LoadDataRequest{Commit: true}))
-	loaded, err := stream.CloseAndRecv()
+	replaced, err := stream.CloseAndRecv()
 	testutil.NoError(t, err)
-	cleared, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{})
+	clearedOwn, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{})
 	testutil.NoError(t, err)
-	copies, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{Received: true})
+	clearedReceived, err := api.ClearData(t.Context(), &adminpb.ClearDataRequest{Received: true})
 	testutil.NoError(t, err)
-	if loaded.GetRemoved() != 5 || cleared.GetRemoved() != 9 || copies.GetRemoved() != 4 {
-		t.Errorf("got %v, %v and %v; want 5, 9 and 4 samples removed", loaded, cleared, copies)
+	if replaced.GetRemoved() != 5 || clearedOwn.GetRemoved() != 9 || clearedReceived.GetRemoved() != 4 {
+		t.Errorf("got %v, %v and %v; want 5, 9 and 4 samples removed", replaced, clearedOwn, clearedReceived)
 	}
 }
 
+// DrawData streams the requested number of samples, which defaults to 1 and must not exceed maxDrawn.
 func TestDataIsDrawn(t *testing.T) {
 	api, _ := serve(t, &fakeNode{})
 	for asked, want := range map[uint32]int{0: 1, 7: 7, 1000: 1000} {
 		stream, err := api.DrawData(t.Context(), &adminpb.DrawDataRequest{Count: asked})
 		testutil.NoError(t, err)
-		n := 0
+		n := 0 // counts the calls of Recv, the last of which returns no sample
 		for ; err == nil; n++ {
 			_, err = stream.Recv()
 		}
@@ -103,6 +110,7 @@ func TestDataIsDrawn(t *testing.T) {
 			t.Errorf("count %d is over the limit: got %v, want InvalidArgument", n, err)
 		}
 	}
+	// DataStat passes on the fake node's total of 9 samples.
 	stat, err := api.DataStat(t.Context(), &adminpb.DataStatRequest{})
 	testutil.NoError(t, err)
 	if stat.GetCount() != 9 {

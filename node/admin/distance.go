@@ -22,6 +22,7 @@ func groupsOf(groups []gossip.Group) []*adminpb.Group {
 	return out
 }
 
+// orderOf converts the virtual query order. Positions start at 1.
 func orderOf(places []gossip.Place) []*adminpb.Place {
 	out := make([]*adminpb.Place, len(places))
 	for i, p := range places {

@@ -14,8 +14,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// membersNamed limits the names per revocation record, so that a full table fits in one message.
-const membersNamed = 16
+// maxNamedMembers limits the names per revocation record, so that a full table fits in one message.
+const maxNamedMembers = 16
 
 // Evict revokes a member or a token.
 func (s *service) Evict(ctx context.Context, pb *adminpb.EvictRequest) (*adminpb.EvictResponse, error) {
@@ -51,6 +51,8 @@ func (s *service) Preview(ctx context.Context, pb *adminpb.PreviewRequest) (*adm
 	return s.rule(ctx, req)
 }
 
+// evictRequest validates and converts an Evict request, which may be nil. A request with signed records
+// is not validated further, because the records say what to do.
 func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 	req.RuleRequest = gossip.RuleRequest{
 		Token: pb.GetToken(), Reason: pb.GetReason(), KeepOthers: pb.GetKeepOthers(), Founder: pb.GetFounder(),
@@ -79,6 +81,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 	return req, nil
 }
 
+// vouchRequest is like evictRequest for a Vouch request.
 func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
 	req.Vouch = true
 	req.Founder = pb.GetFounder()
@@ -95,7 +98,8 @@ func vouchRequest(pb *adminpb.VouchRequest) (req RuleRequest, err error) {
 	return req, nil
 }
 
-// signedRecords puts the record about the target last, as it is in a plan.
+// signedRecords returns the signed records of a request, or nil if there is none about the target. That
+// record comes last, as it does in a plan.
 func signedRecords(target []byte, more [][]byte) [][]byte {
 	if len(target) == 0 {
 		return nil
@@ -103,23 +107,26 @@ func signedRecords(target []byte, more [][]byte) [][]byte {
 	return append(slices.Clip(more), target)
 }
 
+// rule passes a request to the node and converts the result. If the founder key is to sign, the response
+// includes the payloads of the revocation records, for the client to sign.
 func (s *service) rule(ctx context.Context, req RuleRequest) (*adminpb.EvictResponse, error) {
-	r, err := s.node.Rule(ctx, req)
+	ruled, err := s.node.Rule(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.EvictResponse{Below: r.Below(req.RuleRequest), Unchanged: len(r.Rulings) == 0 && len(req.Sealed) == 0}
+	out := &adminpb.EvictResponse{Below: ruled.Below(req.RuleRequest), Unchanged: len(ruled.Rulings) == 0 && len(req.Sealed) == 0}
 	toSign := req.Founder && !req.DryRun
-	if last := len(r.Rulings) - 1; toSign && last >= 0 {
-		out.Payload = r.Rulings[last].Payload()
-		for _, record := range r.Rulings[:last] {
+	if last := len(ruled.Rulings) - 1; toSign && last >= 0 {
+		out.Payload = ruled.Rulings[last].Payload()
+		for _, record := range ruled.Rulings[:last] {
 			out.MorePayloads = append(out.MorePayloads, record.Payload())
 		}
 	}
-	return withPlan(out, r, toSign), nil
+	return withPlan(out, ruled, toSign), nil
 }
 
-// withPlan adds the fields that all changes have to a response, and as many members as fit.
+// withPlan adds to out the fields that evictions and changes of roles share, and as many of the affected
+// members as fit in a message. If toSign is true, it also adds the grant payloads for the founder key to sign.
 func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictResponse {
 	out.Name = r.Name
 	out.Old = r.Old
@@ -138,7 +145,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 	}
 	remaining := MaxMessage - proto.Size(out)
 	for _, m := range r.Members {
-		const frame = 8
+		const frame = 8 // bytes allowed for the protobuf tag and length of a member
 		pb := admissionOf(m)
 		remaining -= frame + proto.Size(pb)
 		if remaining < 0 {
@@ -169,7 +176,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	for _, r := range audit.Verdicts {
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,
-			Members: r.Members[:min(len(r.Members), membersNamed)], MemberCount: count(len(r.Members)),
+			Members: r.Members[:min(len(r.Members), maxNamedMembers)], MemberCount: count(len(r.Members)),
 			TimeMs: int64(r.Version), //nolint:gosec // Unix milliseconds, unless the signer misbehaves
 		}
 		if r.Node.IsZero() {
@@ -177,6 +184,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 		} else {
 			pb.Peer = r.Node.String()
 		}
+		// An empty By field stands for the founder key.
 		if r.Sealer != p.Genesis.Founder {
 			pb.By, pb.ByName = r.Sealer.ID().String(), audit.Names[r.Sealer.ID()]
 		}
@@ -185,11 +193,11 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	return out, nil
 }
 
-// standingOf lists the standing tokens that revocation records mention, each once.
-func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomination) {
+// standingTokensOf lists the standing tokens that revocation records mention, each once.
+func standingTokensOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomination) {
 	listed := map[pki.TokenID]*adminpb.Nomination{}
 	for _, r := range p.Gossip.Rulings {
-		if r.Mode == 0 {
+		if r.Mode == 0 { // only a record about a standing token has a mode
 			continue
 		}
 		n := listed[r.Token]
@@ -200,8 +208,11 @@ func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomi
 				RevokedAt: status.RevokedAt, Ends: status.Ends, Used: count(status.Members),
 				Roles: status.Roles.Roles.Names(),
 			}
-			listed[r.Token], out = n, append(out, n)
+			listed[r.Token] = n
+			out = append(out, n)
 		}
+		// A record that does not evict announces the token, so it shows who issued the token and when.
+		// Without such a record, the signer of the first eviction is shown as the nominator.
 		if !r.Out || n.Nominator == "" {
 			n.Nominator, n.NominatorName = r.Sealer.ID().String(), known[r.Sealer.ID()]
 		}
@@ -213,7 +224,7 @@ func standingOf(p Picture, known names, audit access.Audit) (out []*adminpb.Nomi
 	return out
 }
 
-// oldPeers returns the names of the peers whose version does not support revocation records.
+// oldPeers returns the names of the live peers whose version does not support revocation records.
 func oldPeers(peers []gossip.Peer) (names []string) {
 	for _, p := range peers {
 		if !p.State.Fallen() && p.Features&view.FeatureRulings == 0 {

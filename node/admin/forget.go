@@ -50,6 +50,7 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 		Forgot: count(f.Forgot), Unlisted: count(f.Unlisted), FailedCount: count(len(f.Failed)),
 		Coverage: f.Coverage.String(), Clients: f.Clients,
 	}
+	// List as many of the failed members as fit. FailedCount has the full number.
 	remaining := MaxMessage / 2
 	for _, h := range f.Failed {
 		member := &adminpb.QueryMember{Id: h.ID.String(), Name: h.Name, Reason: utf8Of(h.Reason)}

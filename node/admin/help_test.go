@@ -69,6 +69,7 @@ func newWorld(t testing.TB) world {
 	return w
 }
 
+// token returns a token that ada issued, which is determined by mode and expires an hour after noon.
 func (w world) token(t testing.TB, mode pki.Mode) pki.Token {
 	t.Helper()
 	token, err := pki.NewToken(seededRand("token "+mode.String()), mode, noon.Add(time.Hour), w.genesis.Network(), w.ada.ID(), []string{"10.0.0.1:7402"})
@@ -76,6 +77,7 @@ func (w world) token(t testing.TB, mode pki.Mode) pki.Token {
 	return token
 }
 
+// nomination returns ada's public record of a token. The token has two uses, and bob has taken one.
 func (w world) nomination(token pki.Token) pki.Nomination {
 	return pki.Nomination{
 		Network: w.genesis.Network(), Nominator: w.ada.Key(), TokenKey: token.Key(), Mode: token.Mode,
@@ -84,6 +86,7 @@ func (w world) nomination(token pki.Token) pki.Nomination {
 	}
 }
 
+// peer returns a peer that ada admitted with token. Its latest heartbeat is 400 ms old at noon.
 func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Token, state view.State) gossip.Peer {
 	t.Helper()
 	chain, err := w.adaChain.Admit(w.ada, who.Key(), w.nomination(token), noon)
@@ -100,7 +103,8 @@ func (w world) peer(t testing.TB, who *pki.Identity, name string, token pki.Toke
 	}
 }
 
-// picture returns the state of ada's node, one second after its gossip snapshot was taken.
+// picture returns the state of ada's node, one second after its gossip snapshot was taken. The node is isolated.
+// Its peers are carol (named node-a, active), bob (named node-b, dead) and the client dan (also named node-b).
 func (w world) picture(t testing.TB) Picture {
 	t.Helper()
 	bob := w.peer(t, w.bob, "node-b", w.serverToken, view.Dead)
@@ -133,10 +137,10 @@ type fakeNode struct {
 	picture Picture
 	err     error
 	panics  bool
-	asked   gossip.NominateRequest
-	text    string // what Revoke or Join was asked for
+	asked   gossip.NominateRequest // the argument of Nominate
+	text    string                 // the arguments of the latest call that records them, such as Revoke, Join or Query
 	token   pki.Token
-	result  pki.Nomination
+	result  pki.Nomination // what Nominate and Revoke return
 	joined  Joined
 	left    bool
 	turn    atomic.Uint64
@@ -198,7 +202,8 @@ func (f *fakeNode) Leave(context.Context) error {
 	return f.answer()
 }
 
-// serve runs the node's admin API on a real socket in a temporary directory.
+// serve runs the node's admin API on a real socket in a temporary directory, until the test ends. It returns a
+// client and the server's ring of events.
 func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	t.Helper()
 	dir := t.TempDir()
@@ -309,6 +314,7 @@ func (f *fakeNode) ShowSignature(_ context.Context, id pki.ID) (Signature, error
 	}, f.err
 }
 
+// LoadData records the batches in f.text, or "given up" if next fails. It returns fixed totals.
 func (f *fakeNode) LoadData(_ context.Context, next func() ([][]float32, bool, error)) (Loaded, error) {
 	f.text = ""
 	for {

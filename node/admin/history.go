@@ -29,6 +29,7 @@ const (
 // A series holds the samples of one quantity. Slot n is at index n%HistorySize.
 type series [HistorySize]float32
 
+// missing is the sample of a slot that was skipped, or of a value that is unknown.
 var missing = float32(math.NaN())
 
 // A History holds recent samples of each peer, one per slot. A slot is Unix time divided by
@@ -38,9 +39,9 @@ var missing = float32(math.NaN())
 //  2. peers holds only the peers in the newest sample, sorted by ID.
 type History struct {
 	mu     sync.Mutex
-	last   int64
-	filled int
-	mean   series
+	last   int64  // the newest slot
+	filled int    // the number of slots that hold samples
+	mean   series // the mean divergence of the peers
 	peers  []peerHistory
 	spare  []peerHistory // buffer that Add reuses for the next value of peers
 }
@@ -68,11 +69,12 @@ func slotOf(now time.Time) int64 { return now.UnixMilli() / historyStep.Millisec
 func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	at := h.advance(slotOf(now))
-	h.mean[at] = meanOf(readings)
+	index := h.advance(slotOf(now))
+	h.mean[index] = meanOf(readings)
 	known := h.peers
 	peers := h.spare[:0]
 	for _, r := range readings {
+		// Skip the known peers that no longer have a reading.
 		for len(known) > 0 && known[0].id.Compare(r.ID) < 0 {
 			known = known[1:]
 		}
@@ -82,14 +84,14 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 		} else {
 			p.of = newPeerSeries()
 		}
-		p.of[ages][at] = float32(millis(r.Age))
-		p.of[latencies][at] = missing
-		p.of[distances][at] = missing
+		p.of[ages][index] = float32(millis(r.Age))
+		p.of[latencies][index] = missing
+		p.of[distances][index] = missing
 		if r.Latency > 0 {
-			p.of[latencies][at] = float32(floatMillis(r.Latency))
+			p.of[latencies][index] = float32(floatMillis(r.Latency))
 		}
 		if r.Comparable {
-			p.of[distances][at] = float32(r.Distance)
+			p.of[distances][index] = float32(r.Distance)
 		}
 		peers = append(peers, p)
 	}
@@ -98,14 +100,15 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	h.peers, h.spare = peers, h.peers
 }
 
+// newPeerSeries returns the series of a new peer, in which every sample is missing.
 func newPeerSeries() *[quantities]series {
-	of := &[quantities]series{}
-	for q := range of {
-		for i := range of[q] {
-			of[q][i] = missing
+	all := &[quantities]series{}
+	for q := range all {
+		for i := range all[q] {
+			all[q][i] = missing
 		}
 	}
-	return of
+	return all
 }
 
 // meanOf returns the mean divergence of the peers that are neither dead nor left.
@@ -133,6 +136,7 @@ func (h *History) advance(slot int64) int {
 		h.filled = min(h.filled+1, HistorySize)
 		at := h.last % HistorySize
 		h.mean[at] = missing
+		// Only the skipped slots are marked for each peer, because the caller fills the last one.
 		for i := 0; h.last < slot && i < len(h.peers); i++ {
 			for q := range h.peers[i].of {
 				h.peers[i].of[q][at] = missing

@@ -40,10 +40,11 @@ type remoteItems struct {
 	sending sync.Mutex // serializes stream.Send
 
 	mu   sync.Mutex
-	last uint64
-	open map[uint64]chan *adminpb.ItemsAnswer
+	last uint64                               // the number of the latest task
+	open map[uint64]chan *adminpb.ItemsAnswer // by task number, where to deliver an awaited answer
 }
 
+// read delivers the application's answers until the stream ends. It drops those that no call awaits.
 func (p *remoteItems) read() error {
 	for {
 		answer, err := p.stream.Recv()
@@ -51,11 +52,11 @@ func (p *remoteItems) read() error {
 			return nil //nolint:nilerr // the application disconnected
 		}
 		p.mu.Lock()
-		to := p.open[answer.GetNumber()]
+		answered := p.open[answer.GetNumber()]
 		delete(p.open, answer.GetNumber())
 		p.mu.Unlock()
-		if to != nil {
-			to <- answer
+		if answered != nil {
+			answered <- answer
 		}
 	}
 }
@@ -74,6 +75,8 @@ func (p *remoteItems) send(task *adminpb.ItemsTask, answered chan *adminpb.Items
 	return p.stream.Send(task)
 }
 
+// ask sends a task to the application and waits for the answer. It returns ErrBusy if the application
+// reports that it is busy, or disconnects during the wait.
 func (p *remoteItems) ask(ctx context.Context, task *adminpb.ItemsTask) (*adminpb.ItemsAnswer, error) {
 	answered := make(chan *adminpb.ItemsAnswer, 1)
 	if err := p.send(task, answered); err != nil {

@@ -50,7 +50,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 	return &adminpb.FindResponse{}, nil
 }
 
-// Members lists the members of the whole network.
+// Members streams the members of the whole network. The last message says how complete the list is.
 func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
 	members, err := s.node.Members(stream.Context(), pb.GetPeer(), pb.GetTags())
 	if err != nil {
@@ -80,8 +80,8 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 	})
 }
 
-// describe returns the local view's entry for a member if it agrees with the record, because that
-// has more detail.
+// describe converts a member's record. If listed, the member's entry in the local view, agrees with the
+// record, describe returns listed instead, because it has more detail. Listed may be nil.
 func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	if listed.GetState() == r.State.String() && listed.GetContactSequence() == r.Sequence {
 		listed.AgeMs = min(listed.GetAgeMs(), millis(r.Age))

@@ -39,7 +39,8 @@ func (n names) all(ids []pki.ID) []string {
 	return out
 }
 
-// tokensOf lists the tokens in p. It omits their users if the response would exceed MaxMessage.
+// tokensOf lists the tokens in p, followed by the standing tokens. It omits the users of all tokens if the
+// response would exceed MaxMessage.
 func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 	known := names{}
 	maps.Copy(known, audit.Names)
@@ -47,11 +48,12 @@ func tokensOf(p Picture, audit access.Audit) *adminpb.TokensResponse {
 	r := &adminpb.TokensResponse{}
 	for _, n := range p.Gossip.Nominations {
 		n.RevokedAt = cmp.Or(n.RevokedAt, audit.Tokens[n.TokenID()].RevokedAt)
-		pb, granted := nominationOf(n.Nomination, known), audit.Tokens[n.TokenID()].Roles
+		pb := nominationOf(n.Nomination, known)
+		granted := audit.Tokens[n.TokenID()].Roles
 		pb.Roles, pb.MayGrant = granted.Roles.Names(), granted.MayGrant.Names()
 		r.Nominations = append(r.Nominations, pb)
 	}
-	r.Nominations = append(r.Nominations, standingOf(p, known, audit)...)
+	r.Nominations = append(r.Nominations, standingTokensOf(p, known, audit)...)
 	if proto.Size(r) > MaxMessage {
 		for _, n := range r.Nominations {
 			n.Users = nil
@@ -74,19 +76,25 @@ func nominationOf(n pki.Nomination, known names) *adminpb.Nomination {
 	return out
 }
 
-// RegisterAddresses returns the addresses for the tokens of a node whose ports are bound to gossip and
-// register: its advertised hosts with the registration port. A shared port is reached at the advertised
-// addresses themselves, whose ports differ behind port forwarding. A port that is bound to a host of its
-// own is reached there, and at the advertised hosts only if those are configured, as they are behind NAT.
+// RegisterAddresses returns the registration addresses for the tokens of a node. Its ports are bound to
+// gossip and register, and it advertises the given gossip addresses. Configured says whether those come
+// from gossip.advertise.
+//
+// Usually, the result is each advertised host with the registration port. If the two ports are the same,
+// it is the advertised addresses themselves, whose ports differ behind port forwarding. If the registration
+// port is bound to a host of its own, the result has that address, and has the advertised hosts only if
+// they are configured, as they are behind NAT.
 func RegisterAddresses(advertised []string, configured bool, gossip, register string) (out []string) {
 	if gossip == register {
 		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
 	}
-	own, port, err := net.SplitHostPort(register)
+	registerHost, port, err := net.SplitHostPort(register)
 	if err != nil {
 		return nil
 	}
-	if host, _, _ := net.SplitHostPort(gossip); own != host && own != "" && !net.ParseIP(own).IsUnspecified() {
+	gossipHost, _, _ := net.SplitHostPort(gossip)
+	hasOwnHost := registerHost != gossipHost && registerHost != "" && !net.ParseIP(registerHost).IsUnspecified()
+	if hasOwnHost {
 		if !configured {
 			advertised = nil
 		}
@@ -95,9 +103,9 @@ func RegisterAddresses(advertised []string, configured bool, gossip, register st
 	for _, a := range advertised {
 		host, _, err := net.SplitHostPort(a)
 		host, _, _ = strings.Cut(host, "%") // a zone means nothing on another machine
-		at := net.JoinHostPort(host, port)
-		if err == nil && !slices.Contains(out, at) && len(out) < pki.MaxTokenAddresses {
-			out = append(out, at)
+		address := net.JoinHostPort(host, port)
+		if err == nil && !slices.Contains(out, address) && len(out) < pki.MaxTokenAddresses {
+			out = append(out, address)
 		}
 	}
 	return out

@@ -68,7 +68,7 @@ func (s *service) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*ad
 	return s.servicesOf(ctx, list), nil
 }
 
-// AddService adds a seed address to this node.
+// AddService adds a seed address to this node, and returns all known seed addresses.
 func (s *service) AddService(ctx context.Context, pb *adminpb.AddServiceRequest) (*adminpb.ServicesResponse, error) {
 	if err := pki.CheckAddress(pb.GetAddress()); err != nil {
 		return nil, invalidf("add seed address: %v", err)
@@ -90,15 +90,17 @@ func (s *service) RemoveService(ctx context.Context, pb *adminpb.RemoveServiceRe
 func (s *service) servicesOf(ctx context.Context, list []gossip.Service) *adminpb.ServicesResponse {
 	names := s.names(ctx)
 	out := &adminpb.ServicesResponse{}
-	for _, v := range list {
-		pb := &adminpb.Service{Address: v.Address, Origin: v.Origin, Error: utf8Of(v.Error), Visits: count(v.Visits), Self: v.Self}
-		if !v.At.IsZero() {
-			pb.LastVisitMs = v.At.UnixMilli()
+	for _, seed := range list {
+		pb := &adminpb.Service{
+			Address: seed.Address, Origin: seed.Origin, Error: utf8Of(seed.Error), Visits: count(seed.Visits), Self: seed.Self,
 		}
-		if !v.Last.IsZero() {
-			pb.LastId, pb.LastName = v.Last.String(), names[v.Last]
+		if !seed.At.IsZero() {
+			pb.LastVisitMs = seed.At.UnixMilli()
 		}
-		for _, id := range v.ToldBy {
+		if !seed.Last.IsZero() {
+			pb.LastId, pb.LastName = seed.Last.String(), names[seed.Last]
+		}
+		for _, id := range seed.ToldBy {
 			pb.ToldBy = append(pb.ToldBy, names[id])
 		}
 		out.Services = append(out.Services, pb)

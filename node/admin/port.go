@@ -16,6 +16,7 @@ func SharesPort(address string) bool {
 	return runtime.GOOS != "linux" && sharesPort(address, net.Listen)
 }
 
+// sharesPort reports whether address accepts a connection, although listen can still bind it.
 func sharesPort(address string, listen func(network, address string) (net.Listener, error)) bool {
 	conn, err := net.DialTimeout("tcp", address, portProbeTimeout)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 // listenAnyway succeeds whether or not the port is taken, as a specific address does beside a wildcard on macOS.
 func listenAnyway(network, _ string) (net.Listener, error) { return net.Listen(network, "127.0.0.1:0") }
 
+// A port is shared only if another program, here a database, answers there and the port can be bound anyway.
 func TestSharesPort(t *testing.T) {
 	database := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer database.Close()

@@ -69,7 +69,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
 		}
-		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) {
+		for _, c := range *cmp.Or(r.Checks, new([]health.Check)) { // Checks may be nil
 			rule.Checks = append(rule.Checks, checkOf(c))
 		}
 		out = append(out, rule)

@@ -16,14 +16,15 @@ import (
 
 // Query sends a query across the network and collects the answers.
 func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
-	most := fanout.MaxBudget.Milliseconds()
-	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > most {
-		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), most)
+	maxMs := fanout.MaxBudget.Milliseconds()
+	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > maxMs {
+		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), maxMs)
 	}
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(), RequireAnswers: pb.GetMatching(),
 	})
+	// A partial result is still a response, and its coverage shows what is missing.
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
 	if err != nil && !busy && !errors.Is(err, fanout.ErrIncomplete) {
 		return nil, err
@@ -43,23 +44,26 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
 		Instead: count(r.Instead), Short: count(r.Short), Coverage: r.Coverage.String(),
 	}
-	const header, frame = 128, 8
-	left, dropped := MaxMessage-header, map[pki.ID]bool{}
+	const header, frame = 128, 8 // bytes allowed for the fixed fields, and for the tag and length of an answer
+	remaining := MaxMessage - header
+	dropped := map[pki.ID]bool{}
 	var reached []fanout.Member
 	missed, unanswered := slices.Clone(r.Missed), slices.Clone(r.Unanswered)
 	for _, a := range r.Answers {
-		one := answerOf(a)
-		if size := frame + proto.Size(one); size <= left {
-			out.Answers = append(out.Answers, one)
-			left -= size
+		answer := answerOf(a)
+		if size := frame + proto.Size(answer); size <= remaining {
+			out.Answers = append(out.Answers, answer)
+			remaining -= size
 		} else {
 			out.LeftOut++
-			out.Coverage, dropped[a.ID] = fanout.Partial.String(), true
+			out.Coverage = fanout.Partial.String()
+			dropped[a.ID] = true
 			if a.Error == "" && !a.Unknown {
 				unanswered = append(unanswered, fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.TooLarge})
 			}
 		}
 	}
+	// A member whose answer was dropped counts as missed.
 	for _, m := range r.Reached {
 		if dropped[m.ID] {
 			m.Reason = fanout.TooLarge
@@ -69,25 +73,25 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 		}
 	}
 	out.Matching = &adminpb.QueryMatching{
-		Unanswered: membersOf(unanswered, &left), UnansweredCount: count(len(unanswered)), Exhaustive: r.Exhaustive,
+		Unanswered: membersOf(unanswered, &remaining), UnansweredCount: count(len(unanswered)), Exhaustive: r.Exhaustive,
 	}
-	out.Missed, out.MissedCount = membersOf(missed, &left), count(len(missed))
-	out.Reached, out.ReachedCount = membersOf(reached, &left), count(len(reached))
+	out.Missed, out.MissedCount = membersOf(missed, &remaining), count(len(missed))
+	out.Reached, out.ReachedCount = membersOf(reached, &remaining), count(len(reached))
 	return out
 }
 
 // membersOf converts as many members as fit into *remaining bytes, in the order of their names, and
 // deducts their size.
 func membersOf(members []fanout.Member, remaining *int) (out []*adminpb.QueryMember) {
-	const frame = 4
+	const frame = 4 // bytes allowed for the protobuf tag and length of a member
 	byName := func(a, b fanout.Member) int { return strings.Compare(a.Name, b.Name) }
 	for _, m := range slices.SortedStableFunc(slices.Values(members), byName) {
-		one := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
-		size := frame + proto.Size(one)
+		member := &adminpb.QueryMember{Id: m.ID.String(), Name: m.Name, Reason: m.Reason.String()}
+		size := frame + proto.Size(member)
 		if size > *remaining {
 			break
 		}
-		out = append(out, one)
+		out = append(out, member)
 		*remaining -= size
 	}
 	return out

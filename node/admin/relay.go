@@ -15,7 +15,7 @@ import (
 // address of every peer.
 const maxDialError = 256
 
-// relayStatusOf converts both of the node's relay roles. The node must be a member.
+// relayStatusOf converts the node's status as a user of relays and as a relay. The node must be a member.
 func relayStatusOf(p Picture) *adminpb.RelayStatus {
 	r := p.Gossip.Relay
 	out := &adminpb.RelayStatus{Pending: r.Pending, Needed: r.Needed, Error: utf8Of(r.Error), Relaying: relayingOf(p)}
@@ -34,6 +34,7 @@ func relayStatusOf(p Picture) *adminpb.RelayStatus {
 			RegisterAddress: relay.Register, SinceMs: unixMillis(relay.Since),
 		})
 	}
+	// Peers without support for relays matter only while this node uses one.
 	if len(r.Relays) == 0 {
 		return out
 	}
@@ -82,7 +83,7 @@ type relayIndex struct {
 type addressOwner struct {
 	id           pki.ID
 	name         string
-	offers, gone bool
+	offers, gone bool // whether it offers to relay, and whether it is dead or has left
 }
 
 // rank is higher for a member that is more likely to be the relay.
@@ -96,6 +97,7 @@ func (o addressOwner) rank() (n int) {
 	return n
 }
 
+// newRelayIndex indexes the addresses of the node and its peers. The likeliest relay at an address comes first.
 func newRelayIndex(p Picture) relayIndex {
 	return relayIndex{sync.OnceValue(func() map[string][]addressOwner {
 		owners := map[string][]addressOwner{}
@@ -117,7 +119,8 @@ func newRelayIndex(p Picture) relayIndex {
 	})}
 }
 
-// find returns the relay of member that has the given address.
+// find returns the relay that member uses at address. The result has only that address, and has an ID and a
+// name only if a member other than the given one advertises the address.
 func (x relayIndex) find(member pki.ID, address string) *adminpb.Relay {
 	relay := &adminpb.Relay{Addresses: []string{address}}
 	for _, owner := range x.owners()[address] {

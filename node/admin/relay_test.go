@@ -13,12 +13,15 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// serverPeer returns a server-mode peer that supports all features. Offers says whether it offers to relay.
 func serverPeer(id byte, name string, state view.State, offers bool, addresses ...string) gossip.Peer {
 	return gossip.Peer{Entry: view.Entry{State: state, Contact: &view.Contact{
 		ID: pki.ID{id}, Name: name, Mode: pki.Server, Addresses: addresses, OffersRelay: offers, Features: view.Features,
 	}}}
 }
 
+// A snapshot identifies the relays of the peer "edge" by their addresses. Three other peers advertise the address v4,
+// and the relay is "vm", the only one that is alive and offers to relay. The address own belongs to this node, ada.
 func TestPeerRelays(t *testing.T) {
 	w := newWorld(t)
 	const own, v4, v6, unknown, edgeAt = "10.0.0.1:7401", "192.0.2.1:7401", "[2001:db8::1]:7401", "192.0.2.9:7401", "10.1.0.1:7401"
@@ -27,8 +30,8 @@ func TestPeerRelays(t *testing.T) {
 	}
 	vm, ada := pki.ID{4}.String(), w.ada.ID().String()
 	for name, c := range map[string]struct {
-		listed  []view.Relay
-		via     string
+		listed  []view.Relay // in the edge's member record
+		via     string       // the relay address of this node's connection to the edge
 		want    []*adminpb.Relay
 		wantVia *adminpb.Relay
 	}{
@@ -48,22 +51,25 @@ func TestPeerRelays(t *testing.T) {
 		"the connection outlasts the relay": {nil, v6, nil, relay(vm, "vm", false, v6)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, edge := w.picture(t), serverPeer(1, "edge", view.Alive, false, edgeAt)
+			p := w.picture(t)
+			edge := serverPeer(1, "edge", view.Alive, false, edgeAt)
 			edge.Relays = c.listed
 			p.Gossip.Peers = []gossip.Peer{
 				edge, serverPeer(2, "neighbor", view.Alive, false, v4), serverPeer(3, "old-vm", view.Dead, true, v4),
 				serverPeer(4, "vm", view.Alive, true, v4, v6),
 			}
 			p.Dials = map[pki.ID]Dials{edge.ID: {Via: c.via}}
-			got := snapshotOf(p).GetPeers()[0]
+			got := snapshotOf(p).GetPeers()[0] // the edge, which is first by name
 			wantMessage(t, &adminpb.Peer{Relays: got.GetRelays(), Via: got.GetVia()}, &adminpb.Peer{Relays: c.want, Via: c.wantVia})
 		})
 	}
 }
 
+// A snapshot shows the relays that the node uses, and its own work as a relay.
 func TestRelayStatus(t *testing.T) {
 	const register = "b:2" // only reported, never bound
 	p := newWorld(t).picture(t)
+	// Neither peer supports relays, but only the live one is listed in OldPeers.
 	old, dead := serverPeer(2, "old", view.Alive, false), serverPeer(3, "dead", view.Dead, false)
 	old.Features, dead.Features = view.FeatureRulings, 0
 	p.Gossip.Peers = []gossip.Peer{serverPeer(1, "vm", view.Alive, true), old, dead}
@@ -85,6 +91,7 @@ func TestRelayStatus(t *testing.T) {
 		},
 	})
 
+	// The setting relay.use = "none" is shown as an empty list.
 	p.Gossip.Relay, p.Relaying = gossip.RelayStatus{Use: []string{"none"}}, Relaying{}
 	wantMessage(t, snapshotOf(p).GetSelf().GetRelay(), &adminpb.RelayStatus{Relaying: &adminpb.Relaying{}})
 }

@@ -61,6 +61,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	}, nil
 }
 
+// checkAddresses returns an error unless a token can carry all of the addresses.
 func checkAddresses(list []string) error {
 	if len(list) > pki.MaxTokenAddresses {
 		return invalidf("too many addresses: %d (limit %d)", len(list), pki.MaxTokenAddresses)

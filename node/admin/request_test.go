@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// A valid request is converted, with defaults for the fields that it leaves out.
 func TestNominateRequest(t *testing.T) {
 	bob := testIdentity(t, "bob").ID()
 	for _, c := range []struct {
@@ -46,6 +47,7 @@ func TestNominateRequest(t *testing.T) {
 	}
 }
 
+// An invalid request returns ErrInvalid with a message that names the problem, and no partial result.
 func TestNominateRequestRefused(t *testing.T) {
 	for _, c := range []struct {
 		in   *adminpb.NominateRequest
@@ -71,6 +73,7 @@ func TestNominateRequestRefused(t *testing.T) {
 	}
 }
 
+// wantInvalid checks that err is an ErrInvalid with exactly the given text.
 func wantInvalid(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || err.Error() != want || !errors.Is(err, ErrInvalid) {
@@ -78,6 +81,7 @@ func wantInvalid(t *testing.T, err error, want string) {
 	}
 }
 
+// A malformed token, a truncated token and an unusable address are refused, and no error quotes the token.
 func TestJoinRequestRefused(t *testing.T) {
 	token := newWorld(t).serverToken.Reveal()
 	_, err := joinRequest(&adminpb.JoinRequest{Token: "secret"})
@@ -88,6 +92,7 @@ func TestJoinRequestRefused(t *testing.T) {
 	wantInvalid(t, err, `join: address "0.0.0.0:1": cannot connect to an unspecified or multicast address`)
 }
 
+// A negative age is refused, and a huge one is clamped to the whole milliseconds that fit in a time.Duration.
 func TestEventsRequest(t *testing.T) {
 	_, err := eventsRequest(&adminpb.EventsRequest{SinceMs: -1})
 	wantInvalid(t, err, "events: since_ms must not be negative, got -1")

@@ -92,6 +92,7 @@ func (r *Ring) bounds() (oldest, latest uint64) {
 	return r.oldest(), r.last
 }
 
+// oldest returns the sequence number of the oldest stored event. The caller must hold r.mu.
 func (r *Ring) oldest() uint64 { return r.last - uint64(len(r.events)) + 1 }
 
 // next returns up to limit events after seq, the number of events after seq that were already
@@ -100,7 +101,8 @@ func (r *Ring) next(seq uint64, limit int) (events []Event, dropped uint64, more
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if before := r.oldest() - 1; seq < before {
-		dropped, seq = before-seq, before
+		dropped = before - seq
+		seq = before
 	}
 	for ; seq < r.last && len(events) < limit; seq++ {
 		events = append(events, r.events[seq%RingSize])

@@ -12,6 +12,7 @@ func noticeWith(detail string) gossip.Notice {
 	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
 }
 
+// seqs returns the first and the last sequence number of events, and their count.
 func seqs(events []Event) (first, last uint64, count int) {
 	if len(events) == 0 {
 		return 0, 0, 0
@@ -32,6 +33,7 @@ func wantSeqs(t *testing.T, events []Event, first, last uint64) {
 	}
 }
 
+// A ring returns all of its events in order, and replaces the oldest ones once it is full.
 func TestRingKeepsTheLatest(t *testing.T) {
 	r := NewRing()
 	wantSeqs(t, r.Since(0, noon), 0, 0)
@@ -42,12 +44,13 @@ func TestRingKeepsTheLatest(t *testing.T) {
 	for range RingSize {
 		r.Add(noon, noticeWith(""))
 	}
-	wantSeqs(t, r.Since(0, noon), 4, RingSize+3)
+	wantSeqs(t, r.Since(0, noon), 4, RingSize+3) // the first three were replaced
 	if len(r.events) != RingSize {
 		t.Errorf("%d events are kept, want %d", len(r.events), RingSize)
 	}
 }
 
+// Since selects events by age. The ring has events 1 to 10, one second apart, and the last one is from now.
 func TestRingSince(t *testing.T) {
 	r := NewRing()
 	for i := range 10 {
@@ -59,16 +62,17 @@ func TestRingSince(t *testing.T) {
 	wantSeqs(t, r.Since(time.Nanosecond, now.Add(time.Minute)), 0, 0)
 }
 
+// next returns the events after a sequence number, and counts those of them that the ring has already dropped.
 func TestRingNext(t *testing.T) {
 	r := NewRing()
-	for range RingSize + 5 {
+	for range RingSize + 5 { // drops events 1 to 5
 		r.Add(noon, noticeWith(""))
 	}
 	for _, c := range []struct {
-		name              string
-		seq               uint64
-		limit             int
-		first, last, gone uint64
+		name                 string
+		seq                  uint64
+		limit                int
+		first, last, dropped uint64 // the wanted range of events, and the wanted count of dropped ones
 	}{
 		{"from before the oldest", 2, 4, 6, 9, 3},
 		{"right before the oldest", 5, 4, 6, 9, 0},
@@ -78,15 +82,16 @@ func TestRingNext(t *testing.T) {
 		{"after the last", RingSize + 5, 100, 0, 0, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			events, gone, _ := r.next(c.seq, c.limit)
+			events, dropped, _ := r.next(c.seq, c.limit)
 			wantSeqs(t, events, c.first, c.last)
-			if gone != c.gone {
-				t.Errorf("got %d dropped events, want %d", gone, c.gone)
+			if dropped != c.dropped {
+				t.Errorf("got %d dropped events, want %d", dropped, c.dropped)
 			}
 		})
 	}
 }
 
+// The channel from next stays open until an event is added.
 func TestRingSignalsNewEvents(t *testing.T) {
 	r := NewRing()
 	_, _, more := r.next(0, 1)
@@ -96,9 +101,10 @@ func TestRingSignalsNewEvents(t *testing.T) {
 	default:
 	}
 	r.Add(noon, noticeWith(""))
-	<-more
+	<-more // blocks forever unless Add has closed the channel
 }
 
+// An event's detail is truncated to MaxDetail and made valid UTF-8.
 func TestRingBoundsDetails(t *testing.T) {
 	r := NewRing()
 	r.Add(noon, noticeWith(strings.Repeat("x", MaxDetail+1)))

@@ -30,6 +30,7 @@ func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*a
 	return withPlan(out, r, req.Founder && !req.DryRun), nil
 }
 
+// rolesRequest validates and converts a SetRoles request. If it has signed grants, its other fields are ignored.
 func rolesRequest(pb *adminpb.SetRolesRequest) (req RolesRequest, err error) {
 	req.Signed = pb.GetSignedGrants()
 	if len(req.Signed) > 0 {
@@ -52,11 +53,13 @@ func rolesRequest(pb *adminpb.SetRolesRequest) (req RolesRequest, err error) {
 	return req, err
 }
 
+// roleLists validates and converts the roles that a member is to hold, and those that it may grant.
 func roleLists(held, grantable []string) (roles, mayGrant pki.Roles, err error) {
 	if roles, err = pki.NewRoles(held...); err == nil {
 		mayGrant, err = pki.NewRoles(grantable...)
 	}
 	if err == nil {
+		// The token and the version are placeholders, so that Check can fail only because of the roles.
 		err = pki.Grant{Token: pki.TokenID{1}, Version: 1, Roles: roles}.Check()
 	}
 	return roles, mayGrant, err

@@ -66,6 +66,7 @@ func (s *service) Nominate(ctx context.Context, pb *adminpb.NominateRequest) (*a
 	}
 	out := &adminpb.NominateResponse{Token: token.Reveal(), Nomination: nominationOf(n, s.names(ctx))}
 	out.Nomination.Roles, out.Nomination.MayGrant = req.Roles.Names(), req.MayGrant.Names()
+	// Revocation records govern a standing token, so the response names the peers that do not support them.
 	if token.Standing() {
 		out.Nomination.Standing, out.Nomination.Ends = true, token.Ends()
 		if p, err := s.node.Picture(ctx); err == nil && p.Gossip != nil {
@@ -126,14 +127,15 @@ func (s *service) names(ctx context.Context) names {
 	return namesOf(p)
 }
 
-// Join registers a node that has no network yet.
+// Join registers a node that has no network yet, with a token or with the founder key. The founder key takes
+// two requests: one without a chain returns what the client needs to sign a chain, and the next one joins with it.
 func (s *service) Join(ctx context.Context, pb *adminpb.JoinRequest) (*adminpb.JoinResponse, error) {
 	if node, ok := s.node.(rootJoiner); ok && pb.GetFounder() {
-		j, genesis, key, err := node.JoinRoot(ctx, pb.GetAt(), pb.GetChain())
+		joined, genesis, key, err := node.JoinRoot(ctx, pb.GetAt(), pb.GetChain())
 		if err == nil && len(pb.GetChain()) == 0 {
 			return &adminpb.JoinResponse{Genesis: genesis.Bytes(), Key: key[:]}, nil
 		}
-		return joinResponse(j, err)
+		return joinResponse(joined, err)
 	}
 	token, err := joinRequest(pb)
 	if err != nil {

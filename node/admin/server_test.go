@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// Show returns the node's snapshot over the socket.
 func TestShow(t *testing.T) {
 	p := newWorld(t).picture(t)
 	client, _ := serve(t, &fakeNode{picture: p})
@@ -29,6 +30,7 @@ func TestShow(t *testing.T) {
 	wantMessage(t, got, snapshotOf(p))
 }
 
+// Even the largest possible state fits in a response, with all 1536 peers that a view can hold.
 func TestShowFull(t *testing.T) {
 	client, _ := serve(t, &fakeNode{picture: newWorld(t).full(t)})
 	got, err := client.Show(t.Context(), &adminpb.ShowRequest{})
@@ -38,6 +40,7 @@ func TestShowFull(t *testing.T) {
 	}
 }
 
+// Nominate passes the request to the node with the default mode, and returns the node's token and nomination.
 func TestNominate(t *testing.T) {
 	w := newWorld(t)
 	node := &fakeNode{picture: w.picture(t), token: w.serverToken, result: w.nomination(w.serverToken)}
@@ -53,6 +56,7 @@ func TestNominate(t *testing.T) {
 	wantMessage(t, got.GetNomination(), nominationOf(node.result, namesOf(node.picture)))
 }
 
+// Tokens lists both nominations in the node's snapshot: the server token and dan's client token.
 func TestTokens(t *testing.T) {
 	w := newWorld(t)
 	p := w.picture(t)
@@ -70,6 +74,7 @@ func TestTokensWithoutNetwork(t *testing.T) {
 	wantStatus(t, err, codes.FailedPrecondition, "this node has not joined a network")
 }
 
+// RevokeToken passes an ID prefix to the node and returns the revoked nomination. It refuses an empty ID.
 func TestRevokeToken(t *testing.T) {
 	w := newWorld(t)
 	node := &fakeNode{picture: w.picture(t), result: w.nomination(w.serverToken).Revoked(noon)}
@@ -83,6 +88,7 @@ func TestRevokeToken(t *testing.T) {
 	wantStatus(t, err, codes.InvalidArgument, "revoke: a token ID is required")
 }
 
+// Join passes the token and the address to the node, and returns the result with invalid UTF-8 replaced.
 func TestJoin(t *testing.T) {
 	w := newWorld(t)
 	node := &fakeNode{joined: Joined{
@@ -101,6 +107,8 @@ func TestJoin(t *testing.T) {
 	})
 }
 
+// Found passes the name to the node and converts the result. The fake node prefixes the name with "a ", and its
+// tokens last one minute.
 func TestFound(t *testing.T) {
 	client, _ := serve(t, &fakeNode{})
 	got, err := client.Found(t.Context(), &adminpb.FoundRequest{Network: "home"})
@@ -118,6 +126,7 @@ func TestLeave(t *testing.T) {
 	}
 }
 
+// Without follow, Events sends the stored events that are young enough, and then ends the stream.
 func TestEvents(t *testing.T) {
 	w := newWorld(t)
 	client, ring := serve(t, &fakeNode{})
@@ -131,13 +140,16 @@ func TestEvents(t *testing.T) {
 	for _, c := range []struct {
 		since int64
 		want  []*adminpb.Event
-	}{{0, want}, {60_000, want[1:]}} {
+	}{
+		{0, want},          // no limit on the age
+		{60_000, want[1:]}, // omits the event that is an hour old
+	} {
 		stream, err := client.Events(t.Context(), &adminpb.EventsRequest{SinceMs: c.since})
 		testutil.NoError(t, err)
 		for _, e := range c.want {
 			got, err := stream.Recv()
 			testutil.NoError(t, err)
-			if e.Seq == 2 {
+			if e.Seq == 2 { // only this event has the exact time that want expects
 				wantMessage(t, got, e)
 			}
 			if got.GetSeq() != e.GetSeq() || got.GetDetail() != e.GetDetail() {
@@ -150,12 +162,14 @@ func TestEvents(t *testing.T) {
 	}
 }
 
+// Closing the ring ends the Events and Watch streams without an error, after the last event has been delivered.
 func TestStreamsEndWithTheRing(t *testing.T) {
 	client, ring := serve(t, &fakeNode{picture: newWorld(t).bare()})
 	events, err := client.Events(t.Context(), &adminpb.EventsRequest{Follow: true})
 	testutil.NoError(t, err)
 	watch, err := client.Watch(t.Context(), &adminpb.WatchRequest{})
 	testutil.NoError(t, err)
+	// Receive a message on each stream, to be sure that both are running.
 	_, err = watch.Recv()
 	testutil.NoError(t, err)
 	ring.Add(noon, noticeWith("first"))
@@ -166,7 +180,7 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 	}
 	ring.Add(noon, noticeWith("last"))
 	ring.Close()
-	ring.Close()
+	ring.Close() // a second call is harmless
 	got, err = events.Recv()
 	testutil.NoError(t, err)
 	if got.GetDetail() != "last" {
@@ -180,6 +194,7 @@ func TestStreamsEndWithTheRing(t *testing.T) {
 	}
 }
 
+// Watch sends a snapshot at once, and another one after the node's state has changed.
 func TestWatch(t *testing.T) {
 	node := &fakeNode{picture: newWorld(t).bare()}
 	client, _ := serve(t, node)
@@ -190,7 +205,7 @@ func TestWatch(t *testing.T) {
 	node.mu.Lock()
 	node.picture.Name = "renamed"
 	node.mu.Unlock()
-	node.turn.Add(1)
+	node.turn.Add(1) // signals the change
 	got, err := stream.Recv()
 	testutil.NoError(t, err)
 	if got.GetSelf().GetName() != "renamed" {
@@ -222,6 +237,7 @@ func calls(ctx context.Context, client adminpb.AdminClient, token pki.Token) map
 	}
 }
 
+// Each of the main RPCs maps a node's wrapped error to the same status code, and keeps the error's text.
 func TestErrorCodes(t *testing.T) {
 	token := newWorld(t).serverToken
 	for _, c := range []struct {
@@ -240,7 +256,9 @@ func TestErrorCodes(t *testing.T) {
 		{context.Canceled, codes.Canceled},
 		{context.DeadlineExceeded, codes.DeadlineExceeded},
 		{errors.New("anything else"), codes.Unknown},
+		// The code of a call that the node made itself is not passed on.
 		{status.Error(codes.Unavailable, "of another call"), codes.Unknown},
+		// If several errors match, the order of statusCodes decides.
 		{fmt.Errorf("%w: %w", ErrUnreachable, context.DeadlineExceeded), codes.Unavailable},
 		{errors.Join(ErrUnreachable, ErrRefused), codes.PermissionDenied},
 	} {
@@ -254,6 +272,7 @@ func TestErrorCodes(t *testing.T) {
 	}
 }
 
+// The server refuses invalid and oversized requests itself. The fake node would record a Nominate or Join call.
 func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
 	node := &fakeNode{}
 	client, _ := serve(t, node)
@@ -274,6 +293,7 @@ func TestInvalidRequestsDoNotReachTheNode(t *testing.T) {
 	}
 }
 
+// The node panics in every call. The same server keeps answering, and does not reveal the panic's value.
 func TestPanicFailsOnlyItsCall(t *testing.T) {
 	client, _ := serve(t, &fakeNode{panics: true})
 	for name, call := range calls(t.Context(), client, newWorld(t).serverToken) {
@@ -300,6 +320,7 @@ type nameless struct{ *fakeNode }
 
 func (nameless) Picture(context.Context) (Picture, error) { return Picture{}, ErrBusy }
 
+// Counters lists the fake node's two counters in order. The second one is for a single gRPC method.
 func TestCounters(t *testing.T) {
 	client, _ := serve(t, &fakeNode{picture: newWorld(t).picture(t)})
 	got, err := client.Counters(t.Context(), &adminpb.CountersRequest{})

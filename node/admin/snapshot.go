@@ -42,7 +42,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	return fit(s)
 }
 
-// lossOf returns the value for [health.Local.Missing].
+// lossOf describes the missing members for [health.Local.Missing]. It returns nil if there are none.
 func lossOf(now time.Time, missing []gossip.Missing) *health.Loss {
 	if len(missing) == 0 {
 		return nil
@@ -87,6 +87,7 @@ func byName(peers []gossip.Peer) []gossip.Peer {
 	})
 }
 
+// selfOf converts the node's own state. The fields about a network stay empty until the node has joined one.
 func selfOf(p Picture) *adminpb.Self {
 	self := &adminpb.Self{
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, Release: p.Release, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
@@ -121,7 +122,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.SdMs = floatMillis(g.Bound.StdDev)
 	self.Leaf = certificateOf(p.Leaf)
 	self.Signature = &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
-	if g.Sequence > 0 {
+	if g.Sequence > 0 { // the node has published a heartbeat
 		self.Signature.AgeMs = millis(p.currentAge(g.Age))
 	}
 	if mean, ok := meanDistance(g.Peers); ok {
@@ -165,6 +166,7 @@ func meanDistance(peers []gossip.Peer) (mean float64, ok bool) {
 	return mean / float64(n), true
 }
 
+// clientsOf counts the client-mode peers that are alive.
 func clientsOf(peers []gossip.Peer) (n uint32) {
 	for _, p := range peers {
 		if p.Mode == pki.Client && p.State == view.Alive {
@@ -175,14 +177,17 @@ func clientsOf(peers []gossip.Peer) (n uint32) {
 }
 
 func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
-	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds} // from the member record, until a handshake shows the certificate
+	// The member record has only the epoch and the expiry of a certificate. A handshake shows more, but may be outdated.
+	cert := &adminpb.Leaf{Epoch: peer.Epoch, NotAfter: peer.LeafEnds}
 	if shown, ok := p.Leaves[peer.ID]; ok && shown.Epoch >= peer.Epoch {
 		cert = certificateOf(shown)
 	}
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
 		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)), DelayMs: millis(peer.Delay),
-		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses), Failures: count(peer.Failures), Suspect: peer.Suspect, Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,
+		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses),
+		Failures: count(peer.Failures), Suspect: peer.Suspect,
+		Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
@@ -198,10 +203,10 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Group = peer.Path.Group
 	out.Position = count(peer.Position)
 	out.ShortLived = peer.ShortLived
-	if d := peer.Path; d.N > 0 {
-		out.LatencyMs = proto.Float64(floatMillis(d.Distance))
-		out.MedianMs = proto.Float64(floatMillis(d.Median))
-		out.P99Ms = proto.Float64(floatMillis(d.P99))
+	if path := peer.Path; path.N > 0 { // the RTT has been measured
+		out.LatencyMs = proto.Float64(floatMillis(path.Distance))
+		out.MedianMs = proto.Float64(floatMillis(path.Median))
+		out.P99Ms = proto.Float64(floatMillis(path.P99))
 	}
 	if peer.Comparable {
 		out.Distance = &peer.Distance
@@ -219,6 +224,7 @@ func modeOf(c pki.Chain) string {
 	return c.Mode().String()
 }
 
+// certificateOf converts the claims of a certificate. Claims without an expiry yield only their epoch.
 func certificateOf(c pki.LeafClaims) *adminpb.Leaf {
 	if c.NotAfter.IsZero() {
 		return &adminpb.Leaf{Epoch: c.Epoch}

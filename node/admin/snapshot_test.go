@@ -28,16 +28,20 @@ func wantMessage(t *testing.T, got, want proto.Message) {
 	}
 }
 
+// noonMs is noon in Unix milliseconds.
 const noonMs = 1_790_000_000_000
 
+// noFingerprint is the fingerprint of the test certificates, whose claims leave it zero.
 var noFingerprint = strings.Repeat("0", 64)
 
+// adaLink returns the link in which the founder key admits ada, which ends every chain in a snapshot.
 func (w world) adaLink() *adminpb.ChainLink {
 	return &adminpb.ChainLink{
 		Subject: w.ada.ID().String(), Nominator: w.founder.ID().String(), Mode: "server", Depth: 1, IssuedAt: noon.Unix(), MayNominate: true,
 	}
 }
 
+// peerMessage returns the message that a snapshot should have for the result of world.peer.
 func (w world) peerMessage(who *pki.Identity, name string, token pki.Token, state string) *adminpb.Peer {
 	return &adminpb.Peer{
 		Id: who.ID().String(), Name: name, Mode: token.Mode.String(), State: state, Addresses: []string{"10.0.0.2:7401"},
@@ -60,6 +64,8 @@ func wantFinding(t *testing.T, s *adminpb.Snapshot, kind health.Kind) []*adminpb
 	return findings
 }
 
+// snapshotOf converts the node and its peers from world.picture. Heartbeat ages grow by the second that has
+// passed since the gossip snapshot.
 func TestSnapshotOf(t *testing.T) {
 	w := newWorld(t)
 	got := snapshotOf(w.picture(t))
@@ -76,6 +82,7 @@ func TestSnapshotOf(t *testing.T) {
 	})
 	carol := w.peerMessage(w.carol, "node-a", w.serverToken, "alive")
 	carol.Active, carol.LastExchangeMs = true, noonMs
+	// Only carol has shown a current certificate in a handshake. For the others, the member record is used.
 	carol.Leaf = &adminpb.Leaf{Epoch: 9, NotBefore: noon.Unix(), NotAfter: noon.Unix() + 60, Fingerprint: noFingerprint}
 	bob := w.peerMessage(w.bob, "node-b", w.serverToken, "dead")
 	bob.Reason, bob.Unreachable = "silent", true
@@ -90,10 +97,11 @@ func TestSnapshotOf(t *testing.T) {
 	}
 }
 
+// A node without a heartbeat or member record shows neither, and a clock that was set back causes no negative ages.
 func TestSnapshotBeforeTheFirstSignature(t *testing.T) {
 	p := newWorld(t).picture(t)
 	p.Gossip.Sequence, p.Gossip.Age, p.Gossip.Contact = 0, 0, nil
-	p.Now = noon.Add(-time.Hour) // the clock was set back since
+	p.Now = noon.Add(-time.Hour) // the clock was set back after the gossip snapshot
 	got := snapshotOf(p)
 	wantMessage(t, got.GetSelf().GetSignature(), &adminpb.Signature{})
 	if got.GetPeers()[0].GetAgeMs() != 0 || got.GetSelf().GetUptimeMs() != 0 || got.GetSelf().GetAdvertised() != nil {
@@ -101,6 +109,7 @@ func TestSnapshotBeforeTheFirstSignature(t *testing.T) {
 	}
 }
 
+// A node that has not joined shows only its identity and process, and a finding that says so.
 func TestSnapshotWithoutNetwork(t *testing.T) {
 	w := newWorld(t)
 	got := snapshotOf(w.bare())
@@ -115,6 +124,7 @@ func (w world) bare() Picture {
 	return Picture{ID: w.ada.ID(), Name: "ada", Version: "v0.1.0", AdminAddress: "/a/admin.sock", Started: noon.Add(-time.Second), Now: noon}
 }
 
+// nominationOf converts every field, and leaves the names empty if they are unknown.
 func TestNominationOf(t *testing.T) {
 	w := newWorld(t)
 	n := w.nomination(w.serverToken)
@@ -141,7 +151,7 @@ func (w world) full(t *testing.T) Picture {
 		testutil.NoError(t, err)
 		last = next
 	}
-	long := func(n int) (list []string) {
+	longAddresses := func(n int) (list []string) {
 		for i := range n {
 			list = append(list, fmt.Sprintf("%s%03d.example:7401", strings.Repeat(strings.Repeat("x", 59)+".", 4), i))
 		}
@@ -151,13 +161,13 @@ func (w world) full(t *testing.T) Picture {
 	for i := range view.MaxServers + view.MaxFallen + view.MaxClients {
 		p.Gossip.Peers = append(p.Gossip.Peers, gossip.Peer{Entry: view.Entry{Contact: &view.Contact{
 			ID: pki.ID{byte(i >> 8), byte(i)}, Name: strings.Repeat("n", pki.MaxName), Mode: pki.Server, Chain: chain,
-			Addresses: long(view.MaxAddresses), Services: long(4),
+			Addresses: longAddresses(view.MaxAddresses), Services: longAddresses(4),
 		}}})
 	}
 	p.Dials = map[pki.ID]Dials{}
 	for _, peer := range p.Gossip.Peers {
 		dials := Dials{Via: peer.Addresses[0] + "0"}
-		for _, address := range long(view.MaxRelays) {
+		for _, address := range longAddresses(view.MaxRelays) {
 			peer.Relays = append(peer.Relays, view.Relay{Address: address + "0"})
 			dials.Failures = append(dials.Failures, DialFailure{Address: address, Error: strings.Repeat("e", 1000)})
 		}
@@ -166,6 +176,7 @@ func (w world) full(t *testing.T) Picture {
 	return p
 }
 
+// The largest possible snapshot is trimmed to fit in a message. It loses details, but none of its 1536 peers.
 func TestFullSnapshotFits(t *testing.T) {
 	s := snapshotOf(newWorld(t).full(t))
 	if size := proto.Size(s); size > MaxMessage {
@@ -180,11 +191,16 @@ func TestFullSnapshotFits(t *testing.T) {
 	}
 }
 
+// A list of tokens always fits in a message. With 500 of the largest nominations, it still names their users. With
+// as many as a node can hold, it omits the users.
 func TestFullTokensFit(t *testing.T) {
 	w := newWorld(t)
 	p := w.picture(t)
 	n := w.nomination(w.serverToken)
-	n.Label, n.Users, p.Gossip.Peers = strings.Repeat("x", pki.MaxLabel), nil, nil
+	n.Label = strings.Repeat("x", pki.MaxLabel)
+	n.Users = nil
+	p.Gossip.Peers = nil
+	// Each user is a known peer with the longest name.
 	for i := range pki.MaxUsers {
 		id := pki.ID{byte(i)}
 		n.Users = append(n.Users, pki.TokenUse{Joiner: id, At: noon.Unix()})

@@ -85,18 +85,19 @@ func listen(dir string) (net.Listener, string, error) {
 // CheckBackends returns an error if a route leads to the admin socket of dir, which would let its
 // callers control the node.
 func CheckBackends(dir string, routes ...config.Passage) error {
-	own := SocketPath(dir)
-	info, _ := os.Stat(own) // it may not exist yet
+	adminPath := SocketPath(dir)
+	adminInfo, _ := os.Stat(adminPath) // it may not exist yet
 	for _, r := range routes {
-		if backend, _ := os.Stat(r.Socket()); r.Socket() == own || os.SameFile(info, backend) {
+		backend, _ := os.Stat(r.Socket()) // nil for a missing file, for which SameFile is false
+		if r.Socket() == adminPath || os.SameFile(adminInfo, backend) {
 			return fmt.Errorf("the backend %s is this node's admin socket, which would let other members control the node", r.Address)
 		}
 	}
 	return nil
 }
 
-// ListenForward opens a forward's address, and passes only a TCP address to listen. A Unix socket gets
-// mode 0600, and replaces a stale socket but nothing else.
+// ListenForward opens the address of a forward. It calls listen for a TCP address, and opens a Unix socket
+// itself. Such a socket gets mode 0600, and replaces a stale socket but no other file.
 func ListenForward(address string, listen func(network, address string) (net.Listener, error)) (net.Listener, error) {
 	path := config.Passage{Address: address}.Socket()
 	if path == "" {
@@ -111,7 +112,8 @@ func ListenForward(address string, listen func(network, address string) (net.Lis
 	return listenAt(path)
 }
 
-// listenShort opens the socket in a new temporary directory with an unpredictable name.
+// listenShort opens the socket in a new temporary directory with an unpredictable name, and writes the
+// socket's path to the pointer file in the data directory dir.
 func listenShort(dir string) (net.Listener, string, error) {
 	socketDir, err := makeSocketDir(os.TempDir())
 	if err != nil && runtime.GOOS != "windows" {
@@ -168,7 +170,7 @@ type shortListener struct {
 	once      sync.Once
 }
 
-// Close closes the socket. Only the first call removes files, which protects a later listener's.
+// Close closes the socket. Only the first call removes files, because a later listener may have recreated them.
 func (l *shortListener) Close() error {
 	err := l.Listener.Close()
 	l.once.Do(func() {
@@ -192,16 +194,17 @@ func removeStale(dir string) error {
 	return removeDead(filepath.Join(dir, socketFile), true)
 }
 
-// removeDead removes a socket, and fails if a process is serving it. Only in the node's own
-// directories does it also remove a file that it cannot confirm to be a stale socket.
-func removeDead(path string, own bool) error {
+// removeDead removes the socket at path if there is one, and fails if a process is serving it. ownDir says
+// that path is in one of the node's own directories. Only there does it also remove an empty file, or a
+// socket that it has no permission to probe.
+func removeDead(path string, ownDir bool) error {
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
 		return err
-	case own && info.Mode().IsRegular() && info.Size() == 0: // some tools copy a socket like this
+	case ownDir && info.Mode().IsRegular() && info.Size() == 0: // some tools copy a socket like this
 		return os.Remove(path)
 	case info.Mode().Type() != fs.ModeSocket:
 		return fmt.Errorf("%q already exists and is not a socket", path)
@@ -212,7 +215,7 @@ func removeDead(path string, own bool) error {
 		return fmt.Errorf("another process is already listening on %q", path)
 	}
 	// A socket of another user is from a node that root ran here. It no longer locks the directory.
-	if !ConnectionRefused(err) && (!own || !errors.Is(err, fs.ErrPermission)) {
+	if !ConnectionRefused(err) && (!ownDir || !errors.Is(err, fs.ErrPermission)) {
 		return fmt.Errorf("check whether socket %q is in use: %w", path, err)
 	}
 	return os.Remove(path)

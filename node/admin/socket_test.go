@@ -52,6 +52,7 @@ func isListening(path string) bool {
 	return err == nil
 }
 
+// Listen creates a private socket at SocketPath, and Close removes it.
 func TestListen(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	path := filepath.Join(dir, "admin.sock")
@@ -68,6 +69,7 @@ func TestListen(t *testing.T) {
 	wantGone(t, path, filepath.Join(dir, "admin.path"))
 }
 
+// A second Listen fails and leaves the first socket working, both in the data directory and at a fallback path.
 func TestListenTwice(t *testing.T) {
 	for _, dir := range []string{testenv.ShortTempDir(t), longDir(t)} {
 		l, path, err := Listen(dir)
@@ -95,6 +97,7 @@ func abandon(t *testing.T, l net.Listener) {
 	testutil.NoError(t, stale.Close())
 }
 
+// Listen replaces a stale socket, both in the data directory and at a fallback path.
 func TestListenAfterADeadProcess(t *testing.T) {
 	for _, dir := range []string{testenv.ShortTempDir(t), longDir(t)} {
 		l, old, err := Listen(dir)
@@ -108,7 +111,7 @@ func TestListenAfterADeadProcess(t *testing.T) {
 		if !isListening(path) || SocketPath(dir) != path {
 			t.Errorf("the new socket %q does not accept connections, or SocketPath does not find it", path)
 		}
-		if path != old {
+		if path != old { // a fallback socket gets a new temporary directory
 			wantGone(t, old, filepath.Dir(old))
 		}
 		testutil.NoError(t, l.Close())
@@ -162,13 +165,14 @@ func TestListenWithALongPath(t *testing.T) {
 		t.Errorf("SocketPath of the relative directory: got %q, want %q", got, path)
 	}
 	testutil.NoError(t, l.Close())
-	_ = l.Close()
+	_ = l.Close() // a second call is harmless
 	wantGone(t, path, filepath.Dir(path), filepath.Join(dir, "admin.path"))
 	if got := SocketPath(dir); got != filepath.Join(dir, "admin.sock") {
 		t.Errorf("SocketPath after Close: got %q, want admin.sock in the data directory", got)
 	}
 }
 
+// A socket path of exactly maxSocketPath bytes needs no fallback.
 func TestListenWithTheLongestPath(t *testing.T) {
 	dir := longDir(t)
 	shorter := dir[:len(dir)-1]
@@ -181,6 +185,7 @@ func TestListenWithTheLongestPath(t *testing.T) {
 	testutil.NoError(t, l.Close())
 }
 
+// If neither the data directory nor TMPDIR can hold the socket, it goes in a private directory below /tmp.
 func TestListenFallsBackFromAnUnusableTMPDIR(t *testing.T) {
 	dir := longDir(t)
 	for name, temporary := range map[string]string{"too long": dir, "missing": filepath.Join(testenv.ShortTempDir(t), "none")} {
@@ -210,6 +215,8 @@ func TestListenFallsBackFromAnUnusableTMPDIR(t *testing.T) {
 	}
 }
 
+// A node dies with a fallback socket, and its data directory moves to a short path. Listen then opens the socket
+// in the data directory, and removes the old socket and the pointer file.
 func TestListenAfterTheDirectoryMoved(t *testing.T) {
 	dir := longDir(t)
 	l, old, err := Listen(dir)
@@ -233,29 +240,32 @@ func TestUnsafeSocketPointersAreIgnored(t *testing.T) {
 		t.Skip("temporary directories are private to each user")
 	}
 	dir, elsewhere := testenv.ShortTempDir(t), testenv.ShortTempDir(t)
-	mine, open, file := filepath.Join(elsewhere, "g2g-1"), filepath.Join(elsewhere, "g2g-2"), filepath.Join(elsewhere, "g2g-3")
-	link, other := filepath.Join(elsewhere, "g2g-4"), filepath.Join(elsewhere, "other")
-	testutil.NoError(t, os.Mkdir(mine, 0o700))
-	testutil.NoError(t, os.Mkdir(other, 0o700))
-	testutil.NoError(t, os.Mkdir(open, 0o700))
-	testutil.NoError(t, os.Chmod(open, 0o755))
+	privateDir := filepath.Join(elsewhere, "g2g-1")
+	openDir := filepath.Join(elsewhere, "g2g-2")
+	file := filepath.Join(elsewhere, "g2g-3")
+	link := filepath.Join(elsewhere, "g2g-4")
+	misnamedDir := filepath.Join(elsewhere, "other")
+	testutil.NoError(t, os.Mkdir(privateDir, 0o700))
+	testutil.NoError(t, os.Mkdir(misnamedDir, 0o700))
+	testutil.NoError(t, os.Mkdir(openDir, 0o700))
+	testutil.NoError(t, os.Chmod(openDir, 0o755))
 	testutil.NoError(t, os.WriteFile(file, nil, 0o600))
-	testutil.NoError(t, os.Symlink(mine, link))
-	at := func(parent string) string { return filepath.Join(parent, "admin.sock") + "\n" }
+	testutil.NoError(t, os.Symlink(privateDir, link))
+	pointerTo := func(parent string) string { return filepath.Join(parent, "admin.sock") + "\n" }
 	for _, c := range []struct {
 		name, text string
 		followed   bool
 	}{
-		{"good", at(mine), true},
+		{"good", pointerTo(privateDir), true},
 		{"empty", "", false},
 		{"relative", "g2g-1/admin.sock", false},
-		{"wrong file name", filepath.Join(mine, "passwd"), false},
-		{"wrong directory name", at(other), false},
-		{"open to others", at(open), false},
-		{"a file", at(file), false},
-		{"a link", at(link), false},
-		{"deleted", at(filepath.Join(elsewhere, "g2g-5")), false},
-		{"too long", at(filepath.Join("/"+strings.Repeat("x", 200), "g2g-1")), false},
+		{"wrong file name", filepath.Join(privateDir, "passwd"), false},
+		{"wrong directory name", pointerTo(misnamedDir), false},
+		{"open to others", pointerTo(openDir), false},
+		{"a file", pointerTo(file), false},
+		{"a link", pointerTo(link), false},
+		{"deleted", pointerTo(filepath.Join(elsewhere, "g2g-5")), false},
+		{"too long", pointerTo(filepath.Join("/"+strings.Repeat("x", 200), "g2g-1")), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			pointer := filepath.Join(dir, "admin.path")
@@ -267,13 +277,13 @@ func TestUnsafeSocketPointersAreIgnored(t *testing.T) {
 			if got := SocketPath(dir); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
-			l, _, err := Listen(dir) // which clears it
+			l, _, err := Listen(dir) // removes the pointer file, whether or not it was followed
 			testutil.NoError(t, err)
 			wantGone(t, pointer)
 			testutil.NoError(t, l.Close())
 		})
 	}
-	if _, err := os.Lstat(open); err != nil {
+	if _, err := os.Lstat(openDir); err != nil {
 		t.Error("Listen removed a directory that it did not create")
 	}
 }

@@ -20,14 +20,15 @@ func listenAt(path string) (net.Listener, error) {
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	syscall.CloseOnExec(fd)
 	syscall.ForkLock.RUnlock()
-	file, l := os.NewFile(uintptr(fd), path), &unixListener{path: path}
-	defer file.Close()
+	file := os.NewFile(uintptr(fd), path)
+	l := &unixListener{path: path}
+	defer file.Close() // FileListener duplicates the descriptor
 	if err == nil {
 		err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})
 	}
 	if err == nil {
 		l.info, _ = os.Lstat(path) // Chmod reports a missing file
-		err = l.Chmod("")
+		err = l.Chmod("")          // the default, 0600
 	}
 	if err == nil {
 		err = syscall.Listen(fd, math.MaxUint16) // the system applies its own limit
@@ -49,12 +50,13 @@ type unixListener struct {
 	once sync.Once
 }
 
+// Exists reports whether the file at the listener's path is still its own socket.
 func (l *unixListener) Exists() bool {
-	now, _ := os.Lstat(l.path)
-	return os.SameFile(l.info, now)
+	current, _ := os.Lstat(l.path)
+	return os.SameFile(l.info, current)
 }
 
-// Chmod sets a valid config.Passage.SocketMode.
+// Chmod sets the socket's mode, which must be a valid config.Passage.SocketMode. An empty mode means 0600.
 func (l *unixListener) Chmod(mode string) error {
 	if !l.Exists() {
 		return fs.ErrNotExist
@@ -74,7 +76,8 @@ func (l *unixListener) Close() error {
 
 // private reports whether socketDir is accessible only to the owner of dataDir, or to root.
 func private(socketDir, dataDir fs.FileInfo) bool {
-	f, ok := socketDir.Sys().(*syscall.Stat_t)
-	h, also := dataDir.Sys().(*syscall.Stat_t)
-	return ok && also && (f.Uid == h.Uid || f.Uid == 0) && socketDir.Mode().Perm()&0o077 == 0
+	socketStat, haveSocketStat := socketDir.Sys().(*syscall.Stat_t)
+	dataStat, haveDataStat := dataDir.Sys().(*syscall.Stat_t)
+	trustedOwner := haveSocketStat && haveDataStat && (socketStat.Uid == dataStat.Uid || socketStat.Uid == 0)
+	return trustedOwner && socketDir.Mode().Perm()&0o077 == 0
 }

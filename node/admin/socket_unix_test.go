@@ -13,25 +13,26 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// A forward's Unix socket replaces a stale socket, but not a live one, an empty file or a link.
 func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
-	defer syscall.Umask(syscall.Umask(0))
+	defer syscall.Umask(syscall.Umask(0)) // so that the socket's mode cannot come from the umask
 	t.Chdir(t.TempDir())
 	testutil.NoError(t, os.WriteFile("empty", nil, 0o600))
 	testutil.NoError(t, os.Symlink("s", "link"))
 	l, err := ListenForward("unix:s", nil)
 	testutil.NoError(t, err)
 	wantMode(t, "s", 0o600)
-	refused := func(name string) {
+	wantRefused := func(name string) {
 		t.Helper()
 		_, err := ListenForward("unix:"+name, nil)
-		if _, gone := os.Lstat(name); err == nil || gone != nil {
-			t.Errorf("%s was replaced: %v, %v", name, err, gone)
+		if _, statErr := os.Lstat(name); err == nil || statErr != nil {
+			t.Errorf("%s was replaced: %v, %v", name, err, statErr)
 		}
 	}
-	refused("s")
-	abandon(t, l)
-	refused("empty")
-	refused("link")
+	wantRefused("s") // it is still being served
+	abandon(t, l)    // from here on, "s" is stale
+	wantRefused("empty")
+	wantRefused("link")
 	l, err = ListenForward("unix:s", nil)
 	testutil.NoError(t, err)
 
@@ -44,6 +45,7 @@ func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
 	wantMode(t, "s", 0o600)
 }
 
+// A route must not lead to the admin socket, even before the socket exists or through a link.
 func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	check := func(path string) error { return CheckBackends(dir, config.Passage{Address: "unix:" + path}) }
@@ -54,7 +56,7 @@ func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	testutil.NoError(t, err)
 	defer l.Close()
 	link := filepath.Join(dir, "link")
-	testutil.NoError(t, check(link))
+	testutil.NoError(t, check(link)) // the link does not exist yet
 	testutil.NoError(t, os.Symlink(path, link))
 	if check(link) == nil {
 		t.Error("accepted a link to the socket")

@@ -39,7 +39,8 @@ var statusCodes = []struct {
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 }
 
-// statusOf is the only place that converts errors to gRPC statuses. It keeps the error's full text.
+// statusOf converts an error to a gRPC status that keeps the error's full text. A tunnel's status is passed on
+// unchanged. The interceptors apply it to the result of every call.
 func statusOf(err error) error {
 	if err == nil {
 		return nil

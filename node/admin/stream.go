@@ -19,7 +19,7 @@ const (
 // Watch sends a snapshot, and another whenever the node's state may have changed. Send blocks for a
 // slow reader, and the next snapshot covers all changes made in the meantime.
 func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
-	past, interval, err := watchRequest(pb)
+	historySamples, interval, err := watchRequest(pb)
 	if err != nil {
 		return err
 	}
@@ -31,10 +31,10 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 			return err
 		}
 		snapshot := snapshotOf(p, s.balancers(p.Now, "")...)
-		if past > 0 && p.Gossip != nil {
-			snapshot.History = s.past.recent(past)
+		if historySamples > 0 && p.Gossip != nil {
+			snapshot.History = s.past.recent(historySamples)
 			fit(snapshot)
-			past = 0
+			historySamples = 0 // the history is sent only once
 		}
 		if err := stream.Send(snapshot); err != nil {
 			return err
@@ -53,7 +53,7 @@ func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Du
 	for {
 		select {
 		case <-tick.C:
-			tick.Reset(watchInterval)
+			tick.Reset(watchInterval) // the interval has passed, so poll at the highest rate
 			if s.node.Turn() != turn {
 				return true, nil
 			}
@@ -88,6 +88,7 @@ func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[ad
 	start := time.Now()
 	oldest, latest := s.ring.bounds()
 	for e := range s.ring.Follow(stream.Context(), oldest-1) {
+		// The age limit applies only to the events that were stored before the call.
 		if e.Seq <= latest && !e.younger(age, start) {
 			continue
 		}

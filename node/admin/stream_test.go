@@ -18,11 +18,13 @@ func started(f func() error) <-chan error {
 	return end
 }
 
+// While a reader is blocked, Watch queues nothing. The next snapshot covers all the changes made in the meantime.
 func TestWatchSkipsForASlowReader(t *testing.T) {
 	w := newWorld(t)
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
-		step := func() {
+		// Each change advances the node's time by a second, so the time of a snapshot shows how many changes it covers.
+		changeState := func() {
 			node.mu.Lock()
 			defer node.mu.Unlock()
 			node.picture.Now = node.picture.Now.Add(time.Second)
@@ -34,11 +36,11 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 
 		first := (<-stream.out).GetTimeMs()
-		step()
+		changeState()
 		time.Sleep(2 * watchInterval) // the second snapshot is taken, and waits for the reader
 		synctest.Wait()
 		for range 100 {
-			step()
+			changeState()
 			time.Sleep(watchInterval)
 		}
 		if got := (<-stream.out).GetTimeMs() - first; got != 1000 {
@@ -79,8 +81,9 @@ func TestWatchRate(t *testing.T) {
 		}
 		synctest.Wait()
 		if seen < 49 || seen > 51 {
-			t.Errorf("got %d snapshots in 10 s, want 50", seen)
+			t.Errorf("got %d snapshots in 10 s, want 50, one per watchInterval", seen)
 		}
+		// The changes stop.
 		before := seen
 		time.Sleep(watchInterval)
 		synctest.Wait()
@@ -97,6 +100,8 @@ func TestWatchRate(t *testing.T) {
 	})
 }
 
+// A follower receives the stored events that are young enough, and then every later event in order, even if it
+// falls two batches behind.
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
@@ -111,7 +116,7 @@ func TestFollowLosesNothing(t *testing.T) {
 		}
 		for seq := uint64(3); seq < 3+2*followBatch; seq++ {
 			s.ring.Add(time.Now(), noticeWith(""))
-			if seq%3 == 0 { // falls behind, and has to catch up
+			if seq%3 == 0 { // lets the server run now and then, while the reader falls behind
 				synctest.Wait()
 			}
 		}
@@ -121,6 +126,7 @@ func TestFollowLosesNothing(t *testing.T) {
 			}
 		}
 		synctest.Wait()
+		// A new event is delivered even if it seems too old, and even if the ring is closed right after it.
 		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("a clock was set back"))
 		s.ring.Close()
 		if got := (<-stream.out).GetSeq(); got != 3+2*followBatch {
@@ -132,6 +138,7 @@ func TestFollowLosesNothing(t *testing.T) {
 	})
 }
 
+// If the ring drops events before a slow follower has read them, one gap event takes their place.
 func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := service{ring: NewRing()}
@@ -144,8 +151,8 @@ func TestFollowReportsAGap(t *testing.T) {
 		if e := <-stream.out; e.GetSeq() != 8 || e.GetKind() == string(KindGap) {
 			t.Fatalf("the first event is %v, want seq 8 and no gap", e)
 		}
-		synctest.Wait() // a batch is taken, and its second event waits for the reader
-		for range RingSize {
+		synctest.Wait()      // a batch is taken, and its second event waits for the reader
+		for range RingSize { // replaces every event in the ring
 			s.ring.Add(time.Now(), noticeWith(""))
 		}
 		for seq := uint64(9); seq < 8+followBatch; seq++ {
@@ -155,6 +162,7 @@ func TestFollowReportsAGap(t *testing.T) {
 		}
 		e := <-stream.out
 		// Events 8 to 7+followBatch were delivered, and the ring now begins at RingSize+8.
+		// The gap thus covers RingSize-followBatch = 9744 events.
 		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
 			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
 			t.Errorf("got %v, want a gap warning about 9744 events", e)
