@@ -64,13 +64,14 @@ func (r *Rotator) Hooks() driver.Hooks {
 // clock stops while the host sleeps, and certificates expire by the wall clock.
 type renewal struct {
 	begins time.Time // the start of the certificate's validity
-	at     time.Time
+	at     time.Time // when the renewal is due
 }
 
-// renewalOf schedules a renewal. The random byte keeps nodes from all renewing at once.
-func renewalOf(now time.Time, leaf pki.LeafClaims, life time.Duration, random byte) renewal {
-	part := rotateFrom + rotateSpread*float64(random)/255
-	return renewal{begins: leaf.NotBefore, at: now.Round(0).Add(time.Duration(float64(life) * part))}
+// renewalOf schedules the renewal of a certificate that is issued now. The jitter, a random byte, keeps nodes
+// from all renewing at once.
+func renewalOf(now time.Time, leaf pki.LeafClaims, life time.Duration, jitter byte) renewal {
+	fraction := rotateFrom + rotateSpread*float64(jitter)/255
+	return renewal{begins: leaf.NotBefore, at: now.Round(0).Add(time.Duration(float64(life) * fraction))}
 }
 
 // due reports whether the certificate is old enough, or the clock was set back to before its start.
@@ -113,11 +114,11 @@ func (r *Rotator) Issue(now time.Time, genesis pki.Genesis, chain pki.Chain, epo
 		return err
 	}
 	r.Self.SetLeaf(leaf)
-	var b [1]byte
-	if _, err := r.Random.Read(b[:]); err != nil {
+	var jitter [1]byte
+	if _, err := r.Random.Read(jitter[:]); err != nil {
 		return err
 	}
-	r.renewal = renewalOf(now, leaf.Claims, r.Settings().Leaf.Life, b[0])
+	r.renewal = renewalOf(now, leaf.Claims, r.Settings().Leaf.Life, jitter[0])
 	return nil
 }
 

@@ -28,12 +28,13 @@ const (
 type ownAddresses struct {
 	advertised []string
 	hosts      []netip.Addr // the host's addresses, including those that may still return
-	missed     time.Time    // since when some of those are missing; zero if none is
+	missed     time.Time    // when one of hosts was first found missing; zero if none is missing
 	checkAt    time.Time    // when to list the host's addresses next
-	listed     time.Time    // when they were last listed
+	listed     time.Time    // when the host's addresses were last listed
 }
 
-// callFailed brings the next check forward, because the call may have used an address that is gone.
+// callFailed brings the next check of the host's addresses forward, because the failed call may have used an
+// address that is gone.
 func (a *ownAddresses) callFailed() {
 	if soon := a.listed.Add(interfacesAfterFailure); soon.Before(a.checkAt) {
 		a.checkAt = soon
@@ -79,10 +80,11 @@ func (d *Dialer) TokenAddresses() []string {
 	return nil
 }
 
-// TokenPort returns the port in the first of the [Dialer.TokenAddresses], or 0 if its host is not
-// advertised: relayed members combine the port with an advertised host. It runs in the event loop.
+// TokenPort returns the port in the first of the [Dialer.TokenAddresses]. It returns 0 if the host of that
+// address is not advertised, because relayed members combine the port with an advertised host. It runs in
+// the event loop.
 func (d *Dialer) TokenPort() uint16 {
-	host, digits, _ := net.SplitHostPort(cmp.Or(d.TokenAddresses()...))
+	host, digits, _ := net.SplitHostPort(cmp.Or(d.TokenAddresses()...)) // both are empty if there is no address
 	if !slices.ContainsFunc(d.addresses.advertised, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
 		return 0
 	}
@@ -131,15 +133,17 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 		Detail: "advertised addresses changed to " + strings.Join(addresses, ", ")})
 }
 
-// dropLost replaces the connections from the addresses that are no longer in hosts, because TCP would
-// take long to notice. Unless the host has a new address, open calls get one more check to see theirs return,
-// and patient ones continue if only their link is down.
+// dropLost replaces the connections from the addresses that are no longer in hosts, because TCP would take
+// long to notice. If the host has gained an address, dropLost closes those connections at once. Otherwise, it
+// first gives the lost addresses interfacesEvery to return, and spares the connections of patient callers
+// if an address is lost only because its link is down.
 func (d *Dialer) dropLost(now time.Time, m *membership.Member, hosts []netip.Addr) {
 	own := &d.addresses
 	lost := slices.DeleteFunc(slices.Clone(own.hosts), func(a netip.Addr) bool { return slices.Contains(hosts, a) })
 	if len(lost) > 0 {
 		own.missed = cmp.Or(own.missed, now)
-		defer redial(m, m.Registry.PeersFrom(lost)) // the others may have direct connections that cannot be replaced
+		// Redial only the affected peers, because other peers may have direct connections that cannot be replaced.
+		defer redial(m, m.Registry.PeersFrom(lost))
 		gained := len(hosts) > len(own.hosts)-len(lost)
 		if !gained && now.Sub(own.missed) < interfacesEvery {
 			return
@@ -163,9 +167,9 @@ func redial(m *membership.Member, peers []pki.ID) {
 // PlannedAddresses returns the registration addresses of a node that is not running, or nil if a
 // port is chosen only at startup.
 func PlannedAddresses(cfg config.Config) []string {
-	_, gossipPort, err := net.SplitHostPort(cfg.Gossip.Listen)
-	_, registerPort, err2 := net.SplitHostPort(cfg.Register.Listen)
-	if err != nil || err2 != nil || gossipPort == "0" || registerPort == "0" {
+	_, gossipPort, gossipErr := net.SplitHostPort(cfg.Gossip.Listen)
+	_, registerPort, registerErr := net.SplitHostPort(cfg.Register.Listen)
+	if gossipErr != nil || registerErr != nil || gossipPort == "0" || registerPort == "0" {
 		return nil
 	}
 	bound := cfg.Gossip.Listen
@@ -176,8 +180,8 @@ func PlannedAddresses(cfg config.Config) []string {
 	return admin.RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
 }
 
-// PlannedGossipAddresses returns the gossip addresses of a node that is not running. What is known
-// only at startup, a free port or the address of a host name, is replaced by the longest of its kind.
+// PlannedGossipAddresses returns the gossip addresses of a node that is not running. A free port and the IP
+// address of a host name are known only at startup, so it uses the longest possible port and address for them.
 func PlannedGossipAddresses(cfg config.Config) []string {
 	host, port, _ := net.SplitHostPort(cfg.Gossip.Listen)
 	if port == "0" {

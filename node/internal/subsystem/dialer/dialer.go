@@ -34,8 +34,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Timeout limits a direct connection attempt to one address, unless the caller allows more. One through a
-// proxy takes more round trips.
+// Timeout limits a direct connection attempt to one address, unless the caller allows more. An attempt through
+// a proxy takes more round trips, and has proxyTimeout instead.
 const Timeout, proxyTimeout = time.Second, 5 * time.Second
 
 // maxReachTests limits the concurrent dials that test whether a member is reachable.
@@ -65,10 +65,10 @@ type Config struct {
 type Dialer struct {
 	Config
 	names          *dnsCache
-	untrustedNames *dnsCache     // names from joining nodes, so that they cannot displace the others
-	reachTests     chan struct{} // one value per test in flight
-	registration   atomic.Pointer[[]string]
-	foreignSeed    rate.Sometimes // limits the warnings about seed addresses
+	untrustedNames *dnsCache                // names from joining nodes, so that they cannot displace the others
+	reachTests     chan struct{}            // one value per test in flight
+	registration   atomic.Pointer[[]string] // the result of TokenAddresses
+	foreignSeed    rate.Sometimes           // limits the warnings about seed addresses
 	logins         outbound.Backoff
 
 	// Owned by the event loop.
@@ -105,7 +105,7 @@ func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // route returns the addresses to try for host:port, and the dialer for them. A proxy receives a host
-// name unresolved, because it may be the only one that can resolve it.
+// name unresolved, because this node may be unable to resolve the name itself.
 func (d *Dialer) route(ctx context.Context, address string) ([]string, transport.Dialer, error) {
 	connect, proxied, err := d.connector(address)
 	if proxied || err != nil {
@@ -118,16 +118,16 @@ func (d *Dialer) route(ctx context.Context, address string) ([]string, transport
 // connector returns the dialer for host:port, and whether that uses a proxy. The proxy and the node
 // itself are dialed directly.
 func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, err error) {
-	via, err := outbound.Select(d.Settings().Outbound.Proxy, address)
+	proxyURL, err := outbound.Select(d.Settings().Outbound.Proxy, address)
 	own := d.Self.Contact()
 	isSelf := own != nil && slices.Contains(own.Addresses, address)
-	if via == nil || via.Host == address || isSelf {
+	if proxyURL == nil || proxyURL.Host == address || isSelf {
 		return d.connect, false, err
 	}
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, max(proxyTimeout, direct.DialLimit(ctx)))
 		defer cancel()
-		return d.logins.Do(via, address, func() (net.Conn, error) { return outbound.Dial(ctx, d.Dial, via, address) })
+		return d.logins.Do(proxyURL, address, func() (net.Conn, error) { return outbound.Dial(ctx, d.Dial, proxyURL, address) })
 	}, true, nil
 }
 
@@ -139,8 +139,9 @@ func dialFirst(ctx context.Context, addresses []string, dial transport.Dialer) (
 	return transport.First(ctx, addresses, dial, func(c net.Conn) { _ = c.Close() })
 }
 
-// connect opens a direct connection to one address. The kernel repeats a lost SYN only after [Timeout],
-// so a second attempt joins one that hangs. If Connect has to look up a name, only ctx limits the time.
+// connect opens a direct connection to one address. If the first attempt hangs, it starts a second one in
+// parallel, because the kernel repeats a lost SYN only after [Timeout]. An address with a host name gets a
+// single attempt, which only ctx limits, because Connect has to look up the name.
 func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
 	if _, err := netip.ParseAddrPort(address); err != nil {
 		return d.Connect(ctx, address)
@@ -155,7 +156,7 @@ func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 			conn, err = d.Connect(ctx, address)
 		}
 		if err != nil {
-			fail(err) // an answer holds for both attempts
+			fail(err) // ends the other attempt too, which would fail in the same way
 		}
 		return conn, err
 	})
@@ -176,7 +177,8 @@ func (d *Dialer) DialFor(observed string) transport.Dialer {
 		}
 		return dialFirst(ctx, addresses, func(ctx context.Context, resolved string) (net.Conn, error) {
 			connect, proxied, err := d.connector(address)
-			if _, notIP := netip.ParseAddrPort(resolved); proxied && notIP != nil {
+			// Without a resolver, the address still has its host name, which must not reach the proxy.
+			if _, parseErr := netip.ParseAddrPort(resolved); proxied && parseErr != nil {
 				err = &net.DNSError{Err: "Options.Resolve is not set", Name: address}
 			}
 			if err := cmp.Or(err, d.CheckAddress(resolved, observed)); err != nil {
@@ -195,8 +197,8 @@ func (d *Dialer) DialFor(observed string) transport.Dialer {
 	}
 }
 
-// CheckAddress returns an error unless a node that connected from the host observed may have this
-// node dial address. Only a node on this host or link may name a loopback or link-local address.
+// CheckAddress returns an error if this node must not dial address for another node, which connected from the
+// host observed. Only a node on this host may name a loopback address, and only one on this link a link-local one.
 func (*Dialer) CheckAddress(address, observed string) error {
 	a, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -233,9 +235,9 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	defer cancel()
 	m := d.Self.Member()
 	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
-	_, dns := errors.AsType[*net.DNSError](err)
+	_, isDNSError := errors.AsType[*net.DNSError](err)
 	// These failures say nothing about the member.
-	proxyUnusable := proxied && (dns || outbound.LoginFailed(err))
+	proxyUnusable := proxied && (isDNSError || outbound.LoginFailed(err))
 	if proxyUnusable || errors.Is(err, outbound.ErrDown) {
 		return transport.ErrBusy
 	}

@@ -74,26 +74,27 @@ func (c *dnsCache) expand(ctx context.Context, address string) ([]string, error)
 	return addresses, nil
 }
 
-// find returns the addresses of a host.
+// find returns the addresses of a host. It waits for a lookup until ctx ends. If an earlier answer is cached,
+// it waits at most freshAnswer, and then uses that one.
 func (c *dnsCache) find(ctx context.Context, host string) ([]netip.Addr, error) {
-	done, old := c.start(host)
-	var enough <-chan time.Time
-	if old {
-		enough = time.After(freshAnswer)
+	done, cached := c.start(host)
+	var useCached <-chan time.Time
+	if cached {
+		useCached = time.After(freshAnswer)
 	}
 	select {
 	case <-done:
-	case <-enough:
+	case <-useCached:
 	case <-ctx.Done():
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := c.known[host]
+	entry := c.known[host]
 	switch {
-	case known != nil && len(known.addresses) > 0:
-		return slices.Clone(known.addresses), nil
-	case known != nil && known.err != nil:
-		return nil, known.err
+	case entry != nil && len(entry.addresses) > 0:
+		return slices.Clone(entry.addresses), nil
+	case entry != nil && entry.err != nil:
+		return nil, entry.err
 	}
 	return nil, &net.DNSError{Err: "timed out waiting for DNS", Name: host, IsTimeout: true}
 }
@@ -112,22 +113,22 @@ func (c *dnsCache) recentFailure() error {
 
 // start begins a lookup unless one is running or has just begun. It returns a channel that is closed
 // when the lookup ends, and whether an earlier answer is cached.
-func (c *dnsCache) start(host string) (done <-chan struct{}, old bool) {
+func (c *dnsCache) start(host string) (done <-chan struct{}, cached bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := c.known[host]
-	if known == nil {
+	entry := c.known[host]
+	if entry == nil {
 		c.evictOldest()
-		known = &dnsEntry{}
-		c.known[host] = known
+		entry = &dnsEntry{}
+		c.known[host] = entry
 	}
-	due := known.done != nil && chans.Closed(known.done) && time.Since(known.began) >= lookUpAgain
-	if known.done == nil || due {
-		known.began = time.Now()
-		known.done = make(chan struct{})
-		go c.lookUp(host, known)
+	due := entry.done != nil && chans.Closed(entry.done) && time.Since(entry.began) >= lookUpAgain
+	if entry.done == nil || due {
+		entry.began = time.Now()
+		entry.done = make(chan struct{})
+		go c.lookUp(host, entry)
 	}
-	return known.done, len(known.addresses) > 0
+	return entry.done, len(entry.addresses) > 0
 }
 
 // evictOldest removes the name that was looked up longest ago, if the cache is full.
@@ -144,25 +145,26 @@ func (c *dnsCache) evictOldest() {
 	delete(c.known, oldest)
 }
 
-func (c *dnsCache) lookUp(host string, known *dnsEntry) {
+// lookUp resolves a host, stores the result in its entry, and closes the entry's done channel.
+func (c *dnsCache) lookUp(host string, entry *dnsEntry) {
 	ctx, cancel := context.WithTimeout(c.ctx, lookUpTimeout)
 	defer cancel()
 	found, err := c.resolve(ctx, host)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer close(known.done)
+	defer close(entry.done)
 	dnsErr, isDNS := errors.AsType[*net.DNSError](err)
-	known.err = err
+	entry.err = err
 	if err != nil && !isDNS { // the advice for DNS depends on the form of the error
-		known.err = &net.DNSError{Err: err.Error(), Name: host, UnwrapErr: err}
+		entry.err = &net.DNSError{Err: err.Error(), Name: host, UnwrapErr: err}
 	}
 	notFound := isDNS && dnsErr.IsNotFound
 	if err == nil || notFound { // after any other failure, the earlier answer stays in use
-		known.addresses = nil
+		entry.addresses = nil
 	}
 	for _, a := range found {
-		if a = a.Unmap(); !slices.Contains(known.addresses, a) {
-			known.addresses = append(known.addresses, a)
+		if a = a.Unmap(); !slices.Contains(entry.addresses, a) {
+			entry.addresses = append(entry.addresses, a)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// resolveMesh knows one host, unless *failure is set.
+// resolveMesh returns a resolver that knows only mesh.example. While *failure is set, every lookup fails with it.
 func resolveMesh(failure *error) func(context.Context, string) ([]netip.Addr, error) {
 	return func(_ context.Context, host string) ([]netip.Addr, error) {
 		switch {
@@ -29,27 +29,28 @@ func resolveMesh(failure *error) func(context.Context, string) ([]netip.Addr, er
 func TestDNSCacheSurvivesServerFailures(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var failure error
-		n := newDNSCache(resolveMesh(&failure))
-		defer n.cancel()
-		check := func(host string, want bool) {
+		cache := newDNSCache(resolveMesh(&failure))
+		defer cache.cancel()
+		wantResolves := func(host string, want bool) {
 			t.Helper()
-			time.Sleep(lookUpAgain)
-			found, err := n.find(context.Background(), host)
+			time.Sleep(lookUpAgain) // so that find starts a new lookup
+			found, err := cache.find(context.Background(), host)
 			if want != (len(found) == 1) || want != (err == nil) {
 				t.Errorf("find(%s) = %v, %v; want success: %t", host, found, err, want)
 			}
 		}
-		check("mesh.example", true)
-		check("other.example", false)
+		wantResolves("mesh.example", true)
+		wantResolves("other.example", false)
 		failure = errors.New("server misbehaving")
-		check("mesh.example", true)
+		wantResolves("mesh.example", true)
 		failure = &net.DNSError{Err: "no such host", IsNotFound: true}
-		check("mesh.example", false)
+		wantResolves("mesh.example", false)
 		for i := range 2 * maxNames {
-			_, _ = n.find(context.Background(), string(rune('a'+i)))
+			// The cache stays bounded, however many names it is asked for.
+			_, _ = cache.find(context.Background(), string(rune('a'+i)))
 		}
-		if len(n.known) > maxNames {
-			t.Errorf("%d names are cached, want at most %d", len(n.known), maxNames)
+		if len(cache.known) > maxNames {
+			t.Errorf("%d names are cached, want at most %d", len(cache.known), maxNames)
 		}
 	})
 }
@@ -60,17 +61,17 @@ func TestJoinersDoNotDisplaceCachedNames(t *testing.T) {
 		var failure error
 		d := New(Config{Resolve: resolveMesh(&failure)})
 		defer d.Close()
-		lookUp := func() {
+		wantPeerResolves := func() {
 			t.Helper()
 			if found, err := d.names.expand(context.Background(), "mesh.example:7401"); len(found) != 1 {
 				t.Errorf("expand returned %v, %v; want one address", found, err)
 			}
 		}
-		lookUp()
+		wantPeerResolves()
 		for i := range 2 * maxNames {
 			_, _ = d.DialFor("10.0.0.9")(context.Background(), fmt.Sprintf("h%d.example:7402", i))
 		}
 		failure = errors.New("server misbehaving")
-		lookUp()
+		wantPeerResolves()
 	})
 }

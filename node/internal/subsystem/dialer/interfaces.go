@@ -19,6 +19,7 @@ var internalInterface = regexp.MustCompile(`^(docker|podman|cni|cbr|lxcbr|lxdbr|
 // external, because hosts in routed networks keep theirs on that interface.
 var wslResolver = netip.MustParseAddr("10.255.255.254")
 
+// working is the set of flags of an interface that is enabled and has a carrier.
 const working = net.FlagUp | net.FlagRunning
 
 // A link is a network interface with its addresses.
@@ -63,13 +64,13 @@ func systemLinks() (links []link) {
 	return links
 }
 
-// unusable returns those of ips that no link has, and those whose link is down. It omits the addresses that a
-// working link still has, although hostsOf omits them.
+// unusable sorts out the addresses in ips that cannot be used: removed has those that no link has, and down
+// those whose link is down. An address of a working link is in neither list, even if hostsOf omits it.
 func unusable(links []link, ips []netip.Addr) (removed, down []netip.Addr) {
 	for _, ip := range ips {
 		has := func(l link) bool { return slices.Contains(l.ips, ip) }
 		switch {
-		case slices.ContainsFunc(links, func(l link) bool { return l.works && has(l) }):
+		case slices.ContainsFunc(links, func(l link) bool { return l.works && has(l) }): // still usable
 		case slices.ContainsFunc(links, has):
 			down = append(down, ip)
 		default:
@@ -94,8 +95,9 @@ type lastHosts struct {
 	external bool
 }
 
-// update keeps external addresses until others replace them. A host that loses its network is more
-// likely to return at its old address than to be reachable at its container bridge.
+// update stores the addresses of links, but keeps earlier external addresses until other external ones replace
+// them. A host that loses its network is more likely to return at its old address than to be reachable at its
+// container bridge.
 func (h *lastHosts) update(links []link) {
 	if ips, external := hostsOf(links); external || !h.external {
 		h.ips, h.external = ips, external
@@ -108,6 +110,7 @@ func SystemHosts() func() []netip.Addr {
 	return watchHosts(net.InterfaceAddrs, net.Interfaces, systemLinks)
 }
 
+// watchHosts implements SystemHosts with the given system calls. The function links is the expensive one.
 func watchHosts(addrs func() ([]net.Addr, error), interfaces func() ([]net.Interface, error), links func() []link) func() []netip.Addr {
 	var mu sync.Mutex
 	var seen []netip.Addr
@@ -119,8 +122,10 @@ func watchHosts(addrs func() ([]net.Addr, error), interfaces func() ([]net.Inter
 		addresses, _ := addrs()
 		up, _ := interfaces()
 		up = slices.DeleteFunc(up, func(i net.Interface) bool { return i.Flags&working != working || internalInterface.MatchString(i.Name) })
-		if now := ipsOf(addresses); !slices.Equal(now, seen) || !slices.EqualFunc(up, seenUp, func(a, b net.Interface) bool { return a.Name == b.Name }) {
-			seen, seenUp = now, up
+		current := ipsOf(addresses)
+		sameName := func(a, b net.Interface) bool { return a.Name == b.Name }
+		if !slices.Equal(current, seen) || !slices.EqualFunc(up, seenUp, sameName) {
+			seen, seenUp = current, up
 			hosts.update(links())
 		}
 		return hosts.ips

@@ -52,12 +52,12 @@ func TestAddressIsKeptWhenNetworkIsLost(t *testing.T) {
 		links []link
 		want  string
 	}{
-		{[]link{docker}, "172.17.0.1"},
-		{[]link{docker, eth(true, "10.0.0.2")}, "10.0.0.2"},
-		{[]link{docker}, "10.0.0.2"},
-		{[]link{docker, eth(false, "10.0.0.2")}, "10.0.0.2"},
-		{nil, "10.0.0.2"},
-		{[]link{docker, eth(true, "10.3.0.2")}, "10.3.0.2"},
+		{[]link{docker}, "172.17.0.1"},                       // there has never been another address
+		{[]link{docker, eth(true, "10.0.0.2")}, "10.0.0.2"},  // the network appears
+		{[]link{docker}, "10.0.0.2"},                         // its interface is removed
+		{[]link{docker, eth(false, "10.0.0.2")}, "10.0.0.2"}, // the interface returns, but is down
+		{nil, "10.0.0.2"},                                    // no interface is left
+		{[]link{docker, eth(true, "10.3.0.2")}, "10.3.0.2"},  // the host joins another network
 	} {
 		h.update(c.links)
 		if !slices.Equal(h.ips, ips(c.want)) {
@@ -69,7 +69,7 @@ func TestAddressIsKeptWhenNetworkIsLost(t *testing.T) {
 // A link that goes up or down is noticed although the addresses stay the same. Container interfaces cause no inspection.
 func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 	var eth, veth net.Flags
-	inspections := 0
+	inspections := 0 // counts the calls that list the links
 	hosts := watchHosts(func() ([]net.Addr, error) { return nil, nil }, func() ([]net.Interface, error) {
 		return []net.Interface{{Name: "wlan0", Flags: working}, {Name: "eth0", Flags: eth}, {Name: "veth1", Flags: veth}}, nil
 	}, func() []link {
@@ -79,7 +79,7 @@ func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 	for _, c := range []struct {
 		name               string
 		eth, veth          net.Flags
-		hosts, inspections int
+		hosts, inspections int // the wanted number of addresses, and of inspections so far
 	}{
 		{"no carrier yet", net.FlagUp, 0, 1, 1},
 		{"the link comes up", working, 0, 2, 2},
@@ -93,6 +93,7 @@ func TestLinkStateChangesWithoutTheAddresses(t *testing.T) {
 	}
 }
 
+// unusable distinguishes an address whose link is down from one that no link has, and omits one that works.
 func TestAddressOfALinkThatIsDownMayReturn(t *testing.T) {
 	up, unplugged, gone := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.1.1"), netip.MustParseAddr("10.0.2.1")
 	links := []link{{"eth0", true, []netip.Addr{up}}, {"eth1", false, []netip.Addr{unplugged}}}

@@ -80,49 +80,53 @@ func localNetworkAdvice(system string) string {
 
 // An isolation is a period in which the node reaches no peer. It is zero at other times.
 type isolation struct {
-	warnAt   time.Time
-	remedy   remedy // for the most conclusive error since the last warning was due
-	why      string // that error
-	reported string // the advice in the last warning
+	warnAt   time.Time // when the next warning is due
+	remedy   remedy    // for the most conclusive error since the last warning was due
+	why      string    // that error
+	reported string    // the advice in the last warning
 }
 
-// recordCall warns if no peer has been reached for a while, and again if the remedy changes.
+// recordCall records the result of a call to a peer. It warns if no peer has been reached for isolatedFor,
+// and again if the advice changes. After a warning, it also reports when a peer is reached again.
 func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if err != nil {
 		d.addresses.callFailed()
 	}
-	i := &d.isolated
+	state := &d.isolated
 	if !machine.Isolated() {
-		if i.reported != "" {
+		if state.reported != "" {
 			d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
 		}
-		*i = isolation{}
+		*state = isolation{}
 		return
 	}
 	if err == nil {
 		return
 	}
-	if i.why == "" {
-		i.warnAt, i.remedy = now.Add(isolatedFor), remedyCount
+	if state.why == "" {
+		// This failure starts a new period, and any remedy is better than remedyCount.
+		state.warnAt, state.remedy = now.Add(isolatedFor), remedyCount
 	}
-	if r := remedyFor(err); r < i.remedy {
-		i.remedy, i.why = r, nodeerr.Plain(err)
+	if r := remedyFor(err); r < state.remedy {
+		state.remedy, state.why = r, nodeerr.Plain(err)
 	}
-	if now.Before(i.warnAt) {
+	if now.Before(state.warnAt) {
 		return
 	}
-	// A call can time out before its lookup does, and the dials of seed addresses are not calls.
-	if err := d.names.recentFailure(); err != nil && i.remedy > remedyDNS {
-		i.remedy, i.why = remedyDNS, err.Error()
+	// The errors of calls can miss a DNS failure: a call can time out before its lookup does, and the dials
+	// of seed addresses are not calls.
+	if err := d.names.recentFailure(); err != nil && state.remedy > remedyDNS {
+		state.remedy, state.why = remedyDNS, err.Error()
 	}
-	if what := advice[i.remedy]; what != i.reported {
-		i.reported = what
+	if text := advice[state.remedy]; text != state.reported {
+		state.reported = text
 		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
-			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", i.why, what)})
+			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", state.why, text)})
 	}
-	i.why = ""
+	state.why = ""
 }
 
+// remedyFor returns the advice that fits the error of a failed call.
 func remedyFor(err error) remedy {
 	// gRPC keeps only the text of errors from the socket and from crypto/tls.
 	switch reason, _ := refusal.Of(err); {

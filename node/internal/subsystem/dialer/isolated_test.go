@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Each kind of error selects its remedy. A refusal is recognized by its details, whatever its text ("reworded").
 func TestRemedies(t *testing.T) {
 	for err, want := range map[error]remedy{
 		refusal.Status(codes.PermissionDenied, "reworded", &pki.Eviction{}):                                 remedyEvicted,
@@ -27,6 +28,7 @@ func TestRemedies(t *testing.T) {
 			t.Errorf("%v: got %q, want %q", err, advice[got], advice[want])
 		}
 	}
+	// g2g doctor splits an event's detail at the semicolon before the advice.
 	for r, text := range advice {
 		if text == "" || strings.Contains(text, ";") {
 			t.Errorf("g2g doctor cannot extract the advice for remedy %d: %q", r, text)
@@ -34,6 +36,7 @@ func TestRemedies(t *testing.T) {
 	}
 }
 
+// The advice uses each system's own ping flag for "do not fragment", and mentions local network access only on macOS.
 func TestAdviceFitsTheSystem(t *testing.T) {
 	for system, flag := range map[string]string{"linux": " -M do ", "darwin": " -D ", "windows": " -f "} {
 		if got := mtuCommand(system); !strings.Contains(got, flag) {

@@ -43,6 +43,7 @@ func (d *Dialer) RemoveSeed(ctx context.Context, address string) error {
 	return err
 }
 
+// changeSeeds runs change in the event loop, and waits until the result is on disk.
 func (d *Dialer) changeSeeds(ctx context.Context, change func(time.Time, *gossip.Machine) (bool, error)) (changed bool, err error) {
 	if _, err := d.Self.Require(); err != nil {
 		return false, fmt.Errorf("update seed addresses: %w", err)
@@ -56,20 +57,20 @@ func (d *Dialer) changeSeeds(ctx context.Context, change func(time.Time, *gossip
 
 // DialSeed dials a seed address, and returns the function that records the result in the machine;
 // see [driver.Network].
-func (d *Dialer) DialSeed(v gossip.Visit) driver.Func {
+func (d *Dialer) DialSeed(visit gossip.Visit) driver.Func {
 	m := d.Self.Member()
-	if v.Register {
-		return d.findAcceptor(m, v)
+	if visit.Register {
+		return d.findAcceptor(m, visit)
 	}
-	who, resp, err := d.greetSeed(m, v)
+	peer, resp, err := d.greetSeed(m, visit)
 	return func(now time.Time, machine *gossip.Machine) {
 		if err == nil {
-			machine.Visited(now, v.Address, who, resp)
+			machine.Visited(now, visit.Address, peer, resp)
 			return
 		}
-		machine.VisitFailed(now, v.Address, err.Error())
-		if why, rejected := transport.Rejected(err); rejected && !who.IsZero() {
-			machine.Rejected(now, who, why)
+		machine.VisitFailed(now, visit.Address, err.Error())
+		if why, rejected := transport.Rejected(err); rejected && !peer.IsZero() {
+			machine.Rejected(now, peer, why)
 		}
 		if transport.LeafRefused(err) {
 			machine.LeafRefused(now)
@@ -90,6 +91,7 @@ func (d *Dialer) findAcceptor(m *membership.Member, v gossip.Visit) driver.Func 
 	}
 }
 
+// acceptorAt returns the member record of the node whose registration port is at address.
 func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin) (*view.Contact, error) {
 	conn, leaf, err := d.DialRegistration(context.Background(), address, network)
 	if err != nil {
@@ -102,15 +104,16 @@ func (d *Dialer) acceptorAt(address string, limit time.Duration, network pki.Pin
 	return welcome.Contact, err
 }
 
-// greetSeed introduces this node to the member at a seed address, unless that is the node itself.
-func (d *Dialer) greetSeed(m *membership.Member, v gossip.Visit) (who pki.ID, resp gossip.JoinResponse, err error) {
-	addresses, connect, err := d.route(context.Background(), v.Address) // Close cancels the lookup
+// greetSeed introduces this node to the member at a seed address, and returns that member's ID and response. If
+// the address leads only to this node, it returns this node's own ID. The ID is also set if the request fails.
+func (d *Dialer) greetSeed(m *membership.Member, visit gossip.Visit) (peer pki.ID, resp gossip.JoinResponse, err error) {
+	addresses, connect, err := d.route(context.Background(), visit.Address) // Close cancels the lookup
 	if err != nil {
 		return pki.ID{}, resp, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), v.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), visit.Timeout)
 	defer cancel()
-	conn, who, err := d.firstPeer(ctx, m, addresses, connect)
+	conn, peer, err := d.firstPeer(ctx, m, addresses, connect)
 	if onlySelf(err) {
 		return d.Self.ID(), resp, nil
 	}
@@ -118,15 +121,15 @@ func (d *Dialer) greetSeed(m *membership.Member, v gossip.Visit) (who pki.ID, re
 		return pki.ID{}, resp, err
 	}
 	defer func() { _ = conn.Close() }()
-	answer, err := transport.Ask(ctx, conn, m.Gate, v.Request)
+	answer, err := transport.Ask(ctx, conn, m.Gate, visit.Request)
 	if err != nil {
-		return who, resp, err
+		return peer, resp, err
 	}
 	resp, ok := answer.(gossip.JoinResponse)
 	if !ok {
 		return pki.ID{}, resp, fmt.Errorf("unexpected response %T to a join request", answer)
 	}
-	return who, resp, nil
+	return peer, resp, nil
 }
 
 // errSelf means that a seed address leads to this node itself.

@@ -25,7 +25,7 @@ const (
 	peekDialTimeout  = time.Second     // for each of its addresses
 )
 
-// Network returns what this node shows to a joining node.
+// Network returns the genesis record and the member record that this node shows to a joining node.
 func (e *Enroller) Network() (pki.Genesis, *view.Contact) {
 	return e.Self.Member().Genesis, e.Self.Contact()
 }
@@ -56,14 +56,17 @@ func (e *Enroller) Accept(ctx context.Context, reg wire.Registration, observed s
 
 // Decide admits or refuses a node that presents one of this node's tokens.
 func (e *Enroller) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain, err error) {
-	submit := e.Loop.Do // for unauthenticated clients, to which the limits on registrations apply
+	// A claim that this node accepted itself comes from an unauthenticated client, to which the limits on
+	// registrations apply. A claim that another member has passed on is submitted on behalf of that member.
+	submit := e.Loop.Do
 	if acceptor := claim.Binding.Acceptor; acceptor != e.Self.ID() {
 		submit = func(ctx context.Context, f driver.Func) error { return e.Loop.DoFor(ctx, acceptor, f) }
 	}
 	var refusal error
 	err = submit(ctx, func(now time.Time, m *gossip.Machine) {
 		if _, known := m.Nomination(claim.Binding.Token); !known {
-			_, refusal = m.Admit(now, claim) // a guessed token must not cause a write
+			// Refuse an unknown token before the durable step below, so that a guessed token cannot cause a write.
+			_, refusal = m.Admit(now, claim)
 		}
 	})
 	if err := cmp.Or(err, refusal); err != nil {
@@ -96,7 +99,8 @@ func (e *Enroller) refused(reg wire.Registration, proven bool, err error) {
 	})
 }
 
-// nominator finds the member that issued a token, in the view or at the token's addresses.
+// nominator finds the member that issued a token, in the view or at the token's addresses. Proven reports
+// whether the token matches a nomination that this node knows.
 func (e *Enroller) nominator(ctx context.Context, reg wire.Registration, observed string) (c *view.Contact, proven bool, err error) {
 	var known bool
 	if err := e.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
@@ -130,6 +134,7 @@ func (e *Enroller) peek(ctx context.Context, reg wire.Registration, observed str
 	return nil, fmt.Errorf("the token's nominator is not known here and could not be reached: %w", errors.Join(errs...))
 }
 
+// peekAt returns the member record of the node at a registration address that a joining node has named.
 func (e *Enroller) peekAt(ctx context.Context, address, observed string, network pki.Pin) (*view.Contact, error) {
 	ctx, cancel := context.WithTimeout(ctx, peekDialTimeout)
 	defer cancel()
@@ -145,6 +150,8 @@ func (e *Enroller) peekAt(ctx context.Context, address, observed string, network
 	return welcome.Contact, nil
 }
 
+// askNominator passes a registration on to the token's nominator, and returns the chain that admits the joining
+// node. If the call fails and the nominator has been evicted, the error is a refusal.
 func (e *Enroller) askNominator(ctx context.Context, reg wire.Registration, nominator *view.Contact, proven bool) (pki.Chain, error) {
 	ctx, cancel := context.WithTimeout(ctx, nominatorTimeout)
 	defer cancel()
@@ -188,6 +195,7 @@ func (e *Enroller) DialBack(ctx context.Context, contact *view.Contact, observed
 	return err
 }
 
+// dialBack implements DialBack. It dials only those addresses that a node at observed may name.
 func (e *Enroller) dialBack(ctx context.Context, contact *view.Contact, observed string) error {
 	addresses := slices.DeleteFunc(slices.Clone(contact.Addresses), func(a string) bool { return e.Dialer.CheckAddress(a, observed) != nil })
 	if len(addresses) == 0 {

@@ -92,7 +92,8 @@ func (e *Enroller) Hooks() driver.Hooks {
 	return driver.Hooks{Periodic: e.watchMembership, Observe: e.alertEvicted}
 }
 
-// alertEvicted reports this node's own eviction to a program that discards the log of events.
+// alertEvicted logs this node's own eviction to Alerts, so that a program without a logger still learns of it.
+// If Alerts is the same as Log, the event is in the log already.
 func (e *Enroller) alertEvicted(effects gossip.Effects) {
 	for _, event := range effects.Notices {
 		if event.Kind == gossip.KindEvicted && event.Severity == gossip.Error && e.Alerts != e.Log {

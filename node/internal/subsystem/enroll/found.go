@@ -85,17 +85,18 @@ func founding(out *admin.Founded, network string, addresses []string, identity, 
 	if len(addresses) == 0 {
 		return f, nil
 	}
-	for mode, text := range map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken} { // either order will do
-		token, n, err := tokens.NewNomination(crand.Reader, identity, genesis.Network(), now,
+	// Issue one token for each mode. Their order does not matter.
+	for mode, text := range map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken} {
+		token, nomination, err := tokens.NewNomination(crand.Reader, identity, genesis.Network(), now,
 			gossip.NominateRequest{Mode: mode, Life: TokenLife, Uses: 1, Label: "init", Addresses: addresses})
 		if err != nil {
 			return store.Founding{}, err
 		}
-		sealed, err := n.Seal(identity)
+		signed, err := nomination.Seal(identity)
 		if err != nil {
 			return store.Founding{}, err
 		}
-		f.Save.Nominations = append(f.Save.Nominations, tokens.Sealed{Nomination: n, Sealed: sealed})
+		f.Save.Nominations = append(f.Save.Nominations, tokens.Sealed{Nomination: nomination, Sealed: signed})
 		*text = token.Reveal()
 	}
 	return f, nil

@@ -53,31 +53,36 @@ type credential struct {
 // A signer returns the chain that admits a key to a network.
 type signer = func(pki.Genesis, pki.Key, time.Time) (pki.Chain, error)
 
-// JoinRoot joins through the server at, with an encoded chain in which the founder key admits this node.
-// Without a chain, it changes nothing and only returns the genesis record of that server, once it has
-// proved its membership. A former member is refused, because its old chain would stay valid too.
-func (e *Enroller) JoinRoot(ctx context.Context, at string, signed []byte) (joined admin.Joined, found pki.Genesis, err error) {
+// JoinRoot joins through the server at the address at. Signed is an encoded chain in which the founder key admits
+// this node. If signed is empty, JoinRoot changes nothing, and only returns the server's genesis record once the
+// server has proved its membership. A former member is refused, because its old chain would stay valid too.
+func (e *Enroller) JoinRoot(
+	ctx context.Context, at string, signed []byte,
+) (joined admin.Joined, serverGenesis pki.Genesis, err error) {
 	if err := e.Dir.CheckNewIdentity(); err != nil {
-		return joined, found, fmt.Errorf("join: %w", err)
+		return joined, serverGenesis, fmt.Errorf("join: %w", err)
 	}
 	mode := pki.Server
 	if len(signed) == 0 {
 		mode = pki.Client // binds and saves no ports
 	}
 	joined, err = e.join(ctx, credential{pki.Token{Mode: mode}, func(genesis pki.Genesis, key pki.Key, _ time.Time) (pki.Chain, error) {
-		found = genesis
+		serverGenesis = genesis
 		chain, err := pki.VerifyChain(signed, genesis)
 		if err == nil && (chain.Depth() != 1 || chain.Subject() != key) {
 			err = errors.New("the chain does not admit this node as a root")
 		}
 		return chain, err
 	}}, at)
-	if len(signed) == 0 && !found.IsZero() {
+	// An empty chain always fails to verify, but the caller wanted only the genesis record.
+	if len(signed) == 0 && !serverGenesis.IsZero() {
 		err = nil
 	}
-	return joined, found, err
+	return joined, serverGenesis, err
 }
 
+// join implements Join and JoinRoot. It binds the node's ports, registers at the address at or else at the
+// token's addresses, and saves those addresses.
 func (e *Enroller) join(ctx context.Context, token credential, at string) (admin.Joined, error) {
 	if err := e.beginJoin(ctx); err != nil {
 		return admin.Joined{}, fmt.Errorf("join: %w", err)
@@ -106,13 +111,13 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 	defer cancel()
 	ctx, unbind := e.Life.Bind(ctx)
 	defer unbind()
-	p, err := e.Listen(token.Mode)
+	listeners, err := e.Listen(token.Mode)
 	if err != nil {
 		return admin.Joined{}, fmt.Errorf("join: %w", err)
 	}
-	joined, err := e.joinAt(ctx, token, addresses, p)
-	if err != nil && e.Self.Member() == nil {
-		p.Close()
+	joined, err := e.joinAt(ctx, token, addresses, listeners)
+	if err != nil && e.Self.Member() == nil { // a membership that has started owns the listeners
+		listeners.Close()
 	}
 	if err == nil {
 		_ = e.remember(context.WithoutCancel(ctx), addresses) // the node has joined, even if it stops now
@@ -122,7 +127,7 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 
 // JoinUntil is like Join, but retries while no member is reachable, until ctx or the token expires.
 func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) error {
-	var last error // says more than an attempt that ctx has cut short
+	var last error // of the previous attempt, which says more than that of an attempt that ctx has cut short
 	for pause := joinAgain; ; pause = min(2*pause, joinAgainMax) {
 		joined, err := e.Join(ctx, token, at)
 		if err != nil && e.Life.StopRequested.Reached() {
@@ -136,17 +141,19 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 			e.Alerts.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
 				"error", joined.Warning)
 			return nil
-		case errors.Is(err, admin.ErrHasNetwork) || err == nil: // by g2g join, while this was waiting
+		case errors.Is(err, admin.ErrHasNetwork) || err == nil: // g2g join may have succeeded during a pause
 			return nil
-		case errors.Is(err, transport.ErrUndecided):
+		case errors.Is(err, transport.ErrUndecided): // the nominator could not be asked, so retry
 		case !errors.Is(err, admin.ErrUnreachable) || errors.Is(err, admin.ErrRefused),
 			errors.Is(err, transport.ErrGossipPort) && (at != "" || len(token.Addresses) == 1):
+			// A retry would not help: the failure is not a lack of connectivity, or the only address is a gossip port.
 			return err
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(last, err))
 		}
-		if last = err; time.Since(time.Unix(token.NotAfter, 0)) > pki.Tolerance {
+		last = err
+		if time.Since(time.Unix(token.NotAfter, 0)) > pki.Tolerance {
 			return nodeerr.Also(fmt.Errorf("%w; the token expired by this machine's clock, so issue a new one", err), admin.ErrRefused)
 		}
 		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
@@ -190,16 +197,21 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 	return e.Loop.Flush(ctx, e.Self.DoWithOrder)
 }
 
-// joinAt tries the addresses until ctx ends, as long as the only obstacle is a crowded acceptor.
-func (e *Enroller) joinAt(ctx context.Context, token credential, addresses []string, p membership.Listeners) (admin.Joined, error) {
+// joinAt calls joinOnce, and repeats it until ctx ends as long as the only obstacle is a crowded acceptor. It also
+// repeats a first attempt that has timed out.
+func (e *Enroller) joinAt(
+	ctx context.Context, token credential, addresses []string, listeners membership.Listeners,
+) (admin.Joined, error) {
 	defer e.joinRetry.Store(nil)
 	for first := true; ; first = false {
-		joined, err := e.joinOnce(ctx, token, addresses, p)
-		if timeout, ok := errors.AsType[net.Error](err); first && ok && timeout.Timeout() && ctx.Err() == nil && !errors.Is(err, admin.ErrRefused) {
-			continue // each address had only a second, so that the next was tried soon
+		joined, err := e.joinOnce(ctx, token, addresses, listeners)
+		netErr, ok := errors.AsType[net.Error](err)
+		firstTimedOut := first && ok && netErr.Timeout()
+		if firstTimedOut && ctx.Err() == nil && !errors.Is(err, admin.ErrRefused) {
+			continue // each dial had only a second, so that a dead address would not delay the next one
 		}
 		if ctx.Err() != nil && errors.Is(err, admin.ErrUnreachable) {
-			return joined, cmp.Or(e.JoinRetry(), err)
+			return joined, cmp.Or(e.JoinRetry(), err) // the reason for retrying says more than the interrupted attempt
 		}
 		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, admin.ErrRefused) {
 			return joined, err
@@ -227,13 +239,15 @@ func (e *Enroller) JoinRetry() error {
 }
 
 // joinOnce tries each address in turn, until one answers.
-func (e *Enroller) joinOnce(ctx context.Context, token credential, addresses []string, p membership.Listeners) (admin.Joined, error) {
+func (e *Enroller) joinOnce(
+	ctx context.Context, token credential, addresses []string, listeners membership.Listeners,
+) (admin.Joined, error) {
 	var errs []error
 	for _, address := range addresses {
-		out, err := e.register(ctx, token, address, p)
+		out, err := e.register(ctx, token, address, listeners)
 		if err == nil {
 			joined := joinedBy(out)
-			if token.signRoot == nil && !token.Standing() { // the others have already called a member
+			if token.signRoot == nil && !token.Standing() { // in the other cases, joinSigned has reached a gossip port
 				joined.Advice = e.checkGossipPorts(ctx, out, address)
 			}
 			return joined, nil
@@ -245,7 +259,7 @@ func (e *Enroller) joinOnce(ctx context.Context, token credential, addresses []s
 		if errors.Is(err, transport.ErrRefused) {
 			return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(errs[len(errs)-1], admin.ErrRefused))
 		}
-		if e.Self.Member() != nil {
+		if e.Self.Member() != nil { // the attempt failed after the membership had started
 			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, errs[len(errs)-1])
 		}
 	}
@@ -266,11 +280,13 @@ func joinedBy(out transport.Outcome) admin.Joined {
 	}
 }
 
-// checkGossipPorts returns advice if a node that has registered at address can connect neither to its
-// acceptor nor to a member that it introduced, as behind a forwarded port. It blocks for up to peekTimeout.
+// checkGossipPorts returns advice if this node, which has just registered at address, can reach neither the gossip
+// port of its acceptor nor that of any member that the acceptor introduced. That happens behind a forwarded port.
+// Otherwise, it returns "". It blocks for up to peekTimeout.
 func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	dialedBack := out.Chain.Mode() == pki.Server && out.Warning == ""
+	// Skip the test if the acceptor has reached this node, and advertises the host at which this node reached it.
 	if dialedBack && slices.ContainsFunc(out.Acceptor.Addresses, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
 		return ""
 	}
@@ -279,6 +295,7 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
 	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
 	ids := lists.Map(members, func(c *view.Contact) string { return c.ID.String() })
+	// Try every path of every member. First takes strings, so the members are passed by ID.
 	_, err := transport.First(limited, ids, func(ctx context.Context, id string) (bool, error) {
 		c := members[slices.Index(ids, id)]
 		return transport.First(ctx, c.Paths(), func(ctx context.Context, path string) (bool, error) {
@@ -301,16 +318,21 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 		out.Acceptor.Name, address, strings.Join(out.Acceptor.Addresses, ", "), advice)
 }
 
+// exposeAdvice says how to make an acceptor's gossip port reachable. The text before it must mention that port.
 func exposeAdvice(acceptor *view.Contact) string {
 	return "open or forward that port and set gossip.advertise on " + acceptor.Name + " to include its outside address"
 }
 
-func (e *Enroller) register(ctx context.Context, token credential, address string, p membership.Listeners) (transport.Outcome, error) {
+// register joins through one registration address, in the way that the credential requires.
+func (e *Enroller) register(
+	ctx context.Context, token credential, address string, listeners membership.Listeners,
+) (transport.Outcome, error) {
 	switch {
 	case token.signRoot != nil:
-		return e.joinSigned(ctx, pki.Pin{}, token.signRoot, address, p)
+		// Without a token, the network is not known in advance.
+		return e.joinSigned(ctx, pki.Pin{}, token.signRoot, address, listeners)
 	case token.Standing():
-		return e.joinSigned(ctx, token.Network, token.Admit, address, p)
+		return e.joinSigned(ctx, token.Network, token.Admit, address, listeners)
 	}
 	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, token.Network)
 	if err != nil {
@@ -319,43 +341,48 @@ func (e *Enroller) register(ctx context.Context, token credential, address strin
 	defer func() { _ = conn.Close() }()
 	return transport.Register(ctx, conn, leaf, transport.Joining{
 		Identity: e.Self.Identity, Token: token.Token,
-		Contact: func(genesis pki.Genesis) (*view.Contact, error) { return e.joinerContact(genesis, token.Mode, p) },
+		Contact: func(genesis pki.Genesis) (*view.Contact, error) {
+			return e.joinerContact(genesis, token.Mode, listeners)
+		},
 		Admitted: func(ctx context.Context, in transport.Admission) (*view.Contact, error) {
-			return e.admitted(ctx, in, p)
+			return e.admitted(ctx, in, listeners)
 		},
 	})
 }
 
-// joinerContact returns the member record of a node that is not a member yet.
-func (e *Enroller) joinerContact(genesis pki.Genesis, mode pki.Mode, p membership.Listeners) (*view.Contact, error) {
+// joinerContact returns the signed member record with which a node registers. The record is provisional: it
+// expires after JoinTimeout, and has placeholders for the epoch, the incarnation and the heartbeat anchor.
+func (e *Enroller) joinerContact(genesis pki.Genesis, mode pki.Mode, listeners membership.Listeners) (*view.Contact, error) {
 	now, cfg := time.Now(), e.Settings()
 	c := view.Contact{
 		Name: cfg.Name, Mode: mode, Sequence: uint64(max(1, now.UnixMilli())), NotAfter: now.Add(JoinTimeout).Unix(),
 		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: cfg.Signature.Period, Services: cfg.Services,
 		Features: view.Features,
 	}
-	if p.Gossip != nil {
-		c.Addresses = e.Dialer.GossipAddresses(cfg, p.Gossip.Addr().String())
+	if listeners.Gossip != nil {
+		c.Addresses = e.Dialer.GossipAddresses(cfg, listeners.Gossip.Addr().String())
 	}
 	return wire.SealContact(e.Self.Identity, genesis.Network(), c)
 }
 
 // admitted saves an admission and then starts the membership, even if the caller stops waiting.
-func (e *Enroller) admitted(ctx context.Context, in transport.Admission, p membership.Listeners) (contact *view.Contact, err error) {
+func (e *Enroller) admitted(
+	ctx context.Context, admission transport.Admission, listeners membership.Listeners,
+) (contact *view.Contact, err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w: %w", errNotSaved, err)
 		}
 	}()
 	// Addresses first: after a crash, a member without any could not find its network.
-	if err := e.Dir.Save(gossip.Save{Reserve: addressesOf(time.Now(), in), ReserveChanged: true}); err != nil {
+	if err := e.Dir.Save(gossip.Save{Reserve: addressesOf(time.Now(), admission), ReserveChanged: true}); err != nil {
 		return nil, err
 	}
-	if err := e.Dir.SaveMembership(in.Genesis, in.Chain); err != nil {
+	if err := e.Dir.SaveMembership(admission.Genesis, admission.Chain); err != nil {
 		return nil, err
 	}
-	err = e.BecomeMember(ctx, in.Genesis, in.Chain, p, func(now time.Time, machine *gossip.Machine) {
-		machine.Introduce(now, in.Acceptor.ID, append(in.Contacts, in.Acceptor))
+	err = e.BecomeMember(ctx, admission.Genesis, admission.Chain, listeners, func(now time.Time, machine *gossip.Machine) {
+		machine.Introduce(now, admission.Acceptor.ID, append(admission.Contacts, admission.Acceptor))
 		contact = machine.Contact()
 	})
 	return contact, err
@@ -363,12 +390,12 @@ func (e *Enroller) admitted(ctx context.Context, in transport.Admission, p membe
 
 // addressesOf returns a new member's first address cache: its acceptor and the members that the
 // acceptor introduced.
-func addressesOf(now time.Time, in transport.Admission) (reserve []gossip.Address) {
-	for _, c := range append(in.Contacts, in.Acceptor) {
-		known := slices.ContainsFunc(reserve, func(a gossip.Address) bool { return a.ID == c.ID })
+func addressesOf(now time.Time, admission transport.Admission) (cache []gossip.Address) {
+	for _, c := range append(admission.Contacts, admission.Acceptor) {
+		known := slices.ContainsFunc(cache, func(a gossip.Address) bool { return a.ID == c.ID })
 		if len(c.Addresses) > 0 && !known {
-			reserve = append(reserve, gossip.Address{Located: c.Located(), Heard: now.Unix()})
+			cache = append(cache, gossip.Address{Located: c.Located(), Heard: now.Unix()})
 		}
 	}
-	return reserve
+	return cache
 }

@@ -27,9 +27,9 @@ const renewAgain = 12 * time.Second
 
 // A standingToken is the state of the watch for a newer standing token.
 type standingToken struct {
-	checkAt  time.Time // when to read the token next
-	warnedAt time.Time // when the last warning about the expiry was due
-	busy     atomic.Bool
+	checkAt  time.Time              // when to read the token next
+	warnedAt time.Time              // when the last warning about the expiry was due
+	busy     atomic.Bool            // a read of the token is in progress
 	logged   atomic.Pointer[string] // why the last token was not used
 }
 
@@ -38,15 +38,17 @@ func ParseToken(text string) (pki.Token, error) { return pki.ParseToken(strings.
 
 // joinSigned joins with a standing token or the founder key, which need no nominator. Before the node
 // saves its admission, a member must accept a call with it, because only a member knows if it is revoked.
-func (e *Enroller) joinSigned(ctx context.Context, network pki.Pin, sign signer, address string, p membership.Listeners) (out transport.Outcome, err error) {
+func (e *Enroller) joinSigned(
+	ctx context.Context, network pki.Pin, sign signer, address string, listeners membership.Listeners,
+) (out transport.Outcome, err error) {
 	conn, leaf, err := e.Dialer.DialRegistration(ctx, address, network)
 	if err != nil {
 		return out, err
 	}
 	defer func() { _ = conn.Close() }()
-	greeting, cancel := context.WithTimeout(ctx, peekTimeout)
+	peekCtx, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
-	welcome, err := transport.Peek(greeting, conn, leaf, cmp.Or(network, leaf.Network.Pin()))
+	welcome, err := transport.Peek(peekCtx, conn, leaf, cmp.Or(network, leaf.Network.Pin()))
 	if err != nil {
 		return out, err
 	}
@@ -59,7 +61,7 @@ func (e *Enroller) joinSigned(ctx context.Context, network pki.Pin, sign signer,
 		return out, err
 	}
 	out.Admission = transport.Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: wire.Admitted{Chain: chain}}
-	_, err = e.admitted(ctx, out.Admission, p)
+	_, err = e.admitted(ctx, out.Admission, listeners)
 	return out, err
 }
 
@@ -88,6 +90,7 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 	case transport.Refused(err):
 		return fmt.Errorf("%w: %s", transport.ErrRefused, nodeerr.Plain(err))
 	case err != nil:
+		// The handshake has succeeded, so the member is probably overloaded. ErrCrowded makes joinAt retry.
 		return fmt.Errorf("%w: %s (%w)", transport.ErrUnreachable, nodeerr.Plain(err), transport.ErrCrowded)
 	}
 	return nil
@@ -129,8 +132,8 @@ func (e *Enroller) renewBy(ctx context.Context, token pki.Token) error {
 	if err != nil {
 		return err
 	}
-	own := m.Chain()
-	switch current, _ := own.Token(own.Depth() - 1); {
+	ownChain := m.Chain()
+	switch current, _ := ownChain.Token(ownChain.Depth() - 1); {
 	case token.Network != m.Genesis.Network().Pin():
 		return errors.New("the token is for a different network")
 	case token.ID() == current:
@@ -140,7 +143,7 @@ func (e *Enroller) renewBy(ctx context.Context, token pki.Token) error {
 	case !token.Standing():
 		return errors.New("a member can switch only to a standing token; to use this one, join with an empty data directory")
 	}
-	issued := max(time.Now().Unix(), own.IssuedAt()+1) // by which peers recognize the newer chain
+	issued := max(time.Now().Unix(), ownChain.IssuedAt()+1) // peers recognize the newer chain by its later time
 	chain, err := token.Admit(m.Genesis, e.Self.Identity.Key(), time.Unix(issued, 0))
 	if err != nil {
 		return err
@@ -190,9 +193,9 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	return err
 }
 
-// presentChain calls a peer with the new chain, so that it ends the streams that needed a role of the
-// old one. A client's member record reaches only its own servers. If the peer does not answer, this
-// node ends its streams to that peer itself.
+// presentChain calls a peer with the new chain, so that the peer ends the streams that needed a role of the old
+// chain. Gossip is not enough, because a client's member record reaches only its own servers. If the peer does
+// not answer, this node ends its streams to that peer itself.
 func (e *Enroller) presentChain(m *membership.Member, peer pki.ID) {
 	ctx, unbind := e.Life.Bind(context.Background())
 	defer unbind()
@@ -223,8 +226,8 @@ func (e *Enroller) logUnusedToken(token pki.Token, err error) {
 	log("keeping the current membership instead of using the token", "reason", why)
 }
 
-// watchMembership reads the token of a node that joined with a standing token. In the last third of
-// the membership, it warns once a day if the token does not extend it.
+// watchMembership checks in the background for a newer token, if the node joined with a standing token. In the
+// last third of the membership, it warns once a day if the token does not extend the membership.
 func (e *Enroller) watchMembership(now time.Time, machine *gossip.Machine) {
 	current := e.Self.Member().Chain()
 	if _, standing := current.StandingToken(); !standing || now.Before(e.standing.checkAt) || e.standing.busy.Swap(true) {
@@ -232,20 +235,23 @@ func (e *Enroller) watchMembership(now time.Time, machine *gossip.Machine) {
 	}
 	e.standing.checkAt = now.Add(renewAgain)
 	from, until := machine.Membership()
-	warn := until != 0 && now.Unix() >= until-(until-from)/3 && now.Sub(e.standing.warnedAt) >= 24*time.Hour
+	inLastThird := until != 0 && now.Unix() >= until-(until-from)/3
+	warn := inLastThird && now.Sub(e.standing.warnedAt) >= 24*time.Hour
 	if warn {
 		e.standing.warnedAt = now
 	}
 	e.Loop.Go(func() {
 		defer e.standing.busy.Store(false)
-		if remedy := e.renewNow(); warn && e.Self.Member().Chain().Hash() == current.Hash() {
+		remedy := e.renewNow()
+		if warn && e.Self.Member().Chain().Hash() == current.Hash() { // the membership was not renewed
 			e.Events.Emit(gossip.Notice{Kind: gossip.KindMembership, Severity: gossip.Warning, Detail: fmt.Sprintf(
 				"this node's membership expires at %s; %s", time.Unix(until, 0).UTC().Format(time.DateTime+" UTC"), remedy)})
 		}
 	})
 }
 
-// renewNow tries the token from Renew. It returns what to do if that changes nothing.
+// renewNow reads a token from Renew and tries to switch to it. It returns the advice for the operator, which
+// applies only if the membership has stayed the same.
 func (e *Enroller) renewNow() (remedy string) {
 	if e.Renew == nil {
 		return "restart the node with a newer standing token: g2g serve --join @FILE"

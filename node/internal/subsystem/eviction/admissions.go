@@ -25,7 +25,8 @@ func (e *Evictor) network(ctx context.Context, reported []admissions.Record) (*a
 	return e.savedNetwork(ctx, reported, new(error))
 }
 
-// savedNetwork is like network, and sets unsaved if the result has records that are not on disk.
+// savedNetwork is like network. If the result has records that are not on disk after listingPatience, it stores
+// the reason in *unsaved.
 func (e *Evictor) savedNetwork(ctx context.Context, reported []admissions.Record, unsaved *error) (*access.Network, error) {
 	if _, err := e.Self.Require(); err != nil {
 		return nil, err
@@ -84,13 +85,14 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 		// A descendant of an evicted member may have joined again with a chain that has none of the subjects.
 		found = e.AskAdmissions(ctx, "", nil)
 		if found.Gap != "" {
+			// The full list is incomplete, so also ask for just the subjects of the records.
 			subjects := network.Revoked()
-			all := found.Records
+			earlier := found.Records
 			found = e.AskAdmissions(ctx, "", subjects)
 			if len(subjects) > wire.MaxSubjects {
 				found.Gap = cmp.Or(found.Gap, fmt.Sprintf("only the latest %d were looked up", wire.MaxSubjects))
 			}
-			found.Records = append(found.Records, all...)
+			found.Records = append(found.Records, earlier...)
 		}
 		network, err = e.savedNetwork(ctx, found.Records, &unsaved)
 	}
@@ -106,8 +108,8 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	return audit, nil
 }
 
-// gather collects the admissions of the whole network, which tell who may miss an eviction. If that
-// list is incomplete, it also asks for just those that the request can affect.
+// gather collects the admissions of the whole network, which show who may miss an eviction. If that list is
+// incomplete, it also asks for just the admissions that the request can affect.
 func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found lookup.Admissions, err error) {
 	if req.KeepOthers || req.Vouch { // an eviction that this node has missed decides who has access afterward
 		e.AwaitEvictions(ctx)
@@ -124,11 +126,13 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 			return found, err
 		}
 		scope := network.Scope(req)
+		// The scope can grow with each answer. Stop once it has no subject that was not asked for.
 		if !slices.ContainsFunc(scope, func(s uint64) bool { return !slices.Contains(asked, s) }) {
 			break
 		}
 		earlier := found.Records
-		found, asked = e.AskAdmissions(ctx, "", scope), scope
+		found = e.AskAdmissions(ctx, "", scope)
+		asked = scope
 		found.Records = append(found.Records, earlier...)
 	}
 	return found, nil

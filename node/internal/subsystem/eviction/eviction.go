@@ -89,17 +89,18 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	}
 	out.Network = m.Genesis.Network()
 	var found lookup.Admissions
-	var led []access.Grant
-	var late []pki.Envelope // the grants that fit only after the eviction
+	var leadGrants []access.Grant // signed ahead of the eviction
+	var lateGrants []pki.Envelope // the grants that fit only after the eviction
+	// A request either needs a plan, or carries the records that the founder key has signed.
 	if len(req.Sealed) == 0 {
 		found, err = e.gather(ctx, req.RuleRequest)
 	} else if len(req.SignedGrants) > 0 {
 		if err = e.applyGrants(ctx, req.SignedGrants); errors.Is(err, records.ErrFull) {
-			late, _, err = parseGrants(req.SignedGrants)
+			lateGrants, _, err = parseGrants(req.SignedGrants)
 		}
 	}
 	if err == nil {
-		led, err = e.leadWithGrants(ctx, req, found)
+		leadGrants, err = e.leadWithGrants(ctx, req, found)
 	}
 	if err != nil {
 		return out, err
@@ -107,7 +108,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	rule := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureRulings)
 		if len(req.Sealed) > 0 {
-			return applySigned(now, machine, req, late)
+			return applySigned(now, machine, req, lateGrants)
 		}
 		if out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records); err != nil {
 			return err
@@ -135,7 +136,8 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	if found.Gap != "" {
 		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
 	}
-	out.Warnings, out.Grants = append(out.Warnings, found.Incomplete...), append(led, out.Grants...)
+	out.Warnings = append(out.Warnings, found.Incomplete...)
+	out.Grants = append(leadGrants, out.Grants...)
 	return out, err
 }
 
@@ -148,9 +150,9 @@ func (e *Evictor) carryOut(
 	if req.Founder {
 		return nil
 	}
-	var late []pki.Grant // they fit only after the eviction
+	var lateGrants []pki.Grant // the grants that fit only after the eviction
 	if err := machine.SignGrants(now, plan.Unsigned()...); errors.Is(err, records.ErrFull) {
-		late = plan.Unsigned()
+		lateGrants = plan.Unsigned()
 	} else if err != nil {
 		return err
 	}
@@ -165,12 +167,12 @@ func (e *Evictor) carryOut(
 	if err := machine.Rule(now, signed...); err != nil {
 		return err
 	}
-	return machine.SignGrants(now, late...)
+	return machine.SignGrants(now, lateGrants...)
 }
 
-// applySigned applies the records that the founder key has signed. It refuses an eviction that
-// would give access, as it can if the client signed only some of the records that it needs.
-func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, late []pki.Envelope) (err error) {
+// applySigned applies the revocation records that the founder key has signed, and then lateGrants. It refuses an
+// eviction that would give someone access, which can happen if the client signed only some of the planned records.
+func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, lateGrants []pki.Envelope) (err error) {
 	signed, records := make([]pki.Envelope, len(req.Sealed)), make([]pki.Ruling, len(req.Sealed))
 	for i, b := range req.Sealed {
 		if signed[i], err = pki.ParseEnvelope(b); err == nil {
@@ -182,6 +184,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 		records[i].Sealer = signed[i].Key
 	}
 	network := access.New(machine.Facts(now, nil))
+	// The last record is about the target. If it announces a standing token, the tables need capacity for that token.
 	if last := records[len(records)-1]; last.Mode != 0 && !last.Out {
 		if err := network.CheckNewToken(last.Sealer, false, true); err != nil {
 			return err
@@ -192,6 +195,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 			return err
 		}
 	}
+	// An eviction that keeps members must not void grants that its signer has not replaced.
 	_, grants, _ := parseGrants(req.SignedGrants) // applyGrants has checked them
 	network.Granted = network.Granted.With(machine.Trust().Rulings, grants...)
 	if err := network.CheckCarried(signed[0].Key, records); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
@@ -200,7 +204,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 	if err := machine.Rule(now, signed...); err != nil {
 		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
 	}
-	return machine.Grant(now, late...)
+	return machine.Grant(now, lateGrants...)
 }
 
 // Revoke revokes a token that this node issued, given its ID or a unique prefix.
@@ -208,14 +212,14 @@ func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	if _, err := e.Self.Require(); err != nil {
 		return pki.Nomination{}, fmt.Errorf("revoke: %w", err)
 	}
-	var nomination pki.Nomination // which a standing token does not have
+	var nomination pki.Nomination // an ordinary token has one, and a standing token does not
 	err := e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) (err error) {
 		nomination, err = m.Revoke(now, id)
 		return err
 	})
 	if errors.Is(err, tokens.ErrNoToken) {
-		if standing, err := e.revokeStanding(ctx, id); !errors.Is(err, tokens.ErrNoToken) {
-			return standing, err
+		if revoked, err := e.revokeStanding(ctx, id); !errors.Is(err, tokens.ErrNoToken) {
+			return revoked, err
 		}
 	}
 	if err != nil {
@@ -224,7 +228,8 @@ func (e *Evictor) Revoke(ctx context.Context, id string) (pki.Nomination, error)
 	return nomination, nil
 }
 
-// revokeStanding stops a standing token from admitting nodes, and keeps its members.
+// revokeStanding stops a standing token from admitting nodes, and keeps its members. Such a token has no
+// nomination, so the result is built from the revocation record and has no token key.
 func (e *Evictor) revokeStanding(ctx context.Context, id string) (pki.Nomination, error) {
 	out, err := e.RuleAndLog(ctx, gossip.RuleRequest{Token: id, KeepOthers: true, Standing: true})
 	if err != nil {

@@ -58,8 +58,8 @@ func (e *Evictor) WatchListed() {
 	}
 }
 
-// lookUpListed looks up the listed IDs about which there is a new doubt, and reports whether all
-// members answered.
+// lookUpListed asks the network for the admissions of each listed ID whose value from doubts differs from the one
+// in checked. It updates checked for each lookup that all members answered, and reports whether all were complete.
 func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (complete bool) {
 	listed := e.Listed()
 	if len(listed) == 0 || e.Self.Trust().Rulings.IsEmpty() {
@@ -80,8 +80,8 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 		if e.lookups.Wait(ctx) != nil {
 			return false
 		}
-		asking, cancel := context.WithTimeout(ctx, listedLookupTime)
-		found := e.AskAdmissions(asking, id.String(), nil)
+		lookupCtx, cancel := context.WithTimeout(ctx, listedLookupTime)
+		found := e.AskAdmissions(lookupCtx, id.String(), nil)
 		cancel()
 		used := slices.DeleteFunc(found.Records, func(r admissions.Record) bool { return !r.Used() })
 		err := e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
@@ -103,28 +103,28 @@ func doubts(now time.Time, m *gossip.Machine, listed []pki.ID) map[pki.ID]int64 
 	// The times of the oldest and the newest eviction, and of the newest one that names each ID.
 	oldest := now.UnixMilli()
 	var newest int64
-	named := map[pki.ID]int64{}
+	evictedAt := map[pki.ID]int64{}
 	for _, s := range facts.Existing {
 		if at := allow.SignedAt(s.Ruling); s.Out {
 			oldest = min(oldest, at)
 			newest = max(newest, at)
-			named[s.Node] = max(named[s.Node], at)
+			evictedAt[s.Node] = max(evictedAt[s.Node], at)
 		}
 	}
-	joined := map[pki.ID]int64{} // the earliest admission that this node has seen in use
+	joinedAt := map[pki.ID]int64{} // in Unix seconds, the earliest admission of each ID that is proven to be used
 	for _, r := range facts.Admissions {
-		if id, at := r.Chain.Subject().ID(), r.Chain.IssuedAt(); r.Used() && (joined[id] == 0 || at < joined[id]) {
-			joined[id] = at
+		if id, at := r.Chain.Subject().ID(), r.Chain.IssuedAt(); r.Used() && (joinedAt[id] == 0 || at < joinedAt[id]) {
+			joinedAt[id] = at
 		}
 	}
 	doubtful := map[pki.ID]int64{}
 	for _, id := range listed {
 		switch {
-		case joined[id] == 0:
+		case joinedAt[id] == 0: // no chain of this ID is known, so any eviction may concern it
 			doubtful[id] = newest
-		case named[id] != 0:
-			doubtful[id] = named[id]
-		case joined[id] >= oldest/1000:
+		case evictedAt[id] != 0:
+			doubtful[id] = evictedAt[id]
+		case joinedAt[id] >= oldest/1000: // it joined after an eviction, whose time is in milliseconds
 			doubtful[id] = 1 // it may have had another chain before; later evictions cannot change that
 		}
 	}

@@ -103,7 +103,9 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
 	}
 	return e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 		// The grant of a new standing token is the only one that has not been through a plan.
-		if g := grants[0]; !g.Token.IsZero() && g.Until != 0 && !g.Roles.IsZero() && machine.Roles().Held(g).Version == 0 {
+		g := grants[0]
+		givesTokenRoles := !g.Token.IsZero() && g.Until != 0 && !g.Roles.IsZero()
+		if givesTokenRoles && machine.Roles().Held(g).Version == 0 { // it replaces no earlier grant
 			if err := access.New(machine.Facts(now, nil)).CheckNewToken(g.Signer, true, false); err != nil {
 				return err
 			}
@@ -115,14 +117,17 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
 	})
 }
 
-// leadWithGrants signs the grants that an eviction needs, unless the founder key has
-// done so, and gives them time to spread. It returns those that it signed.
-func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, found lookup.Admissions) (led []access.Grant, err error) {
-	planned := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
-	if planned && e.Self.HasGrants() {
+// leadWithGrants signs the grants that an eviction needs, unless the founder key has signed them already, and
+// then waits grantLead for the grants to spread. It returns the grants that it signed.
+func (e *Evictor) leadWithGrants(
+	ctx context.Context, req admin.RuleRequest, found lookup.Admissions,
+) (grants []access.Grant, err error) {
+	signsHere := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
+	if signsHere && e.Self.HasGrants() {
 		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 			plan, err := machine.Plan(now, req.RuleRequest, found.Records)
-			if led = plan.Grants; err != nil {
+			grants = plan.Grants
+			if err != nil {
 				return err
 			}
 			return machine.SignGrants(now, plan.Unsigned()...)
@@ -131,11 +136,11 @@ func (e *Evictor) leadWithGrants(ctx context.Context, req admin.RuleRequest, fou
 	if errors.Is(err, records.ErrFull) { // the eviction may free the space
 		return nil, nil
 	}
-	if err != nil || len(led)+len(req.SignedGrants) == 0 {
+	if err != nil || len(grants)+len(req.SignedGrants) == 0 {
 		return nil, err
 	}
 	if !chans.Sleep(ctx, grantLead) {
 		return nil, fmt.Errorf("change membership: %w", ctx.Err())
 	}
-	return led, nil
+	return grants, nil
 }

@@ -19,12 +19,12 @@ const maxUnaware, maxUnawarePods = 32, 3
 // are absent, did not answer, or depend on the evicted members as relays. It returns nil if there are
 // none, or if the plan evicts no member.
 func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access.Plan, missed []fanout.Member) []string {
-	evicted, addresses := map[pki.ID]bool{}, map[string]bool{}
+	evicted, evictedAddresses := map[pki.ID]bool{}, map[string]bool{}
 	for _, m := range plan.Members {
 		evicted[m.ID] = m.Action == access.Evict
 		if evicted[m.ID] {
 			for _, address := range machine.Addresses(m.ID) {
-				addresses[address] = true
+				evictedAddresses[address] = true
 			}
 		}
 	}
@@ -33,7 +33,8 @@ func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access
 	}
 	names := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) {
 		relays := machine.Relays(m.ID)
-		return !evicted[m.ID], len(relays) > 0 && !slices.ContainsFunc(relays, func(r view.Relay) bool { return !addresses[r.Address] })
+		remains := func(r view.Relay) bool { return !evictedAddresses[r.Address] }
+		return !evicted[m.ID], len(relays) > 0 && !slices.ContainsFunc(relays, remains)
 	})
 	if names == "" {
 		return nil
@@ -45,18 +46,19 @@ func warnOfUnaware(machine *gossip.Machine, network *access.Network, plan access
 
 // warnOfUnawareOfRemoval is like warnOfUnaware for a plan that removes a role. It names only servers.
 func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []fanout.Member) []string {
-	loses := func(m access.Member) bool { return !m.Roles.Roles.Without(m.RolesAfter.Roles).IsZero() }
+	losesRole := func(m access.Member) bool { return !m.Roles.Roles.Without(m.RolesAfter.Roles).IsZero() }
 	names := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) {
 		return m.Mode == pki.Server && !slices.ContainsFunc(plan.Members, func(c access.Member) bool { return c.ID == m.ID }), false
 	})
-	if names == "" || !slices.ContainsFunc(plan.Members, loses) {
+	if names == "" || !slices.ContainsFunc(plan.Members, losesRole) {
 		return nil
 	}
 	return []string{"absent or cut off: " + names + "; each honors the removed roles until it reaches a member that knows of this change"}
 }
 
-// warnOfMissedRemovals names the members that may hold the only copies of what a retired member has removed.
-// It returns nil if the plan keeps nobody, or if that member is running and so passes its records on itself.
+// warnOfMissedRemovals returns a warning for an eviction that keeps the descendants of its target. The warning
+// names the members that may hold the only copies of removals that the target has signed. The result is nil if
+// the plan keeps nobody, or if the target is running and so passes its records on itself.
 func warnOfMissedRemovals(network *access.Network, req access.Request, plan access.Plan, missed []fanout.Member) []string {
 	if !req.KeepOthers || req.Reinstate || len(plan.Below(req)) == 0 {
 		return nil
@@ -70,7 +72,8 @@ func warnOfMissedRemovals(network *access.Network, req access.Request, plan acce
 		"have not reached this node, so check the kept members and their roles, and run g2g doctor when those return"}
 }
 
-// unaware lists the relevant members that are absent, cut off or among the missed ones.
+// unaware returns a comma-separated, shortened list of the members that classify finds relevant, and that are
+// absent, cut off or in missed. Absent members whose membership expires, typically pods, come last.
 func unaware(network *access.Network, missed []fanout.Member, classify func(access.Member) (relevant, cutOff bool)) string {
 	var machines, pods []string
 	for _, m := range network.List() {

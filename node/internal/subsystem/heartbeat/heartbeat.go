@@ -69,7 +69,8 @@ func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, coun
 	return p.publish(ctx, s, hash)
 }
 
-// publish blocks while the inbox is full, so that a flood of requests cannot stop the heartbeat.
+// publish hands a signature and a content hash to the state machine. It waits while the event loop's inbox is
+// full instead of failing, so that a flood of requests cannot stop the heartbeat.
 func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash uint64) (sequence uint64, err error) {
 	if _, err := p.Self.Require(); err != nil {
 		return 0, fmt.Errorf("publish signature: %w", err)
@@ -92,7 +93,7 @@ func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash uin
 func (p *Publisher) ScanSamples() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	last := ""
+	lastFailure := "" // so that a repeated error is logged once
 	for {
 		select {
 		case <-timer.C:
@@ -103,7 +104,7 @@ func (p *Publisher) ScanSamples() {
 		if p.Stalled != nil && p.Stalled() {
 			continue
 		}
-		p.scanned.Store(nil)
+		p.scanned.Store(nil) // catchUp must not produce heartbeats while a scan hangs, or after it has failed
 		sum, err := p.Dir.Samples().Pass()
 		p.recordScan(err)
 		if err != nil {
@@ -115,12 +116,12 @@ func (p *Publisher) ScanSamples() {
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // catchUp has just published
 		}
-		if err != nil && err.Error() != last {
+		if err != nil && err.Error() != lastFailure {
 			p.Log.Error("failed to publish heartbeat", "error", err)
 		}
-		last = ""
+		lastFailure = ""
 		if err != nil {
-			last = err.Error()
+			lastFailure = err.Error()
 		}
 	}
 }
@@ -180,14 +181,17 @@ func (p *Publisher) Show(ctx context.Context, id pki.ID) (admin.Signature, error
 	return admin.Signature{}, fmt.Errorf("show signature: %w: unknown peer %s", admin.ErrInvalid, id.Short())
 }
 
-// signatureOf asks a peer for its signature, and falls back on the one from gossip. It does not
-// store the response.
-func signatureOf(ctx context.Context, m *membership.Member, p gossip.Peer, own signature.Signature) admin.Signature {
-	shown := admin.Signature{ID: p.ID, Name: p.Name, Sequence: p.BeatSequence, Age: p.Age, Distance: p.Distance, Comparable: p.Comparable}
-	if p.Summary != nil {
-		shown.Signature, shown.Published = p.Summary.Signature, true
+// signatureOf asks a peer for its full data signature and compares it with own. If that fails, it returns the
+// signature from gossip. It does not store the response.
+func signatureOf(ctx context.Context, m *membership.Member, peer gossip.Peer, own signature.Signature) admin.Signature {
+	shown := admin.Signature{
+		ID: peer.ID, Name: peer.Name, Sequence: peer.BeatSequence, Age: peer.Age,
+		Distance: peer.Distance, Comparable: peer.Comparable,
 	}
-	full, err := fetch(ctx, m, &p.Entry)
+	if peer.Summary != nil {
+		shown.Signature, shown.Published = peer.Summary.Signature, true
+	}
+	full, err := fetch(ctx, m, &peer.Entry)
 	if err != nil || full == nil {
 		return shown
 	}

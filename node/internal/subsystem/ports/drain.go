@@ -23,11 +23,13 @@ type Server interface {
 	Stop()
 }
 
-// Linger blocks while local clients use the forwards, at most until the deadline. A program that was told
-// to stop together with its node may need them to finish.
+// Linger blocks while local clients use the forwards, at most until the deadline. A program that is stopping
+// together with its node may need the forwards to finish its work. The function use returns when they were last
+// used, and whether a client is connected.
 func Linger(deadline time.Time, use func() (last time.Time, connected bool)) {
 	for began := time.Now(); time.Now().Before(deadline); time.Sleep(drainPoll) {
 		last, connected := use()
+		// A connected client gets idleTime, counted from its last use or the start of Linger, whichever is later.
 		if idle := time.Since(last); idle >= reconnectTime && (!connected || min(idle, time.Since(began)) >= idleTime) {
 			return
 		}
@@ -58,7 +60,7 @@ func Drain(ctx context.Context, s Server, running func() int) {
 		case <-poll.C:
 		}
 		switch {
-		case running() == 0:
+		case running() == 0: // the quiet period continues
 		case ctx.Err() != nil:
 			s.Stop()
 			return

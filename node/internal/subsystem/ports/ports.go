@@ -54,43 +54,47 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	if err != nil {
 		return membership.Listeners{}, err
 	}
-	var p membership.Listeners
+	var listeners membership.Listeners
 	cfg := s.Settings()
 	preferred := lastGossip
 	if strings.HasSuffix(cfg.Register.Listen, fmt.Sprint(":", lastGossip)) {
-		preferred = 0
+		preferred = 0 // the previous gossip port is now configured as the registration port
 	}
-	if p.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, preferred); err != nil {
+	if listeners.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, preferred); err != nil {
 		return membership.Listeners{}, err
 	}
+	// Equal addresses share one listener, unless they leave the port number to the system.
 	if cfg.Register.Listen == cfg.Gossip.Listen && !strings.HasSuffix(cfg.Gossip.Listen, ":0") {
-		p.Register, p.Shared = p.Gossip, true
-	} else if p.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {
-		p.Close()
+		listeners.Register, listeners.Shared = listeners.Gossip, true
+	} else if listeners.Register, err = s.bind("register", cfg.Register.Listen, lastRegister); err != nil {
+		listeners.Close()
 		return membership.Listeners{}, err
 	}
-	g, r := PortOf(p.Gossip), PortOf(p.Register)
-	if g != lastGossip || r != lastRegister {
-		if err := s.Dir.SavePorts(g, r); err != nil && !errors.Is(err, store.ErrNoRoom) { // at worst, the next start picks other ports
-			p.Close()
+	gossipNumber, registerNumber := PortOf(listeners.Gossip), PortOf(listeners.Register)
+	if gossipNumber != lastGossip || registerNumber != lastRegister {
+		// A full disk is not an error here. At worst, the next start picks other ports.
+		if err := s.Dir.SavePorts(gossipNumber, registerNumber); err != nil && !errors.Is(err, store.ErrNoRoom) {
+			listeners.Close()
 			return membership.Listeners{}, err
 		}
 	}
-	return p, nil
+	return listeners, nil
 }
 
-func (s *Ports) bind(what, address string, last uint16) (net.Listener, error) {
+// bind listens on address for the named port, "gossip" or "register". If the address has port 0, it first tries
+// lastPort, unless that is 0 too.
+func (s *Ports) bind(name, address string, lastPort uint16) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
-	if err == nil && port == "0" && last != 0 {
-		l, err := s.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(last)))
+	if err == nil && port == "0" && lastPort != 0 {
+		l, err := s.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(lastPort)))
 		if err == nil {
 			return l, nil
 		}
-		s.Log.Warn("previous port in use, advertising a new one", "port", what, "last", last)
+		s.Log.Warn("previous port in use, advertising a new one", "port", name, "last", lastPort)
 	}
 	l, err := s.Listen("tcp", address)
 	if err != nil {
-		return nil, fmt.Errorf("bind %s.listen: %w", what, err)
+		return nil, fmt.Errorf("bind %s.listen: %w", name, err)
 	}
 	return l, nil
 }
@@ -128,9 +132,12 @@ func (s *Ports) EnableRoutes(routes transport.Routes) {
 	}
 }
 
+// startGossipServer starts a server with the current configuration, hands the socket over to it, and lets the
+// previous server finish its calls.
 func (s *Ports) startGossipServer() {
 	p := s.gossip
-	server, service := transport.NewGossipServer(p.config), p.service
+	server := transport.NewGossipServer(p.config)
+	service := p.service
 	service.AddTo(server)
 	s.Serve("gossip", server, p.socket.Next())
 	for _, old := range p.servers {

@@ -37,7 +37,8 @@ func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) err
 	return err
 }
 
-// SetHandlers makes h the handler for the names in lists, instead of those of the previous call.
+// SetHandlers makes h the handler for each query name in lists, guarded by that name's allow list. It removes the
+// handlers that the previous call registered.
 func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handler) error {
 	handlers := map[string]fanout.Handler{}
 	for name, list := range lists {
@@ -48,7 +49,8 @@ func (q *Queries) SetHandlers(lists map[string]config.AllowList, h fanout.Handle
 	if err := q.Engine.Replace(q.replaceable, handlers); err != nil {
 		return err
 	}
-	// The guards keep senders out. These marks only keep an unsigned copy from hiding a signed query.
+	// The guarded handlers enforce the lists. q.restricted only keeps an unsigned copy from hiding a signed query.
+	// A name that is no longer in lists has the zero list, which allows everyone.
 	for _, name := range slices.AppendSeq(q.replaceable, maps.Keys(lists)) {
 		if _, everyone := lists[name].IDs(); everyone {
 			q.restricted.Delete(name)
@@ -69,12 +71,13 @@ func (q *Queries) guarded(name string, h fanout.Handler, check func(context.Cont
 		if err := check(ctx); err != nil {
 			return nil, fanout.Refusal(err)
 		}
-		k, roles := audit.Key{Action: "query accepted", Service: "query:" + name}, pki.Roles{}
+		key := audit.Key{Action: "query accepted", Service: "query:" + name}
+		roles := pki.Roles{}
 		if chain := SenderFrom(ctx); chain != nil {
-			k.Peer, roles = chain.Subject().ID(), SenderRoles(ctx)
+			key.Peer, roles = chain.Subject().ID(), SenderRoles(ctx)
 		}
-		if q.Events.Trail.Admit(k) {
-			q.Events.Trail.Write(k, slog.String("roles", roles.String()), slog.String("query", fanout.NameFrom(ctx)))
+		if q.Events.Trail.Admit(key) {
+			q.Events.Trail.Write(key, slog.String("roles", roles.String()), slog.String("query", fanout.NameFrom(ctx)))
 		}
 		return h(ctx, question)
 	}
@@ -94,11 +97,11 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 	switch {
 	case sender.signed == nil:
 		return fanout.ErrUnsigned
-	case sender.chain == nil:
+	case sender.chain == nil: // verify drops the chain if the time of the signature is out of range
 		return replay.ErrExpired
 	}
 	trigger := "query " + fanout.NameFrom(ctx)
-	if err := q.AuthorizeSender(ctx, sender.chain, list, trigger); err != nil { // before it can cause a write
+	if err := q.AuthorizeSender(ctx, sender.chain, list, trigger); err != nil { // before accept writes to disk
 		return fmt.Errorf("this handler does not accept queries from %s: %w", sender.chain.Subject().ID().Short(), err)
 	}
 	if !sender.local && !q.awaitCatchUp(ctx, true) {
@@ -108,6 +111,7 @@ func (q *Queries) authorizeSigned(ctx context.Context, list config.AllowList) er
 	if errors.Is(err, store.ErrNoRoom) {
 		return errors.New("cannot record the query, because this node's disk is full or read-only")
 	}
+	// Authorize again, because an eviction may have arrived during the waits above.
 	return cmp.Or(err, q.AuthorizeSender(ctx, sender.chain, list, trigger))
 }
 
@@ -124,6 +128,7 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 	if q.Self.CatchingUp() {
 		ctx, cancel := lifecycle.WithinHalf(ctx)
 		defer cancel()
+		// Find out whether the decision depends on roles, because only then are the grants needed too.
 		verdict := allow.Of(list).Check(allow.Member{ID: chain.Subject().ID(), Unsynchronized: true})
 		if err := q.Self.AwaitRecords(ctx, errors.Is(verdict, allow.ErrUnsynchronized)); errors.Is(err, nodeerr.ErrStopped) {
 			return err
@@ -141,8 +146,8 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 	return err
 }
 
-// reportDenial emits a denied event, unless it has just emitted the same one. A handler that reacts
-// to the event with a broadcast or query therefore cannot keep triggering itself.
+// reportDenial emits a denied event. If it has just emitted the same one, or too many, it only writes to the audit
+// log. A handler that reacts to the event with a broadcast or query therefore cannot keep triggering itself.
 func (q *Queries) reportDenial(peer pki.ID, detail string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

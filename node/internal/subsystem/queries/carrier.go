@@ -35,7 +35,8 @@ func (q *Queries) Warm(id pki.ID) bool {
 	return m != nil && m.Pool.Warm(id)
 }
 
-// Ask sends a query to a peer.
+// Ask sends a query to a peer. If the peer rejects this node as a member, Ask reports that to the state machine
+// and to the call of asMember that sent the query.
 func (q *Queries) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted func(seen bool)) (fanout.Response, error) {
 	m, err := q.Self.Require()
 	if err != nil {

@@ -34,36 +34,37 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, 
 	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
 		return admin.Forgotten{}, err
 	}
-	f := admin.Forgotten{Coverage: r.Coverage}
+	result := admin.Forgotten{Coverage: r.Coverage}
 	answered := map[pki.ID]bool{}
 	for _, a := range r.Answers {
 		answered[a.ID] = true
 		switch {
 		case a.Error != "":
-			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			result.Failed = append(result.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
 			continue
 		case len(a.Body) == 0:
-			f.Failed = append(f.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			result.Failed = append(result.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
 			continue
 		case a.Body[0]&forgotFlag != 0:
-			f.Forgot++
+			result.Forgot++
 		default:
-			f.Unlisted++
+			result.Unlisted++
 		}
-		f.Clients = f.Clients || a.Body[0]&clientsFlag != 0
+		result.Clients = result.Clients || a.Body[0]&clientsFlag != 0
 	}
+	// A member that was reached but has no answer does not know the forget query.
 	for _, m := range r.Reached {
 		if !answered[m.ID] {
-			f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
+			result.Failed = append(result.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
 		}
 	}
 	for _, m := range r.Missed {
-		f.Failed = append(f.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+		result.Failed = append(result.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
 	}
-	return f, nil
+	return result, nil
 }
 
-// answerForget handles a forget query.
+// answerForget forgets the peers in the payload of a forget query, and returns one byte of flags.
 func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
 	const size = len(pki.ID{})
 	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
@@ -79,7 +80,8 @@ func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, err
 	err := q.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) {
 		for id := range slices.Chunk(payload, size) {
 			forgot, err := m.Forget(now, pki.ID(id), sender, mode)
-			if refusal = cmp.Or(refusal, err); forgot {
+			refusal = cmp.Or(refusal, err)
+			if forgot {
 				flags |= forgotFlag
 			}
 		}

@@ -28,24 +28,24 @@ const (
 	maxRelocating = 4
 )
 
-// lookUp returns members that match l and respond, and pins them in the view. It returns nothing if
-// the view already holds the whole network. Listed says whether the view has a match.
-func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, listed bool) ([]*view.Contact, error) {
+// lookUp returns members that match l and respond, and pins them in the view. It returns nothing if the view
+// already holds the whole network, or if this node is evicted. inView says whether the view has a match.
+func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*view.Contact, error) {
 	patience := lookupPatience
-	if listed {
+	if inView {
 		patience = 0
 	}
-	s, err := q.awaitPeer(ctx, patience)
+	snapshot, err := q.awaitPeer(ctx, patience)
 	if err != nil {
 		return nil, err
 	}
-	viewSuffices := s.Whole && (listed || q.Life.Settled.Reached())
-	if viewSuffices || s.Evicted != "" {
+	viewSuffices := snapshot.Whole && (inView || q.Life.Settled.Reached())
+	if viewSuffices || snapshot.Evicted != "" {
 		return nil, nil
 	}
 	found, err := q.finder.Find(ctx, l)
 	switch {
-	case errors.Is(err, lookup.ErrNotFound), errors.Is(err, lookup.ErrInconclusive) && s.Whole:
+	case errors.Is(err, lookup.ErrNotFound), errors.Is(err, lookup.ErrInconclusive) && snapshot.Whole:
 		return nil, nil
 	case errors.Is(err, lookup.ErrInconclusive):
 		return nil, fmt.Errorf("%w found, but %w", nodeerr.ErrNoPeer, err)
@@ -75,11 +75,12 @@ func (q *Queries) Relocate(peer string) {
 // AddressesOf returns the latest known addresses of a dialed peer to which there is no connection.
 // In a network larger than the view, it also starts a lookup unless the peer is known to respond.
 func (q *Queries) AddressesOf(ctx context.Context, id pki.ID) (addresses []string) {
-	current := true
+	upToDate := true
 	_ = q.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
-		addresses, current = m.Addresses(id), m.Whole(now) || m.Responsive(now, id)
+		addresses = m.Addresses(id)
+		upToDate = m.Whole(now) || m.Responsive(now, id)
 	})
-	if !current {
+	if !upToDate {
 		q.Relocate(id.String())
 	}
 	return addresses

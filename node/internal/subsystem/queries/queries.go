@@ -114,9 +114,11 @@ func (q *Queries) register(name string, h fanout.Handler) error {
 	return q.Engine.Handle(name, h)
 }
 
-// Query runs a query, after it has waited for a first peer on a node that has just started.
+// Query runs a query. On a node that has just started, it first waits for a peer, for at most three quarters of
+// the query's budget. The wait is deducted from the budget.
 func (q *Queries) Query(ctx context.Context, query fanout.Query) (r fanout.Result, err error) {
-	budget, began := cmp.Or(query.Budget, fanout.DefaultBudget), time.Now()
+	budget := cmp.Or(query.Budget, fanout.DefaultBudget)
+	began := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
 		budget = min(budget, deadline.Sub(began))
 	}
@@ -160,6 +162,7 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 	}
 	var rejection atomic.Pointer[string]
 	reached, missed, err := send(context.WithValue(ctx, rejectionKey{}, &rejection))
+	// A peer's rejection counts only if the query reached no member besides this node.
 	if why := rejection.Load(); why != nil && reached <= 1 {
 		return nodeerr.NotMember(*why)
 	}
@@ -187,7 +190,11 @@ func (q *Queries) awaitPeer(ctx context.Context, patience time.Duration) (*overl
 	}
 	for began := time.Now(); ; {
 		s, err := q.Cache.Get(ctx)
-		if err != nil || !s.Isolated || s.Evicted != "" || time.Since(began)+membership.PeerPoll > patience || q.Life.Settled.Reached() {
+		if err != nil || !s.Isolated || s.Evicted != "" {
+			return s, err
+		}
+		outOfPatience := time.Since(began)+membership.PeerPoll > patience
+		if outOfPatience || q.Life.Settled.Reached() {
 			return s, err
 		}
 		select {

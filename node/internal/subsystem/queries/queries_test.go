@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// If 20 peers share a name, the error names maxNamed (8) of them and counts the other 12.
 func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
 	var peers []Peer
 	for i := range 20 {
@@ -19,6 +20,7 @@ func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
 	}
 }
 
+// The payload of a forget query must consist of 1 to MaxForget node IDs, of 32 bytes each.
 func TestForgetRejectsMalformedPayloads(t *testing.T) {
 	for _, size := range []int{0, 31, 33, 32 * (admin.MaxForget + 1)} {
 		if _, err := new(Queries).answerForget(t.Context(), make([]byte, size)); err == nil || !strings.Contains(err.Error(), "node IDs") {

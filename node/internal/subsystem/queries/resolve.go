@@ -35,8 +35,8 @@ type Peer struct {
 // view, it checks that the member responds and otherwise looks for another match.
 func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
 	p, err := q.find(ctx, text)
-	listed := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
-	failed := !listed && !errors.Is(err, nodeerr.ErrNoPeer)
+	inView := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
+	failed := !inView && !errors.Is(err, nodeerr.ErrNoPeer)
 	if text == "" || failed {
 		return p, err
 	}
@@ -44,11 +44,11 @@ func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
 	if p.ID == q.Self.ID() || liveClient {
 		return p, err
 	}
-	found, lookupErr := q.lookUp(ctx, wire.Lookup{Peer: text}, listed)
+	found, lookupErr := q.lookUp(ctx, wire.Lookup{Peer: text}, inView)
 	switch {
-	case len(found) == 0 && !listed && lookupErr != nil:
+	case len(found) == 0 && !inView && lookupErr != nil:
 		return Peer{}, lookupErr
-	case len(found) == 0 && listed:
+	case len(found) == 0 && inView:
 		return p, err
 	}
 	return q.find(ctx, text)
@@ -63,9 +63,10 @@ func (q *Queries) ResolveServer(ctx context.Context, text string) (Peer, error) 
 	return p, err
 }
 
-// ResolveOrSelf is like ResolveServer, but this node has the same claim to its name as a peer.
+// ResolveOrSelf is like ResolveServer, but returns only the ID. If this node and a live peer share the name, the
+// name is ambiguous, whereas ResolveServer would choose the peer.
 func (q *Queries) ResolveOrSelf(ctx context.Context, text string) (pki.ID, error) {
-	if text == q.Settings().Name && !q.Life.Settled.Reached() { // it may not have heard of that peer yet
+	if text == q.Settings().Name && !q.Life.Settled.Reached() { // a peer with the same name may not be known yet
 		limited, cancel := context.WithTimeout(ctx, lookupPatience)
 		defer cancel()
 		_ = q.Self.Await(limited, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { return m.Snapshot(now).Converged })
@@ -91,14 +92,15 @@ func (q *Queries) find(ctx context.Context, text string) (Peer, error) {
 		peers[i] = Peer{ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State, Addresses: slices.Clone(p.Addresses), Age: p.Age}
 	}
 	p, err := pick(peers, text)
-	if self, is := pick([]Peer{{ID: q.Self.ID(), Name: q.Settings().Name}}, text); errors.Is(err, nodeerr.ErrNoPeer) && is == nil {
+	self, selfErr := pick([]Peer{{ID: q.Self.ID(), Name: q.Settings().Name}}, text)
+	if errors.Is(err, nodeerr.ErrNoPeer) && selfErr == nil {
 		return self, nil
 	}
 	return p, err
 }
 
-// pick returns the one peer that text names. Peers choose their own names, so a name that two live
-// peers share is ambiguous.
+// pick returns the one peer that text names. It tries text as a full ID, then as a name, then as an ID prefix.
+// Peers choose their own names, so a name that two live peers share is ambiguous.
 func pick(peers []Peer, text string) (Peer, error) {
 	for _, found := range [][]Peer{
 		lists.Filter(peers, func(p Peer) bool { return p.ID.String() == text }),
@@ -125,6 +127,7 @@ func holders(named []Peer) []Peer {
 	return []Peer{slices.MinFunc(named, func(a, b Peer) int { return cmp.Compare(a.Age, b.Age) })}
 }
 
+// list formats peers for an error. It names at most maxNamed of them, and counts the rest.
 func list(peers []Peer) string {
 	texts := lists.Map(peers[:min(len(peers), maxNamed)], func(p Peer) string { return fmt.Sprintf("%s (%s)", p.ID, p.Name) })
 	slices.Sort(texts)

@@ -25,10 +25,10 @@ type senderKey struct{}
 // A querySender is what a node knows about the origin of a query.
 type querySender struct {
 	chain  *pki.Chain // nil if the sender is not known
-	local  bool
+	local  bool       // this node sent the query
 	signed *pki.Query // nil unless the signature is valid
 
-	// accept passes a signed query through the replay guard, and then repeats its verdict.
+	// accept passes a signed query through the replay guard. Later calls return the same result.
 	accept func() error
 
 	rolesOf func(pki.Chain) pki.Roles
@@ -67,7 +67,8 @@ func (q *Queries) Sign(query pki.Query) ([]byte, error) {
 	return proof.Bytes(), err
 }
 
-// Admit implements [fanout.Authenticator].
+// Admit implements [fanout.Authenticator]. It identifies the sender of a query, and returns a context that
+// carries the sender to the handler.
 func (q *Queries) Admit(ctx context.Context, d fanout.Delivery) (context.Context, error) {
 	identify := q.verify
 	if len(d.Proof) == 0 {
@@ -88,7 +89,8 @@ func (q *Queries) verify(ctx context.Context, d fanout.Delivery) (querySender, e
 	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Leaf.Chain) {
 		return querySender{chain: &peer.Chain, signed: &d.Query}, nil // mTLS has authenticated the sender
 	}
-	m, local := q.Self.Member(), d.From == q.Self.ID()
+	m := q.Self.Member()
+	local := d.From == q.Self.ID()
 	var chain pki.Chain
 	if err == nil {
 		chain, err = m.Gate.VerifyChain(proof.Chain, m.Genesis)
@@ -99,12 +101,13 @@ func (q *Queries) verify(ctx context.Context, d fanout.Delivery) (querySender, e
 	if err != nil {
 		return querySender{}, fmt.Errorf("the query has been altered: %w", err)
 	}
+	// An evicted ID that has joined again is a member. Whether to refuse it is decided for each handler.
 	if err := q.Self.CheckSender(&chain); err != nil && !errors.Is(err, nodeerr.ErrEvictedID) {
 		return querySender{}, err
 	}
 	sender := querySender{chain: &chain, local: local, signed: &d.Query}
 	if replay.CheckTime(time.Now(), proof.Time) != nil {
-		sender.chain = nil // anyone could be repeating it
+		sender.chain = nil // anyone could be replaying the query, so the sender is not known
 	}
 	return sender, nil
 }
@@ -124,7 +127,8 @@ func (q *Queries) unsigned(ctx context.Context, d fanout.Delivery) (querySender,
 	return querySender{}, nil
 }
 
-// acceptsEvicted reports whether there are evictions, and the peer is known to ignore them.
+// acceptsEvicted reports whether there are evictions, and the peer is known to ignore them. It also returns true
+// if the view cannot be read.
 func (q *Queries) acceptsEvicted(ctx context.Context, peer pki.ID) bool {
 	if q.Self.Trust().Rulings.IsEmpty() {
 		return false

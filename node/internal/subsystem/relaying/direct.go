@@ -14,7 +14,7 @@ import (
 // A node tries to reconcile its direct connections with a peer until keepalive pings would have done so.
 const reconcileTries, reconcileTimeout = 15, 2 * time.Second
 
-// obstacle returns the setting that forbids direct connections, if any.
+// obstacle returns the state for the setting that forbids direct connections, or direct.Trying if none does.
 func (r *Relays) obstacle() direct.State {
 	switch cfg := r.Settings(); {
 	case !cfg.Relay.Direct:
@@ -25,13 +25,14 @@ func (r *Relays) obstacle() direct.State {
 	return direct.Trying
 }
 
-// retryDirect replaces the connections to a peer if new ones may become direct, because each makes only
-// one attempt. After a failure, gossip alone is not worth the handshakes, unless another attempt succeeded.
-func (r *Relays) retryDirect(peer pki.ID, programs bool) {
+// retryDirect replaces the connections to a peer if new ones may become direct, because each connection makes only
+// one attempt. If the last attempt failed, a retry is worth its handshakes only if the calls of programs use the
+// relay, or if another connection to the peer has become direct.
+func (r *Relays) retryDirect(peer pki.ID, carriesPrograms bool) {
 	m := r.Self.Member()
-	d, _ := m.Registry.Dials(peer)
-	worthwhile := programs || r.Direct.KeepPaths(peer, nil) != nil
-	state := d.Outcome.State
+	dials, _ := m.Registry.Dials(peer)
+	worthwhile := carriesPrograms || r.Direct.KeepPaths(peer, nil) != nil
+	state := dials.Outcome.State
 	unsuccessful := state == direct.Failed || state == direct.Disabled
 	worthRetrying := unsuccessful && worthwhile
 	if state == direct.Busy || worthRetrying {
@@ -39,8 +40,8 @@ func (r *Relays) retryDirect(peer pki.ID, programs bool) {
 	}
 }
 
-// reconcile exchanges the lists of lost direct connections with a peer, in the background. It is for
-// when either end has moved, and runs in the event loop.
+// reconcile exchanges the lists of lost direct connections with a peer, in the background and with retries. It is
+// called when either end may have changed its address, and runs in the event loop.
 func (r *Relays) reconcile(peer pki.ID) {
 	if _, running := r.reconciling.LoadOrStore(peer, true); running {
 		return
@@ -53,6 +54,7 @@ func (r *Relays) reconcile(peer pki.ID) {
 	})
 }
 
+// exchangeLost makes one attempt for reconcile.
 func (r *Relays) exchangeLost(peer pki.ID) error {
 	ctx, cancel := context.WithTimeout(r.Life.Context(), reconcileTimeout)
 	defer cancel()

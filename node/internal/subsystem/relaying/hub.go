@@ -46,6 +46,7 @@ func (r *Relays) Service() transport.Relaying {
 	}
 }
 
+// reportLimit emits a warning that the hub has reached a limit for an edge, at most once per limitWarningEvery.
 func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 	event := gossip.Notice{Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: edge, Detail: limitWarnings[limit]}
 	r.warned[limit].Do(func() {
@@ -63,11 +64,11 @@ func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 // to have no other relay, because nobody can call that edge until this node has restarted.
 func (r *Relays) Drain(ctx context.Context) {
 	r.Hub.Stop()
-	other := func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) }
+	isOtherRelay := func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) }
 	for wait := r.Hub.Stats().Programs > 0; wait && chans.Sleep(ctx, drainPoll); {
-		_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // or at the next poll
+		_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // after a failure, the next poll tries again
 			wait = slices.ContainsFunc(r.Hub.Stats().Called, func(id pki.ID) bool {
-				return m.Held(id) == nil || slices.ContainsFunc(m.Relays(id), other)
+				return m.Held(id) == nil || slices.ContainsFunc(m.Relays(id), isOtherRelay)
 			})
 		})
 	}

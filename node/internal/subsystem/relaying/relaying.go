@@ -1,7 +1,7 @@
 // Package relaying connects a node to its relays, runs the node's own relay for other members, and
 // moves relayed connections to a direct path when one appears.
 //
-// It must not choose relays or judge reachability, which the state machine in package gossip does.
+// It must not choose relays or determine reachability, which the state machine in package gossip does.
 // The limits on relayed connections are in package relay. It must not import another subsystem.
 package relaying
 
@@ -151,14 +151,15 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 		if evicted := event.Kind == gossip.KindEvicted; evicted || event.Kind == gossip.KindDead {
 			if e := machine.Held(event.Peer); e != nil && e.State.Fallen() {
 				// A live relay can have the same address, as pods in two clusters do.
-				gone := func(address string) bool { return evicted || machine.RelayName(address) == address }
-				m.Registry.CloseVia(lists.Filter(e.Addresses, gone), evicted)
+				isGone := func(address string) bool { return evicted || machine.RelayName(address) == address }
+				m.Registry.CloseVia(lists.Filter(e.Addresses, isGone), evicted)
 			}
 		}
 	}
 	if !effects.Relays {
 		return
 	}
+	// Stop the links to relays that are no longer wanted, then update or start the others.
 	wanted := machine.WantedRelays()
 	for id, l := range r.links {
 		if !slices.ContainsFunc(wanted, func(c *view.Contact) bool { return c.ID == id }) {
@@ -181,7 +182,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 	l := &relayLink{stop: stop}
 	report := func(f func(time.Time, *gossip.Machine)) {
 		r.Loop.Post(func(now time.Time, machine *gossip.Machine) {
-			if r.links[to.ID] == l {
+			if r.links[to.ID] == l { // a link that was stopped or replaced reports nothing
 				f(now, machine)
 			}
 		})
@@ -222,16 +223,18 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 			r.Relocate(name)
 		}
 	}
-	before := r.peers
+	// Rebuild the set of relayed peers, and try a direct path to those that are due or have new addresses.
+	previous := r.peers
 	r.peers = map[pki.ID]*relayedPeer{}
 	for id, carriers := range m.Registry.Relayed() {
-		p, paths := before[id], machine.Addresses(id)
-		if p == nil {
-			p = &relayedPeer{paths: paths, directAt: now.Add(DirectEvery)}
+		peer := previous[id]
+		paths := machine.Addresses(id)
+		if peer == nil {
+			peer = &relayedPeer{paths: paths, directAt: now.Add(DirectEvery)}
 		}
-		r.peers[id] = p
-		if !now.Before(p.directAt) || !slices.Equal(p.paths, paths) {
-			p.paths, p.directAt = paths, now.Add(DirectEvery)
+		r.peers[id] = peer
+		if !now.Before(peer.directAt) || !slices.Equal(peer.paths, paths) {
+			peer.paths, peer.directAt = paths, now.Add(DirectEvery)
 			r.retryDirect(id, len(carriers) > 0)
 			r.Loop.Go(func() {
 				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
@@ -239,7 +242,7 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 				m.Pool.PreferDirect(ctx, id, paths)
 			})
 		}
-		r.warnThrottled(now, machine, id, p, carriers)
+		r.warnThrottled(now, machine, id, peer, carriers)
 	}
 }
 
@@ -257,7 +260,8 @@ func (r *Relays) enforceOptOut(now time.Time) {
 	}
 }
 
-// warnThrottled emits a warning if a relay slows the calls of programs to a peer.
+// warnThrottled emits a warning if a relay slows the calls of programs to a peer. Carriers are the addresses of
+// the relays that those calls go through.
 func (r *Relays) warnThrottled(now time.Time, machine *gossip.Machine, id pki.ID, p *relayedPeer, carriers []string) {
 	for _, via := range machine.Relays(id) {
 		if via.Throttled && slices.Contains(carriers, via.Address) && now.Sub(p.warnedAt) >= DirectEvery {
@@ -273,12 +277,12 @@ func (r *Relays) warnThrottled(now time.Time, machine *gossip.Machine, id pki.ID
 // TokenAddresses returns the node's own registration addresses together with those of its relays. If
 // the node may be about to take relays, it waits for them, because its own addresses would not work.
 func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
-	ctx, halfOver := lifecycle.WithinHalf(ctx)
-	defer halfOver()
+	ctx, cancelHalf := lifecycle.WithinHalf(ctx)
+	defer cancelHalf()
 	ctx, cancel := context.WithTimeout(ctx, tokenWait)
 	defer cancel()
 	addresses := own
-	_ = r.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { // or use what is known
+	_ = r.Self.Await(ctx, membership.PeerPoll, func(now time.Time, m *gossip.Machine) bool { // a timeout leaves the last result
 		addresses = m.TokenAddresses(own)
 		return !m.RelaysPending(now)
 	})
@@ -287,27 +291,28 @@ func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
 
 // Describe adds the node's work as a relay and its latest connection attempts to a snapshot.
 func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
-	s := r.Hub.Stats()
+	stats := r.Hub.Stats()
 	p.Relaying = admin.Relaying{
-		Paths: r.Direct.Counts(), Edges: s.Edges, Connections: s.Connections, Bytes: s.Bytes, Rate: r.moved.Rate(p.Now),
-		Limit: uint64(r.Settings().Relay.Rate), Waited: s.Waited, Throttled: s.Throttled, Full: len(s.Edges) == relay.MaxEdges, //nolint:gosec // validated
+		Paths: r.Direct.Counts(), Edges: stats.Edges, Connections: stats.Connections, Bytes: stats.Bytes, Rate: r.moved.Rate(p.Now),
+		Limit:  uint64(r.Settings().Relay.Rate), //nolint:gosec // validated
+		Waited: stats.Waited, Throttled: stats.Throttled, Full: len(stats.Edges) == relay.MaxEdges,
 	}
 	p.Dials = map[pki.ID]admin.Dials{}
 	for _, peer := range p.Gossip.Peers {
-		log, ok := m.Registry.Dials(peer.ID)
+		history, ok := m.Registry.Dials(peer.ID)
 		if !ok {
 			continue
 		}
-		var d admin.Dials
+		var dials admin.Dials
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)
-			if relayed && address == log.Via && !peer.Unreachable && !peer.State.Fallen() {
-				d.Via, d.Reason = address, log.Outcome.Reason()
+			if relayed && address == history.Via && !peer.Unreachable && !peer.State.Fallen() {
+				dials.Via, dials.Reason = address, history.Outcome.Reason()
 			}
-			if f, failed := log.Failures[path]; failed {
-				d.Failures = append(d.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At})
+			if f, failed := history.Failures[path]; failed {
+				dials.Failures = append(dials.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At})
 			}
 		}
-		p.Dials[peer.ID] = d
+		p.Dials[peer.ID] = dials
 	}
 }

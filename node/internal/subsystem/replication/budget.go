@@ -17,7 +17,7 @@ import (
 type budget struct {
 	meter     meter.Meter
 	limiter   rate.Limiter
-	overdrawn atomic.Pointer[time.Time] // when it last was, at the current rate; nil for never
+	overdrawn atomic.Pointer[time.Time] // when the budget was last overdrawn at the current rate; nil for never
 }
 
 // setRate sets the limit in bytes per second.
@@ -28,7 +28,8 @@ func (b *budget) setRate(limit config.Bytes) {
 	b.limiter.SetLimit(rate.Limit(limit))
 	b.limiter.SetBurst(int(max(limit, transport.MaxMessage)))
 	if excess := int(-b.limiter.Tokens()) - b.limiter.Burst(); excess > 0 {
-		b.limiter.ReserveN(time.Now(), -excess) // a low rate would take hours to pay for a bulk batch
+		// Forgive the debt beyond one burst, because a low rate would take hours to pay for a bulk batch.
+		b.limiter.ReserveN(time.Now(), -excess)
 	}
 	b.overdrawn.Store(nil)
 }
@@ -55,8 +56,8 @@ func (b *budget) debt() time.Duration {
 // maxBatch returns the largest batch of samples that the rate allows.
 func (b *budget) maxBatch() int { return transfers.BulkLimit(float64(b.limiter.Limit())) }
 
-// usage returns the recent bytes per second, and whether the limit holds them back. A rate close to
-// the limit counts too, because of two nodes with the same limit, only the receiver overdraws it.
+// usage returns the recent bytes per second, and whether the limit holds them back. A rate of 80% of the limit
+// counts as limited too: if two nodes have the same limit, only the receiver overdraws its budget.
 func (b *budget) usage(now time.Time) (recent uint64, limited bool) {
 	recent = b.meter.Rate(now)
 	overdrawnAt := b.overdrawn.Load()

@@ -21,22 +21,23 @@ type dimensionWatch struct {
 // none does. It warns only after two consecutive checks, because dimensions differ briefly while a
 // replacement of the data spreads.
 func (r *Replicator) checkDimensions(now time.Time, machine *gossip.Machine) {
-	w := &r.dimensions
+	watch := &r.dimensions
 	own, peers := machine.OtherDimensions()
 	switch {
-	case len(peers) == 0 && w.warned:
-		w.warned = false
+	case len(peers) == 0 && watch.warned:
+		watch.warned = false
 		r.Events.Emit(gossip.Notice{Kind: gossip.KindDimension, Severity: gossip.Info,
 			Detail: "no alive peer has data of another dimension"})
-	case len(peers) > 0 && w.seen && !w.warned && !now.Before(w.next):
-		w.warned, w.next = true, now.Add(DimensionSpacing)
-		e := peers[0]
+	case len(peers) > 0 && watch.seen && !watch.warned && !now.Before(watch.next):
+		watch.warned, watch.next = true, now.Add(DimensionSpacing)
+		peer := peers[0]
 		detail := fmt.Sprintf("the peer's data has dimension %d but this node's has %d, so the two are incompatible",
-			e.Summary.Dimension, own)
+			peer.Summary.Dimension, own)
 		if len(peers) > 1 {
 			detail += fmt.Sprintf(" (%d peers differ; g2g doctor lists them)", len(peers))
 		}
-		r.Events.Emit(gossip.Notice{Kind: gossip.KindDimension, Severity: gossip.Warning, Peer: e.ID, Name: e.Name, Detail: detail})
+		r.Events.Emit(gossip.Notice{Kind: gossip.KindDimension, Severity: gossip.Warning, Peer: peer.ID, Name: peer.Name,
+			Detail: detail})
 	}
-	w.seen = len(peers) > 0
+	watch.seen = len(peers) > 0
 }

@@ -37,13 +37,13 @@ type fetcher struct {
 	*Replicator
 	chooser  *transfers.Chooser
 	peers    map[pki.ID]*peerState
-	reported map[gossip.Kind]time.Time
+	reported map[gossip.Kind]time.Time // when each kind of event was last emitted
 
 	// The current sync, which lasts while new data keeps arriving.
 	began     time.Time // zero if there is none
-	latest    time.Time
-	items     int
-	announced bool // its start was reported, so its end is too
+	latest    time.Time // when new data last arrived
+	items     int       // the number of new items so far
+	announced bool      // its start was reported, so its end is too
 }
 
 // Fetch pulls missing data from peers until the node stops.
@@ -95,7 +95,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		p.link.Limit = source.maxBatch(&f.in)
 		next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom
 		if !next.Bulk {
-			p.link.Limit = 0
+			p.link.Limit = 0 // a batch must then fit in one message
 		}
 		fresh, pause, err := f.transfer(ctx, source, next, p)
 		switch {
@@ -111,21 +111,24 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 	return busyPause
 }
 
-// sources returns the peers to fetch from. One whose connections have left its relays counts as direct.
+// sources returns the peers to fetch from. A peer with relays counts as direct if the connection to it has moved
+// to a direct path.
 func (f *fetcher) sources(m *gossip.Machine) []transfers.Candidate {
 	candidates := m.Givers()
 	for i, c := range candidates {
 		if d, _ := f.Self.Member().Registry.Dials(c.ID); d.Outcome.State == direct.Direct {
-			candidates[i].Relayed, candidates[i].Bulk = false, m.Held(c.ID).Features&view.FeatureBulk != 0
+			candidates[i].Relayed = false
+			candidates[i].Bulk = m.Held(c.ID).Features&view.FeatureBulk != 0
 		}
 	}
 	return candidates
 }
 
-// expect records how many samples the current sync will end with, as far as the peers' counts tell.
+// expect records how many samples the current sync should end with, which is the highest count among the
+// candidates. It records 0 if no sync of samples is in progress.
 func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
 	var most uint64
-	if _, samples := source.(sampleSource); samples && !f.began.IsZero() {
+	if _, isSamples := source.(sampleSource); isSamples && !f.began.IsZero() {
 		for _, c := range candidates {
 			most = max(most, c.Count)
 		}
@@ -133,7 +136,8 @@ func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
 	f.expected.Store(min(most, store.MaxSamples))
 }
 
-// stateOf returns the state for a peer. If there are too many, it forgets the former candidates.
+// stateOf returns the state for a peer, and creates it if necessary. If there is state for too many peers, it
+// first forgets those that are no longer candidates.
 func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candidate) *peerState {
 	if len(f.peers) > 2*gossip.MaxActive {
 		maps.DeleteFunc(f.peers, func(id pki.ID, _ *peerState) bool {
@@ -154,9 +158,9 @@ func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candi
 func (f *fetcher) transfer(
 	ctx context.Context, source dataSource, from transfers.Candidate, p *peerState,
 ) (fresh int, pause time.Duration, err error) {
-	step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+	stepCtx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 	defer cancel()
-	have, err := source.request(step, p)
+	have, err := source.request(stepCtx, p)
 	if err != nil {
 		if !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
 			f.warn("cannot request data from peers", "error", err)
@@ -174,12 +178,12 @@ func (f *fetcher) transfer(
 	start := time.Now()
 	err = transport.AskTransfer(ctx, conn, have, capacity, func(items [][]byte) (err error) {
 		elapsed := time.Since(start)
-		step, cancel := context.WithTimeout(ctx, transport.TransferTime)
+		stepCtx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 		defer cancel()
 		answered = true
 		size = bytesOf(items)
 		count = len(items)
-		result, err = source.accept(step, p, items)
+		result, err = source.accept(stepCtx, p, items)
 		pause = p.link.Received(size, sizeForLargest(items), elapsed)
 		return err
 	})
@@ -197,6 +201,7 @@ func (f *fetcher) transfer(
 		}
 		return 0, pause, err
 	}
+	// Estimate the new bytes from the share of new items.
 	freshBytes := size * min(result.fresh, count) / max(1, count)
 	identical := from.Same && from.Hash != 0
 	enlarged := false
@@ -214,15 +219,17 @@ func (f *fetcher) transfer(
 // channel returns the channel for transfers from a peer. It does not depend on the size of the next batch,
 // because the link would mistake the handshake of a new connection for congestion.
 func (f *fetcher) channel(ctx context.Context, source dataSource, id pki.ID) *transport.Channel {
-	pool, newest := f.Self.Member().Pool, func(ctx context.Context) []string { return f.AddressesOf(ctx, id) }
+	pool := f.Self.Member().Pool
+	latestAddresses := func(ctx context.Context) []string { return f.AddressesOf(ctx, id) }
 	if source.maxBatch(&f.in) > transport.MaxRoom {
-		return pool.BulkChannel(id, newest(ctx), newest)
+		return pool.BulkChannel(id, latestAddresses(ctx), latestAddresses)
 	}
-	return pool.Channel(id, newest(ctx), newest)
+	return pool.Channel(id, latestAddresses(ctx), latestAddresses)
 }
 
-// abandonBulk handles a bulk batch that timed out. Megabytes may be queued for a link that has become
-// slow, and other peers may share that link.
+// abandonBulk handles a bulk batch that timed out. It resets the connection, because megabytes may be queued for
+// a link that has become slow. It also records a timeout for the other peers with bulk batches, which may share
+// that link. The method failed does so for the peer itself.
 func (f *fetcher) abandonBulk(conn *transport.Channel, from *peerState) {
 	conn.Reset()
 	for _, p := range f.peers {
@@ -278,8 +285,8 @@ func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfer
 	if f.began.IsZero() {
 		f.began, f.items = now, 0
 		sum := 0.0
-		for _, g := range candidates {
-			sum += g.Distance
+		for _, c := range candidates {
+			sum += c.Distance
 		}
 		f.announced = f.report(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
 			"fetching missing data from peers (mean divergence %.3f)", sum/float64(len(candidates)))})

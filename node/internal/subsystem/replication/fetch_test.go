@@ -13,7 +13,7 @@ func TestPeerStateIsBounded(t *testing.T) {
 	f := &fetcher{peers: map[pki.ID]*peerState{}}
 	active := transfers.Candidate{ID: pki.ID{0, 1}}
 	kept := f.stateOf(active, nil)
-	for i := range 200 {
+	for i := range 200 { // each of these peers is used once, and is not among the candidates
 		f.stateOf(transfers.Candidate{ID: pki.ID{byte(i)}}, []transfers.Candidate{active})
 	}
 	if n := len(f.peers); n > 3*gossip.MaxActive || f.peers[active.ID] != kept {

@@ -38,7 +38,8 @@ func newHandovers() *handovers {
 	return &handovers{seed: maphash.MakeSeed(), open: map[*handover]struct{}{}}
 }
 
-// begin must be called before Offer.
+// begin opens a handover, in which the items that are in Accept right now count as returned. It must be called
+// before Offer.
 func (hs *handovers) begin() *handover {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -64,7 +65,7 @@ func (hs *handovers) release(h *handover, items [][]byte) (free [][]byte) {
 	return free
 }
 
-// end must be called once Accepted has returned, or the transfer has failed.
+// end closes a handover. It must be called once Accepted has returned, or the transfer has failed.
 func (hs *handovers) end(h *handover) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -93,7 +94,7 @@ func (hs *handovers) setAccepting(hashes []uint64) (wait []chan struct{}) {
 	defer hs.mu.Unlock()
 	hs.accepting = hashes
 	for h := range hs.open {
-		if h.releasing == nil {
+		if h.releasing == nil { // Accepted has not been called yet, so the items can still be left out
 			for _, item := range hashes {
 				h.returned[item] = true
 			}

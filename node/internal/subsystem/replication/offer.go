@@ -23,13 +23,16 @@ func (r *Replicator) begin(to pki.ID) (dataSource, bool) {
 	return r.source, true
 }
 
+// end frees the slot that begin has taken.
 func (r *Replicator) end(to pki.ID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.sending, to)
 }
 
-// Give offers this node's data to a member.
+// Give returns a batch of this node's data for a member, of at most capacity bytes. Have is the member's description
+// of its own data. Unless Give fails, the caller must call the returned function once, with whether the member
+// acknowledged the batch.
 func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, func(bool), error) {
 	if caller, ok := transport.MemberFrom(ctx); ok && r.Self.AwaitRecordsFor(ctx, caller, false) != nil {
 		return nil, nil, transport.ErrBusy
@@ -44,9 +47,9 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	warnLate := sync.OnceFunc(func() {
 		r.warn("timed out offering data to a peer", "peer", to.Short(), "limit", transport.TransferTime.String())
 	})
-	late := time.AfterFunc(transport.TransferTime, warnLate) // the program may never return
+	lateTimer := time.AfterFunc(transport.TransferTime, warnLate) // the program may never return
 	offered, done, err := source.offer(ctx, to, have, capacity)
-	if !late.Stop() || errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if !lateTimer.Stop() || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		warnLate()
 	}
 	offered = r.fit(offered, capacity)
@@ -65,14 +68,16 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	r.out.meter.Add(time.Now(), size)
 	return offered, func(acked bool) {
 		defer r.end(to)
-		if acked = acked && r.beginAccepted(); acked {
+		acked = acked && r.beginAccepted()
+		if acked {
 			defer r.accepted.Done()
 		}
 		done(offered, acked)
 	}, nil
 }
 
-// beginAccepted reports whether the program may still be notified of an acknowledgment.
+// beginAccepted reports whether the program may still be notified of an acknowledgment. If so, the caller must
+// call r.accepted.Done afterward.
 func (r *Replicator) beginAccepted() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,7 +95,8 @@ func (r *Replicator) fit(items [][]byte, capacity int) (fitting [][]byte) {
 			r.warn("skipped an item that is too large to replicate", "bytes", len(item), "limit", transport.MaxRoom)
 			continue
 		}
-		if capacity -= len(item) + store.ItemFrame; capacity < 0 {
+		capacity -= len(item) + store.ItemFrame
+		if capacity < 0 {
 			break
 		}
 		fitting = append(fitting, item)

@@ -157,18 +157,18 @@ func (r *Replicator) Attach(items admin.Items) (detach func(), err error) {
 	if r.Settings().Signature.Source != config.SourceApplication {
 		return nil, fmt.Errorf("exchange items: %w: %w", admin.ErrInvalid, nodeerr.ErrSource)
 	}
-	end, err := r.setSource(items)
+	clearSource, err := r.setSource(items)
 	if err != nil {
 		return nil, fmt.Errorf("exchange items: another application is already attached: %w", err)
 	}
 	advertise := func(_ time.Time, m *gossip.Machine) {
-		if m != nil {
+		if m != nil { // the node has joined a network
 			m.Give(r.Offers(*r.Settings()))
 		}
 	}
 	_ = r.Loop.Do(context.Background(), advertise) // if the node has stopped, the attachment ends too
 	return func() {
-		end()
+		clearSource()
 		_ = r.Loop.Do(context.Background(), advertise)
 	}, nil
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// maxEvictorLead is how far a purge is postdated to follow an eviction from a clock that is ahead.
-// Peers ignore a purge that is a day ahead.
+// maxEvictorLead is how far a purge may be postdated, so that it follows an eviction whose signer's clock is ahead
+// of this node's. Peers ignore a purge that is dated a day ahead.
 const maxEvictorLead = 12 * time.Hour
 
 // Load adds the batches of samples that next returns, atomically.
@@ -45,7 +45,7 @@ func (r *Replicator) Load(
 	return admin.Loaded{Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Stat: statOf(stat)}, err
 }
 
-// loadSome adds one batch.
+// loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
 func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func() ([][]float32, bool, error)) (more bool, err error) {
 	defer r.Panics.Catch("load data: next", &err)
 	samples, more, err := next()
@@ -58,7 +58,7 @@ func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func()
 	return more, err
 }
 
-// add validates a sample first, so that invalid input is not reported as a storage error.
+// add adds a sample to load. It validates the sample first, so that invalid input is not reported as a storage error.
 func add(load *store.Load, sample []float32) error {
 	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
 		return fmt.Errorf("load data: %w: %w", admin.ErrInvalid, err)
@@ -97,13 +97,13 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
 			`use a server-mode node with signature.source = "data" and a data.rate above 0`, admin.ErrInvalid)
 	}
-	evicted, err := r.EvictedAt(ctx, origin)
+	evictedAt, err := r.EvictedAt(ctx, origin)
 	if err != nil {
 		return 0, fmt.Errorf("purge data: %w", err)
 	}
 	now := time.Now()
-	if evicted.After(now) && evicted.Sub(now) < maxEvictorLead {
-		now = evicted // a purge stands only if it is dated after the eviction
+	if evictedAt.After(now) && evictedAt.Sub(now) < maxEvictorLead {
+		now = evictedAt // a purge stands only if it is dated after the eviction
 	}
 	removed, err = r.Dir.Samples().Purge(now, origin)
 	return removed, orBusy(err)

@@ -64,11 +64,14 @@ func (s programSource) accept(ctx context.Context, p *peerState, items [][]byte)
 			return err
 		})
 	}
-	if _, panicked := errors.AsType[*panics.Error](err); err != nil && !panicked && !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
+	// An error is the peer's fault, unless the program panicked, is busy or ran out of time.
+	_, panicked := errors.AsType[*panics.Error](err)
+	if err != nil && !panicked && !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
 		err = badItems{err}
 	}
 	r.fresh = min(max(0, r.fresh), len(items))
-	// A sender that knows nothing about the receiver may fill every small batch with the same items.
+	// If nothing was new, a larger batch may help in two cases. A sender that knows nothing about the receiver may
+	// fill every small batch with the same items. And a batch under half full may have ended at a large item.
 	r.larger = r.fresh == 0 && (p.blind || 2*bytesOf(items) < p.link.Batch())
 	return r, err
 }

@@ -13,6 +13,7 @@ type tracked struct {
 // nothing and is left out.
 func (c providers) Track(service, pick string, report func() balance.Report) (untrack func()) {
 	b := &tracked{service, pick, report}
+	// A connection that tests a path has a selection without searches.
 	if c.peer.IsZero() && (c.forward == nil || len(c.forward.Find) > 0) {
 		c.services.balancers.Store(b, nil)
 	}

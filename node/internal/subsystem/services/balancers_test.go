@@ -8,6 +8,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A balancer can untrack itself from within its report, without a deadlock. It is then visited only in the first
+// of two rounds. A connection to one named peer is never visited.
 func TestBalancerCanCloseWhileItReports(t *testing.T) {
 	s := new(Services)
 	var untrack func()

@@ -18,8 +18,9 @@ import (
 // maxConcurrentChecks limits the rules that one request tests at a time.
 const maxConcurrentChecks = 8
 
-// Check tests the route and the forwards of a valid selector, or all rules if it is empty. A service
-// with neither rule gets a forward without an address, which allows every provider.
+// Check tests the route and the forwards of a service, given as a valid selector, or all rules if service is empty.
+// If the service has neither kind of rule, Check tests a temporary forward that has no address and allows every
+// provider.
 func (s *Services) Check(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
@@ -29,13 +30,16 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	var p admin.Picture
 	s.Describe(&p)
-	want, _ := pki.ParseSelector(service)
-	other := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
-	routes, forwards = slices.DeleteFunc(p.Routes, other), slices.DeleteFunc(p.Forwards, other)
+	selector, _ := pki.ParseSelector(service)
+	isOtherService := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
 	if service != "" && len(routes)+len(forwards) == 0 {
 		forwards = []admin.Rule{{Passage: config.Passage{Service: service}}}
-		for _, p := range s.peers(ctx) {
-			if slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == want.Service && o.Has(view.OfferTCP) }) {
+		// The temporary forward uses TCP if any peer offers the service that way.
+		for _, peer := range s.peers(ctx) {
+			if slices.ContainsFunc(peer.Offers, func(o view.Offer) bool {
+				return o.Name == selector.Service && o.Has(view.OfferTCP)
+			}) {
 				forwards[0].Protocol = config.ProtocolTCP
 			}
 		}
@@ -70,7 +74,7 @@ func (s *Services) ConfirmBackends(ctx context.Context) []admin.Rule {
 	var p admin.Picture
 	s.Describe(&p)
 	for i, r := range p.Routes {
-		if passed, _ := s.confirmed.Load(r.Service); passed == r.Address || r.Health != string(proxy.Unchecked) {
+		if confirmedAddress, _ := s.confirmed.Load(r.Service); confirmedAddress == r.Address || r.Health != string(proxy.Unchecked) {
 			continue
 		}
 		p.Routes[i].Error = s.Routes.Check(ctx, r.Service)
@@ -87,13 +91,14 @@ func (s *Services) ApplyRoutes(routes []config.Passage, grace time.Duration) {
 	s.confirmed.Clear()
 }
 
-// rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. The command lists the present roles too,
-// because it replaces them.
+// rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a
+// member, or to this node if the chain is zero. The command lists the present roles too, because it replaces them.
 func (s *Services) rolesCommand(member pki.Chain, role string) string {
 	if member.IsZero() {
 		member = s.Self.Member().Chain()
 	}
-	subject, held := member.Subject().ID().String(), s.Self.RolesOf(member)
+	subject := member.Subject().ID().String()
+	held := s.Self.RolesOf(member)
 	if token, standing := member.StandingToken(); standing {
 		subject = "--token " + token.String()
 	}

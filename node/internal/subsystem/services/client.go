@@ -51,17 +51,18 @@ func (c providers) Serving(service string) []gossip.Place {
 
 // Unhealthy returns the peers that the connection could use if their backends were healthy.
 func (c providers) Unhealthy(service string) []gossip.Place {
-	want, _ := pki.ParseSelector(service) // the resolver has validated it
-	withdrawn := func(o view.Offer) bool { return o.Name == want.Service && o.Has(view.OfferUnhealthy) }
+	selector, _ := pki.ParseSelector(service) // the resolver has validated it
+	withdrawn := func(o view.Offer) bool { return o.Name == selector.Service && o.Has(view.OfferUnhealthy) }
 	return slices.DeleteFunc(slices.Clone(c.Order()), func(p gossip.Place) bool {
-		if !c.peer.IsZero() || !slices.ContainsFunc(p.Offers, withdrawn) || !pki.HasTags(p.Tags, want.Tags) {
+		if !c.peer.IsZero() || !slices.ContainsFunc(p.Offers, withdrawn) || !pki.HasTags(p.Tags, selector.Tags) {
 			return true
 		}
 		return c.forward != nil && !c.forward.Keep(p)
 	})
 }
 
-// WhyNone explains why a program's connection has no provider, or returns nil for the usual reason.
+// WhyNone explains why a program's connection has no provider, if the cause is its named peer or its allow list.
+// Otherwise, it returns nil.
 func (c providers) WhyNone(service string) error {
 	accepts := allow.Of(c.list).Accepts()
 	switch {

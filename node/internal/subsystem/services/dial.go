@@ -46,14 +46,16 @@ func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, 
 	return s.Forwards.Dial(ctx, to)
 }
 
-// Channel returns the shared connection to a peer of a member. Known are the peer's addresses, if any.
+// Channel returns the shared connection to a peer. This node must be a member. Known holds the peer's addresses,
+// if the caller has any.
 func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
-	pool, newest := s.Self.Member().Pool, func(ctx context.Context) []string { return s.AddressesOf(ctx, id) }
-	plain := pool.Channel(id, known, newest)
+	pool := s.Self.Member().Pool
+	latestAddresses := func(ctx context.Context) []string { return s.AddressesOf(ctx, id) }
+	impatient := pool.Channel(id, known, latestAddresses)
 	if !s.Patient {
-		return plain
+		return impatient
 	}
-	return patientChannel{Channel: pool.PatientChannel(id, known, newest), impatient: plain, self: s.Self, peer: id}
+	return patientChannel{Channel: pool.PatientChannel(id, known, latestAddresses), impatient: impatient, self: s.Self, peer: id}
 }
 
 // DialContext connects the program to PEER:SERVICE. The connection outlives ctx.
@@ -86,19 +88,19 @@ type redialer interface {
 	Reconnect(ctx context.Context, since time.Time) bool
 }
 
-// connect opens a tunnel. It waits for a provider that has just started, which this node may still take
-// for stopped, and which cannot check roles yet.
+// connect opens a tunnel that outlives ctx. It retries while the provider may have just started, because this node
+// may still consider such a provider stopped, and the provider cannot check roles until it has fetched its grants.
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
-	life, cancel := inflight.TunnelContext(ctx)
-	keep := context.AfterFunc(ctx, cancel)
+	tunnelCtx, cancel := inflight.TunnelContext(ctx)
+	detach := context.AfterFunc(ctx, cancel)
 	began := time.Now()
-	listed := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
-	t, check, err := s.Tunnel(life, to)
+	hadProvider := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
+	tunnel, check, err := s.Tunnel(tunnelCtx, to)
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
 	}
-	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(life, began) {
-		t, check, err = s.Tunnel(life, to)
+	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(tunnelCtx, began) {
+		tunnel, check, err = s.Tunnel(tunnelCtx, to)
 	}
 	mayBeStarting := func() bool {
 		if status.Code(err) != codes.Unavailable {
@@ -107,15 +109,15 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 		if inflight.RequiredRole(err) != "" {
 			return true
 		}
-		return listed && absent()
+		return hadProvider && absent()
 	}
 	for pause := firstPause; pause < maxPause && mayBeStarting(); pause += pause / 2 {
-		chans.Sleep(life, pause)
-		t, check, err = s.Tunnel(life, to)
+		chans.Sleep(tunnelCtx, pause)
+		tunnel, check, err = s.Tunnel(tunnelCtx, to)
 	}
-	detached := keep() // from here on, the end of ctx does not close the tunnel
+	detached := detach() // from here on, the end of ctx does not close the tunnel
 	if detached && err == nil {
-		return t, nil
+		return tunnel, nil
 	}
 	cancel()
 	return nil, s.dialFailure(to, check, err)
@@ -164,8 +166,9 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	return to, err
 }
 
-// aim points a target at the member that has a name, an ID or an ID prefix.
+// aim points a target at the member that peer names, by its name, its ID or an ID prefix. That may be this node.
 func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err error) {
+	// Only the full ID of this node or of a peer in the query order needs no lookup. Other text yields the zero ID.
 	id, _ := pki.ParseID(peer)
 	if id != to.From && !slices.ContainsFunc(s.Self.Order(), func(p gossip.Place) bool { return p.ID == id }) {
 		if id, err = s.resolve(ctx, peer); err != nil {
@@ -187,12 +190,15 @@ func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err 
 	return err
 }
 
-// resolve is Resolve, but gives a member that has started after this node time to find it.
+// resolve is like Resolve. If this node has no peers, it waits up to providerWait for a first one and tries again,
+// because a member that has started after this node needs time to find it.
 func (s *Services) resolve(ctx context.Context, peer string) (pki.ID, error) {
-	began, alone := time.Now(), len(s.Self.Order()) == 0
+	began := time.Now()
+	alone := len(s.Self.Order()) == 0
 	id, err := s.Resolve(ctx, peer)
 	for alone && errors.Is(err, nodeerr.ErrNoPeer) && time.Since(began) < providerWait && chans.Sleep(ctx, providerWait/40) {
-		if alone = len(s.Self.Order()) == 0; !alone {
+		alone = len(s.Self.Order()) == 0
+		if !alone {
 			id, err = s.Resolve(ctx, peer)
 		}
 	}
@@ -219,7 +225,7 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 
 // dialFailure turns the status of a tunnel into one of the errors that package node documents.
 func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
-	text := strings.TrimPrefix(nodeerr.Plain(err), "forward ") // the program has none
+	text := strings.TrimPrefix(nodeerr.Plain(err), "forward ") // the program has no forward
 	if check.Message != "" && check.Provider != "" {
 		text = fmt.Sprintf("provider %s: %s", cmp.Or(check.Name, check.Provider), check.Message)
 	}

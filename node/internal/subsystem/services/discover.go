@@ -24,7 +24,7 @@ const (
 func (c providers) Discover(ctx context.Context, service string, ready func()) {
 	ctx, cancel := c.services.Life.Bind(ctx)
 	defer cancel()
-	var running, first sync.WaitGroup
+	var running, firstResults sync.WaitGroup // firstResults waits until each lookup has found a provider or given up
 	if c.peer.IsZero() {
 		running.Go(func() { c.measure(ctx, service) })
 	}
@@ -33,14 +33,14 @@ func (c providers) Discover(ctx context.Context, service string, ready func()) {
 		_ = c.services.Self.AwaitRoles(ctx) // if ctx has ended, so do the searches
 	}
 	for _, l := range lookups {
-		first.Add(1)
-		done := sync.OnceFunc(first.Done)
+		firstResults.Add(1)
+		done := sync.OnceFunc(firstResults.Done)
 		running.Go(func() {
 			defer done()
 			c.services.Maintain(ctx, l, done)
 		})
 	}
-	first.Wait()
+	firstResults.Wait()
 	ready()
 	running.Wait()
 }

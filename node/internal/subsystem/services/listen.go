@@ -44,6 +44,7 @@ func (s *Services) ListenFor(service string, list config.AllowList) (net.Listene
 	return l, nil
 }
 
+// checkListenerList returns an error unless list is set and valid.
 func checkListenerList(list config.AllowList) error {
 	if !list.IsSet() {
 		return errors.New(`a listener needs an allow list; node.Allow("*") accepts every member`)
@@ -59,6 +60,8 @@ func (s *Services) change(op driver.Operation) (err error) {
 	return driver.Try(context.Background(), s.Loop.DoWhenFree, op)
 }
 
+// addListener creates a listener, advertises its service and routes calls to it. If it fails, nothing has changed.
+// It must be run by change.
 func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr proxy.Addr, list config.AllowList) (*proxy.Listener, error) {
 	routes, member := s.Settings().Routes, s.Self.Member()
 	switch {
@@ -88,6 +91,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 	return l, nil
 }
 
+// removeListener withdraws the service of a listener that has been closed.
 func (s *Services) removeListener(service string) {
 	err := s.change(func(now time.Time, machine *gossip.Machine) error {
 		delete(s.listeners, service)
@@ -103,9 +107,11 @@ func (s *Services) removeListener(service string) {
 	}
 }
 
+// setListenerAllow replaces the allow list of an open listener.
 func (s *Services) setListenerAllow(service string, list config.AllowList) error {
 	return s.change(func(time.Time, *gossip.Machine) error {
-		l, err := s.listeners[service], checkListenerList(list)
+		l := s.listeners[service]
+		err := checkListenerList(list)
 		if l == nil {
 			err = errors.New("the service is not registered in Options.Services, and has no open listener")
 		}

@@ -23,17 +23,18 @@ func containerMemory() int64 {
 	return int64(min(limit, math.MaxInt64)) //nolint:gosec // min keeps it in range
 }
 
-// memoryFor returns the memory for calls. The default of proxy.memory is lowered to half of the container's
-// limit, or to a quarter if a program shares the process with the node.
-func memoryFor(p config.Proxy, standalone bool, container int64) int64 {
-	memory, share := p.WithDefaults().Memory, container/4
+// memoryFor returns the memory for calls, in bytes. If proxy.memory has its default value, the result is at most
+// half of the container's limit, or a quarter if a program shares the process, but at least minMemory.
+func memoryFor(p config.Proxy, standalone bool, containerLimit int64) int64 {
+	memory := p.WithDefaults().Memory
+	share := containerLimit / 4
 	if standalone {
-		share = container / 2
+		share = containerLimit / 2
 	}
 	if memory != (config.Proxy{}).WithDefaults().Memory {
 		return int64(memory)
 	}
-	return min(int64(memory), max(minMemory, share&^(1<<20-1))) // in whole MiB, for messages
+	return min(int64(memory), max(minMemory, share&^(1<<20-1))) // rounded down to whole MiB, which reads better in logs
 }
 
 // SetMemory applies proxy.memory, and reads the container's limit again.
@@ -42,7 +43,7 @@ func (s *Services) SetMemory(p config.Proxy) {
 	memory := memoryFor(p, s.Standalone, container)
 	s.Calls.SetMemory(memory)
 	switch {
-	case s.memory.Swap(memory) == memory:
+	case s.memory.Swap(memory) == memory: // unchanged, so there is nothing new to log
 	case memory != int64(p.WithDefaults().Memory):
 		s.Log.Info("lowered proxy.memory to fit the cgroup's memory limit", "memory", config.Bytes(memory).String())
 	case memory > container/2:

@@ -99,7 +99,8 @@ func (c patientChannel) Reconnect(ctx context.Context, since time.Time) bool {
 	return c.choose(ctx).Reconnect(ctx, since)
 }
 
-// choose returns the channel for a new call. One to a peer that has been given up should fail fast.
+// choose returns the channel for a new call. If the peer has been given up and cannot be connected to, that is the
+// impatient channel, so that the call fails fast.
 func (c patientChannel) choose(ctx context.Context) *transport.Channel {
 	if c.self.GivenUp(c.peer) && !c.Connect(ctx) {
 		return c.impatient
@@ -110,24 +111,24 @@ func (c patientChannel) choose(ctx context.Context) *transport.Channel {
 // hold blocks while the peer is silent and may return. If it does not return in time, hold returns an error,
 // unless the call waits for a connection anyway.
 func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error {
-	r := c.self.LastResort(c.peer)
-	if r == nil || !patience.Patient.Awaits(r.Doubt) {
+	resort := c.self.LastResort(c.peer)
+	if resort == nil || !patience.Patient.Awaits(resort.Doubt) {
 		return nil
 	}
 	until := patience.HoldUntil(time.Now(), inflight.Deadline(ctx))
-	for ; !c.self.GivenUp(c.peer); r = c.self.LastResort(c.peer) {
-		if r != nil {
-			r.Await()
+	for ; !c.self.GivenUp(c.peer); resort = c.self.LastResort(c.peer) {
+		if resort != nil {
+			resort.Await()
 		}
-		if usable := r == nil || patience.Patient.Tries(r.Doubt); usable && c.Connect(ctx) {
+		if usable := resort == nil || patience.Patient.Tries(resort.Doubt); usable && c.Connect(ctx) {
 			return nil
 		}
-		switch left := time.Until(until); {
-		case left <= 0 && inflight.WaitsForReady(opts):
+		switch remaining := time.Until(until); {
+		case remaining <= 0 && inflight.WaitsForReady(opts):
 			return nil
-		case left <= 0:
+		case remaining <= 0:
 			return status.Errorf(codes.Unavailable, "node %s does not respond", c.peer)
-		case !chans.Sleep(ctx, min(holdPoll, left)):
+		case !chans.Sleep(ctx, min(holdPoll, remaining)):
 			return status.FromContextError(ctx.Err()).Err()
 		}
 	}

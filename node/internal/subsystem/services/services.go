@@ -111,8 +111,10 @@ type Services struct {
 
 // New prepares the services of a node. It starts no goroutines.
 func New(cfg Config) *Services {
-	s, limits := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}, cfg.Settings().Proxy.WithDefaults()
-	s.lists, s.listeners = maps.Collect(maps.All(cfg.Allow)), map[string]*proxy.Listener{}
+	s := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}
+	limits := cfg.Settings().Proxy.WithDefaults()
+	s.lists = maps.Collect(maps.All(cfg.Allow)) // a copy that is never nil
+	s.listeners = map[string]*proxy.Listener{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
@@ -135,7 +137,8 @@ func New(cfg Config) *Services {
 	return s
 }
 
-// CheckRoutes reports routes that conflict with the names of the program's own services.
+// CheckRoutes returns an error if a route has one of the names of the program's own services, or if there are too
+// many routes and services together.
 func CheckRoutes(routes []config.Passage, names []string) error {
 	var errs []error
 	for _, r := range routes {
@@ -297,14 +300,17 @@ func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 			return
 		}
 		s.Log.Warn("failed to advertise the health of backends", "error", err)
-		s.withdrawn, due = before, now.Add(withdrawEvery)
+		s.withdrawn = before
+		due = now.Add(withdrawEvery)
 	}
 	if s.recheck != nil {
 		s.recheck.Stop()
 	}
+	// The change is too early, or could not be advertised. Try again when it is due.
 	s.recheck = time.AfterFunc(due.Sub(now), func() { s.Loop.Post(s.AdvertiseHealth) })
 }
 
+// reportBackend emits an event about a change in a backend's health, and has the change advertised.
 func (s *Services) reportBackend(r proxy.RouteStatus) {
 	event := gossip.Notice{Kind: gossip.KindBackend, Severity: gossip.Info, Detail: "the backend of " + r.Service + " has recovered"}
 	if r.Health == proxy.Unhealthy {
@@ -314,6 +320,7 @@ func (s *Services) reportBackend(r proxy.RouteStatus) {
 	s.Loop.Post(s.AdvertiseHealth)
 }
 
+// reportDenial emits an event about a caller or provider that an allow list has denied.
 func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID) {
 	event := gossip.Notice{Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: peer}
 	switch {

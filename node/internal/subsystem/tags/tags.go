@@ -81,6 +81,7 @@ func (t *Tags) Change(ctx context.Context, set map[string]string, remove []strin
 	return err
 }
 
+// apply removes and sets tags, then advertises the result. It restores the previous tags if that fails.
 func (t *Tags) apply(now time.Time, m *gossip.Machine, set map[string]string, remove []string) error {
 	before := t.set.Load()
 	next := maps.Clone(*before)
@@ -100,6 +101,7 @@ func (t *Tags) apply(now time.Time, m *gossip.Machine, set map[string]string, re
 	return nil
 }
 
+// remove deletes keys from set, the tags that were set at run time. It fails for a key that is not in set.
 func (t *Tags) remove(set map[string]string, keys []string) error {
 	configured := pki.TagMap(t.Settings().Tags)
 	for _, key := range keys {
@@ -115,6 +117,7 @@ func (t *Tags) remove(set map[string]string, keys []string) error {
 	return nil
 }
 
+// validate checks tags. It rejects '=' in a key first, because the key=value form would hide that error.
 func validate(tags map[string]string) error {
 	for key := range tags {
 		if strings.Contains(key, "=") {
