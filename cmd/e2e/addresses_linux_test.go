@@ -29,21 +29,25 @@ func TestTwoAddresses(t *testing.T) {
 	})
 }
 
-// twoAddresses has the last site advertise a dead address before its own.
+// twoAddresses starts a network of three sites, and restarts the last one so that it advertises the address dead before its
+// own. It checks that the other two still reach that site, also after one of them has restarted.
 func twoAddresses(t *testing.T, sites []*site, dead string) {
 	t.Helper()
 	network(t, sites)
-	peer, both := sites[0], sites[2]
-	good := both.snapshot().Self.Status.Advertised[0]
-	both.stop()
-	both.start("--advertise", dead, "--advertise", good)
-	t.Logf("the network converged %s after the node's restart", await(t, sites, "alive==2").Round(time.Millisecond))
-	checkAdvertised(t, both, dead, good)
+	peer, advertiser := sites[0], sites[2]
+	working := advertiser.snapshot().Self.Status.Advertised[0]
+	advertiser.stop()
+	advertiser.start("--advertise", dead, "--advertise", working)
+	took := await(t, sites, "alive==2")
+	t.Logf("the network converged %s after the node's restart", took.Round(time.Millisecond))
+	checkAdvertised(t, advertiser, dead, working)
 	peer.stop()
 	peer.start()
-	t.Logf("the network converged %s after a peer's restart", await(t, sites, "alive==2").Round(time.Millisecond))
+	took = await(t, sites, "alive==2")
+	t.Logf("the network converged %s after a peer's restart", took.Round(time.Millisecond))
 	for _, s := range sites[:2] {
-		t.Logf("%s got a reply to its ping after %s", s.name, s.awaitPing(both.name))
+		took = s.awaitPing(advertiser.name)
+		t.Logf("%s got a reply to its ping after %s", s.name, took)
 	}
 	await(t, sites[:2], "unreachable==0")
 }

@@ -22,10 +22,12 @@ func BenchmarkAudit(b *testing.B) {
 			_ = conn.Close()
 		}
 	}()
-	var micros, cpu [2][]float64 // with and without the trail
+	// In every pair of values below, index 0 is with the audit trail and index 1 without it.
+	var micros, cpu [2][]float64
 	for n := range networks {
 		var providers, callers [2]*site
 		var addresses [2][]string
+		// The two variants alternate in which starts first.
 		for _, i := range []int{n % 2, 1 - n%2} {
 			providers[i], callers[i], addresses[i] = tunnelPair(b, []string{"info", "warn"}[i], backend.Addr().String(), services)
 		}
@@ -33,6 +35,7 @@ func BenchmarkAudit(b *testing.B) {
 			var times [2][]float64
 			var used [2]time.Duration
 			for i := range used {
+				// Adding the reading after the round to this negative one leaves the CPU time of the round.
 				used[i] = -cpuOfPair(providers[i], callers[i])
 			}
 			for turn := range 2 * conns / batch {
@@ -41,7 +44,8 @@ func BenchmarkAudit(b *testing.B) {
 			}
 			for i := range used {
 				used[i] += cpuOfPair(providers[i], callers[i])
-				micros[i], cpu[i] = append(micros[i], median(times[i])), append(cpu[i], used[i].Seconds()*1e6/conns)
+				micros[i] = append(micros[i], median(times[i]))
+				cpu[i] = append(cpu[i], used[i].Seconds()*1e6/conns)
 			}
 		}
 		for _, s := range append(providers[:], callers[:]...) {
@@ -64,11 +68,13 @@ func BenchmarkAudit(b *testing.B) {
 	}
 }
 
+// cpuOfPair returns the total CPU time that the processes of two nodes have used.
 func cpuOfPair(a, b *site) time.Duration {
 	return (&proxyPair{pids: []int{a.process.Process.Pid, b.process.Process.Pid}}).cpu()
 }
 
-// tunnelPair starts two nodes with TCP services that require a role, and returns the forwards' addresses.
+// tunnelPair starts a provider (far) with the given log level, and a caller (near). It creates the given number of TCP
+// services that require a role, and returns the addresses of the caller's forwards.
 func tunnelPair(b *testing.B, level, backend string, services int) (far, near *site, addresses []string) {
 	var routes, forwards []string
 	for i := range services {
@@ -87,7 +93,8 @@ func tunnelPair(b *testing.B, level, backend string, services int) (far, near *s
 	return far, near, addresses
 }
 
-// timeConnections returns the microseconds that it takes to connect, send a byte and close.
+// timeConnections opens count connections one after another. For each, it returns the microseconds that it took to connect,
+// send a byte and close.
 func timeConnections(b *testing.B, address string, count int) (micros []float64) {
 	for range count {
 		began := time.Now()

@@ -54,6 +54,7 @@ var balanceScenes = []balanceScene{
 	{name: "pool", near: 12, pool: 96},
 }
 
+// uses reports whether the scene includes the replica with the given index. Indexes from nearReplicas on are far.
 func (s balanceScene) uses(replica int) bool {
 	return replica < s.near || replica >= nearReplicas && replica < nearReplicas+s.far
 }
@@ -85,17 +86,21 @@ func BenchmarkBalance(b *testing.B) {
 	}
 }
 
+// startReplicaFarm starts the caller and the replicas of all scenes. It returns once the caller's latency groups separate the
+// near replicas from the far ones.
 func startReplicaFarm(b *testing.B) *replicaFarm {
 	f := &replicaFarm{caller: newSite(b, "caller")}
 	f.caller.found()
 	f.caller.start()
 	for i := range nearReplicas + farReplicas {
-		s, backend, plain := newSite(b, fmt.Sprint("r", i)), f.serveCalls(b, i), serveIndex(b, i)
+		s, grpcBackend, tcpBackend := newSite(b, fmt.Sprint("r", i)), f.serveCalls(b, i), serveIndex(b, i)
 		for _, scene := range balanceScenes {
+			// A scene's forward selects its replicas by this tag.
 			if scene.uses(i) {
 				s.flags = append(s.flags, "--tag", scene.name+"=yes")
 			}
 		}
+		// A far replica is behind two delaying proxies: one before its node for g2g, and one before its backend for HAProxy.
 		var toNode net.Listener
 		if i >= nearReplicas {
 			toNode = listenLoopback(b)
@@ -103,15 +108,15 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 		}
 		s.join(f.caller)
 		const route = "[[route]]\nservice = %q\nprotocol = %q\nbackend = %q\nallow = ['*']\n"
-		s.configure(fmt.Sprintf(route+route, loadService, "grpc", backend, poolService, "tcp", plain))
+		s.configure(fmt.Sprintf(route+route, loadService, "grpc", grpcBackend, poolService, "tcp", tcpBackend))
 		s.start()
 		if toNode != nil {
 			toBackend := listenLoopback(b)
 			go relayDelayed(toNode, s.ready["gossip"], farRTT/2)
-			go relayDelayed(toBackend, backend, farRTT/2)
-			backend = toBackend.Addr().String()
+			go relayDelayed(toBackend, grpcBackend, farRTT/2)
+			grpcBackend = toBackend.Addr().String()
 		}
-		f.grpc, f.tcp = append(f.grpc, backend), append(f.tcp, plain)
+		f.grpc, f.tcp = append(f.grpc, grpcBackend), append(f.tcp, tcpBackend)
 	}
 	f.caller.awaitProviders(loadService, len(f.grpc))
 	// Calls make the caller measure the providers sooner.
@@ -130,7 +135,7 @@ func startReplicaFarm(b *testing.B) *replicaFarm {
 func separatesFarReplicas(p api.Picture) bool {
 	isFar := map[string]bool{}
 	for _, peer := range p.Peers {
-		far := peer.Tags["equal"] == "" // that scene has all near replicas
+		far := peer.Tags["equal"] == "" // the scene "equal" uses every near replica and no far one
 		if was, seen := isFar[peer.Group]; peer.Group == "" || seen && was != far {
 			return false
 		}
@@ -165,7 +170,7 @@ func (f *replicaFarm) serveCalls(b *testing.B, index int) string {
 	return l.Addr().String()
 }
 
-// serveIndex starts a TCP backend that sends one byte and keeps the connection open.
+// serveIndex starts a TCP backend that sends its index as one byte and keeps the connection open.
 func serveIndex(b *testing.B, index int) string {
 	l := listenLoopback(b)
 	go func() {
@@ -229,6 +234,7 @@ listen replicas
 	}, func(port string) *exec.Cmd { return exec.Command("bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/"+port) })
 }
 
+// callReplica makes one call, and returns the index of the replica that answered.
 func callReplica(conn *grpc.ClientConn) (index int64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), clitest.Timeout)
 	defer cancel()
@@ -240,13 +246,13 @@ func callReplica(conn *grpc.ClientConn) (index int64, err error) {
 // call applies the scene's load, and describes the calls that end within sceneTime after the warm-up.
 func (s balanceScene) call(b *testing.B, address string) string {
 	var (
-		callers          sync.WaitGroup
-		mu               sync.Mutex
-		times            []float64 // of the calls that succeeded, in milliseconds
-		sum, failed, far float64
+		callers                   sync.WaitGroup
+		mu                        sync.Mutex
+		times                     []float64 // of the calls that succeeded, in milliseconds
+		totalMS, failed, farCalls float64
 	)
-	conn, from := dialGRPC(b, address), time.Now().Add(sceneWarmUp)
-	running := func() bool { return time.Since(from) < sceneTime && !b.Failed() }
+	conn, measureFrom := dialGRPC(b, address), time.Now().Add(sceneWarmUp)
+	running := func() bool { return time.Since(measureFrom) < sceneTime && !b.Failed() }
 	call := func() {
 		began := time.Now()
 		replica, err := callReplica(conn)
@@ -256,12 +262,15 @@ func (s balanceScene) call(b *testing.B, address string) string {
 		switch {
 		case err != nil && !errors.Is(err, errInjected):
 			b.Error(err)
-		case time.Now().Before(from) || !running():
+		case time.Now().Before(measureFrom) || !running():
+			// The call ended outside the measured period.
 		case err != nil:
 			failed++
 		default:
-			if times, sum = append(times, ms), sum+ms; replica >= nearReplicas {
-				far++
+			times = append(times, ms)
+			totalMS += ms
+			if replica >= nearReplicas {
+				farCalls++
 			}
 		}
 	}
@@ -283,7 +292,7 @@ func (s balanceScene) call(b *testing.B, address string) string {
 	slices.Sort(times)
 	n := float64(len(times))
 	return fmt.Sprintf("%5.1f calls/s  mean %3.0f ms  p99 %4.0f ms  %4.1f%% failed  %4.1f%% far",
-		n/sceneTime.Seconds(), sum/n, times[len(times)*99/100], 100*failed/(n+failed), 100*far/n)
+		n/sceneTime.Seconds(), totalMS/n, times[len(times)*99/100], 100*failed/(n+failed), 100*farCalls/n)
 }
 
 // openPool opens the scene's connections without waiting for a reply, and describes where they went.

@@ -31,24 +31,26 @@ func TestHAProxy(t *testing.T) {
 	sites := l.sites()
 	network(t, sites)
 	balancer := l.add()
-	shared := balancer.ip + ":7401"
+	seedAddress := balancer.ip + ":7401"
+	// Stop the nodes and clear their address caches, so that only the seed address can bring them together again.
 	var backends []string
 	for _, s := range sites {
 		s.stop()
 		clearAddressCache(t, s.dir)
 		backends = append(backends, fmt.Sprintf("server %s %s:7401 check port 7403 inter 200ms", s.name, l.hosts[len(backends)].ip))
 	}
-	balancer.haproxy(shared, backends)
+	balancer.haproxy(seedAddress, backends)
 	began := time.Now()
 	for _, s := range sites {
-		s.start("--service", shared, "--monitor", ":7403")
+		s.start("--service", seedAddress, "--monitor", ":7403")
 	}
-	found := startAwait(t, sites, "alive==5", clitest.Timeout)(began)
+	discoveryTime := startAwait(t, sites, "alive==5", clitest.Timeout)(began)
 	await(t, sites, "converged")
 	for _, s := range sites {
-		checkBehindBalancer(t, s, shared, balancer.ip)
+		checkBehindBalancer(t, s, seedAddress, balancer.ip)
 	}
-	t.Logf("six nodes listed each other %s after the first start, through the seed address %s", found.Round(time.Millisecond), shared)
+	t.Logf("six nodes listed each other %s after the first start, through the seed address %s",
+		discoveryTime.Round(time.Millisecond), seedAddress)
 }
 
 // clearAddressCache removes all peer addresses from the data directory of a stopped node.
@@ -91,23 +93,24 @@ func (h *host) haproxy(bind string, servers []string) {
 		}
 	})
 	host, port, _ := strings.Cut(bind, ":")
+	// Wait until the port accepts a connection.
 	h.sh("timeout 20 bash -c 'until (exec 3<>/dev/tcp/" + host + "/" + port + ") 2>/dev/null; do sleep 0.05; done'")
 }
 
-// checkBehindBalancer checks that the node does not take the balancer's address for a member's, and that it has reached a member
-// through the seed address.
-func checkBehindBalancer(t *testing.T, s *site, shared, balancer string) {
+// checkBehindBalancer checks that the node does not take the balancer's IP address for a member's, and that it has reached a
+// member through the seed address.
+func checkBehindBalancer(t *testing.T, s *site, seedAddress, balancerIP string) {
 	t.Helper()
 	p := s.snapshot()
 	for _, peer := range p.Peers {
 		if peer.ID == p.Self.ID {
 			t.Errorf("%s lists itself", s.name)
 		}
-		if strings.Contains(strings.Join(peer.Addresses, " "), balancer+":") {
+		if strings.Contains(strings.Join(peer.Addresses, " "), balancerIP+":") {
 			t.Errorf("%s lists the balancer as an address of %s: %v", s.name, peer.Name, peer.Addresses)
 		}
 	}
-	if advertised := p.Self.Status.Advertised; len(advertised) != 1 || strings.HasPrefix(advertised[0], balancer+":") {
+	if advertised := p.Self.Status.Advertised; len(advertised) != 1 || strings.HasPrefix(advertised[0], balancerIP+":") {
 		t.Errorf("%s advertises %v, want only its own address", s.name, advertised)
 	}
 	var seen []api.ServiceView
@@ -117,7 +120,9 @@ func checkBehindBalancer(t *testing.T, s *site, shared, balancer string) {
 			if err != nil {
 				return fmt.Errorf("services %+v: %w", seen, err)
 			}
-			if slices.ContainsFunc(list, func(v api.ServiceView) bool { return v.Address == shared && v.Visits > 0 && v.Error == "" }) {
+			if slices.ContainsFunc(list, func(v api.ServiceView) bool {
+				return v.Address == seedAddress && v.Visits > 0 && v.Error == ""
+			}) {
 				return nil
 			}
 			seen = list

@@ -19,7 +19,8 @@ type clusterPod struct {
 	host *host
 }
 
-// addPod adds a pod. Each cluster hands out the same addresses and DNS names.
+// addPod adds a pod, which advertises the addresses in outside after its own. Each cluster hands out the same addresses and
+// DNS names.
 func (r *natRouter) addPod(name string, outside ...string) clusterPod {
 	r.t.Helper()
 	h := r.addHost()
@@ -45,10 +46,10 @@ func (r *natRouter) addNodePort(nodePort, port int) string {
 	return fmt.Sprintf("%s:%d", r.ip, nodePort)
 }
 
-// joinAt joins with a token for the given registration address, and starts the node.
-func (s *site) joinAt(by *site, address string, nominate ...string) {
+// joinAt joins with a token that the nominator issues for the given registration address, and starts the node.
+func (s *site) joinAt(nominator *site, address string, nominateFlags ...string) {
 	s.t.Helper()
-	token := by.run("nominate", append(nominate, "-q", "--at", address)...)
+	token := nominator.run("nominate", append(nominateFlags, "-q", "--at", address)...)
 	s.run("join", append([]string{token, "-q", "--name", s.name}, s.flags...)...)
 	s.start()
 }
@@ -70,6 +71,7 @@ func (p clusterPod) provide() {
 	p.admin("route", "add", p.name, "--protocol", "tcp", "--backend", l.Addr().String(), "--allow", "*")
 }
 
+// admin runs a g2g command on the pod's node, and fails the test if the command fails.
 func (p clusterPod) admin(args ...string) {
 	p.t.Helper()
 	if out, err := p.command("g2g", append(args, "--dir", p.dir)...).CombinedOutput(); err != nil {
@@ -105,6 +107,7 @@ func (p clusterPod) calls(providers ...clusterPod) {
 func TestTwoClusters(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
+	// The reachable member, or hub, is either the VM or the pod a0, whose gossip port is then exposed as a node port.
 	for _, through := range []string{"vm", "a0"} {
 		t.Run(through, func(t *testing.T) {
 			parallel(t)
@@ -117,7 +120,7 @@ func TestTwoClusters(t *testing.T) {
 			}
 			a0, a1, b0, b1 := a.addPod("a0", outside...), a.addPod("a1"), b.addPod("b0"), b.addPod("b1")
 			vm, client := clusterPod{l.hosts[0].site("vm"), l.hosts[0]}, b.addPod("client")
-			client.flags = nil
+			client.flags = nil // without --advertise
 			vm.host.withoutDNS()
 
 			a0.found()
@@ -143,6 +146,7 @@ func TestTwoClusters(t *testing.T) {
 			if through == "vm" {
 				vm.calls(a0, a1, b0, b1)
 			}
+			// The pods without an exposed port use the hub as their relay, and never another member.
 			for _, p := range []clusterPod{a1, b0, b1} {
 				p.awaitRelay(hub.site)
 				for _, e := range p.events("relay") {

@@ -18,7 +18,9 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// serveModes serves connections whose first line says what the server does.
+// serveModes serves connections whose first line selects what the server does. "echo" echoes the input and then writes "bye",
+// "close" writes "closed", and "reset" resets the connection. "sink" closes the output, reads the input to its end, and sends
+// the number of bytes on sunk.
 func serveModes(l net.Listener, sunk chan<- int64) {
 	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 		go func() {
@@ -41,15 +43,17 @@ func serveModes(l net.Listener, sunk chan<- int64) {
 	}
 }
 
-// connectOnce runs g2g connect, and checks its exit code, its output and a part of its messages.
-func (s *site) connectOnce(args string, in io.Reader, code int, out, message string) {
+// connectOnce runs g2g connect with the input in. It checks the exit code, that stdout equals wantOut, and that stderr
+// contains wantMessage.
+func (s *site) connectOnce(args string, in io.Reader, wantCode int, wantOut, wantMessage string) {
 	s.t.Helper()
 	c := s.command("g2g", append([]string{"connect", "--dir", s.dir}, strings.Fields(args)...)...)
 	var stderr strings.Builder
 	c.Stdin, c.Stderr = in, &stderr
 	got, _ := c.Output()
-	if c.ProcessState.ExitCode() != code || string(got) != out || !strings.Contains(stderr.String(), message) {
-		s.t.Errorf("connect %s: %v, printed %.40q and %q; want code %d, %.40q and %q", args, c.ProcessState, got, &stderr, code, out, message)
+	if c.ProcessState.ExitCode() != wantCode || string(got) != wantOut || !strings.Contains(stderr.String(), wantMessage) {
+		s.t.Errorf("connect %s: %v, printed %.40q and %q; want code %d, %.40q and %q",
+			args, c.ProcessState, got, &stderr, wantCode, wantOut, wantMessage)
 	}
 }
 
@@ -60,11 +64,13 @@ func (s *site) connectOpen(t *testing.T, args ...string) *exec.Cmd {
 	return c
 }
 
-func wantExit(t *testing.T, why string, c *exec.Cmd, code int) {
+// wantExit waits for c to exit, and checks its exit code. cause names what should have ended it.
+func wantExit(t *testing.T, cause string, c *exec.Cmd, code int) {
 	t.Helper()
 	defer time.AfterFunc(clitest.Timeout, func() { _ = c.Process.Kill() }).Stop()
-	if _ = c.Wait(); c.ProcessState.ExitCode() != code {
-		t.Errorf("%s: %v, want code %d", why, c.ProcessState, code)
+	_ = c.Wait()
+	if c.ProcessState.ExitCode() != code {
+		t.Errorf("%s: %v, want code %d", cause, c.ProcessState, code)
 	}
 }
 
@@ -77,16 +83,19 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	network(t, []*site{far, near})
 	backend, sunk := listenLoopback(t), make(chan int64, 1)
 	go serveModes(backend, sunk)
+	// far provides the TCP service s to members with the role app, and the gRPC service a.B.
 	far.run("route", "add", "s", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "role:app")
 	far.run("route", "add", "a.B", "--backend", backend.Addr().String(), "--no-health-check")
 	near.awaitProviders("a.B", 1)
 
+	// Each reason why a session cannot be opened has its own exit code and message. near does not have the role yet.
 	near.connectOnce("s far", nil, 4, "", "g2g roles set "+near.ready["id"]+" app")
 	near.connectOnce("s nobody", nil, 5, "", "no peer matches")
 	near.connectOnce("s role:db", nil, 5, "", "role:db")
 	near.connectOnce("s near", nil, 2, "", "the local node")
 	near.connectOnce("a.B", nil, 1, "", "over gRPC")
 
+	// With the role, sessions open, and the exit code shows how the backend ended them.
 	far.run("roles", "set", "near", "app")
 	large := strings.Repeat("x", 1<<20)
 	near.connectOnce("s", strings.NewReader("echo\n"+large), 0, large+"bye", "connected to far")
@@ -109,7 +118,8 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	_, _ = io.Copy(io.Discard, out)
 	fmt.Fprint(in, large)
 	_ = in.Close()
-	if wantExit(t, "the end of input", c, 0); <-sunk != int64(len(large)) {
+	wantExit(t, "the end of input", c, 0)
+	if <-sunk != int64(len(large)) {
 		t.Error("the input after the service's half-close was lost")
 	}
 
@@ -117,12 +127,14 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	_ = c.Process.Signal(syscall.SIGHUP)
 	wantExit(t, "SIGHUP", c, 130)
 
-	// Without a peer, the lists of the forwards apply.
+	// If the command names no peer, the allow lists of the service's forwards apply. A new list that excludes far ends the
+	// open session, and prevents new ones.
 	c = near.connectOpen(t, "s")
 	near.run("forward", "add", "s", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:db", "--source", "127.0.0.5")
 	wantExit(t, "a new list", c, 4)
 	near.connectOnce("s", nil, 4, "", "excluded")
 
+	// Replacing the forward's address keeps its --source.
 	near.run("forward", "add", "s", "--replace", "--listen", "127.0.0.2:0")
 	clitest.WantContains(t, near.run("forward", "list"), "from: 127.0.0.5")
 
@@ -136,7 +148,7 @@ func TestConnectAndUnixSockets(t *testing.T) {
 	}
 }
 
-// checkUnixSockets returns the socket of the forward that it adds.
+// checkUnixSockets checks a tunnel whose forward and backend are Unix sockets. It returns the path of the forward's socket.
 func checkUnixSockets(t *testing.T, far, near *site) string {
 	dir := testenv.ShortTempDir(t)
 	socket, target := filepath.Join(dir, "forward"), filepath.Join(dir, "backend")
@@ -148,6 +160,7 @@ func checkUnixSockets(t *testing.T, far, near *site) string {
 	go serveModes(backend, nil)
 	far.run("route", "add", "u", "--protocol", "tcp", "--backend", "unix:"+target, "--allow", "near")
 	near.awaitProviders("u", 1)
+	// The socket has the mode that --socket-mode gives, or 0600 if that flag is empty.
 	for _, mode := range []os.FileMode{0o660, 0o600} {
 		near.run("forward", "add", "u", "--replace", "--protocol", "tcp", "--listen", "unix:"+socket, "--allow", "far",
 			"--socket-mode", map[os.FileMode]string{0o660: "0660"}[mode])
@@ -155,6 +168,7 @@ func checkUnixSockets(t *testing.T, far, near *site) string {
 			t.Fatalf("socket: %v, %v; want mode %o", info, err, mode)
 		}
 	}
+	// g2g why reports a deleted socket, and a reload creates it again.
 	_ = os.Remove(socket)
 	if out, err := near.command("g2g", "why", "--service", "u", "--dir", near.dir).CombinedOutput(); err == nil || !strings.Contains(string(out), "g2g reload") {
 		t.Errorf("why with a deleted socket: %v: %s", err, out)

@@ -22,7 +22,8 @@ type consoleNetwork struct {
 	nodes map[string]*exec.Cmd
 }
 
-// startConsoleNetwork starts root and one node for each "NAME<ISSUER", and waits until all list each other.
+// startConsoleNetwork starts root and one node for each member, and waits until all list each other. A member is written
+// "NAME<ISSUER", for the node NAME that joins with a token from the node ISSUER.
 func startConsoleNetwork(t *testing.T, members ...string) *consoleNetwork {
 	t.Helper()
 	n := &consoleNetwork{killer: &killer{t: t}, base: testenv.ShortTempDir(t), nodes: map[string]*exec.Cmd{}}
@@ -47,6 +48,7 @@ func startConsoleNetwork(t *testing.T, members ...string) *consoleNetwork {
 	return n
 }
 
+// add creates a node by running command, which is init or join, and starts it.
 func (n *consoleNetwork) add(name string, command ...string) {
 	n.on(name, append(command, "--name", name, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")...)
 	n.nodes[name], _ = n.start(filepath.Join(n.base, name))
@@ -58,6 +60,7 @@ func (n *consoleNetwork) on(name string, args ...string) string {
 	return n.must(append(args, "--dir", filepath.Join(n.base, name))...)
 }
 
+// waitFor blocks until a condition of g2g wait holds on the named node.
 func (n *consoleNetwork) waitFor(name, condition string) {
 	n.t.Helper()
 	n.on(name, "wait", "--for", condition, "--timeout", clitest.Timeout.String())
@@ -73,7 +76,8 @@ func (n *consoleNetwork) stop(name string) {
 func (n *consoleNetwork) wantNames(want string, args ...string) {
 	n.t.Helper()
 	got := strings.Fields(n.on("root", append(args, "-o", "name")...))
-	if slices.Sort(got); strings.Join(got, " ") != want {
+	slices.Sort(got)
+	if strings.Join(got, " ") != want {
 		n.t.Fatalf("g2g %s lists %q, want %q", strings.Join(args, " "), got, want)
 	}
 }
@@ -81,6 +85,7 @@ func (n *consoleNetwork) wantNames(want string, args ...string) {
 // A topSession is g2g top in an 80x24 terminal.
 type topSession struct{ term *ptytest.Terminal }
 
+// openConsole starts g2g top for the named node, and waits until the dashboard is drawn.
 func (n *consoleNetwork) openConsole(name string, flags ...string) topSession {
 	n.t.Helper()
 	c := topSession{ptytest.Open(n.t, 80, 24)}
@@ -113,17 +118,21 @@ const (
 	canceled = "canceled; nothing was changed"
 )
 
+// In the dashboard, "e" evicts the selected peer and "V" reinstates an evicted one. Neither changes anything without the right
+// confirmation.
 func TestConsoleEvictsAndVouches(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	n := startConsoleNetwork(t, "bravo<root", "child<bravo", "delta<root")
 
+	// child cannot evict bravo, through which it joined.
 	child := n.openConsole("child", "--allow-actions")
 	child.choose("bravo")
 	child.press("e", "error:", "did not join through this node", "esc closes")
 
 	c := n.openConsole("root", "--allow-actions")
 	c.choose("bravo")
+	// root can, but Escape or a wrong name cancels the eviction.
 	c.press("e", "evict bravo", "evict child", "Type bravo to confirm")
 	c.press(escape, canceled)
 	c.press("e", "Type bravo to confirm")
@@ -139,6 +148,7 @@ func TestConsoleEvictsAndVouches(t *testing.T) {
 
 	c.closeDialog()
 	c.choose("delta")
+	// Vouching needs the name of an evicted peer, and a confirmation with "y".
 	c.vouchFor("nobody", "error:", "nobody", "esc closes")
 	c.closeDialog()
 	c.vouchFor("delta", "delta is not evicted; nothing was changed", "esc closes")
@@ -151,12 +161,14 @@ func TestConsoleEvictsAndVouches(t *testing.T) {
 	n.wantNames("", "peers", "--evicted")
 }
 
+// vouchFor enters a name in the vouch dialog, and waits until the given texts are drawn.
 func (c topSession) vouchFor(name string, want ...string) {
 	c.press("V", "Vouch for which evicted peer?")
 	c.press(name+"\r", want...)
 }
 
-// An eviction never removes a member that joined after the preview.
+// An eviction never removes a member that joined after the preview. Here, child joins through bravo while the dashboard waits
+// for the confirmation of bravo's eviction.
 func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -169,6 +181,8 @@ func TestConsoleRefusesAnOutdatedPreview(t *testing.T) {
 	n.wantNames("", "peers", "--evicted")
 }
 
+// In the dashboard, "F" makes all nodes forget the selected peer, but only once it is no longer alive and the user has
+// confirmed.
 func TestConsoleForgets(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -189,6 +203,7 @@ func TestConsoleForgets(t *testing.T) {
 	n.wantNames("alpha", "peers")
 }
 
+// In the dashboard, "5" shows the tokens, "D" revokes the selected one, and "N" issues a new one.
 func TestConsoleIssuesAndRevokesTokens(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -198,11 +213,13 @@ func TestConsoleIssuesAndRevokesTokens(t *testing.T) {
 	n.waitFor("alpha", "peer:pod=alive")
 
 	other := n.openConsole("alpha", "--allow-actions")
+	// alpha lists the standing token, but only its issuer root can revoke it.
 	other.press("D", "no token is selected")
 	other.press("5", "standing", "web", "members pod")
 	other.press("D", "error:", "run this on root", "esc closes")
 
 	c := n.openConsole("root", "--allow-actions")
+	// The token that is used up is the one with which alpha joined.
 	c.press("5", "standing", "web", "used up", "members pod")
 	c.press("D", "keep pod", "y = yes")
 	c.press(escape, canceled)
@@ -239,11 +256,13 @@ func (n *consoleNetwork) wantTokens(want ...string) {
 		}
 		got = append(got, strings.TrimSpace(state+" "+token.Label))
 	}
-	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+	slices.Sort(got)
+	if !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		n.t.Fatalf("the tokens are %q, want %q", got, want)
 	}
 }
 
+// In the dashboard, "T" edits the node's tags. An invalid or canceled edit changes nothing.
 func TestConsoleEditsTags(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -276,6 +295,7 @@ func TestConsoleEditsTags(t *testing.T) {
 	other.press("2", "Peer root", "zone=eu", "Why", "heartbeat:")
 }
 
+// Without --allow-actions, the dashboard refuses the keys of actions. Keys that only show information still work.
 func TestConsoleIsReadOnlyByDefault(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)

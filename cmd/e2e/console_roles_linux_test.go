@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// In the dashboard, "o" edits the roles of the selected peer. For a member of a standing token, it edits the token's roles.
 func TestConsoleSetsRoles(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -18,6 +19,7 @@ func TestConsoleSetsRoles(t *testing.T) {
 	c := n.openConsole("root", "--allow-actions")
 	const erase = "\x15" // Ctrl-U
 
+	// The first confirmation of unchanged roles signs a grant. The second only repeats that grant.
 	c.choose("alpha")
 	c.press("o", "Roles: db █")
 	c.press("\r", "No roles change now", "Sign the grant?")
@@ -40,6 +42,7 @@ func TestConsoleSetsRoles(t *testing.T) {
 	c.closeDialog()
 
 	c.press("o", "Roles:")
+	// An empty field removes all roles.
 	c.press(erase+"\r", "cache (may grant web) -> none", "--none", "y = yes")
 	c.press("y", "alpha now holds no roles", "esc closes")
 	if holders := n.on("root", "roles"); strings.Contains(holders, "alpha") {
@@ -47,12 +50,14 @@ func TestConsoleSetsRoles(t *testing.T) {
 	}
 	c.closeDialog()
 
+	// pod joined with a standing token, so the change applies to that token.
 	c.choose("pod")
 	c.press("o", "ALL members", "Roles: web █")
 	c.press("db\r", "web -> db,web", "Change the roles of the token and all its members?")
 	c.press("y", "now gives db,web", "esc closes")
 	n.wantNames("pod", "peers", "-f", "role:db")
 	c.closeDialog()
+	// The filter selects peers by role.
 	c.press("/", "/█")
 	c.press("role:db\r", "1-1 of 1", "pod db,web")
 }

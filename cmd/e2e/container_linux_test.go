@@ -22,6 +22,7 @@ var (
 	containerEnv   = regexp.MustCompile(`- \{name: (\w+), (?:value: "?([^"}]*)"?|valueFrom: \{fieldRef: \{fieldPath: ([\w.]+)\}\})\}`)
 )
 
+// readRepoFile returns the contents of a file, whose name is relative to the repository's root.
 func readRepoFile(t testing.TB, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", name))
@@ -41,6 +42,7 @@ func sidecarContainer(t *testing.T) container {
 	return parseContainer(readRepoFile(t, "docs/kubernetes.md"))
 }
 
+// parseContainer extracts the arguments, the startup probe and the environment from the text of a manifest.
 func parseContainer(manifest string) container {
 	list := func(pattern *regexp.Regexp) []string {
 		if m := pattern.FindStringSubmatch(manifest); m != nil {
@@ -61,15 +63,19 @@ func parseContainer(manifest string) container {
 
 // environ returns the environment that the kubelet gives the container in the namespace default.
 func (c container) environ(podName, podIP string) (environ []string) {
+	// known holds pairs of a reference and its value. Each variable can refer to those before it.
 	known := []string{"$(metadata.name)", podName, "$(metadata.namespace)", "default", "$(status.podIP)", podIP}
 	for _, variable := range c.env {
 		variable = strings.NewReplacer(known...).Replace(variable)
 		name, value, _ := strings.Cut(variable, "=")
-		environ, known = append(environ, variable), append(known, "$("+name+")", value)
+		environ = append(environ, variable)
+		known = append(known, "$("+name+")", value)
 	}
 	return environ
 }
 
+// With the environment of either manifest, a pod advertises its IPv4 or IPv6 address. A pod of the StatefulSet adds its DNS
+// name after it.
 func TestPodsAdvertiseTheirIPFirst(t *testing.T) {
 	parallel(t)
 	for _, c := range []struct {

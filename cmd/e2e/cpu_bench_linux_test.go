@@ -16,9 +16,10 @@ func BenchmarkForwardCPU(b *testing.B) {
 	if baseline == "" {
 		b.Skip("BASELINE_BINARY is not set")
 	}
-	binaries, backend := [2]string{copyOfBinary(b, built(b)), copyOfBinary(b, baseline)}, startLoadServer(b).address
+	binaries := [2]string{copyOfBinary(b, buildG2G(b)), copyOfBinary(b, baseline)}
+	backend := startLoadServer(b).address
 	for _, providers := range []int{1, 4} {
-		for _, w := range []workload{{1, 1, 100}, {8, 8, 100}} {
+		for _, w := range []workload{{conns: 1, callsPerConn: 1, bytes: 100}, {conns: 8, callsPerConn: 8, bytes: 100}} {
 			b.Run(fmt.Sprintf("providers=%d,calls=%d", providers, w.conns*w.callsPerConn), func(b *testing.B) {
 				var pairs [2][2]*proxyPair
 				for first := range pairs { // each build starts first once
@@ -63,7 +64,9 @@ func forwardOf(b *testing.B, binary, backend string, providers int) *proxyPair {
 	return p
 }
 
-// compareCPU runs many short rounds, so that both sides of a round meet the same noise.
+// compareCPU logs the CPU time per call of both builds, and their ratio. The first index of pairs is the build that started
+// first, and the second is the build: 0 for this tree, 1 for the baseline. It runs many short rounds, so that both builds meet
+// the same noise within a round.
 func compareCPU(b *testing.B, w workload, pairs [2][2]*proxyPair) {
 	const rounds, margin = 101, 10 // the ranks within margin of the median's are its 95% confidence interval
 	var ratios []float64
@@ -72,6 +75,7 @@ func compareCPU(b *testing.B, w workload, pairs [2][2]*proxyPair) {
 		p.measure(b, w, benchTime) // warm up
 	}
 	for round := range rounds {
+		// Every four rounds cover each combination of which build started first and which is measured first.
 		for _, i := range []int{round / 2 % 2, 1 - round/2%2} {
 			_, cpu := pairs[round%2][i].measure(b, w, 200*time.Millisecond)
 			micros[i] = append(micros[i], cpu)

@@ -18,7 +18,9 @@ import (
 func TestCutProcesses(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	n, rounds, length := envInt(t, "CUT_NODES", 8), envInt(t, "CUT_ROUNDS", 1), envInt(t, "CUT_SECONDS", 0)
+	n := envInt(t, "CUT_NODES", 8)
+	rounds := envInt(t, "CUT_ROUNDS", 1)
+	cutSeconds := envInt(t, "CUT_SECONDS", 0)
 	bound := time.Duration(envInt(t, "CUT_BOUND_MS", int(clitest.Timeout.Milliseconds()))) * time.Millisecond
 	l := newLab(t, n)
 	sites := l.sites()
@@ -26,7 +28,7 @@ func TestCutProcesses(t *testing.T) {
 	for _, cutOff := range []int{1, n / 2} {
 		var times []time.Duration
 		for range rounds {
-			took := l.cutRound(sites, cutOff, time.Duration(length)*time.Second)
+			took := l.cutRound(sites, cutOff, time.Duration(cutSeconds)*time.Second)
 			if took > bound {
 				t.Errorf("%d of %d cut off: converged only %s after healing", cutOff, n, took)
 			}
@@ -46,20 +48,20 @@ const startTime = 3 * time.Second
 func (l *lab) cutRound(sites []*site, cutOff int, length time.Duration) time.Duration {
 	l.t.Helper()
 	n := len(sites)
-	near, far := sites[:n-cutOff], sites[n-cutOff:]
+	remaining, isolated := sites[:n-cutOff], sites[n-cutOff:]
 	began := time.Now()
 	l.cut(l.hosts[n-cutOff:]...)
-	await(l.t, near, fmt.Sprintf("dead==%d", cutOff))
+	await(l.t, remaining, fmt.Sprintf("dead==%d", cutOff))
 	if cutOff > 1 { // an isolated node marks no peer dead
-		await(l.t, far, fmt.Sprintf("dead==%d", n-cutOff))
+		await(l.t, isolated, fmt.Sprintf("dead==%d", n-cutOff))
 	}
 	healTimer := time.NewTimer(max(startTime, time.Until(began.Add(length))))
 	defer healTimer.Stop()
-	converged := startAwait(l.t, sites, fmt.Sprintf("alive==%d", n-1), length+clitest.Timeout)
+	awaitConverged := startAwait(l.t, sites, fmt.Sprintf("alive==%d", n-1), length+clitest.Timeout)
 	<-healTimer.C
 	healed := time.Now()
 	l.heal()
-	took := converged(healed)
+	took := awaitConverged(healed)
 	first, last := recoveryTimes(sites, healed)
 	l.t.Logf("%d of %d: the first alive event came %s after healing, the last %s; g2g wait saw it after %s", cutOff, n, first, last,
 		took.Round(time.Millisecond))

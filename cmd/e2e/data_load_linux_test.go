@@ -20,6 +20,7 @@ func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
 	tmp := testenv.ShortTempDir(t)
 	dir := filepath.Join(tmp, "n")
 	k.must("init", "--dir", dir, "--name", "n", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
+	// The old sample has 2 dimensions, and the new one has 3.
 	const before, after = "0.5,1\n", "0.5,1,2\n"
 	for name, text := range map[string]string{"old.csv": before, "new.csv": after} {
 		if err := os.WriteFile(filepath.Join(tmp, name), []byte(text), 0o600); err != nil {
@@ -41,6 +42,7 @@ func TestReplaceAsksBeforeChangingTheDimension(t *testing.T) {
 		{piped, "yes\n", cli.ExitDone, after},
 	} {
 		k.must("data", "load", "--dir", dir, "--replace", filepath.Join(tmp, "old.csv"))
+		// Each case starts from the old sample, and types its answer if it expects a prompt.
 		term := ptytest.Open(t, 160, 36)
 		load := exec.Command("sh", "-c", c.command)
 		load.Dir, load.SysProcAttr = tmp, term.Attach()

@@ -30,7 +30,7 @@ type delayer struct {
 	region map[netip.Addr]int
 	last   map[[2]netip.Addr]time.Time // delivery time of the latest packet, by source and destination
 	queue  packets
-	passed int
+	passed int           // packets so far, which numbers them
 	fixed  time.Duration // if set, the RTT between any two hosts, without jitter
 }
 
@@ -107,6 +107,7 @@ func newDevice(t testing.TB, h *host, name string) *os.File {
 	return device
 }
 
+// openDevice creates a TUN device in the current thread's network namespace.
 func openDevice(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -137,11 +138,13 @@ func (d *delayer) band(a, b *host) time.Duration {
 	return d.between(netip.MustParseAddr(a.ip), netip.MustParseAddr(b.ip))
 }
 
+// between returns the RTT between the regions of two addresses. The caller must hold d.mu.
 func (d *delayer) between(a, b netip.Addr) time.Duration { return regionBands[d.region[a]^d.region[b]] }
 
 // maxPacket is the size of the largest IP packet.
 const maxPacket = 1 << 16
 
+// read enqueues each packet from the device until the device is closed.
 func (d *delayer) read(t testing.TB) {
 	buffer := make([]byte, maxPacket)
 	for {
@@ -158,15 +161,16 @@ func (d *delayer) read(t testing.TB) {
 
 // enqueue schedules the delivery of a packet. It drops packets other than IPv4.
 func (d *delayer) enqueue(now time.Time, packet []byte) {
-	const addresses, header = 12, 20
-	if len(packet) < header || packet[0]>>4 != 4 {
+	const sourceOffset, headerSize = 12, 20
+	if len(packet) < headerSize || packet[0]>>4 != 4 {
 		return
 	}
-	from, to := netip.AddrFrom4([4]byte(packet[addresses:])), netip.AddrFrom4([4]byte(packet[addresses+4:]))
+	from, to := netip.AddrFrom4([4]byte(packet[sourceOffset:])), netip.AddrFrom4([4]byte(packet[sourceOffset+4:]))
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	oneWay := float64(d.between(from, to)) / 2 * max(.5, 1+delayJitter*d.random.NormFloat64())
 	due := now.Add(cmp.Or(d.fixed/2, time.Duration(oneWay)))
+	// Jitter must not let a packet overtake an earlier one between the same hosts.
 	if last := d.last[[2]netip.Addr{from, to}]; last.After(due) {
 		due = last
 	}
@@ -224,6 +228,7 @@ type delayed struct {
 	packet []byte
 }
 
+// packets is a heap with the packet that is due first at the top.
 type packets []delayed
 
 func (q packets) Len() int { return len(q) }

@@ -86,8 +86,8 @@ var notRunOnHosts = regexp.MustCompile(`^(TARGETS=|apt-get |install |useradd |su
 // hostMention matches a paragraph that says where the commands after it run.
 var hostMention = regexp.MustCompile("(?s).*\\b[Oo]n\\s`([\\w-]+)`")
 
-// TestDeploymentPages runs the commands of the deployment and services pages as printed, in the order
-// that a reader meets them, on two public hosts and two behind NAT.
+// TestDeploymentPages runs the commands of the deployment and services pages as printed, in the order that a reader meets
+// them, on two public hosts and two behind NAT. No node may be marked dead along the way.
 func TestDeploymentPages(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -143,7 +143,7 @@ func runOnHosts(t *testing.T, name string, shells map[string]hostShell) (compare
 		if want != "" {
 			compared++
 		}
-		// A reader takes a moment to change hosts.
+		// A reader takes a moment to change hosts, so the next block may assume that a relay or a server is up.
 		switch {
 		case strings.Contains(commands, "--name vm-2"):
 			shells["db"].node.awaitRelay(shell.node)

@@ -35,7 +35,7 @@ func BenchmarkDetection(b *testing.B) {
 	if err != nil || seeds < 1 {
 		b.Fatal("DETECTION_SEEDS must be a positive integer")
 	}
-	binary := built(b)
+	binary := buildG2G(b)
 	for _, f := range []simulatedFault{
 		{nodes: 32, name: "killed", action: "kill 1"},
 		{nodes: 32, name: "suspended", action: "stop 1"},
@@ -61,11 +61,12 @@ func BenchmarkDetection(b *testing.B) {
 	}
 }
 
-// summary describes the false positives, and the time until all nodes have marked the victim dead.
+// summary simulates the fault once for each seed. It describes the false positives and, unless the fault is harmless, the time
+// until all nodes have marked the victim dead.
 func (f simulatedFault) summary(b *testing.B, binary string, seeds int) string {
 	var times []float64
-	var undetected, mistaken []int
-	var deaths, lates int
+	var undetectedSeeds, mistakenSeeds []int
+	var falseDeaths, falseLates int
 	for seed := 1; seed <= seeds; seed++ {
 		r := f.simulate(b, binary, seed)
 		for _, d := range r.Detection {
@@ -74,22 +75,25 @@ func (f simulatedFault) summary(b *testing.B, binary string, seeds int) string {
 				r.False.Dead += d.Dead.Cases - d.Dead.Never
 				r.False.Late += d.Late.Cases - d.Late.Never
 			case d.Dead.Max == nil:
-				times, undetected = append(times, math.Inf(1)), append(undetected, seed)
+				times = append(times, math.Inf(1))
+				undetectedSeeds = append(undetectedSeeds, seed)
 			default:
 				times = append(times, *d.Dead.Max)
 			}
 		}
-		if deaths, lates = deaths+r.False.Dead, lates+r.False.Late; r.False.Dead > 0 {
-			mistaken = append(mistaken, seed)
+		falseDeaths += r.False.Dead
+		falseLates += r.False.Late
+		if r.False.Dead > 0 {
+			mistakenSeeds = append(mistakenSeeds, seed)
 		}
 	}
-	text := fmt.Sprintf("%d false deaths (seeds %v), %d false lates", deaths, mistaken, lates)
+	text := fmt.Sprintf("%d false deaths (seeds %v), %d false lates", falseDeaths, mistakenSeeds, falseLates)
 	if f.harmless {
 		return text
 	}
 	worst := slices.Index(times, slices.Max(times))
 	return fmt.Sprintf("median %.2f s, worst %.2f s (seed %d), %d of %d undetected (seeds %v), %s",
-		slices.Sorted(slices.Values(times))[seeds/2], times[worst], worst+1, len(undetected), seeds, undetected, text)
+		slices.Sorted(slices.Values(times))[seeds/2], times[worst], worst+1, len(undetectedSeeds), seeds, undetectedSeeds, text)
 }
 
 // simulate runs until 30 s after the fault, whose phase relative to the nodes' timers depends on the seed.

@@ -32,6 +32,8 @@ type diagnosisCase struct {
 	setup  func(t *testing.T) *site // returns the node to examine
 }
 
+// diagnosisCases maps the name of each failure to its case. A case lists the finding, the dashboard's text, the readiness, the
+// exit status of doctor, and the setup.
 var diagnosisCases = map[string]diagnosisCase{
 	"healthy": {"", "2 peers alive", true, cli.ExitDone, func(t *testing.T) *site { return monitoredNetwork(t, 3)[0] }},
 	"dead peer": {"", "n2 silent", true, cli.ExitDone, func(t *testing.T) *site {
@@ -77,6 +79,7 @@ var diagnosisCases = map[string]diagnosisCase{
 			s.start(monitorFlag)
 		}
 		await(t, nodes[:2], "alive==1")
+		// Of the three killed nodes, one is forgotten, which leaves two of three peers missing.
 		nodes[0].run("forget", nodes[4].name)
 		out, err := nodes[1].command("g2g", "query", "--require-all", "--dir", nodes[1].dir).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "may be partitioned: 2 of 3 peers") {
@@ -152,6 +155,7 @@ func TestOutputsAgreeOnDiagnosis(t *testing.T) {
 	all.Wait()
 }
 
+// pollDiagnosis calls check once a second until it returns nil. After three minutes, it fails the test with the last error.
 func pollDiagnosis(t *testing.T, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(3 * time.Minute)
@@ -217,6 +221,7 @@ func (c diagnosisCase) check(s *site) error {
 	}
 
 	out, _ = s.try("top", "--once")
+	// The dashboard may show an error or a warning only if the expected text is one.
 	banner := regexp.MustCompile(`\b(ERROR|WARNING)\b`)
 	if !strings.Contains(string(out), c.top) || banner.Match(out) != banner.MatchString(c.top) {
 		return fmt.Errorf("top does not show %q:\n%s", c.top, out)

@@ -37,7 +37,8 @@ func BenchmarkNAT(b *testing.B) {
 	backend, port := n.edge.host.listen()
 	go serveEchoOrDownload(backend)
 	n.start()
-	g2g, nebula := n.tunnel(port), net.JoinHostPort(n.startNebula(port), port)
+	g2g := n.tunnel(port)
+	nebula := net.JoinHostPort(n.startNebula(port), port)
 	pollUntil(b, clitest.Timeout, func() error { // Nebula 1.6 leaves its relay only after some traffic
 		if share := n.measure(b, nebula, 1)[relayShare]; share > 1 {
 			return fmt.Errorf("%.0f%% of Nebula's bytes are still relayed", share)
@@ -53,7 +54,8 @@ func BenchmarkNAT(b *testing.B) {
 				}
 				var ours, theirs []natFigures
 				for range natRounds {
-					ours, theirs = append(ours, n.measure(b, g2g, downloads)), append(theirs, n.measure(b, nebula, downloads))
+					ours = append(ours, n.measure(b, g2g, downloads))
+					theirs = append(theirs, n.measure(b, nebula, downloads))
 				}
 				fmt.Printf("%d%% loss, downloads: %d\n", loss, downloads)
 				printNATFigures(ours, theirs)
@@ -72,6 +74,7 @@ const (
 	relayShare   = "sent by the relay, % of download"
 )
 
+// printNATFigures prints the median of each figure over the rounds, for g2g (ours) and for Nebula (theirs).
 func printNATFigures(ours, theirs []natFigures) {
 	for _, label := range []string{downloadRate, idleRequest, busyRequest, relayShare} {
 		var g2g, nebula, ratios []float64
@@ -142,21 +145,22 @@ func (n *twoNATs) measure(b *testing.B, address string, downloads int) natFigure
 	}
 	var all sync.WaitGroup
 	var total, sustained atomic.Int64
-	relayed, warm := n.relayHost.sentBytes(), time.Now().Add(natWarmUp)
+	relayedBefore, warmUpEnd := n.relayHost.sentBytes(), time.Now().Add(natWarmUp)
 	for _, conn := range conns {
 		all.Go(func() {
 			defer conn.Close()
 			_, _ = conn.Write([]byte{startDownload}) // if it fails, so do the reads
-			early, late := discardUntil(b, conn, warm), discardUntil(b, conn, warm.Add(natMeasured))
-			total.Add(early + late)
-			sustained.Add(late)
+			duringWarmUp := discardUntil(b, conn, warmUpEnd)
+			afterWarmUp := discardUntil(b, conn, warmUpEnd.Add(natMeasured))
+			total.Add(duringWarmUp + afterWarmUp)
+			sustained.Add(afterWarmUp)
 		})
 	}
-	timeRequests(b, session, natWarmUp)
-	figures[busyRequest] = timeRequests(b, session, time.Until(warm.Add(natMeasured)))
+	timeRequests(b, session, natWarmUp) // requests during the warm-up do not count
+	figures[busyRequest] = timeRequests(b, session, time.Until(warmUpEnd.Add(natMeasured)))
 	all.Wait()
 	figures[downloadRate] = float64(sustained.Load()) / 1e6 / natMeasured.Seconds()
-	figures[relayShare] = 100 * float64(n.relayHost.sentBytes()-relayed) / float64(total.Load())
+	figures[relayShare] = 100 * float64(n.relayHost.sentBytes()-relayedBefore) / float64(total.Load())
 	timeRequests(b, session, 0) // waits behind the queued data, which would slow the next turn
 	return figures
 }
@@ -190,7 +194,7 @@ func (h *host) sentBytes() (sent int64) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", h.id))
 	if err == nil {
 		_, counters, _ := strings.Cut(string(data), "wan0:")
-		_, err = fmt.Sscan(strings.Fields(counters)[8], &sent)
+		_, err = fmt.Sscan(strings.Fields(counters)[8], &sent) // column 8 is the transmitted bytes
 	}
 	if err != nil {
 		h.t.Fatal(err)

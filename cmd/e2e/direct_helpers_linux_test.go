@@ -32,7 +32,8 @@ type twoNATs struct {
 	callerMode   string
 }
 
-// newTwoNATs creates the hosts. A test can change routers and settings before it calls start.
+// newTwoNATs creates the hosts of a public relay, and of a caller and an edge that are each behind a NAT. A test can change
+// routers and settings before it calls start.
 func newTwoNATs(t testing.TB) *twoNATs {
 	t.Helper()
 	n := &twoNATs{lab: newLab(t, 0), callerMode: "server"}
@@ -73,7 +74,7 @@ func (h *host) listen() (l net.Listener, port string) {
 // tunnel forwards to a port on the edge's host, and returns the address on the caller's host.
 func (n *twoNATs) tunnel(port string) string {
 	n.t.Helper()
-	// A name would not resolve until every member has a relay.
+	// The allow lists use node IDs, because a name would not resolve until every member has a relay.
 	caller, edge := n.caller.snapshot().Self.ID, n.edge.snapshot().Self.ID
 	n.edge.run("route", "add", "backend", "--protocol", "tcp", "--backend", "127.0.0.1:"+port, "--allow", caller)
 	n.caller.awaitProviders("backend", 1)

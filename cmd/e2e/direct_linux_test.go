@@ -36,7 +36,8 @@ func (n *twoNATs) startEcho() echoTunnel {
 	return echoTunnel{n, n.tunnel(port)}
 }
 
-// relayedShare echoes data in a session, and returns the fraction of it that the relay counted.
+// relayedShare echoes data in a session, and returns the fraction of it that the relay counted. The data travels in both
+// directions, so a fully relayed session counts twice its size.
 func (e echoTunnel) relayedShare(session net.Conn) float64 {
 	e.t.Helper()
 	const size = 128 << 10
@@ -47,7 +48,7 @@ func (e echoTunnel) relayedShare(session net.Conn) float64 {
 	return float64(e.relay.relayedBytes()-before) / (2 * size)
 }
 
-// openDirect opens a session, and uses it until its bytes bypass the relay.
+// openDirect opens a session, and uses it until its bytes bypass the relay. It fails the test if they never do.
 func (e echoTunnel) openDirect() net.Conn {
 	e.t.Helper()
 	session := e.openEcho(e.address)
@@ -102,6 +103,7 @@ func (h *host) awaitNoSessions() {
 	})
 }
 
+// A session between two NATs that has left the relay keeps working after the relay is killed.
 func TestDirectSessionSurvivesItsRelay(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -109,6 +111,7 @@ func TestDirectSessionSurvivesItsRelay(t *testing.T) {
 	session := e.openDirect()
 	e.awaitWhy("path direct")
 
+	// Kill the relay, and wait until both ends have noticed.
 	e.relay.kill()
 	awaitEvent(e.edge.site, "relay", "lost relay")
 	await(t, []*site{e.caller.site}, "peer:relay=dead")
@@ -123,6 +126,7 @@ func TestDirectSessionSurvivesItsRelay(t *testing.T) {
 	}
 }
 
+// A session becomes direct even if both routers answer an unexpected SYN with a reset instead of dropping it.
 func TestDirectThroughRoutersThatReset(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -134,6 +138,7 @@ func TestDirectThroughRoutersThatReset(t *testing.T) {
 	n.startEcho().openDirect()
 }
 
+// Evicting the caller closes its direct session at both ends, although the relay no longer carries that session.
 func TestDirectSessionEndsWithEviction(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -145,6 +150,7 @@ func TestDirectSessionEndsWithEviction(t *testing.T) {
 	t.Logf("the session ended %s after g2g evict began", time.Since(began).Round(time.Millisecond))
 }
 
+// When either host moves behind another NAT, both ends close the direct session, and a new session becomes direct again.
 func TestDirectSessionEndsWhenAHostMoves(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -170,6 +176,8 @@ func TestDirectSessionEndsWhenAHostMoves(t *testing.T) {
 	}
 }
 
+// Routers that choose a random port for each connection allow no direct connection. The session stays on the relay, and g2g
+// why gives that reason.
 func TestRandomPortsStayRelayed(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -180,7 +188,8 @@ func TestRandomPortsStayRelayed(t *testing.T) {
 	n.startEcho().checkStaysRelayed("the routers did not allow a direct connection")
 }
 
-// The routers would allow a direct connection.
+// A node with an outbound proxy stays on the relay and never bypasses its proxy, although the routers would allow a direct
+// connection.
 func TestNodeWithProxyStaysRelayed(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "tinyproxy")
@@ -194,6 +203,7 @@ func TestNodeWithProxyStaysRelayed(t *testing.T) {
 			proxy.background("cd " + t.TempDir() + "; echo 'Port 3128' >conf; exec tinyproxy -d -c conf")
 			pollUntil(t, clitest.Timeout, func() error { return proxy.shell("ss -Htln | grep -q :3128").Run() })
 			s.env = append(s.env, "G2G_OUTBOUND_PROXY=http://"+proxy.ip+":3128")
+			// Count the packets that the node sends straight to the lab's public addresses.
 			s.router.sh("nft add rule ip nat forward ip saddr " + s.host.ip + " ip daddr 198.51.100.0/24 counter")
 
 			n.startEcho().checkStaysRelayed("uses an outbound proxy")
@@ -204,7 +214,8 @@ func TestNodeWithProxyStaysRelayed(t *testing.T) {
 	}
 }
 
-// The upgrade step of .ci/run sets BASELINE_BINARY to version 0.4.
+// If the caller, the relay or the edge runs version 0.4, sessions keep working through the relay. The upgrade step of .ci/run
+// sets BASELINE_BINARY to that version.
 func TestOldVersionStaysRelayed(t *testing.T) {
 	old := os.Getenv("BASELINE_BINARY")
 	if old == "" {
@@ -220,7 +231,8 @@ func TestOldVersionStaysRelayed(t *testing.T) {
 	}
 }
 
-// The upgrade step of .ci/run sets BASELINE_BINARY to the latest release.
+// If the caller, the relay or the edge runs the latest release, sessions still become direct. The upgrade step of .ci/run sets
+// BASELINE_BINARY to that release.
 func TestOldVersionConnectsDirectly(t *testing.T) {
 	old := os.Getenv("BASELINE_BINARY")
 	if old == "" {

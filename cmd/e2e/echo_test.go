@@ -44,6 +44,7 @@ func echoMain() {
 	}
 }
 
+// echoRun runs the node in dir, with the directory's name as its own, until SIGTERM arrives or the node stops.
 func echoRun(dir string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
@@ -80,6 +81,7 @@ type echoLoad struct {
 	connections  map[string]bool
 }
 
+// readCommands executes the "load" and "end" lines on stdin, which echoMain describes.
 func (l *echoLoad) readCommands() {
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
@@ -102,15 +104,18 @@ func (l *echoLoad) readCommands() {
 	}
 }
 
+// update calls f with l.mu held.
 func (l *echoLoad) update(f func(*loadView)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f(&l.seen)
 }
 
+// recordFailure counts a failure, and keeps the messages of the first five.
 func (l *echoLoad) recordFailure(format string, args ...any) {
 	l.update(func(v *loadView) {
-		if v.Failed++; len(v.Failures) < 5 {
+		v.Failed++
+		if len(v.Failures) < 5 {
 			v.Failures = append(v.Failures, fmt.Sprintf(format, args...))
 		}
 	})
@@ -149,6 +154,7 @@ func (l *echoLoad) stream(name string) {
 	}
 }
 
+// converse opens a stream to the named peer, and exchanges messages until the load ends or the stream fails.
 func (l *echoLoad) converse(name string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -172,7 +178,8 @@ func (l *echoLoad) converse(name string) error {
 	return nil
 }
 
-// answer echoes a request after waiting for the duration that it contains.
+// answer echoes a request after waiting for the duration that it contains. It also records the caller's certificate and
+// connection.
 func (l *echoLoad) answer(ctx context.Context, in *durationpb.Duration) (*durationpb.Duration, error) {
 	if p, ok := peer.FromContext(ctx); ok {
 		info := p.AuthInfo.(credentials.TLSInfo)

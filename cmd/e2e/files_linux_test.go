@@ -57,6 +57,7 @@ var outcomes = map[string][4]outcome{
 	"admin.path":          {heals, heals, heals, named},
 }
 
+// accidents lists the kinds of damage to a file, in the order of the columns of outcomes.
 var accidents = [4]struct {
 	name  string
 	apply func(path string) error
@@ -80,6 +81,7 @@ func truncate(path string) error {
 	return replaceFile(path, data[:size])
 }
 
+// replaceFile replaces whatever is at path with a regular file of the service user.
 func replaceFile(path string, data []byte) error {
 	return errors.Join(os.Remove(path), os.WriteFile(path, data, 0o600), os.Chown(path, clitest.OtherUser, clitest.OtherUser))
 }
@@ -91,6 +93,8 @@ func TestAccidentsToEveryFile(t *testing.T) {
 	t.Parallel()
 	testenv.NeedPrograms(t, "sh", "cp", "chown", "setpriv", "sleep")
 	clitest.NeedOtherUser(t)
+	// Every case starts from a copy of the data directory model. The setup is a subtest, so that it releases its slot and
+	// stops its nodes before the cases run.
 	var model, backup, facts string
 	t.Run("setup", func(setup *testing.T) {
 		slots.hold(setup)
@@ -100,6 +104,7 @@ func TestAccidentsToEveryFile(t *testing.T) {
 	if t.Failed() {
 		return
 	}
+	// The table must cover every file that a node can have.
 	known := slices.Sorted(maps.Keys(outcomes))
 	if files := slices.Sorted(slices.Values(store.Files())); !slices.Equal(files, known) {
 		t.Fatalf("the store has the files\n%v, but the table has\n%v", files, known)
@@ -119,14 +124,14 @@ func TestAccidentsToEveryFile(t *testing.T) {
 				if err := accident.apply(filepath.Join(s.dir, name)); err != nil {
 					t.Fatal(err)
 				}
-				found, ok := s.findingAbout(name)
-				if outcome(ok) != row[i] {
-					t.Fatalf("doctor names the file: %t, want %t: %+v", ok, row[i], found)
+				finding, reported := s.findingAbout(name)
+				if outcome(reported) != row[i] {
+					t.Fatalf("doctor names the file: %t, want %t: %+v", reported, row[i], finding)
 				}
-				if ok {
+				if reported {
 					s.tryToStart(name)
 					if _, still := s.findingAbout(name); still { // the start may have replaced a file that holds nothing of value
-						s.applyRemedy(found.Hint, backup)
+						s.applyRemedy(finding.Hint, backup)
 					}
 				}
 				s.start()
@@ -166,6 +171,7 @@ func serviceSite(t *testing.T, name string) *site {
 	return s
 }
 
+// asRoot runs a program as the test's own user, which is root, rather than as the service user.
 func asRoot(t testing.TB, program string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
@@ -206,6 +212,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 			t.Fatal(err)
 		}
 	}
+	// Node a is restored from a backup of first, because only a restore creates the file "restored".
 	first.found()
 	wantOwner(t, first.dir)
 	first.run("backup", backup)
@@ -225,6 +232,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 		s.start()
 	}
 	await(t, []*site{a, b}, "alive==2")
+	// Use the features that create the remaining files. The handler blocks on the first broadcast, so the second stays queued.
 	a.run("evict", "evicted", "--yes")
 	a.run("cert", "rotate", "--revoke")
 	a.run("roles", "set", "b", "web")
@@ -243,7 +251,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 	a.run("backup", backup)
 	a.stop()
 	wantOwner(t, a.dir)
-	// These two remain only after a crash.
+	// admin.sock and admin.path remain only after a crash, so create them here.
 	socket := filepath.Join(a.dir, "admin.sock")
 	if err := errors.Join(syscall.Mknod(socket, syscall.S_IFSOCK|0o600, 0), clitest.WriteFile(a.dir, "admin.path", socket)); err != nil {
 		t.Fatal(err)
@@ -252,6 +260,7 @@ func makeEveryFile(t *testing.T, model, backup string) string {
 	return facts
 }
 
+// wantOwner checks that the service user owns every file in dir.
 func wantOwner(t *testing.T, dir string) {
 	t.Helper()
 	for _, name := range namesIn(t, dir) {
@@ -261,6 +270,7 @@ func wantOwner(t *testing.T, dir string) {
 	}
 }
 
+// loadSamples stores two samples on the node.
 func (s *site) loadSamples() {
 	s.t.Helper()
 	c := s.command("g2g", "data", "load", "-", "--dir", s.dir)
@@ -270,7 +280,7 @@ func (s *site) loadSamples() {
 	}
 }
 
-// facts returns what a running node must not lose.
+// facts describes what a running node must not lose: its identity, heartbeats, evictions, revocations, samples and settings.
 func (s *site) facts() string {
 	s.t.Helper()
 	p := s.snapshot()
@@ -309,9 +319,9 @@ func (s *site) findingAbout(name string) (doctor.Finding, bool) {
 	return doctor.Finding{}, false
 }
 
-// tryToStart starts the node before the remedy, as a service manager would. If it fails, it
-// must name the file. In any case, the start must not keep the remedy from working.
-func (s *site) tryToStart(name string) {
+// tryToStart starts the node before the remedy, as a service manager would, and stops it again. If the start fails, its error
+// must name the damaged file. In any case, the start must not keep the remedy from working.
+func (s *site) tryToStart(damagedFile string) {
 	s.t.Helper()
 	var stderr strings.Builder
 	c := s.command("g2g", append([]string{"serve", "--dir", s.dir}, s.flags...)...)
@@ -324,7 +334,8 @@ func (s *site) tryToStart(name string) {
 	pollUntil(s.t, clitest.Timeout, func() error {
 		select {
 		case err := <-ended:
-			if ended <- nil; err == nil || !strings.Contains(stderr.String(), name) {
+			ended <- nil // for the receive at the end of the function
+			if err == nil || !strings.Contains(stderr.String(), damagedFile) {
 				s.t.Errorf("serve ended with %v, and did not name the file: %s", err, stderr.String())
 			}
 			return nil
@@ -355,7 +366,8 @@ func (s *site) applyRemedy(hint, backup string) {
 	}
 }
 
-// Some network shares fail every sync of a directory with EINVAL.
+// Some network shares fail every sync of a directory with EINVAL, which strace simulates here. g2g init and g2g doctor must
+// succeed there, and each must warn exactly once.
 func TestDirectoryThatCannotBeSynced(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)

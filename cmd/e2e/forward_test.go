@@ -63,6 +63,7 @@ func (c *countingBackend) call(_ any, s grpc.ServerStream) error {
 	}
 }
 
+// arrived returns how often the call with the given number has arrived.
 func (c *countingBackend) arrived(id uint64) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,7 +75,7 @@ type callLoad struct {
 	all    sync.WaitGroup
 	mu     sync.Mutex
 	errs   []error
-	seenBy []string // the ID of the peer that answered, or may have seen it
+	seenBy []string // by call: "[ID]" of the peer that answered the call, or may have seen it
 }
 
 // run makes n calls, spread evenly over the given time. It does not wait for their answers.
@@ -91,6 +92,7 @@ func (v *callLoad) run(conn grpc.ClientConnInterface, n int, over time.Duration)
 	}
 }
 
+// call starts the next call in the background. Its result can be read after v.all.Wait.
 func (v *callLoad) call(conn grpc.ClientConnInterface) {
 	v.mu.Lock()
 	id := len(v.errs)
@@ -115,13 +117,13 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	if testenv.Race {
 		n, rate = n/10, rate/10
 	}
-	half := time.Duration(n) * time.Second / time.Duration(2*rate)
+	halfDuration := time.Duration(n) * time.Second / time.Duration(2*rate)
 	sites := []*site{newSite(t, "one"), newSite(t, "two"), newSite(t, "near")}
 	backends := map[string]*countingBackend{}
-	var each []*countingBackend
+	var backendOfSite []*countingBackend
 	for _, s := range sites[:2] {
 		b := newCountingBackend(t)
-		each = append(each, b)
+		backendOfSite = append(backendOfSite, b)
 		s.env = append(s.env, "G2G_ROUTE=lab.Tallied="+b.at)
 	}
 	near := sites[2]
@@ -129,70 +131,75 @@ func TestForwardWhosePreferredPeerIsKilled(t *testing.T) {
 	network(t, sites)
 	near.awaitProviders("lab.Tallied", 2)
 	for i, s := range sites[:2] {
-		backends[fmt.Sprint([]string{s.ready["id"]})] = each[i]
+		// The keys have the format of callLoad.seenBy.
+		backends[fmt.Sprint([]string{s.ready["id"]})] = backendOfSite[i]
 	}
 	conn, err := grpc.NewClient(near.forwards("lab.Tallied"), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	var v callLoad
-	v.run(conn, 1, time.Millisecond)
-	v.all.Wait() // both ends are connected
+	var load callLoad
+	load.run(conn, 1, time.Millisecond)
+	load.all.Wait() // both ends are connected
 	preferred := sites[0]
 	if near.snapshot().Serving("lab.Tallied")[0].ID != preferred.ready["id"] {
 		preferred = sites[1]
 	}
-	lost := fmt.Sprint([]string{preferred.ready["id"]})
+	killedID := fmt.Sprint([]string{preferred.ready["id"]})
+	// Kill the preferred provider after half of the calls, without pausing them.
 	killed := make(chan struct{})
-	v.run(conn, n/2, half)
+	load.run(conn, n/2, halfDuration)
 	go func() { defer close(killed); preferred.kill() }()
-	v.run(conn, n/2, half)
+	load.run(conn, n/2, halfDuration)
 	<-killed
-	v.callUntilFailover(conn, lost)
-	v.check(t, lost, backends)
+	load.callUntilFailover(conn, killedID)
+	load.check(t, killedID, backends)
 }
 
-// callUntilFailover makes calls, one at a time, until a provider other than the lost one answers. On a busy machine, the kill can
-// come late.
-func (v *callLoad) callUntilFailover(conn grpc.ClientConnInterface, lost string) {
+// callUntilFailover makes calls, one at a time, until a provider other than the killed one answers. On a busy machine, the
+// kill can take effect only after the planned calls.
+func (v *callLoad) callUntilFailover(conn grpc.ClientConnInterface, killedID string) {
 	for end := time.Now().Add(clitest.Timeout); time.Now().Before(end); v.run(conn, 1, time.Millisecond) {
 		v.all.Wait()
-		if last := len(v.errs) - 1; v.errs[last] == nil && v.seenBy[last] != lost {
+		if last := len(v.errs) - 1; v.errs[last] == nil && v.seenBy[last] != killedID {
 			return
 		}
 	}
 	v.all.Wait()
 }
 
-func (v *callLoad) check(t *testing.T, lost string, backends map[string]*countingBackend) {
+// check verifies that no call arrived twice, that calls failed only with Unavailable at the killed provider, and that the
+// remaining provider answered some calls.
+func (v *callLoad) check(t *testing.T, killedID string, backends map[string]*countingBackend) {
 	t.Helper()
-	failed, atBackend, after := 0, 0, 0
+	failed, failedAfterArrival, failedOver := 0, 0, 0
 	for id, err := range v.errs {
-		total := 0
+		arrivals := 0
 		for _, b := range backends {
-			total += b.arrived(uint64(id))
+			arrivals += b.arrived(uint64(id))
 		}
-		by := v.seenBy[id]
+		peer := v.seenBy[id]
 		switch {
-		case total > 1:
-			t.Errorf("call %d arrived %d times", id, total)
+		case arrivals > 1:
+			t.Errorf("call %d arrived %d times", id, arrivals)
 		case err == nil:
-			if backends[by] == nil || backends[by].arrived(uint64(id)) != 1 {
-				t.Errorf("call %d was answered by %s, where it did not arrive", id, by)
+			if backends[peer] == nil || backends[peer].arrived(uint64(id)) != 1 {
+				t.Errorf("call %d was answered by %s, where it did not arrive", id, peer)
 			}
-			if by != lost {
-				after++
+			if peer != killedID {
+				failedOver++
 			}
-		case status.Code(err) != codes.Unavailable || by != lost || total != backends[lost].arrived(uint64(id)):
-			t.Errorf("call %d failed with %v at %s, want only Unavailable at the killed peer", id, err, by)
+		case status.Code(err) != codes.Unavailable || peer != killedID || arrivals != backends[killedID].arrived(uint64(id)):
+			t.Errorf("call %d failed with %v at %s, want only Unavailable at the killed peer", id, err, peer)
 		default:
 			failed++
-			atBackend += total
+			failedAfterArrival += arrivals
 		}
 	}
-	t.Logf("%d calls, %d answered by the next peer, %d failed: all of them on the connection to the peer that was killed, %d had arrived at its backend", len(v.errs), after, failed, atBackend)
-	if after == 0 {
+	t.Logf("%d calls, %d answered by the next peer, %d failed: all of them on the connection to the peer that was killed, %d had arrived at its backend",
+		len(v.errs), failedOver, failed, failedAfterArrival)
+	if failedOver == 0 {
 		t.Error("the remaining provider answered no call")
 	}
 }

@@ -30,13 +30,15 @@ func TestGroupsOfProcesses(t *testing.T) {
 	l := newLab(t, n)
 	f := &regionNetwork{lab: l, delayer: l.delay(func(i int) int { return i % regions }), sites: l.sites()}
 	network(t, f.sites)
-	t.Logf("%d nodes in %d regions: all groups correct %s after convergence; load %.1f", n, regions, f.awaitCorrect(correctWithin), bench.LoadAverage())
+	took := f.awaitCorrect(correctWithin)
+	t.Logf("%d nodes in %d regions: all groups correct %s after convergence; load %.1f", n, regions, took, bench.LoadAverage())
 	if hogs > 0 {
 		f.hog(time.Duration(hogs) * time.Second)
 	}
 	if move > 0 {
 		f.delayer.move(l.hosts[0], regions-1)
-		t.Logf("a node that moved is regrouped by all after %s; load %.1f", f.awaitCorrect(movedWithin), bench.LoadAverage())
+		took = f.awaitCorrect(movedWithin)
+		t.Logf("a node that moved is regrouped by all after %s; load %.1f", took, bench.LoadAverage())
 	}
 }
 
@@ -91,6 +93,8 @@ func (f *regionNetwork) mismatch() string {
 	return ""
 }
 
+// groupMismatch describes how the groups in p, the snapshot of the site with the given index, differ from the expected ones.
+// It returns "" if they match.
 func (f *regionNetwork) groupMismatch(index int, p api.Picture) string {
 	var got []string
 	for _, g := range p.Groups {
@@ -121,15 +125,15 @@ func measured(p api.Picture) string {
 
 // wantGroups returns the groups that a node should have, farthest first.
 func (f *regionNetwork) wantGroups(index int) (groups []string) {
-	at := map[time.Duration][]string{}
+	namesByRTT := map[time.Duration][]string{}
 	for i, s := range f.sites {
 		if i != index {
 			band := f.delayer.band(f.lab.hosts[index], f.lab.hosts[i])
-			at[band] = append(at[band], s.name)
+			namesByRTT[band] = append(namesByRTT[band], s.name)
 		}
 	}
 	for _, band := range slices.Backward(regionBands[:]) {
-		if names := at[band]; len(names) > 0 {
+		if names := namesByRTT[band]; len(names) > 0 {
 			slices.Sort(names)
 			groups = append(groups, strings.Join(names, " "))
 		}
@@ -140,10 +144,10 @@ func (f *regionNetwork) wantGroups(index int) (groups []string) {
 // alternating returns the group of each position in the expected query order: the farthest, the nearest, and so on toward the
 // middle, repeated until all groups are empty.
 func alternating(groups []api.GroupView) (letters []string) {
-	left, total := make([]int, len(groups)), 0
+	remaining, total := make([]int, len(groups)), 0
 	for i, g := range groups {
-		left[i] = len(g.Members)
-		total += left[i]
+		remaining[i] = len(g.Members)
+		total += remaining[i]
 	}
 	for len(letters) < total {
 		for turn := range groups {
@@ -151,8 +155,8 @@ func alternating(groups []api.GroupView) (letters []string) {
 			if turn%2 == 1 {
 				i = len(groups) - 1 - i
 			}
-			if left[i] > 0 {
-				left[i]--
+			if remaining[i] > 0 {
+				remaining[i]--
 				letters = append(letters, groups[i].Letter)
 			}
 		}
@@ -164,7 +168,7 @@ func alternating(groups []api.GroupView) (letters []string) {
 func (f *regionNetwork) hog(length time.Duration) {
 	t := f.lab.t
 	t.Helper()
-	moved := f.watch("before the hogs", hogMargin)
+	regroupings := f.watch("before the hogs", hogMargin)
 	var hogs []*exec.Cmd
 	for range runtime.NumCPU() {
 		c := exec.Command("sh", "-c", "while :; do :; done")
@@ -174,13 +178,14 @@ func (f *regionNetwork) hog(length time.Duration) {
 		}
 		hogs = append(hogs, c)
 	}
-	moved += f.watch(fmt.Sprintf("while %d hogs run", len(hogs)), length)
+	regroupings += f.watch(fmt.Sprintf("while %d hogs run", len(hogs)), length)
 	for _, c := range hogs {
 		_ = c.Process.Kill()
 		_ = c.Wait() // it was killed
 	}
-	if moved += f.watch("after the hogs", hogMargin); moved > 0 {
-		t.Errorf("got %d regroupings, want none because no node moved", moved)
+	regroupings += f.watch("after the hogs", hogMargin)
+	if regroupings > 0 {
+		t.Errorf("got %d regroupings, want none because no node moved", regroupings)
 	}
 }
 
@@ -199,7 +204,8 @@ func (f *regionNetwork) watch(when string, length time.Duration) (regroupings in
 		for i, s := range f.sites {
 			polls++
 			if mismatch := f.groupMismatch(i, s.snapshot()); mismatch != "" {
-				if mismatches++; !reported[i] {
+				mismatches++
+				if !reported[i] {
 					t.Errorf("%s: %s", when, mismatch)
 				}
 				reported[i] = true

@@ -15,6 +15,8 @@ func TestHealthChecksAreNotLogged(t *testing.T) {
 	s := newSite(t, "a")
 	s.found()
 	s.start()
+	// Each port gets 90 checks, which in turn close at once, reset the connection, or send HTTP. One log line for each would
+	// far exceed the limit of 10 below.
 	for i := range 90 {
 		for _, port := range []string{"gossip", "register"} {
 			conn, err := net.Dial("tcp", s.ready[port])

@@ -77,6 +77,7 @@ func TestItemsOfPrograms(t *testing.T) {
 			_ = c.Wait()
 		})
 	}
+	// Each program starts with 2,000 words of its own and one that both share, which makes 4,001 in all.
 	words := func(prefix string) []string {
 		list := []string{"oak"}
 		for i := range 2000 {

@@ -30,6 +30,7 @@ func TestJoinDoesNotConsumeBroadcasts(t *testing.T) {
 	}
 }
 
+// A member that has lost its state file and joins again keeps its record of the broadcasts that it has already delivered.
 func TestJoiningAgainKeepsDeliveredBroadcasts(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)

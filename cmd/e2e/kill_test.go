@@ -46,9 +46,10 @@ type killer struct {
 	running *exec.Cmd
 	at      string // the founder's registration address, which can change at a restart
 	kills   int
-	early   int
+	early   int // kills that ended a process before it ended by itself
 }
 
+// envInt returns the integer in an environment variable, or otherwise if the variable is empty.
 func envInt(t *testing.T, name string, otherwise int) int {
 	t.Helper()
 	text := os.Getenv(name)
@@ -62,6 +63,7 @@ func envInt(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
+// round kills one init, one join and one serve. In odd rounds, the join loses its nominator instead of its joiner.
 func (k *killer) round(i int) {
 	k.init(i)
 	dir := filepath.Join(k.t.TempDir(), fmt.Sprint("j", i))
@@ -89,10 +91,10 @@ func (k *killer) init(i int) {
 }
 
 // join kills the joiner or its nominator during g2g join, and then joins again with the same token.
-func (k *killer) join(dir, name string, nominatorToo bool) {
+func (k *killer) join(dir, name string, killNominator bool) {
 	token := strings.TrimSpace(k.must("nominate", "--dir", k.founder, "-q"))
 	args := []string{"join", token, "--dir", dir, "--name", name, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"}
-	if nominatorToo {
+	if killNominator {
 		joiner := exec.Command("g2g", args...)
 		if err := joiner.Start(); err != nil {
 			k.t.Fatal(err)
@@ -155,6 +157,7 @@ func (k *killer) serve(dir, name string) {
 	k.kill(p)
 }
 
+// startFounder starts the founder, and records its process and its registration address.
 func (k *killer) startFounder() {
 	var line string
 	k.running, line = k.start(k.founder)
@@ -229,6 +232,7 @@ func runG2G(args ...string) (stdout, stderr string, code int) {
 	return out.String(), errs.String(), 0
 }
 
+// must runs a g2g command and returns its stdout. It fails the test if the command fails.
 func (k *killer) must(args ...string) string {
 	k.t.Helper()
 	stdout, stderr, code := runG2G(args...)

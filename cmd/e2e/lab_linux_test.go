@@ -89,6 +89,7 @@ func (l *lab) cut(hosts ...*host) {
 	l.router.sh("nft add element inet lab cut { " + strings.Join(ips, ", ") + " }")
 }
 
+// heal ends the partition that cut has made.
 func (l *lab) heal() {
 	l.t.Helper()
 	l.router.sh("nft flush set inet lab cut")
@@ -100,6 +101,7 @@ func (l *lab) blackhole(prefix string) {
 	l.router.sh("nft add element inet lab far { " + prefix + " }")
 }
 
+// newHost creates a network namespace with only a loopback interface, which lasts until the test ends.
 func newHost(t testing.TB) *host {
 	t.Helper()
 	holder := exec.Command("cat") // ends when its input does, which is at the latest when this process does
@@ -140,6 +142,7 @@ func (h *host) need(purpose, script string) {
 	}
 }
 
+// shell returns a command that runs a script on the host.
 func (h *host) shell(script string) *exec.Cmd {
 	words := append(h.enter(), "sh", "-ec", script)
 	return exec.Command(words[0], words[1:]...)
@@ -150,12 +153,15 @@ func (h *host) site(name string) *site {
 	h.t.Helper()
 	s := newSite(h.t, name)
 	s.enter, s.flags = h.enter(), nil
-	s.env = []string{"HTTPS_PROXY=" + noProxy, "https_proxy=" + noProxy, "HTTP_PROXY=" + noProxy, "ALL_PROXY=" + noProxy, "NO_PROXY=", "no_proxy="}
+	s.env = []string{
+		"HTTPS_PROXY=" + unreachableProxy, "https_proxy=" + unreachableProxy, "HTTP_PROXY=" + unreachableProxy,
+		"ALL_PROXY=" + unreachableProxy, "NO_PROXY=", "no_proxy=",
+	}
 	return s
 }
 
-// noProxy is the unreachable proxy in the environment of a lab. Members must not use it.
-const noProxy = "http://10.77.255.1:3128"
+// unreachableProxy is the proxy that the environment of a lab's nodes names. Members must not use it.
+const unreachableProxy = "http://10.77.255.1:3128"
 
 // sites returns one node for each host.
 func (l *lab) sites() (sites []*site) {

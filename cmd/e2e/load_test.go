@@ -30,7 +30,7 @@ func TestRotationLosesNoCallBetweenProcesses(t *testing.T) {
 	for ; !enough && rounds < maxRounds; rounds++ {
 		beginLoad(t, sites)
 		rotations += rotateInTurn(sites, time.Duration(seconds)*time.Second)
-		sum = endLoad(t, sites)
+		sum = endLoad(t, sites) // fails the test if a call or a stream has failed
 		// Six nodes have 30 directed pairs, so more than 30 shows that certificates and connections were replaced.
 		enough = sum.Calls > 0 && sum.Messages > 0 && sum.Connections > 30 && sum.Certificates > 30
 	}
@@ -82,8 +82,12 @@ func endLoad(t *testing.T, sites []*site) (sum loadView) {
 		for _, failure := range v.Failures {
 			t.Errorf("%s: %s", s.name, failure)
 		}
-		sum.Calls, sum.Failed, sum.Messages = sum.Calls+v.Calls, sum.Failed+v.Failed, sum.Messages+v.Messages
-		sum.Certificates, sum.Connections, sum.LatestMS = sum.Certificates+v.Certificates, sum.Connections+v.Connections, max(sum.LatestMS, v.LatestMS)
+		sum.Calls += v.Calls
+		sum.Failed += v.Failed
+		sum.Messages += v.Messages
+		sum.Certificates += v.Certificates
+		sum.Connections += v.Connections
+		sum.LatestMS = max(sum.LatestMS, v.LatestMS)
 	}
 	return sum
 }

@@ -32,6 +32,7 @@ const (
 	noSyncVariable  = "TEST_NO_SYNC"     // if set, files are not synced
 )
 
+// g2gMain is the main function of g2g, with the test hooks that the variables above control.
 func g2gMain() {
 	cli.ServiceDir = os.Getenv(serviceVariable)
 	if os.Getenv(noSyncVariable) != "" {
@@ -41,10 +42,11 @@ func g2gMain() {
 		crash := make(chan os.Signal, 1)
 		signal.Notify(crash, syscall.SIGALRM)
 		go func() {
-			if <-crash; cause == "panic" {
+			<-crash
+			if cause == "panic" {
 				panic("requested by the test")
 			}
-			new(sync.Mutex).Unlock()
+			new(sync.Mutex).Unlock() // unlocking an unlocked mutex is a fatal error
 		}()
 	}
 	os.Exit(cmd.Main())

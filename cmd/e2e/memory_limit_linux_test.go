@@ -28,8 +28,9 @@ import (
 
 const containerMiB = 128
 
-// limitMemory makes the site's next process run in a new cgroup with a memory limit, and returns a function that
-// undoes that for later commands. Where the test may not create one, the node gets the settings that it would derive.
+// limitMemory makes the site's next process run in a new cgroup that is limited to containerMiB. Call the returned function
+// once the node has started, so that later commands run outside the cgroup. If the test may not create a cgroup, the node
+// instead gets the settings that it would derive from the limit.
 func (s *site) limitMemory() (started func()) {
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	parent, file := "/sys/fs/cgroup", "memory.max"
@@ -72,6 +73,7 @@ type slowTransfers struct {
 	resume  chan struct{}
 }
 
+// send waits for the common start, and then writes the content in pieces of the given size.
 func (x *slowTransfers) send(size int, write func([]byte) error) error {
 	<-x.start
 	for rest := x.content; len(rest) > 0; rest = rest[min(size, len(rest)):] {
@@ -83,17 +85,19 @@ func (x *slowTransfers) send(size int, write func([]byte) error) error {
 	return nil
 }
 
-// receive reads quickly at first, so that windows grow before it stops.
+// receive reads the content and verifies it. It reads the first 256 KiB quickly, so that the flow control windows grow, and
+// then pauses until x.resume is closed.
 func (x *slowTransfers) receive(read func() ([]byte, error)) error {
 	rest := x.content
 	pause := sync.OnceFunc(func() { x.paused.Add(1); <-x.resume })
-	defer pause()
+	defer pause() // a reader that fails early must also count as paused
 	for {
 		data, err := read()
 		if !bytes.HasPrefix(rest, data) {
 			return fmt.Errorf("wrong data with %d bytes left", len(rest))
 		}
-		if rest = rest[len(data):]; errors.Is(err, io.EOF) && len(rest) == 0 {
+		rest = rest[len(data):]
+		if errors.Is(err, io.EOF) && len(rest) == 0 {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("%d bytes left: %w", len(rest), err)
@@ -142,6 +146,8 @@ func (x *slowTransfers) throughTunnel(t *testing.T, far, near *site) func(upload
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			go func() {
 				defer conn.Close()
+				// The client sends 't' (true) for an upload, and 'f' (false) for a download, in which the backend is the
+				// sender.
 				var kind [1]byte
 				if _, err := conn.Read(kind[:]); err == nil { // a health check sends nothing
 					x.opened.Add(1)
@@ -173,6 +179,7 @@ func (x *slowTransfers) throughGRPC(t *testing.T, far, near *site, size int, fla
 				return status.Error(codes.Unimplemented, "unknown method")
 			}
 			x.opened.Add(1)
+			// The method is "true" for an upload, and "false" for a download, in which the backend is the sender.
 			return x.overGRPC(s, strings.HasSuffix(method, "/false"), size)
 		}))
 	go func() { _ = server.Serve(l) }()
@@ -187,9 +194,11 @@ func (x *slowTransfers) throughGRPC(t *testing.T, far, near *site, size int, fla
 		if err != nil {
 			return err
 		}
-		if err = x.overGRPC(s, upload, size); !upload {
+		err = x.overGRPC(s, upload, size)
+		if !upload {
 			return err
 		}
+		// An upload has succeeded only if the backend ends the stream without an error.
 		_ = s.CloseSend()
 		if end := s.RecvMsg(new(wrapperspb.BytesValue)); !errors.Is(end, io.EOF) {
 			return end
@@ -198,8 +207,9 @@ func (x *slowTransfers) throughGRPC(t *testing.T, far, near *site, size int, fla
 	}
 }
 
-// Each node has the memory of a small sidecar, and carries 100 uploads and 100 downloads whose readers stall.
-// The soak tier transfers 12 MB each, and also tries each kind of transfer alone.
+// Each node has the memory of a small sidecar, and carries 100 uploads and 100 downloads whose readers stall. All transfers
+// must complete, and no node may exceed its memory. The soak tier transfers 12 MB each, and also tries each kind of transfer
+// alone.
 func TestSlowReadersWithinAMemoryLimit(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -213,6 +223,8 @@ func TestSlowReadersWithinAMemoryLimit(t *testing.T) {
 	}
 }
 
+// transferToSlowReaders runs 200 transfers of the given kinds between two nodes with limited memory. A kind is "tunnel" for
+// TCP, a message size for gRPC, or "connection" for gRPC that is balanced per connection.
 func transferToSlowReaders(t *testing.T, kinds ...string) {
 	const transfers = 200
 	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 4_000_000, 12_000_000))}
@@ -236,6 +248,7 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 	}
 	results := make(chan error, transfers)
 	for i := range transfers {
+		// Each kind in turn gets one upload and one download.
 		go func() { results <- ways[i/2%len(ways)](i%2 == 0) }()
 	}
 	ticker := time.NewTicker(500 * time.Millisecond)
@@ -247,7 +260,8 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 		t.Errorf("only %d of %d transfers have reached the backend", opened, transfers)
 	}
 	close(x.start)
-	// All buffers are full once the senders make no progress. The node checks its memory several times in that period.
+	// Wait until all readers have paused and the senders have made no progress for one tick, which means that all buffers are
+	// full. The node checks its memory several times per tick. A result at this point is a failure, and ends the wait.
 	for before := int64(-1); len(results) == 0 && (x.paused.Load() < transfers || before != x.sent.Load()); {
 		before = x.sent.Load()
 		<-ticker.C
@@ -264,7 +278,8 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 	}
 	for _, s := range []*site{near, far} {
 		peak := s.peakMemory()
-		if t.Logf("%s: peak resident memory %d MiB", s.name, peak); peak > containerMiB {
+		t.Logf("%s: peak resident memory %d MiB", s.name, peak)
+		if peak > containerMiB {
 			t.Errorf("%s used %d MiB, want at most %d", s.name, peak, containerMiB)
 		}
 	}

@@ -28,8 +28,8 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	s.env = []string{"MALLOC_ARENA_MAX=1"} // otherwise, glibc reserves 128 MiB for a new thread
 	s.found()
 	s.start()
-	// These samples need a map of at least 128 MiB. The headroom lets the heap grow, but does not let
-	// the map double.
+	// The database's memory map needs at least 128 MiB for the kept samples. The headroom lets the heap grow, but does not let
+	// that map double.
 	const kept, headroom = 20_000, 112 << 20
 	if _, err := loadSeries(s, 0, kept); err != nil {
 		t.Fatal(err)
@@ -39,6 +39,7 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	if _, err := loadSeries(s, kept, 70_000); err == nil || !strings.Contains(err.Error(), "ulimit -v") {
 		t.Fatalf("got %v, want an error that names the limit", err)
 	}
+	// The failed load has stored nothing, and a small one still succeeds.
 	if count, err := loadSeries(s, kept, 10); err != nil || count != kept+10 {
 		t.Fatalf("next load: got %d samples, error %v; want %d", count, err, kept+10)
 	}
@@ -52,6 +53,7 @@ func TestLoadBeyondTheVirtualMemoryLimit(t *testing.T) {
 	}
 	s.stop()
 	s.start()
+	// These samples are already stored, so the load only reports the count.
 	if count, err := loadSeries(s, 0, 10); err != nil || count != kept+10 {
 		t.Errorf("after a restart: got %d samples, error %v; want %d", count, err, kept+10)
 	}
@@ -74,8 +76,8 @@ func limitVirtualMemory(t *testing.T, pid int, headroom uint64) {
 	}
 }
 
-// loadSeries loads n distinct samples of 768 values, and returns how many samples the node then has.
-func loadSeries(s *site, from, n int) (count uint32, err error) {
+// loadSeries loads n distinct samples of 768 values, numbered from first, and returns how many samples the node then has.
+func loadSeries(s *site, first, n int) (count uint32, err error) {
 	s.ask(func(ctx context.Context, c *api.Client) error {
 		stream, openErr := c.RPC.LoadData(ctx)
 		if openErr != nil {
@@ -83,7 +85,7 @@ func loadSeries(s *site, from, n int) (count uint32, err error) {
 		}
 		for i := range n {
 			values := make([]float32, 768)
-			values[0] = float32(from + i)
+			values[0] = float32(first + i)
 			err := stream.Send(&adminpb.LoadDataRequest{Samples: []*adminpb.Sample{{Values: values}}, Commit: i == n-1})
 			if errors.Is(err, io.EOF) {
 				break // CloseAndRecv has the cause

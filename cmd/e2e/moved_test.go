@@ -32,14 +32,16 @@ func TestAllOthersMovedProcesses(t *testing.T) {
 	gone.end(syscall.SIGKILL)
 	moveAll(t, others)
 	gone.start()
-	t.Logf("through the address caches: converged after %s", await(t, sites, "alive==3"))
+	took := await(t, sites, "alive==3")
+	t.Logf("through the address caches: converged after %s", took)
 
 	gone.end(syscall.SIGKILL)
 	moveAll(t, others)
 	gone.occupyPort()
-	shared := startBalancer(t, others)
-	gone.start("--service", shared)
-	t.Logf("through a seed address: converged after %s", await(t, sites, "alive==3"))
+	seedAddress := startBalancer(t, others)
+	gone.start("--service", seedAddress)
+	took = await(t, sites, "alive==3")
+	t.Logf("through a seed address: converged after %s", took)
 	for _, s := range sites {
 		if p := s.snapshot(); fmt.Sprint(p.Self.Status.Advertised) != fmt.Sprintf("[%s]", s.ready["gossip"]) {
 			t.Errorf("%s advertises %v, want only %s", s.name, p.Self.Status.Advertised, s.ready["gossip"])
@@ -70,8 +72,8 @@ func moveAll(t *testing.T, sites []*site) {
 	}
 }
 
-// occupyPort listens on a stopped node's gossip port until the test ends. It is just as good if another process has taken the
-// port.
+// occupyPort listens on a stopped node's gossip port until the test ends, so that the node must choose another port at its
+// next start. If another process has already taken the port, the effect is the same.
 func (s *site) occupyPort() {
 	s.t.Helper()
 	l, err := net.Listen("tcp", s.ready["gossip"])

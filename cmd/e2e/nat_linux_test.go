@@ -24,6 +24,7 @@ func TestAddressTranslation(t *testing.T) {
 	network(t, sites)
 	l.blackhole("192.168.0.0/16")
 
+	// inner is in 192.168.1.0/24, behind the router outer, which forwards the gossip port.
 	outer := l.add()
 	inner := outer.behind(1, true).site("inner")
 	inner.join(sites[0])
@@ -35,10 +36,13 @@ func TestAddressTranslation(t *testing.T) {
 	await(t, append(slices.Clone(sites), inner), "alive==2")
 	checkAdvertised(t, inner, "192.168.1.2:7401", external)
 	sites[1].stop()
-	sites[1].start() // it has no connection yet
-	t.Logf("the network converged %s after a peer's restart", await(t, append(slices.Clone(sites), inner), "alive==2"))
-	t.Logf("it was pinged from the other side after %s", sites[1].awaitPing("inner"))
+	sites[1].start() // after a restart, this peer has no connection to inner
+	took := await(t, append(slices.Clone(sites), inner), "alive==2")
+	t.Logf("the network converged %s after a peer's restart", took)
+	took = sites[1].awaitPing("inner")
+	t.Logf("it was pinged from the other side after %s", took)
 
+	// hidden is in 192.168.2.0/24, with neither a port forward nor a relay.
 	hidden := l.add().behind(2, false).site("hidden")
 	hidden.env = append(hidden.env, "G2G_RELAY_USE=none")
 	hidden.join(sites[0])
@@ -48,11 +52,12 @@ func TestAddressTranslation(t *testing.T) {
 	checkAdvertised(t, hidden, "192.168.2.2:7401")
 }
 
-// behind adds a host for which h acts as a NAT router. If forwarded is true, h forwards its port 7401 to that host.
-func (h *host) behind(i int, forwarded bool) *host {
+// behind adds a host with the address 192.168.subnet.2, for which h acts as a NAT router. If forwarded is true, h forwards its
+// port 7401 to that host.
+func (h *host) behind(subnet int, forwarded bool) *host {
 	h.t.Helper()
 	inner := newHost(h.t)
-	inner.ip = fmt.Sprintf("192.168.%d.2", i)
+	inner.ip = fmt.Sprintf("192.168.%d.2", subnet)
 	forward := ""
 	if forwarded {
 		forward = "iifname wan0 tcp dport 7401 dnat to " + inner.ip
@@ -67,11 +72,11 @@ func (h *host) behind(i int, forwarded bool) *host {
 				chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }
 				chain in { type nat hook prerouting priority dstnat; %[3]s; }
 			}
-		END`, i, inner.id, forward))
+		END`, subnet, inner.id, forward))
 	inner.sh(fmt.Sprintf(`
 		ip addr add %[2]s/24 dev wan0
 		ip link set wan0 up
-		ip route add default via 192.168.%[1]d.1`, i, inner.ip))
+		ip route add default via 192.168.%[1]d.1`, subnet, inner.ip))
 	return inner
 }
 

@@ -69,12 +69,14 @@ func TestNginxReadsTheProxyHeader(t *testing.T) {
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.found()
 	far.start()
+	// The caller gets 16 roles of 63 characters each, which makes its PROXY header as long as possible.
 	nominate := []string{"-q"}
 	for i := range 16 {
 		nominate = append(nominate, "--role", fmt.Sprintf("r%062d", i))
 	}
 	near.start("--name", "near", "--join", far.run("nominate", nominate...))
 	for scheme, socket := range map[string]string{"http": "plain", "https": "front"} {
+		// nominate[2] is the caller's first role.
 		far.run("route", "add", scheme, "--protocol", "tcp", "--backend", "unix:"+filepath.Join(dir, socket), "--proxy-protocol", "--allow", "role:"+nominate[2])
 		near.awaitProviders(scheme, 1)
 		address := near.run("forward", "add", scheme, "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "far", "-o", "name")
@@ -83,7 +85,8 @@ func TestNginxReadsTheProxyHeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(response.Body)
-		if _ = response.Body.Close(); err != nil || !strings.HasPrefix(string(body), "127.") {
+		_ = response.Body.Close()
+		if err != nil || !strings.HasPrefix(string(body), "127.") {
 			t.Errorf("%s: got %q (%v), want the caller's loopback address", scheme, body, err)
 		}
 	}

@@ -25,7 +25,8 @@ func (h *host) background(script string) {
 	}
 	h.t.Cleanup(func() {
 		_ = c.Process.Kill()
-		if _ = c.Wait(); h.t.Failed() {
+		_ = c.Wait()
+		if h.t.Failed() {
 			h.t.Logf("%s:\n%s", script, &log)
 		}
 	})
@@ -56,6 +57,7 @@ func TestSSHThroughAProxy(t *testing.T) {
 	l, dir := newLab(t, 2), t.TempDir()
 	office := l.addNAT("192.168.1")
 	inside := office.addHost()
+	// The office's router forwards nothing from the LAN, and runs the proxy.
 	office.sh(`nft add rule ip nat forward iifname lan0 drop
 		nft insert rule ip nat input ct state established accept`)
 	office.background(`cd ` + dir + `
@@ -78,7 +80,9 @@ func TestSSHThroughAProxy(t *testing.T) {
 		}
 		return nil
 	}
-	pollUntil(t, clitest.Timeout, func() error { // until the proxy is up; its status depends on its version
+	// Once the proxy is up, a wrong password fails with a 40x status, which depends on the proxy's version. The error must not
+	// contain the password.
+	pollUntil(t, clitest.Timeout, func() error {
 		if err := join("wr0ng"); !strings.Contains(fmt.Sprint(err), ":443: 40") || strings.Contains(err.Error(), "wr0ng") {
 			return fmt.Errorf("a join with a wrong password: %w", err)
 		}
@@ -87,10 +91,11 @@ func TestSSHThroughAProxy(t *testing.T) {
 	if err := join("s3cret"); err != nil {
 		t.Fatal(err)
 	}
-	desk.start() // without the flag
+	desk.start() // without --outbound-proxy, which the join has saved
 	desk.run("route", "add", "ssh", "--protocol", "tcp", "--backend", "127.0.0.1:22", "--allow", "*")
 	desk.awaitRelay(vm)
 
+	// The laptop logs in to the desk, and copies a file to it.
 	data := []byte(strings.Repeat(rand.Text(), 100_000))
 	if err := os.WriteFile(filepath.Join(dir, "sent"), data, 0o600); err != nil {
 		t.Fatal(err)

@@ -153,6 +153,7 @@ func (n *outageNetwork) openSessions() []outageSession {
 	return sessions
 }
 
+// sshThroughG2G returns the shell command that logs in to the provider's host through g2g connect.
 func (n *outageNetwork) sshThroughG2G() string {
 	return n.ssh + " -o 'ProxyCommand=g2g connect -q --dir " + n.caller.dir + " ssh %h' provider"
 }
@@ -169,6 +170,7 @@ func (n *outageNetwork) awaitPath(echo func(payload string) error) {
 		}
 		share := float64(n.third.relayedBytes()-before) / float64(2*len(payload))
 		via := n.caller.pathTo(n.provider).Via
+		// The relay's counter includes some gossip and can lag, so the share is never exactly 0 or 1.
 		expected := share < 0.05 && via == ""
 		if n.path == pathRelay {
 			expected = share > 0.5 && via == n.third.name
@@ -223,6 +225,7 @@ func (n *outageNetwork) begin(service string) console {
 	return client
 }
 
+// insert returns the statement that inserts a row with this test's name.
 func (n *outageNetwork) insert() string { return "insert into written values ('" + n.t.Name() + "');" }
 
 // commit reads the outstanding replies of a transaction, and commits it.
@@ -260,6 +263,7 @@ func (n *outageNetwork) openReceivingTransaction() outageSession {
 	}
 }
 
+// openIdleTransaction opens a transaction that neither sends nor receives during the outage.
 func (n *outageNetwork) openIdleTransaction() outageSession {
 	client := n.begin("postgres-idle")
 	return outageSession{
@@ -271,7 +275,7 @@ func (n *outageNetwork) openIdleTransaction() outageSession {
 
 // checkOutage cuts off one node, and checks that all sessions resume and that new ones work.
 func (n *outageNetwork) checkOutage(victim string, outage time.Duration, sessions []outageSession) {
-	// The drop is in the lab's router. On the victim's own host, it would be an error that TCP notices.
+	// The lab's router drops the packets. If the victim's own host dropped them, TCP would notice an error.
 	n.lab.cut(n.uplinks[victim])
 	began := time.Now()
 	n.t.Logf("the outage began at %s", began.Format(time.TimeOnly))

@@ -27,6 +27,7 @@ func BenchmarkOverload(b *testing.B) {
 	}
 	ticker := time.NewTicker(step)
 	defer ticker.Stop()
+	// cores waits for some steps, and returns how many cores the nodes used on average during that time.
 	cores := func(steps int) float64 {
 		began, before := time.Now(), all.cpu()
 		for range steps {

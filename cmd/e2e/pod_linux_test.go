@@ -42,6 +42,7 @@ func TestPods(t *testing.T) {
 		p.awaitProbe("/readyz", http.StatusServiceUnavailable)
 	}
 	first.exec("init")
+	// The founder key leaves the pod, as the manual advises.
 	remove := first.command("g2g", "founder-key", "remove", "-")
 	remove.Stdin = strings.NewReader(first.exec("founder-key"))
 	if out, err := remove.CombinedOutput(); err != nil {
@@ -58,19 +59,21 @@ func TestPods(t *testing.T) {
 	s.publishSecret()
 	s.start()
 	s.start()
-	s.settled()
+	s.awaitSettled()
 
-	calls := s.call()
+	// Restart the pods one at a time, in the order of a StatefulSet, while the sidecar makes calls.
+	stopCalls := s.startCalls()
 	for i, p := range slices.Backward(s.pods) {
 		if i == 0 {
 			s.stopDuringCall(p)
 		}
 		s.restart(p)
 	}
-	if n := calls(); n < 100 {
+	if n := stopCalls(); n < 100 {
 		t.Errorf("only %d calls were made, want at least 100", n)
 	}
 
+	// Restart all pods at once, each at a new address.
 	for _, p := range s.pods {
 		p.stop()
 	}
@@ -81,7 +84,7 @@ func TestPods(t *testing.T) {
 	for _, p := range s.pods {
 		p.launch()
 	}
-	s.settled()
+	s.awaitSettled()
 	if log, err := os.ReadFile(first.log); err != nil || strings.Contains(string(log), "failed to extend membership") {
 		t.Errorf("the token's issuer failed to extend its own membership, or its log is unreadable (%v):\n%s", err, log)
 	}
@@ -105,12 +108,13 @@ func TestPodsWithAConfigMap(t *testing.T) {
 	first.exec("init")
 	s.token = first.exec("nominate --standing")
 	s.publishSecret()
-	s.settled()
+	s.awaitSettled()
 	clitest.WantContains(t, second.run("tags"), "version", "1")
 	if out, err := second.command("g2g", "config", "set", "name", "b").CombinedOutput(); err == nil || !strings.Contains(string(out), "ConfigMap") {
 		t.Errorf("g2g config set: got %v: %s; want an error that mentions the ConfigMap", err, out)
 	}
-	second.stop() // without its data directory, it starts over beside what the first start has left
+	// A pod whose data directory is deleted joins again, although the rest of its volume remains from the first start.
+	second.stop()
 	if err := os.RemoveAll(filepath.Join(second.volume, "node")); err != nil {
 		t.Fatal(err)
 	}
@@ -121,11 +125,12 @@ func TestPodsWithAConfigMap(t *testing.T) {
 		p.stop()
 		s.move(p)
 		p.launch()
-		s.settled()
+		s.awaitSettled()
 		clitest.WantContains(t, p.run("tags"), "release", "2")
 	}
 }
 
+// g2g init in a pod saves the pod's name in g2g.toml, but not its IP address, which changes at every restart.
 func TestFirstPodDoesNotSaveItsAddress(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -173,6 +178,7 @@ const (
 	podForward = "127.0.0.1:9100"
 )
 
+// newPods returns an empty StatefulSet, and the gRPC backend that serves on every pod's host.
 func newPods(t *testing.T) *pods {
 	t.Helper()
 	testenv.NeedPrograms(t, "mkdir", "mount", "setpriv", "touch", "unshare")
@@ -250,11 +256,11 @@ func (s *pods) move(p *pod) {
 		if err != nil || d.Type()&os.ModeSocket != 0 {
 			return err
 		}
-		i, err := d.Info()
+		info, err := d.Info()
 		if err == nil {
 			err = os.Lchown(path, -1, podUser)
 		}
-		mode := i.Mode().Perm() | 0o660
+		mode := info.Mode().Perm() | 0o660
 		if d.IsDir() {
 			mode |= os.ModeSetgid | 0o110
 		}
@@ -357,6 +363,7 @@ func (p *pod) probe(path string) (code int, body string) {
 	return answer.StatusCode, string(text)
 }
 
+// awaitProbe polls a path until it returns the HTTP status want.
 func (p *pod) awaitProbe(path string, want int) {
 	p.t.Helper()
 	ticker := time.NewTicker(50 * time.Millisecond)
@@ -372,8 +379,8 @@ func (p *pod) awaitProbe(path string, want int) {
 	}
 }
 
-// settled waits until every pod is ready and lists all others.
-func (s *pods) settled() {
+// awaitSettled waits until every pod is ready and lists all others.
+func (s *pods) awaitSettled() {
 	s.t.Helper()
 	for _, p := range s.pods {
 		p.awaitProbe("/readyz", http.StatusOK)
@@ -404,7 +411,7 @@ func (s *pods) restart(p *pod) {
 	p.stop()
 	s.move(p)
 	p.launch()
-	s.settled()
+	s.awaitSettled()
 	sites := s.sites()
 	for _, other := range sites {
 		if other != p.site {
@@ -474,9 +481,9 @@ func (s *pods) dial(h *host) *grpc.ClientConn {
 	return conn
 }
 
-// call starts the manual's sidecar, and calls the StatefulSet's service through it with a retry
+// startCalls starts the manual's sidecar, and calls the StatefulSet's service through it with a retry
 // policy. The returned function stops the calls and returns their number.
-func (s *pods) call() (end func() int) {
+func (s *pods) startCalls() (end func() int) {
 	s.t.Helper()
 	caller := s.newPod("cart-7d4b9c-x2x9p", sidecarContainer(s.t))
 	for i, variable := range caller.spec.env {
@@ -500,7 +507,7 @@ func (s *pods) call() (end func() int) {
 		_ = conn.Close()
 	}
 	caller.awaitProbe("/readyz/backends", http.StatusOK)
-	s.settled()
+	s.awaitSettled()
 	s.pods[0].awaitPing(caller.name)
 	conn := s.dial(caller.host)
 	ctx, stop := context.WithCancel(context.Background())
@@ -553,6 +560,7 @@ func onHost(h *host, do func() error) error {
 	return err
 }
 
+// dialOn returns a dial function whose connections start on the host.
 func dialOn(h *host) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
 		err = onHost(h, func() error {
@@ -563,6 +571,7 @@ func dialOn(h *host) func(ctx context.Context, network, address string) (net.Con
 	}
 }
 
+// listenOn opens a TCP listener on the host.
 func listenOn(h *host, address string) (l net.Listener, err error) {
 	err = onHost(h, func() error {
 		l, err = net.Listen("tcp", address)

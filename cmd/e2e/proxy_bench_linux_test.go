@@ -43,12 +43,14 @@ func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
 	if err != nil || os.WriteFile(pem, out, 0o600) != nil {
 		b.Fatal("cannot create a certificate: ", err)
 	}
-	plain, reuse := "", ""
+	plainOptions, reuse := "", ""
 	if mode == "http" {
-		plain, reuse = "proto h2", "http-reuse always"
+		plainOptions, reuse = "proto h2", "http-reuse always"
 	}
-	tls := "ssl crt " + pem + " ca-file " + pem + " verify required alpn h2 ssl-min-ver TLSv1.3"
-	for _, side := range [][2]string{{tls, plain}, {plain, tls + " verifyhost proxy"}} {
+	tlsOptions := "ssl crt " + pem + " ca-file " + pem + " verify required alpn h2 ssl-min-ver TLSv1.3"
+	// Each side has the options of its listener and of its next hop. The process next to the backend starts first, and
+	// p.address always is that of the latest process.
+	for _, side := range [][2]string{{tlsOptions, plainOptions}, {plainOptions, tlsOptions + " verifyhost proxy"}} {
 		var c *exec.Cmd
 		p.address = startServer(b, func(port string) *exec.Cmd {
 			file := filepath.Join(dir, port)
@@ -63,6 +65,7 @@ func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
 	return p
 }
 
+// g2gPair starts two nodes with a route to the backend and a forward. Both of those get the flags.
 func g2gPair(b *testing.B, protocol, backend string, baseline *proxyPair, flags ...string) *proxyPair {
 	far, near := pair(b)
 	return &proxyPair{
@@ -85,9 +88,10 @@ func (p *proxyPair) cpu() (total time.Duration) {
 	return total
 }
 
+// A workload is a number of connections, the concurrent calls on each, and the size of a request.
 type workload struct{ conns, callsPerConn, bytes int }
 
-// measure returns the calls per second, and the proxies' CPU microseconds per call.
+// measure applies the workload for d. It returns the calls per second, and the proxies' CPU microseconds per call.
 func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, micros float64) {
 	request := wrapperspb.Bytes(make([]byte, w.bytes))
 	call := func(conn *grpc.ClientConn) {
@@ -108,7 +112,7 @@ func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, mi
 	}()
 	var calls atomic.Int64
 	var callers sync.WaitGroup
-	began, cpu := time.Now(), p.cpu()
+	began, cpuBefore := time.Now(), p.cpu()
 	for _, conn := range slices.Repeat(conns, w.callsPerConn) {
 		callers.Go(func() {
 			for ; time.Since(began) < d && !b.Failed(); calls.Add(1) {
@@ -117,7 +121,7 @@ func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, mi
 		})
 	}
 	callers.Wait()
-	return float64(calls.Load()) / time.Since(began).Seconds(), float64((p.cpu() - cpu).Microseconds()) / float64(calls.Load())
+	return float64(calls.Load()) / time.Since(began).Seconds(), float64((p.cpu() - cpuBefore).Microseconds()) / float64(calls.Load())
 }
 
 func median(values []float64) float64 {
@@ -135,11 +139,16 @@ func BenchmarkProxy(b *testing.B) {
 		perCall, g2gPair(b, "grpc", backend, perCall), g2gPair(b, "grpc", backend, perCall, "--balance=connection"),
 		perConn, g2gPair(b, "tcp", backend, perConn),
 	}
-	for _, w := range []workload{{1, 1, 100}, {8, 8, 100}, {2, 1, 1 << 20}} {
+	for _, w := range []workload{
+		{conns: 1, callsPerConn: 1, bytes: 100},
+		{conns: 8, callsPerConn: 8, bytes: 100},
+		{conns: 2, callsPerConn: 1, bytes: 1 << 20},
+	} {
 		b.Run(fmt.Sprintf("calls=%d,bytes=%d", w.conns*w.callsPerConn, w.bytes), func(b *testing.B) { comparePairs(b, pairs, w) })
 	}
 }
 
+// comparePairs measures each pair in every round, and logs the medians. A pair's baseline must not come after it in pairs.
 func comparePairs(b *testing.B, pairs []*proxyPair, w workload) {
 	rates, ratios, micros := map[*proxyPair][]float64{}, map[*proxyPair][]float64{}, map[*proxyPair][]float64{}
 	for round := range benchRounds {
@@ -193,7 +202,8 @@ func relayDelayed(l net.Listener, target string, delay time.Duration) {
 	}
 }
 
-// distantPair makes a network of two nodes, whose connections to far have a delay in each direction.
+// distantPair makes a network of two nodes, whose connections to far have a delay in each direction. The function start must
+// start the node that it is given.
 func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(*site)) {
 	link := listenLoopback(t)
 	far.env = append(far.env, "G2G_GOSSIP_ADVERTISE="+link.Addr().String())
@@ -221,6 +231,7 @@ func BenchmarkDistantStream(b *testing.B) {
 	}
 }
 
+// measureDistantStream downloads 400 MiB between two distant nodes, through a gRPC stream and through a tunnel.
 func measureDistantStream(b *testing.B, start func(*site)) {
 	const size = 400 << 20
 	far, near := newSite(b, "far"), newSite(b, "near")

@@ -31,9 +31,10 @@ var bidirectional = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 // A loadServer is a gRPC backend for load tests.
 type loadServer struct {
 	address string
-	floods  atomic.Int32 // that have ended
+	floods  atomic.Int32 // calls of floodMethod that have ended
 }
 
+// startLoadServer starts a backend that serves echoMethod and floodMethod until the test ends.
 func startLoadServer(t testing.TB) *loadServer {
 	l := listenLoopback(t)
 	s := &loadServer{address: l.Addr().String()}
@@ -81,17 +82,20 @@ func flood(ctx context.Context, t testing.TB, conn *grpc.ClientConn, size int) g
 }
 
 // peakMemory returns the largest resident set that the node has had, in MiB.
-func (s *site) peakMemory() (mib int) {
+func (s *site) peakMemory() int {
 	s.t.Helper()
+	var kib int
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.process.Process.Pid))
 	_, rest, _ := strings.Cut(string(data), "VmHWM:")
-	if _, scanErr := fmt.Sscan(rest, &mib); err != nil || scanErr != nil {
+	if _, scanErr := fmt.Sscan(rest, &kib); err != nil || scanErr != nil {
 		s.t.Fatal(err, scanErr)
 	}
-	return mib >> 10
+	return kib >> 10
 }
 
-// Even with the smallest windows, the unread streams would hold about 200 MiB.
+// A client opens 1,000 endless streams and reads none of them. Even with the smallest windows, they would hold about 200 MiB,
+// which is twice proxy.memory. The node must end such streams, report that in an event and limit its memory, while another
+// client's stream keeps working.
 func TestClientThatNeverReads(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -102,9 +106,9 @@ func TestClientThatNeverReads(t *testing.T) {
 	address := connect(far, near, "grpc", loadService, server.address)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*clitest.Timeout)
 	defer cancel()
-	reader, err := dialGRPC(t, address).NewStream(ctx, bidirectional, echoMethod)
+	healthy, err := dialGRPC(t, address).NewStream(ctx, bidirectional, echoMethod)
 	if m := new(wrapperspb.BytesValue); err == nil {
-		err = errors.Join(reader.SendMsg(m), reader.RecvMsg(m))
+		err = errors.Join(healthy.SendMsg(m), healthy.RecvMsg(m))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -121,8 +125,9 @@ func TestClientThatNeverReads(t *testing.T) {
 	for i, s := range unread {
 		_ = s.SendMsg(wrapperspb.Bytes(make([]byte, []int{32 << 10, 256 << 10}[i%2]))) // fails if the node has ended the call
 	}
+	// Keep using the other client's stream until the node has ended a tenth of the unread ones.
 	for m := wrapperspb.Bytes(make([]byte, 100)); server.floods.Load() < streams/10; <-ticker.C {
-		if _, err := reader.SendMsg(m), reader.RecvMsg(m); err != nil {
+		if _, err := healthy.SendMsg(m), healthy.RecvMsg(m); err != nil {
 			t.Fatalf("another client's stream failed after %d of the unread ones had ended: %v", server.floods.Load(), err)
 		}
 	}

@@ -118,6 +118,7 @@ func TestForwardBetweenPrograms(t *testing.T) {
 	near.awaitProviders("lab.Raw", 1)
 	perCall := near.forwards("lab.Raw")
 	perConnection := near.run("forward", "add", "lab.Raw", "--listen", "unix:"+filepath.Join(near.dir, "s"), "--balance", "connection", "-o", "name")
+	// program.py makes the calls and checks their results. It gets the IDs of the caller and the provider.
 	var both sync.WaitGroup
 	for _, address := range []string{perCall, perConnection} {
 		both.Go(func() {

@@ -12,7 +12,7 @@ import (
 // BenchmarkQuietDevice measures the traffic of a device behind NAT with the settings of the deployment
 // guide, in a network of 32. Every member then calls it, and it loses its link. Run it with -benchtime 1x.
 func BenchmarkQuietDevice(b *testing.B) {
-	const settle, minutes, month = 2, 10, 30 * 24 * 60
+	const settleMinutes, minutes, minutesPerMonth = 2, 10, 30 * 24 * 60
 	for _, public := range []int{1, 31} {
 		b.Run(fmt.Sprint("public=", public), func(b *testing.B) {
 			l := newLab(b, 0)
@@ -31,19 +31,19 @@ func BenchmarkQuietDevice(b *testing.B) {
 			device.env = append(device.env, "G2G_GOSSIP_INTERVAL=30s", "G2G_SIGNATURE_PERIOD=30s")
 			startMembers(others[0], device)
 
-			samples := time.Tick(time.Minute)
-			for range settle {
-				<-samples
+			minuteTicks := time.Tick(time.Minute)
+			for range settleMinutes {
+				<-minuteTicks
 			}
-			began := router.ipBytes()
+			bytesAtStart := router.ipBytes()
 			var perMinute []int
 			for range minutes {
 				before := router.ipBytes()
-				<-samples
+				<-minuteTicks
 				perMinute = append(perMinute, router.ipBytes()-before)
 			}
 			b.Log("bytes in each minute:", perMinute)
-			b.ReportMetric(float64(router.ipBytes()-began)*month/minutes/1e6, "MB/30days")
+			b.ReportMetric(float64(router.ipBytes()-bytesAtStart)*minutesPerMonth/minutes/1e6, "MB/30days")
 
 			for _, s := range others {
 				if err := s.ping(device); err != nil {
@@ -51,9 +51,9 @@ func BenchmarkQuietDevice(b *testing.B) {
 				}
 			}
 			checkNeverDead(b, append(others, device)...)
-			dead := startAwait(b, others, "peer:device=dead", 2*time.Minute)
+			awaitDead := startAwait(b, others, "peer:device=dead", 2*time.Minute)
 			l.cut(router.host)
-			b.ReportMetric(dead(time.Now()).Seconds(), "s-to-detect")
+			b.ReportMetric(awaitDead(time.Now()).Seconds(), "s-to-detect")
 		})
 	}
 }
@@ -66,6 +66,8 @@ func (h *host) ipBytes() (total int) {
 		h.t.Fatal(err)
 	}
 	_, counters, _ := strings.Cut(string(data), "wan0:")
+	// Columns 0 and 1 are the received bytes and packets, and 8 and 9 the sent ones. The bytes include an Ethernet header per
+	// packet.
 	for column, weight := range map[int]int{0: 1, 1: -ethernetHeader, 8: 1, 9: -ethernetHeader} {
 		n, err := strconv.Atoi(strings.Fields(counters)[column])
 		if err != nil {

@@ -59,6 +59,7 @@ func TestReadmeInZsh(t *testing.T) {
 	if len(blocks) != 5 {
 		t.Fatalf("the README has %d blocks of commands, but this test knows 5", len(blocks))
 	}
+	// Block 1 is the test command, which is not run here.
 	demo, create, join, service := blocks[0], blocks[2], blocks[3], blocks[4]
 	one, two := l.add(), l.add()
 
@@ -80,7 +81,7 @@ func TestReadmeInZsh(t *testing.T) {
 	}
 	open(two, "machine-2").paste("redis-server --bind 127.0.0.1", "Ready to accept connections")
 
-	// A reader moves on to the next window once the node has started.
+	// A reader moves on to the next window once the node has started. The test uses the third window to wait for that.
 	third := open(one, "machine-1")
 	open(one, "machine-1").paste(create, "founder.key")
 	third.paste("g2g wait --for joined && print -l node ready", `node\r\nready`)

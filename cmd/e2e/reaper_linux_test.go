@@ -40,9 +40,11 @@ func TestServeReapsWithoutHandlers(t *testing.T) {
 	if !lines.Scan() || !strings.HasPrefix(lines.Text(), "ready ") {
 		t.Fatalf("got %q, want the ready line", lines.Text())
 	}
-	if _ = in.Close(); !lines.Scan() || lines.Text() == "" {
+	_ = in.Close()
+	if !lines.Scan() || lines.Text() == "" {
 		t.Fatal("the orphan did not print its process ID")
 	}
+	// The orphan's entry in /proc disappears once the node has reaped it.
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for deadline := time.Now().Add(clitest.Timeout); time.Now().Before(deadline); <-tick.C {

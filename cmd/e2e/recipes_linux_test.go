@@ -95,10 +95,11 @@ func testRecipe(t *testing.T, node *site, recipe string, setup func(*workstation
 			w, check := start(t)
 			for attempt := range 2 {
 				out, failed, err := w.run(recipe, call, mode)
+				// A fault must make the recipe fail. The first attempt must reach the faulty call, but the second may skip it.
 				if failed && err == nil || !failed && attempt == 0 {
 					t.Errorf("the fault occurred: %v, but the result is %v: %s", failed, err, out)
 				}
-				check()
+				check() // reports damage; the goal need not be reached yet
 			}
 			for range 2 {
 				if out, _, err := w.run(recipe, "", ""); !check() {
@@ -190,6 +191,7 @@ func newFounder(t *testing.T) (node *site, key string) {
 	return node, node.run("founder-key", "export") + "\n"
 }
 
+// The manual's recipes that move the founder key off a node never lose the key, whichever remote call fails.
 func TestRecipesKeepTheFounderKey(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -218,6 +220,7 @@ func TestRecipesKeepTheFounderKey(t *testing.T) {
 
 		w := &workstation{t: t, home: t.TempDir(), node: node}
 		setup(w)
+		// If another network's key is at the destination, the recipe must fail and keep both keys.
 		w.write(stored, otherKey)
 		if out, _, err := w.run(recipe, "", ""); err == nil || w.read(stored) != otherKey || w.read(original) != key {
 			t.Errorf("%s, with another network's key in %s: %v: %s", page, stored, err, out)
@@ -225,11 +228,14 @@ func TestRecipesKeepTheFounderKey(t *testing.T) {
 	}
 
 	w := &workstation{t: t, home: t.TempDir(), node: node}
+	// Repeating the recipe that creates the network must fail and keep the key.
 	if out, _, err := w.run(recipes(t, "docs/kubernetes.md", "/g2g init")[0], "", ""); err == nil || w.read(original) != key {
 		t.Errorf("creating the network again: %v: %s", err, out)
 	}
 }
 
+// The recipes that replace the standing token, in the manual and in the help, leave a valid token in the Secret, whichever
+// remote call fails.
 func TestRecipesKeepTheSecret(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -246,15 +252,18 @@ func TestRecipesKeepTheSecret(t *testing.T) {
 	}
 }
 
+// The steps in docs/security.md for a leaked token and a compromised pod can be repeated safely, whichever remote call fails.
 func TestRunbooksSurviveFailures(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	node, _ := newFounder(t)
+	// The page defines a shell function that runs g2g in a pod, which each step needs.
 	inPod := regexp.MustCompile("`(g2g\\(\\) .*?)`").FindStringSubmatch(readRepoFile(t, "docs/security.md"))[1] + "\n"
 	step := func(text string) string { return inPod + recipes(t, "docs/security.md", text)[0] }
 	isEvicted := func(id string) bool { return strings.Contains(node.run("peers", "--evicted", "-o", "json"), id) }
 
 	token := node.run("nominate", "--standing")
+	// The leaked token's ID must be saved before the token is replaced.
 	testRecipe(t, node, step("nominate"), func(w *workstation) recipeCheck {
 		leaked := w.storeToken(token)
 		return func() bool {
@@ -266,6 +275,7 @@ func TestRunbooksSurviveFailures(t *testing.T) {
 		}
 	})
 
+	// The saved ID may be deleted only after the token is evicted.
 	testRecipe(t, node, step("--reason leaked"), func(w *workstation) recipeCheck {
 		leaked := w.storeToken(node.run("nominate", "--standing"))
 		w.write("leaked-id", leaked)
@@ -277,6 +287,7 @@ func TestRunbooksSurviveFailures(t *testing.T) {
 		}
 	})
 
+	// The volume must be deleted before the pod.
 	testRecipe(t, node, step("delete pvc"), func(w *workstation) recipeCheck {
 		return func() bool {
 			if w.exists("pod-deleted") && !w.exists("volume-deleted") {

@@ -82,7 +82,9 @@ func benchmarkRelayedTunnel(b *testing.B) {
 		if counted := relay.relayedBytes() - before; counted < n {
 			b.Fatalf("the relay counted only %d bytes during a relayed download of %d", counted, n)
 		}
-		direct, relayed, ratios = append(direct, directRate), append(relayed, relayedRate), append(ratios, relayedRate/directRate)
+		direct = append(direct, directRate)
+		relayed = append(relayed, relayedRate)
+		ratios = append(ratios, relayedRate/directRate)
 	}
 	fmt.Printf("direct   %4.0f MB/s\n", median(direct))
 	fmt.Printf("relayed  %4.0f MB/s  %.2f of direct (%.2f to %.2f)  %.2f s of the relay's CPU per GB\n",
@@ -121,15 +123,16 @@ func benchmarkIdleRelay(b *testing.B) {
 	for range 4 { // a new network is busy setting up connections
 		<-ticker.C
 	}
-	bytes := relay.relayedBytes()
-	began, relayCPU, plainCPU := time.Now(), relay.cpuTime(), plain.cpuTime()
+	bytesBefore := relay.relayedBytes()
+	began := time.Now()
+	relayBefore, plainBefore := relay.cpuTime(), plain.cpuTime()
 	<-ticker.C
 	seconds := time.Since(began).Seconds()
-	relayCPU, plainCPU = relay.cpuTime()-relayCPU, plain.cpuTime()-plainCPU
+	relayCPU, plainCPU := relay.cpuTime()-relayBefore, plain.cpuTime()-plainBefore
 	for i, cpu := range []time.Duration{relayCPU, plainCPU} {
 		fmt.Printf("%-5s  %5.1f ms of CPU per second  %3.0f MB RSS  %3.0f MB PSS\n",
 			sites[i].name, 1e3*cpu.Seconds()/seconds, sites[i].memoryMB("Rss"), sites[i].memoryMB("Pss"))
 	}
-	fmt.Printf("relayed for %d members: %.1f KB/s\n", edges, float64(relay.relayedBytes()-bytes)/1e3/seconds)
+	fmt.Printf("relayed for %d members: %.1f KB/s\n", edges, float64(relay.relayedBytes()-bytesBefore)/1e3/seconds)
 	checkNeverDead(b, sites...)
 }

@@ -29,7 +29,7 @@ type pacedCaller struct {
 	pending sync.WaitGroup
 }
 
-// run starts the calls of the next d. Their outcomes can be read after pending.Wait.
+// run starts calls at the caller's rate for the duration d. Their outcomes can be read after pending.Wait.
 func (p *pacedCaller) run(d time.Duration) {
 	interval := time.Second / time.Duration(p.rate)
 	ticker := time.NewTicker(interval)
@@ -65,20 +65,21 @@ func TestRelayKilledUnderLoad(t *testing.T) {
 	}
 	pingAll(near, edge)
 
-	before := survivor.relayedBytes() - victim.relayedBytes()
+	// Find out which relay carries the calls, and make that one the victim.
+	survivorLead := survivor.relayedBytes() - victim.relayedBytes()
 	caller.run(2 * time.Second)
-	if survivor.relayedBytes()-victim.relayedBytes() > before {
+	if survivor.relayedBytes()-victim.relayedBytes() > survivorLead {
 		victim, survivor = survivor, victim
 	}
 	checkNeverDead(t, victim, survivor, near, edge)
-	before = survivor.relayedBytes()
+	bytesBeforeKill := survivor.relayedBytes()
 
 	caller.run(500 * time.Millisecond)
 	killed := time.Now()
 	if err := victim.process.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	calls := len(caller.calls)
+	callsBeforeKill := len(caller.calls)
 	caller.run(6 * time.Second) // longer than it takes to detect a silent peer
 	caller.pending.Wait()
 
@@ -88,8 +89,9 @@ func TestRelayKilledUnderLoad(t *testing.T) {
 			t.Errorf("call %d reached the backend %d times", id, n)
 		}
 	}
-	// A call and its answer take well over 50 bytes. Gossip alone takes far less.
-	if got, want := survivor.relayedBytes()-before, 50*int64(len(caller.calls)-calls)/2; got < want {
+	// The survivor must have carried at least half of the later calls. A call and its answer take well over 50 bytes, and
+	// gossip alone takes far less.
+	if got, want := survivor.relayedBytes()-bytesBeforeKill, 50*int64(len(caller.calls)-callsBeforeKill)/2; got < want {
 		t.Errorf("%s relayed %d bytes after the kill, want at least %d", survivor.name, got, want)
 	}
 	await(t, []*site{survivor, near, edge}, "peer:"+victim.name+"=dead")
@@ -101,10 +103,11 @@ func TestRelayKilledUnderLoad(t *testing.T) {
 func checkFailover(t *testing.T, calls []*timedCall, killed time.Time) {
 	t.Helper()
 	const limit = 2 * time.Second
-	var inFlight, later, wrong int
+	var failedInFlight, failedSoonAfter, unexpected int
 	var slowest time.Duration
 	recovery := clitest.Timeout
 	for id, c := range calls {
+		// Both times are relative to the kill.
 		began, ended := c.began.Sub(killed), c.ended.Sub(killed)
 		switch {
 		case c.err == nil:
@@ -113,17 +116,18 @@ func checkFailover(t *testing.T, calls []*timedCall, killed time.Time) {
 				recovery = min(recovery, ended)
 			}
 		case ended < 0 || began > limit || status.Code(c.err) != codes.Unavailable:
-			if wrong++; wrong <= 5 {
+			unexpected++
+			if unexpected <= 5 {
 				t.Errorf("call %d, from %s to %s after the kill: %v", id, began, ended, c.err)
 			}
 		case began <= 0:
-			inFlight++
+			failedInFlight++
 		default:
-			later++
+			failedSoonAfter++
 		}
 	}
 	t.Logf("%d calls: %d failed in flight, %d failed that began within %s of the kill, %d failed otherwise",
-		len(calls), inFlight, later, limit, wrong)
+		len(calls), failedInFlight, failedSoonAfter, limit, unexpected)
 	t.Logf("the first new call succeeded %s after the kill; the slowest successful call took %s",
 		recovery.Round(time.Millisecond), slowest.Round(time.Millisecond))
 	if recovery > limit {

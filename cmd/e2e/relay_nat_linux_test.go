@@ -102,6 +102,7 @@ func checkStable(t *testing.T, sites ...*site) {
 	defer ticker.Stop()
 	for round := range 6 {
 		for i, from := range sites {
+			// Each round moves on to the next of the other sites.
 			to := sites[(i+1+round%(len(sites)-1))%len(sites)]
 			if err := from.ping(to); err != nil {
 				t.Fatal(err)
@@ -168,7 +169,8 @@ func TestRelayBehindNAT(t *testing.T) {
 	pingAll(all...)
 	checkStable(t, all...)
 
-	// Each of the two can reach the other, but would be useless as its relay.
+	// a and neighbor share a LAN, so they reach each other directly. Neither may use the other as its relay, because members
+	// outside the LAN can reach neither.
 	for _, pair := range [][2]*site{{a, neighbor}, {neighbor, a}} {
 		if p := pair[0].pathTo(pair[1]); p.Via != "" {
 			t.Errorf("%s reaches %s on the same LAN through %s", pair[0].name, pair[1].name, p.Via)
@@ -180,7 +182,8 @@ func TestRelayBehindNAT(t *testing.T) {
 	checkQueryReachesAll(t, guest, all...)
 }
 
-// A member that dials the other's private address reaches itself.
+// Two members behind different NATs have the same private address, so each reaches itself when it dials the other. They must
+// still communicate through the relay, and never be marked dead.
 func TestRelayWithSamePrivateAddress(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -205,7 +208,7 @@ func (l *lab) addIPv6(i int) {
 	})
 }
 
-// The relay can reach both members directly, but they have no address family in common.
+// A member with only IPv4 and a member with only IPv6 communicate through a relay that has both.
 func TestRelayBetweenIPv4AndIPv6(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -220,7 +223,8 @@ func TestRelayBetweenIPv4AndIPv6(t *testing.T) {
 	checkStable(t, dual, v4, v6)
 }
 
-// A node looks for a new port forward only once a minute, so this test takes several minutes.
+// A member behind NAT gives up its relay when its router starts to forward the gossip port, and takes a relay again when the
+// forward is removed. A node checks for a new port forward only once a minute, so this test takes several minutes.
 func TestRelayWhilePortForwardComesAndGoes(t *testing.T) {
 	if testenv.ByTier(true, true, false) {
 		t.Skip("takes several minutes: set TESTENV_TIER=soak")
@@ -229,6 +233,7 @@ func TestRelayWhilePortForwardComesAndGoes(t *testing.T) {
 	l := newLab(t, 0)
 	home := l.addNAT("192.168.1")
 	pub, a, b := startBehindNATs(t, l, home, l.addNAT("192.168.2"))
+	// awaitPath waits until b reaches a through the relay or directly, and checks the latest relay event of a.
 	awaitPath := func(relayed bool, event string) {
 		t.Helper()
 		began := time.Now()

@@ -25,6 +25,7 @@ func TestOldDataDirectoryOpens(t *testing.T) {
 	if out := old.run("data", "stat"); !strings.Contains(out, "samples    3") || !strings.Contains(out, "received   0") {
 		t.Errorf("data stat before the start: want 3 samples and none received, got %s", out)
 	}
+	// The peer brings two samples of its own.
 	old.start()
 	peer.join(old)
 	load := peer.command("g2g", "data", "load", "--dir", peer.dir, "-")

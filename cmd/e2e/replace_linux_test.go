@@ -34,7 +34,7 @@ type replacedNetwork struct {
 	hosts          map[string]*site
 }
 
-// install gives a host an empty disk. The host db provides PostgreSQL, and all others call it.
+// install gives a host an empty disk, and returns its new site.
 func (n *replacedNetwork) install(name string) *site {
 	s := newSite(n.t, name)
 	s.dir = filepath.Join(n.home, name)
@@ -46,8 +46,10 @@ func (n *replacedNetwork) install(name string) *site {
 	return s
 }
 
+// start starts a host's node. The host db provides PostgreSQL, and all others get a forward to it.
 func (n *replacedNetwork) start(s *site, args ...string) {
-	if s.start(args...); s.name == "db" {
+	s.start(args...)
+	if s.name == "db" {
 		s.run("route", "add", "postgres", "--protocol", "tcp", "--backend", n.postgres, "--allow", "role:app")
 	} else {
 		s.run("forward", "add", "postgres", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "role:database")
@@ -69,7 +71,8 @@ func (n *replacedNetwork) follow(text string, pairs ...string) string {
 	return string(out)
 }
 
-// remove ends a host's node, and waits until the others have noticed.
+// remove ends the node of one of the five hosts by calling end, waits until the other four have noticed, and returns the
+// node's ID.
 func (n *replacedNetwork) remove(name string, end func(*site)) (id string) {
 	s := n.hosts[name]
 	await(n.t, slices.Collect(maps.Values(n.hosts)), "alive==4")
@@ -79,17 +82,21 @@ func (n *replacedNetwork) remove(name string, end func(*site)) (id string) {
 	return s.ready["id"]
 }
 
+// expectAccess checks whether each site reaches the database through its forward. It waits for access that is wanted, but
+// tries unwanted access only once.
 func (n *replacedNetwork) expectAccess(want bool, sites ...*site) {
 	n.t.Helper()
 	for _, s := range sites {
 		_, port, _ := net.SplitHostPort(s.snapshot().Self.Forwards[0].Listen)
 		query := func() bool { return psql(port, "-c", "select 1").Run() == nil }
-		if want && !awaitServer(nil, query) || !want && query() {
+		if want && !awaitReady(nil, query) || !want && query() {
 			n.t.Fatalf("%s reaches the database: %t, want %t", s.name, !want, want)
 		}
 	}
 }
 
+// newReplacedNetwork starts PostgreSQL and founds a network on the host vm, whose founder key it moves to the home directory.
+// It also marks the test as long and parallel.
 func newReplacedNetwork(t *testing.T) *replacedNetwork {
 	testenv.Long(t)
 	parallel(t)
@@ -104,7 +111,8 @@ func newReplacedNetwork(t *testing.T) *replacedNetwork {
 	return n
 }
 
-// B9: every machine is replaced twice under its host name, first after a crash and then in an orderly way.
+// Every machine is replaced twice under its host name as docs/replace.md describes, first after a crash and then in an orderly
+// way. Access to the database must follow the roles throughout, and a stolen laptop must stay evicted.
 func TestEveryMachineIsReplacedTwice(t *testing.T) {
 	n := newReplacedNetwork(t)
 	roles := map[string]string{"db": "database", "web-1": "app", "web-2": "app", "mail": "mail", "laptop": "app"}
@@ -116,6 +124,7 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 	for name := range roles {
 		admit(name)
 	}
+	// The laptop has access until it is stolen and evicted.
 	laptop := n.hosts["laptop"]
 	delete(n.hosts, "laptop")
 	laptop.run("forward", "remove", "postgres") // without a role in its rules, it starts at once
@@ -124,38 +133,41 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 	laptop.stop()
 	n.hosts["vm"].run("evict", "laptop", "--yes")
 
-	check := func() {
+	checkAccess := func() {
 		n.expectAccess(true, n.hosts["vm"], n.hosts["web-1"], n.hosts["web-2"])
 		n.hosts["mail"].awaitProviders("postgres", 1)
 		n.expectAccess(false, n.hosts["mail"])
 	}
-	checkLaptop := func() { // the thief finds the current database server
+	checkLaptopRefused := func() { // the thief finds the current database server
 		laptop.kill()
 		laptop.start("--seed", n.hosts["db"].ready["gossip"])
-		if !awaitServer(nil, func() bool { return strings.Contains(laptop.run("seeds", "-o", "json"), "evicted") }) {
+		if !awaitReady(nil, func() bool { return strings.Contains(laptop.run("seeds", "-o", "json"), "evicted") }) {
 			t.Fatal("db does not refuse the laptop as evicted")
 		}
 	}
 	for _, end := range []func(*site){(*site).kill, (*site).stop} {
+		// Replace vm, which admits all others, by joining with the founder key.
 		id := n.remove("vm", end)
 		vm := n.install("vm")
 		n.follow("g2g join --founder-key", "db:7402", n.hosts["db"].ready["register"])
 		n.start(vm)
 		n.follow("--reason replaced", "$id", id)
 		vm.run("roles", "set", "vm", "app")
-		check()
-		checkLaptop()
+		checkAccess()
+		checkLaptopRefused()
 		for _, name := range []string{"db", "web-1", "web-2", "mail"} {
 			n.remove(name, end)
 			n.follow("--reason retired", "db", name)
 			admit(name)
-			check()
+			checkAccess()
 		}
 	}
-	checkLaptop()
+	checkLaptopRefused()
 	n.expectAccess(false, laptop)
 }
 
+// Two procedures of docs/replace.md work: a member keeps its access after the administrator who admitted it is evicted, and a
+// CI job joins with a token and queries the database.
 func TestAdminLeavesAndCIJobRuns(t *testing.T) {
 	n := newReplacedNetwork(t)
 	vm, alice, db, web := n.hosts["vm"], n.install("alice"), n.install("db"), n.install("web")

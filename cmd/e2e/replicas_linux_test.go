@@ -31,7 +31,8 @@ func TestCallsSurviveReplicas(t *testing.T) {
 	testenv.Long(t)
 	quarter := time.Duration(envInt(t, "REPLICAS_SECONDS", 6)) * time.Second / 4
 	r := newReplicas(t, 6)
-	plain, retrying := r.callers(balancer.ServiceConfig), r.callers(retryUnavailable)
+	plain := r.callers(balancer.ServiceConfig)
+	retrying := r.callers(retryUnavailable)
 	r.rotate(time.Now().Add(quarter / 2))
 	r.beginPhase("with revoke")
 	r.revoke = true
@@ -57,7 +58,8 @@ func TestCallsSurviveReplicas(t *testing.T) {
 		t.Logf("%-16s %-48s %s", what, plain.summary(i), retrying.summary(i))
 	}
 	for _, c := range retrying.calls {
-		// Only the phases after the first break connections. A plain rotation must never cost a call.
+		// Phase 0, the plain rotation, breaks no connection, so no call may fail in it. In the later phases, a call may fail
+		// only if its response had begun.
 		if c.err != nil && (c.phase == 0 || !c.committed) {
 			t.Errorf("%s: %v after %s", r.phases[c.phase], c.err, c.took)
 		}
@@ -81,6 +83,7 @@ type replicas struct {
 	phase  atomic.Int32
 }
 
+// newReplicas starts n processes and the calling node, and returns once that node knows all n as providers.
 func newReplicas(t *testing.T, n int) *replicas {
 	t.Helper()
 	r := &replicas{t: t, phases: []string{"plain rotation"}}
@@ -114,6 +117,7 @@ func newReplicas(t *testing.T, n int) *replicas {
 	return r
 }
 
+// beginPhase starts a named phase, to which all calls that end from now on belong.
 func (r *replicas) beginPhase(phase string) {
 	r.phases = append(r.phases, phase)
 	r.phase.Add(1)
@@ -144,6 +148,7 @@ func (r *replicas) rotate(end time.Time) {
 	for ; time.Now().Before(end); <-ticks.C {
 		r.turn++
 		revoke := r.revoke && r.turn%2 == 0
+		// After every process has had its turn, the calling node has one.
 		if i := r.turn % (len(r.sites) + 1); i < len(r.sites) {
 			r.sites[i].ask(func(ctx context.Context, c *api.Client) error {
 				_, err := c.Rotate(ctx, revoke)
@@ -174,9 +179,10 @@ type endedCall struct {
 	committed bool // the response had begun, after which gRPC does not retry
 }
 
-func (r *replicas) callers(service string) *callers {
+// callers starts eight callers that use the given gRPC service config.
+func (r *replicas) callers(serviceConfig string) *callers {
 	r.t.Helper()
-	conn, err := r.own.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(service))
+	conn, err := r.own.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(serviceConfig))
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -70,7 +70,7 @@ func distantSites(b *testing.B, n int) (sites []*site) {
 		}
 		s.run("config", "set", "data.rate", "0")
 		s.start()
-		s.flags[1] = s.ready["gossip"] // for a restart
+		s.flags[1] = s.ready["gossip"] // the value of --listen, so that a restart keeps the port
 		go relayDelayed(link, s.ready["gossip"], 50*time.Millisecond)
 		sites = append(sites, s)
 	}
@@ -87,7 +87,7 @@ func awaitSamples(b *testing.B, sites []*site, senders, samples int) (took time.
 		var peaks [2]int
 		for tick := time.Tick(20 * time.Millisecond); ; {
 			for i, s := range sites {
-				role := min(1, i/senders)
+				role := min(1, i/senders) // 0 for a sender, 1 for a receiver
 				peaks[role] = max(peaks[role], s.anonymousMemory())
 			}
 			select {
@@ -122,6 +122,6 @@ func (s *site) anonymousMemory() int {
 	var kib int
 	data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.process.Process.Pid))
 	_, rest, _ := strings.Cut(string(data), "RssAnon:")
-	_, _ = fmt.Sscan(rest, &kib) // the wait reports a node that has ended
+	_, _ = fmt.Sscan(rest, &kib) // fails if the node has ended, which awaitSamples reports
 	return kib >> 10
 }

@@ -33,6 +33,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	admin.start()
 	db.env = []string{"G2G_ROUTE=postgres=" + startPostgres(t) + "?protocol=tcp&allow=role:web"}
 	db.start("--name", "db", "--join", admin.run("nominate", "-q", "--role", "db"))
+	// The impostor also provides postgres, but lacks the role db. Its backend must never get a connection.
 	trap := listenLoopback(t)
 	impostor.env = []string{"G2G_ROUTE=postgres=" + trap.Addr().String() + "?protocol=tcp&allow=*&health_check=false"}
 	impostor.start("--name", "impostor", "--join", admin.run("nominate", "-q"))
@@ -47,6 +48,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	// With this fourth server, some pods do not gossip with db, which then knows them only by their connections.
 	laptop, laptopPort := startCaller(t, "laptop", admin.run("nominate", "-q"))
 	file := filepath.Join(t.TempDir(), "token")
+	// issue atomically writes a new standing token to the file that the pods read.
 	issue := func() {
 		if err := os.WriteFile(file+".new", []byte(admin.run("nominate", "-q", "--standing", "--mode", "client", "--role", "web")), 0o600); err != nil {
 			t.Fatal(err)
@@ -61,6 +63,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 		console
 		port, session string
 	}
+	// Each pod opens a session as soon as it is ready. The server's process ID identifies that session.
 	const session = "select pg_backend_pid();"
 	pods := make([]client, 20)
 	for i := range pods {
@@ -71,6 +74,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 			t.Fatalf("the first attempt of %s failed: %s", p.name, p.session)
 		}
 	}
+	// denied checks that a node cannot reach the database, and that g2g why names the missing role.
 	denied := func(s *site, port, why string) {
 		t.Helper()
 		if out, err := psql(port, "-c", "select 1").CombinedOutput(); err == nil {
@@ -82,13 +86,13 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 	}
 	denied(laptop, laptopPort, "role:web")
 
-	// The token is replaced, and the old one is revoked.
+	// The token is replaced, and the old one is revoked. Open sessions must survive both steps.
 	tokenOf := func(p client) string { return p.snapshot().Self.Status.StandingToken }
 	old := tokenOf(pods[0])
 	issue()
 	poll := func(what string, done func() bool) {
 		t.Helper()
-		if !awaitServer(nil, done) {
+		if !awaitReady(nil, done) {
 			t.Fatal("timed out waiting for " + what)
 		}
 	}
@@ -104,10 +108,12 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 		if now := p.console.ask(session); now != p.session {
 			t.Fatalf("the session of %s was %s, and is now %q", p.name, p.session, now)
 		}
+		// Leave a statement running, so that the client reports the end of its connection at once.
 		fmt.Fprintln(p.console.in, `select 'waiting'; select pg_sleep(600);`)
 		p.line()
 	}
 
+	// Removing the token's role ends all sessions.
 	began := time.Now()
 	admin.run("roles", "set", "--token", tokenOf(pods[0]), "--none")
 	for _, p := range pods {

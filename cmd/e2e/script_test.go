@@ -48,6 +48,8 @@ const idleScript = "regions"
 // quickScripts are the scripts of the quick tier.
 var quickScripts = []string{"backup", "config", "found", "ping", "second_node"}
 
+// setUpScript prepares one script: it applies the script's tier, takes a slot, and provides a private loopback interface and
+// the tools.
 func setUpScript(env *testscript.Env) error {
 	t := env.T().(testing.TB)
 	name := strings.TrimPrefix(t.Name(), "TestScripts/")

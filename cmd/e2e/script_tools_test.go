@@ -22,8 +22,9 @@ const scriptDir = "testdata/script"
 var scriptTools = strings.Fields(`g2g awk base64 cat chmod cp cut diff env find grep gzip head ls mkdir mv
 	paste rm sed seq sh sort split tail tar timeout touch tr wc`)
 
-// rareTools are further programs that scripts may run. A script that runs the manual's commands gets
-// one only if it names it, if only in a comment, so that the others run on a machine without it.
+// rareTools are further programs that scripts may run. A script that runs the manual's commands gets all scriptTools, but a
+// rare tool only if it mentions that tool, for example in a comment. The other scripts can thus run on a machine without the
+// tool.
 var rareTools = strings.Fields(`cmp df haproxy jq nice`)
 
 // programLine matches the lines of a script that run a program, and the files at its end.

@@ -27,8 +27,8 @@ func BenchmarkSerf(b *testing.B) {
 	testenv.NeedRoot(b, "create network namespaces")
 	testenv.NeedPrograms(b, "serf", "ip", "nsenter")
 	rivals := [2]*rival{startG2GRival(b, members), startSerfRival(b, members)}
-	report := func(figure string, values [2]float64) {
-		fmt.Printf("%-32s g2g %7.2f  Serf %7.2f  ratio %.2f\n", figure, values[0], values[1], values[0]/values[1])
+	report := func(figure string, g2gAndSerf [2]float64) {
+		fmt.Printf("%-32s g2g %7.2f  Serf %7.2f  ratio %.2f\n", figure, g2gAndSerf[0], g2gAndSerf[1], g2gAndSerf[0]/g2gAndSerf[1])
 	}
 	wait := func(d time.Duration) {
 		ticker := time.NewTicker(d)
@@ -42,6 +42,7 @@ func BenchmarkSerf(b *testing.B) {
 		return all
 	}
 
+	// Let both networks become idle, and then measure one minute. The figures are per member.
 	wait(4 * time.Minute)
 	before := totals()
 	wait(time.Minute)
@@ -69,7 +70,7 @@ func BenchmarkSerf(b *testing.B) {
 }
 
 func startG2GRival(b *testing.B, n int) *rival {
-	r, binary := &rival{host: newHost(b), failed: `msg=dead .* name=%s\b`}, built(b)
+	r, binary := &rival{host: newHost(b), failed: `msg=dead .* name=%s\b`}, buildG2G(b)
 	for i := range n {
 		s := newSite(b, fmt.Sprint("n", i))
 		s.enter, s.binary = r.host.enter(), binary
@@ -95,7 +96,8 @@ func startSerfRival(b *testing.B, n int) *rival {
 		if s.in, err = s.process.StdinPipe(); err == nil {
 			err = s.process.Start()
 		}
-		if _ = log.Close(); err != nil {
+		_ = log.Close()
+		if err != nil {
 			b.Fatal(err)
 		}
 		r.members = append(r.members, s)

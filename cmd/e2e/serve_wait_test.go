@@ -51,6 +51,7 @@ func TestServeWaitsForANetwork(t *testing.T) {
 	if err != nil || !strings.HasPrefix(line, "ready name=n id="+founded.ID+" gossip=127.0.0.1:") {
 		t.Errorf("got %q (%v), want a ready line with the new ID", line, err)
 	}
+	// Skip notifications until the expected one arrives. ReadNotification fails the test if none does.
 	for notification := ""; notification != "STATUS=running as a network member"; notification = clitest.ReadNotification(t, socket) {
 	}
 	if _, stderr, code := runG2G("init", "--dir", dir); code != cli.ExitFailed || !strings.Contains(stderr, "this node already belongs to a network") {
@@ -60,12 +61,13 @@ func TestServeWaitsForANetwork(t *testing.T) {
 	k.must("join", founded.ServerToken, "--dir", joiner, "--name", "j", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
 }
 
-// A node that cannot reach the network of its token is started as far as systemd is concerned, so it
-// must also satisfy the watchdog and respond to reloads.
+// A node that cannot reach the network of its token reports to systemd that it is ready. It must therefore also satisfy the
+// watchdog and respond to reloads.
 func TestServeIsReadyWhileJoining(t *testing.T) {
 	parallel(t)
 	socket, path := clitest.ListenNotify(t)
 	k := &killer{t: t}
+	// The founder never runs. Its addresses, which its token names, belong to listeners that never answer.
 	silent := func() string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -94,6 +96,7 @@ func TestServeIsReadyWhileJoining(t *testing.T) {
 	if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+	// Skip notifications until the expected one arrives. ReadNotification fails the test if none does.
 	for notification := ""; !strings.HasPrefix(notification, "RELOADING=1"); notification = clitest.ReadNotification(t, socket) {
 	}
 }

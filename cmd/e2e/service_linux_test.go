@@ -41,6 +41,7 @@ func newPackagedHost(t *testing.T) packagedHost {
 	return h
 }
 
+// ownDir returns ~/.g2g of a user.
 func (h packagedHost) ownDir(uid int) string { return filepath.Join(h.top, strconv.Itoa(uid), ".g2g") }
 
 // expect runs a command as a user, and checks its exit code and that its output contains text.
@@ -62,10 +63,13 @@ func (h packagedHost) expect(uid int, command string, code int, text string, env
 	}
 }
 
+// On a host with the g2g service, commands without --dir use the service's data directory for root and the service user, and
+// ~/.g2g for other users. Root must name the service's directory to run destructive commands on it.
 func TestDefaultDirOnPackagedHost(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
 	h := newPackagedHost(t)
+	// selects checks which data directory a user's commands use, by the error message of g2g status.
 	selects := func(uid int, dir string, environ ...string) {
 		t.Helper()
 		h.expect(uid, "status", cli.ExitUnreachable, "no node is running in "+dir+"\n", environ...)
@@ -86,6 +90,7 @@ func TestDefaultDirOnPackagedHost(t *testing.T) {
 		t.Errorf("serve as root used the service's directory: %v, %v", files, err)
 	}
 
+	// Once the service has a node, root cannot run or overwrite that node by accident.
 	h.expect(rootUser, "init", cli.ExitDone, "next: systemctl")
 	h.expect(rootUser, "serve", cli.ExitUsage, "start that node with systemctl")
 	for _, command := range []string{
@@ -108,7 +113,7 @@ func TestDefaultDirOnPackagedHost(t *testing.T) {
 	selects(rootUser, h.ownDir(rootUser), serviceVariable+"="+h.top)
 }
 
-// Nodes are not dumpable, which hides parts of /proc from their own user.
+// g2g bench works without root, although nodes are not dumpable, which hides parts of /proc from their own user.
 func TestBenchAsOrdinaryUser(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)

@@ -45,6 +45,7 @@ func TestServeOutlivesItsReaders(t *testing.T) {
 		if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
+		// Poll until the node reports its new name.
 		for seen := ""; !strings.Contains(seen, `"name": "`+name+`"`); {
 			var code int
 			if seen, _, code = runG2G("status", "--dir", dir, "-o", "json"); code != cli.ExitDone {

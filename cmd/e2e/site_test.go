@@ -55,6 +55,8 @@ func newSite(t testing.TB, name string) *site {
 	return s
 }
 
+// command returns a command that runs a program with the site's prefix and environment. The program is killed if the test
+// process dies.
 func (s *site) command(program string, args ...string) *exec.Cmd {
 	s.t.Helper()
 	if program == "g2g" && s.binary != "" {
@@ -84,26 +86,27 @@ func (s *site) run(command string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// found creates a new network with g2g init. It does not start the node.
 func (s *site) found() {
 	s.t.Helper()
 	s.run("init", append([]string{"-q", "--name", s.name}, s.flags...)...)
 }
 
-// join joins the site to the network, with a token from the running node by.
-func (s *site) join(by *site) {
+// join joins the site to the network, with a token from the running nominator. It does not start the node.
+func (s *site) join(nominator *site) {
 	s.t.Helper()
-	token := by.run("nominate", "-q")
+	token := nominator.run("nominate", "-q")
 	s.run("join", append([]string{token, "-q", "--name", s.name}, s.flags...)...)
 }
 
-// start serves the node and returns once it is ready.
-func (s *site) start(more ...string) {
+// start runs the node with extraFlags after its own flags, and returns once it is ready.
+func (s *site) start(extraFlags ...string) {
 	s.t.Helper()
 	args := []string{"--dir", s.dir}
 	if s.program == "g2g" {
 		args = append(append([]string{"serve"}, args...), s.flags...)
 	}
-	c := s.command(s.program, append(args, more...)...)
+	c := s.command(s.program, append(args, extraFlags...)...)
 	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		s.t.Fatal(err)
@@ -149,6 +152,7 @@ func (s *site) end(sig os.Signal) {
 // stop shuts the node down gracefully.
 func (s *site) stop() { s.end(syscall.SIGTERM) }
 
+// kill ends the node with SIGKILL, if it is running.
 func (s *site) kill() {
 	if s.process != nil {
 		s.end(syscall.SIGKILL)

@@ -31,7 +31,8 @@ func awaitStatus(t *testing.T, c *exec.Cmd) syscall.WaitStatus {
 	return status
 }
 
-// The unit restarts a node that dies of a signal, but not one that exits with Go's usual status 2.
+// A node that crashes logs the cause, and dies of SIGABRT without a core dump. The systemd unit restarts a node that dies of a
+// signal, but not one that exits with Go's usual status 2.
 func TestCrashAbortsWithoutCoreDump(t *testing.T) {
 	parallel(t)
 	s := newSite(t, "n")
@@ -44,7 +45,7 @@ func TestCrashAbortsWithoutCoreDump(t *testing.T) {
 		s.env = []string{crashVariable + "=" + cause}
 		s.start()
 		node := s.process
-		s.process = nil
+		s.process = nil // this test waits for the process, so the site's cleanup must not
 		if err := node.Process.Signal(signal); err != nil {
 			t.Error(err)
 		}
@@ -57,6 +58,8 @@ func TestCrashAbortsWithoutCoreDump(t *testing.T) {
 	}
 }
 
+// Under systemd, which sets NOTIFY_SOCKET, invalid settings make g2g serve exit with the usage status, after which the unit
+// does not restart it. Outside systemd, or if the file cannot be read, it exits with the ordinary failure status.
 func TestInvalidConfigurationPreventsRestart(t *testing.T) {
 	parallel(t)
 	invalid, unreadable, dangling, empty := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
@@ -105,6 +108,7 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
+// A node whose stdout and stderr are full pipes still starts, reloads and exits.
 func TestServeWithBlockedOutput(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -122,6 +126,7 @@ func TestServeWithBlockedOutput(t *testing.T) {
 		t.Cleanup(func() { _ = node.Process.Kill() })
 		return node, stdout
 	}
+	// expect skips notifications to systemd until one begins with state.
 	expect := func(state string) {
 		for !strings.HasPrefix(clitest.ReadNotification(t, socket), state) {
 			continue
@@ -142,6 +147,7 @@ func TestServeWithBlockedOutput(t *testing.T) {
 		t.Errorf("with an invalid flag: got %v, want exit %d", node.ProcessState, cli.ExitUsage)
 	}
 
+	// The ready line is not lost: it arrives once the pipe is read.
 	node, stdout := start()
 	expect("READY=1")
 	_ = stdout.SetReadDeadline(time.Now().Add(time.Minute))

@@ -34,6 +34,7 @@ func BenchmarkTailLatency(b *testing.B) {
 	}
 }
 
+// benchmarkTail measures small calls through two nodes with GOMAXPROCS=procs: at rest, and beside each kind of other work.
 func benchmarkTail(b *testing.B, procs int) {
 	far, near := newSite(b, "far"), newSite(b, "near")
 	far.env = []string{fmt.Sprint("GOMAXPROCS=", procs)}
@@ -44,6 +45,7 @@ func benchmarkTail(b *testing.B, procs int) {
 	backend, samples := startLoadServer(b).address, writeSamples(b, 60_000, 256)
 	small := dialGRPC(b, connect(far, near, "tcp", "small", backend))
 	large := dialGRPC(b, connect(far, near, "grpc", loadService, backend))
+	// Connect before measuring.
 	echoBytes(b, small, 1)
 	echoBytes(b, large, 1)
 
@@ -95,6 +97,7 @@ func repeatFor(d time.Duration, f func()) {
 	}
 }
 
+// echoBytes makes one echo call with a request of the given size.
 func echoBytes(b *testing.B, conn *grpc.ClientConn, size int) {
 	if err := conn.Invoke(b.Context(), echoMethod, wrapperspb.Bytes(make([]byte, size)), new(wrapperspb.BytesValue)); err != nil {
 		b.Error(err)

@@ -41,7 +41,9 @@ func TestDemoOnATerminal(t *testing.T) {
 		nodes, until, keys, then string
 		exit                     int
 	}{
+		// Ctrl-C in the dashboard, after the key C has cut off the selected node.
 		{"3", "2 peers alive", "C", `done: g2g demo cut node-[23] --dir`, cli.ExitDone},
+		// Ctrl-C during startup.
 		{"8", `node \d+ of|alive`, "", "", cli.ExitDone},
 	} {
 		term := ptytest.Open(t, 120, 36)
@@ -52,7 +54,7 @@ func TestDemoOnATerminal(t *testing.T) {
 			term.Type(c.keys)
 			term.Until(c.then, terminalTime)
 		}
-		term.Type("\x03")
+		term.Type("\x03") // Ctrl-C
 		_ = demo.Wait()
 		if code := demo.ProcessState.ExitCode(); code != c.exit {
 			t.Errorf("after Ctrl-C: exit %d, want %d", code, c.exit)
@@ -93,7 +95,7 @@ func TestTopOutlivesItsNode(t *testing.T) {
 // On a terminal, evict asks for the peer's name. A wrong name or Ctrl-C changes nothing.
 func TestEvictAsksForTheName(t *testing.T) {
 	parallel(t)
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
+	fakeNode := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	for _, c := range []struct {
 		typed, then string
 		code, calls int
@@ -103,17 +105,19 @@ func TestEvictAsksForTheName(t *testing.T) {
 		{"node-c\n", "evicted node-c", cli.ExitDone, 1},
 	} {
 		term := ptytest.Open(t, 120, 36)
-		evict := onTerminal(t, term, t.TempDir(), "evict", "node-c", "--dir", f.Dir)
+		evict := onTerminal(t, term, t.TempDir(), "evict", "node-c", "--dir", fakeNode.Dir)
 		term.Until("Type node-c to confirm the eviction: ", terminalTime)
 		term.Type(c.typed)
 		term.Until(c.then, terminalTime)
 		_ = evict.Wait()
-		if code := evict.ProcessState.ExitCode(); code != c.code || int(f.Changes.Load()) != c.calls {
-			t.Errorf("typed %q: got exit %d and %d changes, want %d and %d", c.typed, code, int(f.Changes.Load()), c.code, c.calls)
+		if code := evict.ProcessState.ExitCode(); code != c.code || int(fakeNode.Changes.Load()) != c.calls {
+			t.Errorf("typed %q: got exit %d and %d changes, want %d and %d", c.typed, code, int(fakeNode.Changes.Load()), c.code, c.calls)
 		}
 	}
 }
 
+// On a terminal, g2g init shows the first tokens with -o wide. In the default table, its closing message directly follows the
+// last file, with no tokens in between.
 func TestInitShowsTokensOnlyOnRequest(t *testing.T) {
 	parallel(t)
 	for format, want := range map[string]string{"table": `state\.db\s+g2g: `, "wide": `server token +g2gs1_`} {
@@ -129,14 +133,15 @@ func TestInitShowsTokensOnlyOnRequest(t *testing.T) {
 // On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
 	parallel(t)
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
-	for calls, typed := range []string{"\n", "y\n"} {
+	fakeNode := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Name: "child", Action: "reinstate"}}})
+	// The index is the expected number of changes: none after Enter, and one after "y".
+	for wantChanges, typed := range []string{"\n", "y\n"} {
 		term := ptytest.Open(t, 120, 36)
-		vouch := onTerminal(t, term, t.TempDir(), "vouch", "node-h", "-q", "--dir", f.Dir)
+		vouch := onTerminal(t, term, t.TempDir(), "vouch", "node-h", "-q", "--dir", fakeNode.Dir)
 		term.Until(`(?s)reinstate +child.*Reinstate node-h\? \[y/N\] `, terminalTime)
 		term.Type(typed)
-		if err := vouch.Wait(); (err == nil) != (calls == 1) || int(f.Changes.Load()) != calls {
-			t.Errorf("typed %q: got %v and %d changes, want %d", typed, err, int(f.Changes.Load()), calls)
+		if err := vouch.Wait(); (err == nil) != (wantChanges == 1) || int(fakeNode.Changes.Load()) != wantChanges {
+			t.Errorf("typed %q: got %v and %d changes, want %d", typed, err, int(fakeNode.Changes.Load()), wantChanges)
 		}
 	}
 }

@@ -49,6 +49,7 @@ func withManyPeers(few *adminpb.Snapshot, peers int) *adminpb.Snapshot {
 	return s
 }
 
+// Watch sends a snapshot with new measurements at every interval, and signals each interval on n.sent.
 func (n *busyNode) Watch(r *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
 	random := rand.New(rand.NewPCG(1, 2))
 	tick := time.NewTicker(time.Duration(r.GetIntervalMs()) * time.Millisecond)
@@ -76,7 +77,7 @@ func (n *busyNode) Watch(r *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 // BenchmarkTop measures the CPU share and the peak memory of `g2g top` on a 120x36 terminal, for a node with 200 peers that sends
 // a snapshot every second. Each iteration is one snapshot.
 func BenchmarkTop(b *testing.B) {
-	g2g := built(b)
+	g2g := buildG2G(b)
 	n := &busyNode{snapshot: withManyPeers(clitest.LastSnapshot(b, "../../tui/testdata/well.jsonl"), 200), sent: make(chan struct{})}
 	n.Shows = []*adminpb.Snapshot{n.snapshot}
 	clitest.ServeAdmin(b, &n.FakeNode, n)
@@ -103,17 +104,17 @@ func BenchmarkTop(b *testing.B) {
 
 // BenchmarkReplay measures `g2g top --once --replay`, which prints the last screen of a 500 MB recording.
 func BenchmarkReplay(b *testing.B) {
-	g2g, path := built(b), filepath.Join(b.TempDir(), "long.jsonl")
+	g2g, path := buildG2G(b), filepath.Join(b.TempDir(), "long.jsonl")
 	writeLongRecording(b, path, 500e6)
-	var most int64
+	var peakKiB int64
 	for b.Loop() {
 		top := exec.Command(g2g, "top", "--once", "--replay", path)
 		if out, err := top.CombinedOutput(); err != nil {
 			b.Fatalf("%v: %s", err, out)
 		}
-		most = max(most, int64(top.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)) //nolint:unconvert // an int32 on 32-bit CPUs
+		peakKiB = max(peakKiB, int64(top.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)) //nolint:unconvert // an int32 on 32-bit CPUs
 	}
-	b.ReportMetric(float64(most)*1024/1e6, "MB")
+	b.ReportMetric(float64(peakKiB)*1024/1e6, "MB")
 }
 
 // writeLongRecording writes a recording that repeats one snapshot at intervals of a second. It streams the data, because this
@@ -140,8 +141,8 @@ func writeLongRecording(b *testing.B, path string, size int) {
 	}
 }
 
-// built builds the real g2g binary and returns its path.
-func built(b *testing.B) string {
+// buildG2G builds the real g2g binary and returns its path.
+func buildG2G(b *testing.B) string {
 	b.Helper()
 	g2g := filepath.Join(b.TempDir(), "g2g")
 	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", g2g, "../..").CombinedOutput(); err != nil {
@@ -157,6 +158,7 @@ func cpuTime(b *testing.B, pid int) time.Duration {
 	if err != nil {
 		b.Fatal(err)
 	}
+	// The fields after the program's name, which is in parentheses and may contain spaces.
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	user, err1 := strconv.Atoi(fields[11])
 	system, err2 := strconv.Atoi(fields[12])

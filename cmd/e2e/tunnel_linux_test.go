@@ -75,7 +75,7 @@ func startServer(t testing.TB, server, ready func(port string) *exec.Cmd) string
 			_ = c.Process.Signal(syscall.SIGINT)
 			<-exited
 		})
-		if awaitServer(exited, func() bool { return ready(port).Run() == nil }) {
+		if awaitReady(exited, func() bool { return ready(port).Run() == nil }) {
 			return l.Addr().String()
 		}
 		_ = c.Process.Kill()
@@ -85,7 +85,9 @@ func startServer(t testing.TB, server, ready func(port string) *exec.Cmd) string
 	return ""
 }
 
-func awaitServer(exited <-chan struct{}, ready func() bool) bool {
+// awaitReady polls ready until it returns true, and reports whether it did. It gives up after clitest.Timeout, or when exited
+// is closed. exited may be nil.
+func awaitReady(exited <-chan struct{}, ready func() bool) bool {
 	ticker, timeout := time.NewTicker(50*time.Millisecond), time.After(clitest.Timeout)
 	defer ticker.Stop()
 	for !ready() {
@@ -100,10 +102,12 @@ func awaitServer(exited <-chan struct{}, ready func() bool) bool {
 	return true
 }
 
+// psql returns a client of the test database on a loopback port, which prints only the values of results.
 func psql(port string, args ...string) *exec.Cmd {
 	return exec.Command("psql", append([]string{"-XAt", "-h", "127.0.0.1", "-p", port, "-U", "g2g", "postgres"}, args...)...)
 }
 
+// startPostgres runs a PostgreSQL server with an empty database until the test ends, and returns its address.
 func startPostgres(t *testing.T) string {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
@@ -141,13 +145,14 @@ func startPostgres(t *testing.T) string {
 		func(port string) *exec.Cmd { return psql(port, "-c", "select 1") })
 }
 
-// A console is a database client that reads commands from a pipe.
+// A console is a client process, such as psql or a shell, that reads commands from a pipe.
 type console struct {
 	t   testing.TB
 	in  io.Writer
 	out *bufio.Reader
 }
 
+// startConsole starts c, and kills it when the test ends. The console reads both its stdout and its stderr.
 func startConsole(t testing.TB, c *exec.Cmd) console {
 	t.Helper()
 	bench.KillWithParent(c)
@@ -167,6 +172,7 @@ func startConsole(t testing.TB, c *exec.Cmd) console {
 	return console{t, in, bufio.NewReader(out)}
 }
 
+// ask sends a command, and returns the next line of output.
 func (c console) ask(command string) string {
 	fmt.Fprintln(c.in, command)
 	return c.line()
@@ -180,7 +186,8 @@ func (c console) line() string {
 	return strings.TrimSpace(line)
 }
 
-// The session IDs show that neither client has reconnected.
+// PostgreSQL and Redis sessions through tunnels survive certificate rotations and reloads, and end when the caller is evicted.
+// Unchanged session IDs show that neither client has reconnected.
 func TestDatabaseSessions(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -193,28 +200,29 @@ func TestDatabaseSessions(t *testing.T) {
 		func(port string) *exec.Cmd { return exec.Command("redis-cli", "-p", port, "ping") })
 	_, pgPort, _ := net.SplitHostPort(connect(far, near, "tcp", "postgres", startPostgres(t)))
 	_, redisPort, _ := net.SplitHostPort(connect(far, near, "tcp", "redis-cache", redis))
-	pg, cli := startConsole(t, psql(pgPort)), startConsole(t, exec.Command("redis-cli", "-p", redisPort))
-	sessions := func() string { return pg.ask("select pg_backend_pid();") + " " + cli.ask("client id") }
-	first := sessions()
-	if _, err := fmt.Sscanf(first, "%d %d", new(int), new(int)); err != nil {
-		t.Fatalf("the session IDs are %q", first)
+	pg, redisClient := startConsole(t, psql(pgPort)), startConsole(t, exec.Command("redis-cli", "-p", redisPort))
+	sessionIDs := func() string { return pg.ask("select pg_backend_pid();") + " " + redisClient.ask("client id") }
+	firstIDs := sessionIDs()
+	if _, err := fmt.Sscanf(firstIDs, "%d %d", new(int), new(int)); err != nil {
+		t.Fatalf("the session IDs are %q", firstIDs)
 	}
 	for i := range 3 {
 		for _, s := range []*site{far, near} {
 			s.run("cert", "rotate")
 		}
 		connect(far, near, "tcp", fmt.Sprint("other", i), redis) // reloads both nodes
-		if now := sessions(); now != first {
-			t.Fatalf("after %d rotations, the session IDs are %q instead of %q", i+1, now, first)
+		if now := sessionIDs(); now != firstIDs {
+			t.Fatalf("after %d rotations, the session IDs are %q instead of %q", i+1, now, firstIDs)
 		}
 	}
 
+	// Leave both clients waiting for their servers, so that they report the end of the connection at once.
 	fmt.Fprintln(pg.in, `select 'waiting'; select pg_sleep(600);`)
-	fmt.Fprintln(cli.in, "monitor")
-	_, _ = pg.line(), cli.line()
+	fmt.Fprintln(redisClient.in, "monitor")
+	_, _ = pg.line(), redisClient.line()
 	began := time.Now()
 	far.run("evict", near.name, "--yes", near.name)
-	for _, c := range []console{pg, cli} {
+	for _, c := range []console{pg, redisClient} {
 		if line := c.line(); !strings.Contains(strings.ToLower(line), "connection") {
 			t.Errorf("after the eviction, a client printed %q", line)
 		}
@@ -222,7 +230,8 @@ func TestDatabaseSessions(t *testing.T) {
 	t.Logf("both sessions ended %s after g2g evict started", time.Since(began))
 }
 
-// streamRandom writes size bytes to each connection of l and sends their checksum.
+// streamRandom writes size bytes to each connection of l. It sends the checksum of each complete transfer on the returned
+// channel.
 func streamRandom(l net.Listener, size int64) <-chan uint32 {
 	sums := make(chan uint32, 8)
 	go func() {
@@ -233,7 +242,8 @@ func streamRandom(l net.Listener, size int64) <-chan uint32 {
 			}
 			sum := crc32.NewIEEE()
 			_, err = io.CopyN(io.MultiWriter(conn, sum), rand.NewChaCha8([32]byte{}), size)
-			if _ = conn.Close(); err == nil { // adding a rule tests it with a connection that ends early
+			_ = conn.Close()
+			if err == nil { // adding a route or a forward tests it with a connection that ends early
 				sums <- sum.Sum32()
 			}
 		}
@@ -252,6 +262,8 @@ func dialTCP(t testing.TB, address string) net.Conn {
 	return conn
 }
 
+// A download of 1 GiB through a tunnel arrives intact. If either node is killed during a download, the client sees a reset,
+// and so cannot take the partial data for complete.
 func TestLargeTransfer(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
@@ -276,6 +288,7 @@ func TestLargeTransfer(t *testing.T) {
 		if _, err := io.Copy(io.Discard, conn); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("after %s was killed, the transfer ended with %v, want ECONNRESET", victim.name, err)
 		}
+		// Restore the tunnel for the next round, and wait until it works.
 		if victim == far {
 			far.start()
 			near.run("forward", "add", "files", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "*", "--wait", "--replace")

@@ -32,6 +32,7 @@ func TestUpgradeAndRollbackBehindNAT(t *testing.T) {
 		t.Skip("needs BASELINE_BINARY and the soak tier")
 	}
 	n := startSites(t, old)
+	// Upgrade to the current version, which the empty path selects, and use its features.
 	n.install("", n.first)
 	n.device.run("config", "set", "gossip.interval", "30s")
 	n.device.run("config", "set", "signature.period", "30s")
@@ -40,14 +41,17 @@ func TestUpgradeAndRollbackBehindNAT(t *testing.T) {
 	n.checkRemovalsWhileAway()
 
 	n.replaceRoot()
+	// Roll back.
 	n.device.run("config", "unset", "gossip.interval")
 	n.device.run("config", "unset", "signature.period")
 	n.install(old, n.root)
 	n.checkRemovals()
+	// Upgrade again.
 	n.install("", n.root)
 	n.checkOverflow()
 	n.checkRemovals()
 
+	// The two members that replaceRoot evicted are still refused.
 	for _, s := range []*site{n.first, n.newcomer} {
 		s.start("--seed", n.relayIP+":7401")
 		pollUntil(t, clitest.Timeout, func() error {
@@ -70,6 +74,7 @@ type natSites struct {
 	setRoles                                                func(s *site, roles ...string)
 }
 
+// startSites starts the network that natSites describes with the given binary. The sites root and newcomer do not join yet.
 func startSites(t *testing.T, binary string) *natSites {
 	l := newLab(t, 0)
 	l.public = true
@@ -79,6 +84,7 @@ func startSites(t *testing.T, binary string) *natSites {
 	n.far = symmetric.addHost().site("far")
 	behindNAT := func(name string) *site { return l.addNAT(fmt.Sprint("192.168.", len(l.hosts))).addHost().site(name) }
 	n.caller, n.near, n.device, n.root, n.newcomer = behindNAT("caller"), behindNAT("near"), behindNAT("device"), behindNAT("root"), behindNAT("newcomer")
+	// Hosts 1 and 2, which are the relay and the router of far, are in region 2. All others are in region 0.
 	l.delay(func(i int) int { return map[int]int{1: 2, 2: 2}[i] })
 
 	n.first.binary = binary
@@ -102,6 +108,7 @@ func startSites(t *testing.T, binary string) *natSites {
 		return rule(route, s.name, loadService, "grpc", "app")
 	}
 	n.serveEcho()
+	// near has one worker and the distant replicas have four each, so that concurrent calls overflow from near.
 	admit(n.relay, "work", work(n.relay, 4))
 	admit(n.far, "work", work(n.far, 4))
 	admit(n.near, "work", work(n.near, 1), rule(route, "echo", "ingest", "tcp", "sensor"))
@@ -240,7 +247,8 @@ func (n *natSites) restart(s *site, binary string) {
 	s.run("wait", "--for", "healthy", "--for", "alive>=1", "--timeout", clitest.Timeout.String())
 }
 
-// install restarts every node with a binary, and removes roles when half of them have it.
+// install restarts every node with a binary. root is the network's current root. When half of the nodes have the binary, it
+// checks that removing roles works across the versions.
 func (n *natSites) install(binary string, root *site) {
 	n.t.Logf("installing %q", binary)
 	n.losesNoCall(func() {
@@ -265,6 +273,7 @@ func (n *natSites) dial(tunnel string) (net.Conn, error) {
 	return conn, echoRandom(conn, 1)
 }
 
+// open opens a session through a tunnel, and retries until that works.
 func (n *natSites) open(tunnel string) (conn net.Conn) {
 	n.t.Helper()
 	pollUntil(n.t, 2*clitest.Timeout, func() (err error) {
@@ -274,8 +283,8 @@ func (n *natSites) open(tunnel string) (conn net.Conn) {
 	return conn
 }
 
-// checkRemoval takes roles from the caller and the device when around calls remove. It checks that their
-// sessions end, and that they get no new ones.
+// checkRemoval takes roles from the caller and the device. It checks that their sessions end and that they get no new ones,
+// and then restores the roles. The function around must call remove, and can disturb the network before and after that.
 func (n *natSites) checkRemoval(around func(remove func())) {
 	sessions := map[string]net.Conn{"shell": n.open("shell"), "ingest": n.open("ingest")}
 	around(func() {
@@ -295,8 +304,10 @@ func (n *natSites) checkRemoval(around func(remove func())) {
 	n.setRoles(n.device, "device", "sensor")
 }
 
+// checkRemovals checks a removal of roles while all nodes are running.
 func (n *natSites) checkRemovals() { n.checkRemoval(func(remove func()) { remove() }) }
 
+// checkRemovalsWhileAway checks a removal of roles while the device is running, while it is suspended, and while it is down.
 func (n *natSites) checkRemovalsWhileAway() {
 	n.checkRemovals()
 	n.checkRemoval(func(remove func()) {
