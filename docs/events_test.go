@@ -23,11 +23,11 @@ func eventKinds(s source) (kinds []string) {
 		if !ok || len(spec.Values) != 1 || !strings.HasPrefix(spec.Names[0].Name, "Kind") {
 			return true
 		}
-		kind := spec.Type
-		if selector, ok := kind.(*ast.SelectorExpr); ok {
-			kind = selector.Sel
+		typeExpr := spec.Type
+		if selector, ok := typeExpr.(*ast.SelectorExpr); ok {
+			typeExpr = selector.Sel
 		}
-		name, typed := kind.(*ast.Ident)
+		name, typed := typeExpr.(*ast.Ident)
 		value, literal := spec.Values[0].(*ast.BasicLit)
 		if typed && name.Name == "Kind" && literal && value.Kind == token.STRING {
 			text, _ := strconv.Unquote(value.Value)
@@ -55,6 +55,7 @@ func TestEveryEventIsExplained(t *testing.T) {
 			if !strings.Contains(string(page), "\n| `"+kind+"` | ") {
 				t.Errorf("docs/reference/events.md has no row for the event %s", kind)
 			}
+			// Every kind but the admin API's gap marker must also have a counter.
 			if kind != string(admin.KindGap) && !slices.Contains(gossip.Kinds(), gossip.Kind(kind)) {
 				t.Errorf("gossip.Kinds lacks %s, so it has no counter", kind)
 			}

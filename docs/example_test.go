@@ -36,6 +36,7 @@ func TestPagesShowTheExamples(t *testing.T) {
 			if !slices.Contains(m.targets(name), [2]string{file, ""}) {
 				t.Errorf("%s does not link %s", name, file)
 			}
+			// A whole file must be equal, and an excerpt must occur in its file.
 			if whole[file] && code != string(program) || !strings.Contains(string(program), code) {
 				t.Errorf("the code in %s does not match %s", name, file)
 			}

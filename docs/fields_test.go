@@ -92,6 +92,8 @@ func TestProtocolPageShowsTheFields(t *testing.T) {
 	}
 }
 
+// A comment covers the uncommented fields after it, and fields with equal comments share a row. A missing message, or a field
+// that no comment covers, is an error.
 func TestFieldTable(t *testing.T) {
 	const proto = `
 message A {

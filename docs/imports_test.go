@@ -134,8 +134,9 @@ const neighbors = "node/example/neighbors"
 
 // layer returns a package's layer, or that of its nearest listed parent.
 func layer(pkg string) int {
-	for r := pkg; r != "."; r = path.Dir(r) {
-		if n, named := layers[r]; named && (r != "node" || pkg == "node") {
+	for ancestor := pkg; ancestor != "."; ancestor = path.Dir(ancestor) {
+		// The entry "node" is for that package alone. Its unlisted subpackages do not inherit its layer.
+		if n, listed := layers[ancestor]; listed && (ancestor != "node" || pkg == "node") {
 			return n
 		}
 	}
@@ -172,39 +173,39 @@ func displayName(pkg string) string {
 	return pkg
 }
 
-// importRefusal returns why a file may not import a package, or "".
+// importRefusal returns why a file may not import a package, or "". The first case that matches decides.
 func importRefusal(s source, target string) string {
 	pkg := s.pkg()
-	ours, isOurs := strings.CutPrefix(target, module+"/")
+	targetPkg, inModule := strings.CutPrefix(target, module+"/")
 	switch {
-	case s.test() && ours == "node/testenv":
+	case s.test() && targetPkg == "node/testenv":
 		return ""
-	case isOurs && inside(pkg, "pki") && !inside(ours, "pki"):
+	case inModule && inside(pkg, "pki") && !inside(targetPkg, "pki"):
 		return "pki may import no other package of this module"
-	case s.test(), ours == "node/testenv" && slices.Contains(testOnly, pkg):
+	case s.test(), targetPkg == "node/testenv" && slices.Contains(testOnly, pkg):
 		return ""
 	case inside(target, protobuf) && !mayImport(importers[protobuf], pkg):
 		return "protobuf types stop at wire, transport, admin and tui"
-	case !isOurs:
+	case !inModule:
 		for restricted, allowed := range restrictedModules {
 			if inside(target, restricted) && !mayImport(allowed, pkg) {
 				return "only these may: " + strings.Join(allowed, ", ")
 			}
 		}
 		return ""
-	case inside(pkg, "tui") && (inside(ours, "node") || inside(ours, "pki")):
+	case inside(pkg, "tui") && (inside(targetPkg, "node") || inside(targetPkg, "pki")):
 		return "tui imports neither node nor pki"
-	case inside(pkg, neighbors) && !inside(ours, neighbors) && !slices.Contains(stable, ours):
+	case inside(pkg, neighbors) && !inside(targetPkg, neighbors) && !slices.Contains(stable, targetPkg):
 		return "the example uses only the public API"
-	case importers[ours] != nil && !mayImport(importers[ours], pkg):
-		return "only these may: " + strings.Join(importers[ours], ", ")
-	case slices.Contains(testOnly, ours):
+	case importers[targetPkg] != nil && !mayImport(importers[targetPkg], pkg):
+		return "only these may: " + strings.Join(importers[targetPkg], ", ")
+	case slices.Contains(testOnly, targetPkg):
 		return "only tests may"
-	case ours == "cmd" && pkg != "":
+	case targetPkg == "cmd" && pkg != "":
 		return "only main may"
-	case inside(ours, pkg) || inside(pkg, ours):
+	case inside(targetPkg, pkg) || inside(pkg, targetPkg):
 		return ""
-	case layer(ours) >= layer(pkg):
+	case layer(targetPkg) >= layer(pkg):
 		return "a package may import only lower layers"
 	}
 	return ""

@@ -48,6 +48,7 @@ func TestEveryGossipToGossipNameIsMapped(t *testing.T) {
 	for _, complaint := range unmapped(string(page), index) {
 		t.Error(complaint)
 	}
+	// The rule must also reject a sample page that violates it.
 	got := unmapped("## Mapping from gossip-to-gossip\n| `A`, `B` | x | `TestA` |\n| `C` | not yet | not yet |\n| `A` | y | `TestB` |\n", []string{"A", "B", "C", "D"})
 	if want := []string{"C names no test", "A needs exactly one row", "D needs exactly one row"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -34,13 +34,13 @@ func TestWorkedExample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, rest, ok := strings.Cut(string(text), exampleBegin)
-	is, after, closed := strings.Cut(rest, exampleEnd)
-	if !ok || !closed {
+	before, rest, opened := strings.Cut(string(text), exampleBegin)
+	got, after, closed := strings.Cut(rest, exampleEnd)
+	if !opened || !closed {
 		t.Fatalf("%s has no example", page)
 	}
 	want := workedExample(t)
-	if is == want {
+	if got == want {
 		return
 	}
 	if !*update {
@@ -57,7 +57,7 @@ func workedExample(t *testing.T) string {
 	b.WriteString("| Peer | Measurements, sorted (ms) | RTT (ms) | Jitter (ms) | ln(RTT + offset) |\n")
 	b.WriteString("| --- | --- | --- | --- | --- |\n")
 	var peers []latency.Peer
-	var logs, spreads []float64
+	var logs, jitters []float64
 	rows := make([]string, len(example))
 	names := map[pki.ID]string{}
 	for i, p := range example {
@@ -72,37 +72,37 @@ func workedExample(t *testing.T) string {
 		if got := float64(peers[i].Distance) / 1e6; math.Abs(got-sorted[0]) > 1e-9 {
 			t.Errorf("%s: got distance %g, want %g: the 20th percentile of five samples is the lowest", p.name, got, sorted[0])
 		}
-		spreads = append(spreads, (sorted[3]-sorted[0])/2)
-		rows[i] = fmt.Sprintf("| %s | %s | %g | %.4g |", p.name, strings.Trim(fmt.Sprint(sorted), "[]"), sorted[0], spreads[i])
+		jitters = append(jitters, (sorted[3]-sorted[0])/2)
+		rows[i] = fmt.Sprintf("| %s | %s | %g | %.4g |", p.name, strings.Trim(fmt.Sprint(sorted), "[]"), sorted[0], jitters[i])
 	}
-	waiting := slices.Sorted(slices.Values(spreads[:3]))[1] / latency.Floor // ann, bob and cleo are the nearest
+	offset := slices.Sorted(slices.Values(jitters[:3]))[1] / latency.Floor // ann, bob and cleo are the nearest
 	for i, p := range peers {
-		logs = append(logs, math.Log(float64(p.Distance)/1e6+waiting))
+		logs = append(logs, math.Log(float64(p.Distance)/1e6+offset))
 		fmt.Fprintf(&b, "%s %.3f |\n", rows[i], logs[i])
 	}
 	near := slices.SortedFunc(slices.Values(peers), func(a, b latency.Peer) int { return int(a.Distance - b.Distance) })
-	if got := float64(latency.WaitingOf(near)) / 1e6; math.Abs(got-waiting) > 1e-5 {
-		t.Errorf("WaitingOf = %g, want %g from the page's formula", got, waiting)
+	if got := float64(latency.WaitingOf(near)) / 1e6; math.Abs(got-offset) > 1e-5 {
+		t.Errorf("WaitingOf = %g, want %g from the page's formula", got, offset)
 	}
 	fmt.Fprintf(&b, "\nThe three nearest peers are ann, bob and cleo. Their median jitter is %.4g ms, "+
-		"so the offset is %.4g ms.\n", waiting*latency.Floor, waiting)
+		"so the offset is %.4g ms.\n", offset*latency.Floor, offset)
 	slices.Sort(logs)
 	b.WriteString("\nThe next table scores the best grouping for each k. With the peers sorted by RTT, " +
 		"the second column gives the position\nof the last peer in each group.\n")
 	b.WriteString("\n| Groups (k) | Boundaries | cost | v | n ln v | cost / v | 2 sum(…) | 3 k ln n | BIC |\n")
 	b.WriteString("| --- | --- | --- | --- | --- | --- | --- | --- | --- |\n")
-	best, least := 0, math.Inf(1)
+	bestK, lowestBIC := 0, math.Inf(1)
 	for k := 1; k <= 5; k++ {
 		ends, cost := bestCut(logs, k)
-		if c := criterionRow(&b, logs, k, ends, cost); c < least {
-			best, least = k, c
+		if c := criterionRow(&b, logs, k, ends, cost); c < lowestBIC {
+			bestK, lowestBIC = k, c
 		}
 	}
 	groups, _ := latency.NewGrouping(nil).Update(peers)
-	if len(groups) != best {
-		t.Errorf("got %d groups, want %d from the page's formula", len(groups), best)
+	if len(groups) != bestK {
+		t.Errorf("got %d groups, want %d from the page's formula", len(groups), bestK)
 	}
-	fmt.Fprintf(&b, "\nThe BIC is lowest for %d groups:\n", best)
+	fmt.Fprintf(&b, "\nThe BIC is lowest for %d groups:\n", bestK)
 	b.WriteString("\n| Group | Mean RTT (ms) | Members |\n| --- | --- | --- |\n")
 	stacks := make([][]string, len(groups))
 	for i, g := range groups {
@@ -120,7 +120,8 @@ func workedExample(t *testing.T) string {
 	return b.String()
 }
 
-// bestCut finds the lowest-cost split of sorted values into k groups by brute force.
+// bestCut finds the lowest-cost split of sorted values into k groups by brute force. It returns the index after each group,
+// and the total cost.
 func bestCut(x []float64, k int) (ends []int, cost float64) {
 	if k == 1 {
 		return []int{len(x)}, squares(x)
@@ -155,9 +156,9 @@ func criterionRow(b *strings.Builder, x []float64, k int, ends []int, cost float
 		shares += 2 * float64(end-from) * math.Log(n/float64(end-from))
 		from = end
 	}
-	price := 3 * float64(k) * math.Log(n)
-	sum := n*math.Log(v) + cost/v + shares + price
+	penalty := 3 * float64(k) * math.Log(n)
+	bic := n*math.Log(v) + cost/v + shares + penalty
 	fmt.Fprintf(b, "| %d | %s | %.3f | %.3f | %.2f | %.2f | %.2f | %.2f | %.2f |\n",
-		k, strings.Trim(fmt.Sprint(ends), "[]"), cost, v, n*math.Log(v), cost/v, shares, price, sum)
-	return sum
+		k, strings.Trim(fmt.Sprint(ends), "[]"), cost, v, n*math.Log(v), cost/v, shares, penalty, bic)
+	return bic
 }

@@ -35,7 +35,8 @@ func misplaced(files []string) []string {
 	return complaints
 }
 
-// Untracked files, such as logs and binaries, are not part of the repository.
+// The repository's root holds exactly the entries of topLevel. The test asks git for the files, because untracked ones, such
+// as logs and binaries, are not part of the repository.
 func TestTopLevelHasOnlyAllowedEntries(t *testing.T) {
 	if !exists(".git") {
 		testenv.Missing(t, "the source tree is not a git clone")
@@ -84,7 +85,8 @@ func TestLayoutRuleRejectsViolations(t *testing.T) {
 	}
 }
 
-// A default clone on Windows would otherwise convert the line endings of scripts, templates and expected output.
+// .gitattributes must turn off the conversion of line endings. A default clone on Windows would otherwise convert those of
+// scripts, templates and expected output.
 func TestGitKeepsLineEndings(t *testing.T) {
 	attributes, err := os.ReadFile("../.gitattributes")
 	if err != nil {

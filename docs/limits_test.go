@@ -221,28 +221,30 @@ type limitGroup struct {
 	rows    []limit
 }
 
+// A limit is one row of a table: the quantity that is limited, its maximum, and the unit of that value.
 type limit struct {
 	of    string
 	value any
 	unit  string
 }
 
+// String formats the value in the largest unit that divides it evenly. Durations of up to 48 hours are not given in days.
 func (l limit) String() string {
-	n, whole := l.value.(int)
-	switch d, timed := l.value.(time.Duration); {
-	case timed && d%(24*time.Hour) == 0 && d > 48*time.Hour:
+	n, isInt := l.value.(int)
+	switch d, isDuration := l.value.(time.Duration); {
+	case isDuration && d%(24*time.Hour) == 0 && d > 48*time.Hour:
 		return fmt.Sprint(int(d.Hours()/24), " days")
-	case timed && d%time.Hour == 0:
+	case isDuration && d%time.Hour == 0:
 		return fmt.Sprint(int(d.Hours()), " h")
-	case timed && d%time.Minute == 0:
+	case isDuration && d%time.Minute == 0:
 		return fmt.Sprint(int(d.Minutes()), " min")
-	case timed && d%time.Second == 0:
+	case isDuration && d%time.Second == 0:
 		return fmt.Sprint(int(d.Seconds()), " s")
-	case timed:
+	case isDuration:
 		return fmt.Sprint(d.Milliseconds(), " ms")
-	case whole && l.unit == "bytes" && n >= 1<<20 && n%(1<<20) == 0:
+	case isInt && l.unit == "bytes" && n >= 1<<20 && n%(1<<20) == 0:
 		return fmt.Sprint(n>>20, " MiB")
-	case whole && l.unit == "bytes" && n >= 1<<10 && n%(1<<10) == 0:
+	case isInt && l.unit == "bytes" && n >= 1<<10 && n%(1<<10) == 0:
 		return fmt.Sprint(n>>10, " KiB")
 	}
 	return strings.TrimSpace(fmt.Sprint(l.value, " ", l.unit))
@@ -295,7 +297,7 @@ func TestLimitsPagesAreCurrent(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if is, err := os.ReadFile(page); err != nil || string(is) != want {
+		if got, err := os.ReadFile(page); err != nil || string(got) != want {
 			t.Errorf("docs/%s is out of date (%v): run go test ./docs -run TestLimits -update", page, err)
 		}
 	}

@@ -61,11 +61,11 @@ func anchors(page string) []string {
 // targets returns the files and anchors within the repository that a page links to.
 func (m manual) targets(name string) (found [][2]string) {
 	text := fences.ReplaceAllString(m[name], "")
-	for _, l := range append(links.FindAllStringSubmatch(text, -1), images.FindAllStringSubmatch(text, -1)...) {
-		if strings.Contains(l[1], "://") {
+	for _, link := range append(links.FindAllStringSubmatch(text, -1), images.FindAllStringSubmatch(text, -1)...) {
+		if strings.Contains(link[1], "://") {
 			continue
 		}
-		file, anchor, _ := strings.Cut(l[1], "#")
+		file, anchor, _ := strings.Cut(link[1], "#")
 		if file == "" {
 			file = path.Base(name)
 		}
@@ -161,6 +161,7 @@ func TestPagesNameTestsThatExist(t *testing.T) {
 	}
 }
 
+// The rules report missing files, missing headings and pages outside the index. They ignore external links and code blocks.
 func TestLinksRuleRejectsViolations(t *testing.T) {
 	m := manual{
 		indexPage:     "# A\n[x](a.md) [x](a.md#b--c-d) [y](a.md#e) ![z](z.svg) <img src=\"y.svg\"> [w](https://example.org/x.md)\n```sh\n[n](none.md)\n```\n",

@@ -8,6 +8,7 @@ import (
 // holdsMachine complains about a struct field in a running node that holds the state machine. Only
 // the event loop may use the machine, and that is certain only if no one else keeps it.
 func holdsMachine(s source) []string {
+	// The rule covers package node and the packages in node/internal, except the driver.
 	if s.test() || s.pkg() == "node/internal/driver" || s.pkg() != "node" && !inside(s.pkg(), "node/internal") {
 		return nil
 	}

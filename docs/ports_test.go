@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// fixed matches a port other than 0 at the end of an address.
-var fixed = regexp.MustCompile(`:0*[1-9][0-9]*$`)
+// fixedPort matches a port other than 0 at the end of an address.
+var fixedPort = regexp.MustCompile(`:0*[1-9][0-9]*$`)
 
 // ports forbids tests to listen on a fixed port. It checks the arguments of functions named
 // Listen..., fields and variables named Listen or Register, and the values of the flags with those
@@ -22,7 +22,7 @@ func ports(s source) []string {
 	}
 	var complaints []string
 	ast.Inspect(s.file, func(n ast.Node) bool {
-		for _, address := range listened(n) {
+		for _, address := range fixedListenAddresses(n) {
 			complaints = append(complaints, s.complain(address, "listens on the fixed port of %s: use port 0 and read the assigned port", address.Value))
 		}
 		return true
@@ -30,8 +30,8 @@ func ports(s source) []string {
 	return complaints
 }
 
-// listened lists the addresses with a fixed port that one node of a syntax tree listens on.
-func listened(n ast.Node) []*ast.BasicLit {
+// fixedListenAddresses lists the addresses with a fixed port that one node of a syntax tree listens on.
+func fixedListenAddresses(n ast.Node) []*ast.BasicLit {
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if strings.HasPrefix(lastName(n.Fun), "Listen") {
@@ -41,18 +41,19 @@ func listened(n ast.Node) []*ast.BasicLit {
 	case *ast.CompositeLit:
 		return afterFlag(n.Elts)
 	case *ast.KeyValueExpr:
-		if listens(n.Key) {
+		if isListenField(n.Key) {
 			return fixedPorts([]ast.Expr{n.Value})
 		}
 	case *ast.AssignStmt:
-		if len(n.Lhs) == len(n.Rhs) && slices.ContainsFunc(n.Lhs, listens) {
+		if len(n.Lhs) == len(n.Rhs) && slices.ContainsFunc(n.Lhs, isListenField) {
 			return fixedPorts(n.Rhs)
 		}
 	}
 	return nil
 }
 
-func listens(name ast.Expr) bool {
+// isListenField reports whether an expression names a field or variable that holds a listen address.
+func isListenField(name ast.Expr) bool {
 	return slices.Contains([]string{"Listen", "Register"}, lastName(name))
 }
 
@@ -67,7 +68,7 @@ func lastName(expr ast.Expr) string {
 	return ""
 }
 
-// text returns the value of a string literal.
+// text returns the value of a string literal, and the literal. If expr is anything else, the literal is nil.
 func text(expr ast.Expr) (string, *ast.BasicLit) {
 	lit, ok := expr.(*ast.BasicLit)
 	if !ok || lit.Kind != token.STRING {
@@ -80,10 +81,11 @@ func text(expr ast.Expr) (string, *ast.BasicLit) {
 	return value, lit
 }
 
+// fixedPorts returns the string literals among exprs that end in a fixed port.
 func fixedPorts(exprs []ast.Expr) []*ast.BasicLit {
 	var found []*ast.BasicLit
 	for _, expr := range exprs {
-		if value, lit := text(expr); lit != nil && fixed.MatchString(value) {
+		if value, lit := text(expr); lit != nil && fixedPort.MatchString(value) {
 			found = append(found, lit)
 		}
 	}
@@ -96,8 +98,9 @@ func afterFlag(args []ast.Expr) []*ast.BasicLit {
 	previous := ""
 	for _, arg := range args {
 		value, lit := text(arg)
-		flag, joined, _ := strings.Cut(value, "=")
-		if lit != nil && (flagListens(previous) && fixed.MatchString(value) || flagListens(flag) && fixed.MatchString(joined)) {
+		flag, flagValue, _ := strings.Cut(value, "=")
+		if lit != nil && (flagListens(previous) && fixedPort.MatchString(value) ||
+			flagListens(flag) && fixedPort.MatchString(flagValue)) {
 			found = append(found, lit)
 		}
 		previous = value
@@ -115,6 +118,7 @@ func TestPortsRuleRejectsViolations(t *testing.T) {
 		return []string{"cmd/a_test.go:2" + strings.Replace(why, "%", address, 1)}
 	}
 	var samples []sample
+	// Each line of code maps to the address that the rule must report, or to "" if the line is allowed.
 	for line, address := range map[string]string{
 		`var l = net.Listen("tcp", "127.0.0.1:0")`:           "",
 		`var l = net.Listen("tcp", "127.0.0.1:7401")`:        "127.0.0.1:7401",

@@ -45,8 +45,8 @@ func protocolPage(t *testing.T) string {
 	return string(page)
 }
 
-// quoted returns the refusal messages that a page documents: the code spans in the tables between
-// the markers. It reads the second column, or the first if there are only two.
+// quoted returns the refusal messages that a page documents in the tables between the refusal markers. A message is a cell
+// that begins and ends with a backquote, in any column but the last.
 func quoted(page string) []string {
 	var texts []string
 	for _, section := range strings.Split(page, "<!-- refusals -->")[1:] {
@@ -66,16 +66,17 @@ func quoted(page string) []string {
 
 // inCode reports whether the code can produce a message: each piece between its placeholders must
 // occur in some literal. It trims spaces and colons, at which the code joins strings.
-func inCode(text string, texts []string) bool {
-	for _, piece := range strings.Split(text, "…") {
+func inCode(message string, codeLiterals []string) bool {
+	for _, piece := range strings.Split(message, "…") {
 		piece = strings.Trim(piece, " :")
-		if !slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, piece) }) {
+		if !slices.ContainsFunc(codeLiterals, func(s string) bool { return strings.Contains(s, piece) }) {
 			return false
 		}
 	}
 	return true
 }
 
+// Every refusal message that the protocol page quotes must exist in the code.
 func TestProtocolPageQuotesTheRefusals(t *testing.T) {
 	texts := literals(t)
 	refusals := quoted(protocolPage(t))
@@ -130,9 +131,9 @@ func TestProtocolPageNamesEveryMessage(t *testing.T) {
 		t.Errorf("found only %d names in gossip.proto, want at least 60: this check no longer matches the file", len(found))
 	}
 	for _, m := range found {
-		name := m[1] + m[2] + m[3]
+		name := m[1] + m[2] + m[3] // only one group matches: a service or message, a method, or a field
 		if m[2] != "" && strings.Contains(page, "\n### "+name+"\n") || slices.Contains([]string{"hello", "claim", "ready", "welcome", "admitted", "done"}, name) {
-			continue // a method with a section of its own; a step that its message names
+			continue // a method has its own section instead, and the field of a step is named by its message
 		}
 		if !strings.Contains(page, "`"+name+"`") {
 			t.Errorf("docs/internals/protocol.md does not name `%s` of gossip.proto", name)

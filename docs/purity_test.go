@@ -29,7 +29,8 @@ var seeded = []string{"ChaCha8", "New", "NewChaCha8", "NewPCG", "NewSource", "Ne
 // count and a timestamp, but its methods that take no time argument read the clock.
 const limiter = "golang.org/x/time/rate"
 
-var clocked = []string{"Allow", "Reserve", "SetBurst", "SetLimit", "Tokens", "Wait", "WaitN"}
+// limiterClockMethods are the methods of a limiter that read the clock.
+var limiterClockMethods = []string{"Allow", "Reserve", "SetBurst", "SetLimit", "Tokens", "Wait", "WaitN"}
 
 func isPure(pkg string) bool {
 	return slices.ContainsFunc(pure, func(p string) bool { return inside(pkg, p) })
@@ -113,7 +114,7 @@ func impure(n ast.Node, names map[string]string) string {
 
 // impureName returns why a name from another package is not pure, or "".
 func impureName(n *ast.SelectorExpr, names map[string]string) string {
-	if names["rate"] == limiter && slices.Contains(clocked, n.Sel.Name) {
+	if names["rate"] == limiter && slices.Contains(limiterClockMethods, n.Sel.Name) {
 		return n.Sel.Name + " of a limiter reads a clock: pass the time as an argument"
 	}
 	pkg, ok := n.X.(*ast.Ident)

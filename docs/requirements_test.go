@@ -59,6 +59,7 @@ func uncovered(page string, numbers []string) (complaints []string) {
 		}
 		rows[number]++
 		last := strings.TrimSuffix(cells[len(cells)-1], " |")
+		// The last of the four cells must cite a test in backquotes, or say "not yet".
 		if len(cells) != 4 || !strings.Contains(last, "`") && last != "not yet" {
 			complaints = append(complaints, number+" names no test, nor says \"not yet\"")
 		}

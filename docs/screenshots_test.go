@@ -101,10 +101,10 @@ var sgr = regexp.MustCompile("\x1b\\[([0-9;]*)m")
 
 // pixels parses a line of text with its color escape sequences.
 func pixels(line, fg, bg string) (row []pixel) {
-	now := pixel{fg: fg, bg: bg}
+	style := pixel{fg: fg, bg: bg}
 	add := func(text string) {
 		for _, r := range text {
-			p := now
+			p := style
 			p.r = r
 			if p.reversed {
 				p.fg, p.bg = p.bg, p.fg
@@ -118,14 +118,15 @@ func pixels(line, fg, bg string) (row []pixel) {
 			break
 		}
 		add(line[:at[0]])
-		now = colored(now, strings.Split(line[at[2]:at[3]], ";"), fg, bg)
+		style = applySGR(style, strings.Split(line[at[2]:at[3]], ";"), fg, bg)
 		line = line[at[1]:]
 	}
 	add(line)
 	return row
 }
 
-func colored(p pixel, codes []string, fg, bg string) pixel {
+// applySGR returns the style p after the codes of one SGR escape sequence. fg and bg are the default colors.
+func applySGR(p pixel, codes []string, fg, bg string) pixel {
 	for i := 0; i < len(codes); i++ {
 		switch codes[i] {
 		case "", "0":
@@ -134,7 +135,7 @@ func colored(p pixel, codes []string, fg, bg string) pixel {
 			p.bold = true
 		case "7":
 			p.reversed = true
-		case "38":
+		case "38": // the foreground color, as 38;2;RED;GREEN;BLUE
 			if i+4 < len(codes) {
 				p.fg = "#" + hex(codes[i+2]) + hex(codes[i+3]) + hex(codes[i+4])
 			}
@@ -144,6 +145,7 @@ func colored(p pixel, codes []string, fg, bg string) pixel {
 	return p
 }
 
+// hex converts a decimal color component to two hexadecimal digits.
 func hex(decimal string) string {
 	n, _ := strconv.Atoi(decimal)
 	return fmt.Sprintf("%02x", n)
@@ -206,7 +208,7 @@ var strokes = map[rune][4]int{
 	'├': {1, 1, 0, 1}, '┤': {1, 1, 1, 0}, '└': {1, 0, 0, 1}, '┏': {0, 2, 0, 2}, '┓': {0, 2, 2, 0}, '┗': {2, 0, 0, 2}, '┛': {2, 0, 2, 0}, '╸': {0, 0, 2, 0},
 }
 
-// drawShape draws a box, block or braille character, and skips other runes.
+// drawShape draws a rune that is not text, such as a box, block or braille character. It reports whether it drew the rune.
 func drawShape(b *bytes.Buffer, x, y float64, p pixel) bool {
 	if arms, ok := strokes[p.r]; ok {
 		mx, my := x+cellWidth/2, y+cellHeight/2

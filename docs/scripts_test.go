@@ -21,10 +21,12 @@ func scriptProblem(line string) string {
 	if slices.Contains(words, "sleep") {
 		return "sleeps on the wall clock: wait for a condition"
 	}
-	runs := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(listeningCommands, w) })
+	opensPorts := slices.ContainsFunc(words, func(w string) bool { return slices.Contains(listeningCommands, w) })
 	for i, word := range words {
-		flag, joined, _ := strings.Cut(word, "=")
-		if runs && (flagListens(flag) && fixed.MatchString(joined) || i > 0 && flagListens(words[i-1]) && fixed.MatchString(word)) {
+		flag, flagValue, _ := strings.Cut(word, "=")
+		// A flag's value either follows "=" or is the next word.
+		if opensPorts && (flagListens(flag) && fixedPort.MatchString(flagValue) ||
+			i > 0 && flagListens(words[i-1]) && fixedPort.MatchString(word)) {
 			return "listens on a fixed port: use port 0 and read the assigned port"
 		}
 	}

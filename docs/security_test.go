@@ -9,15 +9,15 @@ import (
 
 // threats returns the rows of the tables in docs/internals/threats.md whose last column names a test.
 func threats(page string) (rows []string) {
-	inside := false
+	inThreatTable := false
 	for line := range strings.Lines(page) {
 		line = strings.TrimSpace(line)
 		switch {
 		case !strings.HasPrefix(line, "|"):
-			inside = false
+			inThreatTable = false
 		case strings.HasSuffix(line, "| Test |"):
-			inside = true
-		case inside && !strings.HasPrefix(line, "| ---"):
+			inThreatTable = true
+		case inThreatTable && !strings.HasPrefix(line, "| ---"):
 			rows = append(rows, line)
 		}
 	}

@@ -36,6 +36,7 @@ func (m manual) unpastable() (complaints []string) {
 	return complaints
 }
 
+// problemInZsh returns how to fix a line that zsh would misread, or "". Quoted text must already be removed from the line.
 func problemInZsh(line string) string {
 	switch {
 	case shellComment.MatchString(line):

@@ -22,6 +22,7 @@ func noSleep(s source) []string {
 	return complaints
 }
 
+// usesBubble reports whether the file refers to testutil.Bubble.
 func usesBubble(file *ast.File) bool {
 	for n := range ast.Preorder(file) {
 		sel, ok := n.(*ast.SelectorExpr)
@@ -54,6 +55,7 @@ func sleeps(n ast.Node, names map[string]string) []ast.Node {
 	return found
 }
 
+// awaitsTime reports whether a statement consists only of <-time.After(...). names maps package names to import paths.
 func awaitsTime(stmt ast.Stmt, names map[string]string) bool {
 	expr, ok := stmt.(*ast.ExprStmt)
 	if !ok {
