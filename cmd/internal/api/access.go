@@ -32,6 +32,7 @@ type AccessChange struct {
 	except  string // a clause that names the members that the change does not affect
 }
 
+// String describes the change in one sentence.
 func (c AccessChange) String() string {
 	who := cli.Named(c.Member, c.Name)
 	switch {
@@ -57,7 +58,8 @@ func (c AccessChange) String() string {
 	return who + " loses access to " + c.Rule + c.except
 }
 
-// Print reports a change that the user asked for. It is a warning if it may not be what they meant.
+// Print reports a change that the user asked for. A loss of access is a warning if it may not be what they meant: if
+// some access remains, or if it affects every member that is not in the list.
 func (c AccessChange) Print(a *cli.App) {
 	if !c.Gains && (c.Keeps != "" || c.others || c.except != "") {
 		a.Warn("%s", c)
@@ -87,10 +89,11 @@ func CommandLine(run []string) string {
 
 // A grant is the access that a rule gives.
 type grant struct {
-	subjects []string // the service or the events, after the kind of rule
-	entries  []string
+	subjects []string // the service or the events, prefixed with the kind of rule, as in "route db" or "on dead"
+	entries  []string // of the allow list
 }
 
+// allows reports whether g lists the ID or allows every member. It does not consider roles.
 func (g grant) allows(id string) bool {
 	return slices.ContainsFunc(g.entries, func(entry string) bool { return entry == config.AnyMember || EntryID(entry) == id })
 }
@@ -114,10 +117,11 @@ func ListenText(address, sources, mode string) string {
 	return address
 }
 
-// grantsOf returns the grants of c by a description of their rule. That includes where the rule leads,
-// so one with a new address, protocol or program counts as a new rule.
+// grantsOf returns the grants of c, keyed by a description of their rule. The description includes where the rule leads,
+// so a rule with a new address, protocol or program counts as a new rule.
 func grantsOf(c config.Config) map[string]grant {
 	grants := map[string]grant{}
+	// Rules with the same description share one grant, which has the entries of all of them.
 	add := func(rule string, list config.AllowList, subjects ...string) {
 		entries := slices.Sorted(slices.Values(append(AllowEntries(list), grants[rule].entries...)))
 		grants[rule] = grant{subjects, slices.Compact(entries)}
@@ -129,7 +133,8 @@ func grantsOf(c config.Config) map[string]grant {
 		}
 	}
 	for _, h := range c.On {
-		subjects := strings.ReplaceAll(cli.List(cli.WithPrefix("on ", h.Event)), "on user", "on broadcast") // Serf's spelling
+		// user is Serf's name for broadcast.
+		subjects := strings.ReplaceAll(cli.List(cli.WithPrefix("on ", h.Event)), "on user", "on broadcast")
 		add(fmt.Sprintf("the handler for %s (%s)", cli.List(h.Event), CommandLine(h.Run)), h.AllowList(), strings.Split(subjects, ",")...)
 	}
 	return grants
@@ -139,12 +144,17 @@ func grantsOf(c config.Config) map[string]grant {
 // It does not know who holds which role, and says so where that matters.
 func DiffAccess(before, after config.Config) []AccessChange { return diffAccess(before, after, nil) }
 
+// diffAccess is DiffAccess with the holders of roles, which may be nil. It returns the gains, then the losses, then the
+// gains of fallbackGains.
 func diffAccess(before, after config.Config, known roleHolders) (changes []AccessChange) {
-	olds, news := grantsOf(withNarrowedListeners(before, after)), grantsOf(after)
-	rules := cli.KeysOf(news)
-	for _, rule := range rules {
-		old, existed := olds[rule]
-		for _, entry := range news[rule].entries {
+	oldGrants := grantsOf(withNarrowedListeners(before, after))
+	newGrants := grantsOf(after)
+	newRules := cli.KeysOf(newGrants)
+
+	// A member gains access if the old list did not allow it, or if its ID@TIME entry is new.
+	for _, rule := range newRules {
+		old, existed := oldGrants[rule]
+		for _, entry := range newGrants[rule].entries {
 			id := EntryID(entry)
 			if rejoined := id != entry && !slices.Contains(old.entries, entry); rejoined || !old.allows(id) {
 				c := AccessChange{Rule: rule, Member: id, Gains: true, others: existed && id == config.AnyMember, rejoined: rejoined}
@@ -152,29 +162,32 @@ func diffAccess(before, after config.Config, known roleHolders) (changes []Acces
 			}
 		}
 	}
-	for _, rule := range cli.KeysOf(olds) {
-		g, remains := news[rule]
-		for _, entry := range olds[rule].entries {
+
+	// A member loses access if the new list does not allow it, or if its entry has lost the @TIME suffix.
+	for _, rule := range cli.KeysOf(oldGrants) {
+		current, remains := newGrants[rule]
+		for _, entry := range oldGrants[rule].entries {
 			id := EntryID(entry)
-			c := AccessChange{Rule: rule, Member: id, others: remains && id == config.AnyMember, rejoined: id != entry && slices.Contains(g.entries, id)}
-			if i := slices.IndexFunc(rules, func(other string) bool {
-				return other != rule && (news[other].allows(id) || known.roleIn(news[other], id) != "") &&
-					slices.ContainsFunc(olds[rule].subjects, news[other].covers)
+			c := AccessChange{Rule: rule, Member: id, others: remains && id == config.AnyMember, rejoined: id != entry && slices.Contains(current.entries, id)}
+			// Look for another rule that still gives the member access to the same service or event.
+			if i := slices.IndexFunc(newRules, func(other string) bool {
+				return other != rule && (newGrants[other].allows(id) || known.roleIn(newGrants[other], id) != "") &&
+					slices.ContainsFunc(oldGrants[rule].subjects, newGrants[other].covers)
 			}); i >= 0 {
-				c.Keeps = rules[i]
+				c.Keeps = newRules[i]
 			}
-			_, keepsOld := olds[c.Keeps]
-			replaced := !remains && c.Keeps != "" && !keepsOld // the new rule is listed as a gain
-			if !replaced && (c.rejoined || !g.allows(id)) {
-				changes = append(changes, known.qualify(c, g)...)
+			_, keptRuleExisted := oldGrants[c.Keeps]
+			replaced := !remains && c.Keeps != "" && !keptRuleExisted // the new rule is listed as a gain
+			if !replaced && (c.rejoined || !current.allows(id)) {
+				changes = append(changes, known.qualify(c, current)...)
 			}
 		}
 	}
 	return append(slices.Compact(changes), fallbackGains(before, after, known)...)
 }
 
-// withNarrowedListeners returns before, with the sources and socket modes that after has narrowed. Such a
-// forward remains the same rule, because no one gains access.
+// withNarrowedListeners returns a copy of before in which each forward that after has narrowed already has its new
+// sources and socket mode. Such a forward then counts as the same rule, because no one gains access.
 func withNarrowedListeners(before, after config.Config) config.Config {
 	before.Forwards = slices.Clone(before.Forwards)
 	for i, old := range before.Forwards {
@@ -205,22 +218,22 @@ func narrows(p, old config.Passage) bool {
 	return p.Sources != "" && !slices.ContainsFunc(p.Networks(), isNew)
 }
 
-// fallbackGains returns who can newly have a query answered because it has lost its own handler, so that
-// the handler for all other queries gets it.
+// fallbackGains returns who gains access to a query because its own handler was removed. Such a query goes to the
+// handler for all other queries, whose allow list may be wider.
 func fallbackGains(before, after config.Config, known roleHolders) (changes []AccessChange) {
-	answers := func(name string) func(config.Handler) bool {
+	handles := func(name string) func(config.Handler) bool {
 		return func(h config.Handler) bool { return slices.Contains(h.Queries(), name) }
 	}
-	i := slices.IndexFunc(after.On, answers("*"))
+	fallback := slices.IndexFunc(after.On, handles("*"))
 	for _, old := range before.On {
 		for _, name := range old.Queries() {
-			if i < 0 || slices.ContainsFunc(after.On, answers(name)) {
+			if fallback < 0 || slices.ContainsFunc(after.On, handles(name)) {
 				continue
 			}
-			rule := fmt.Sprintf("query:%s, which now goes to the handler for all queries (%s)", name, CommandLine(after.On[i].Run))
-			for _, entry := range AllowEntries(after.On[i].AllowList()) {
-				if g := (grant{entries: AllowEntries(old.AllowList())}); !g.allows(EntryID(entry)) {
-					changes = append(changes, known.qualify(AccessChange{Rule: rule, Member: EntryID(entry), Gains: true}, g)...)
+			rule := fmt.Sprintf("query:%s, which now goes to the handler for all queries (%s)", name, CommandLine(after.On[fallback].Run))
+			for _, entry := range AllowEntries(after.On[fallback].AllowList()) {
+				if oldGrant := (grant{entries: AllowEntries(old.AllowList())}); !oldGrant.allows(EntryID(entry)) {
+					changes = append(changes, known.qualify(AccessChange{Rule: rule, Member: EntryID(entry), Gains: true}, oldGrant)...)
 				}
 			}
 		}
@@ -241,15 +254,17 @@ func DescribeAccess(c config.Config) (lines []string) {
 // reportTime limits each search for the names or roles in a report, which are not worth a long wait.
 const reportTime = 2 * time.Second
 
-// ReportReload prints and returns the changes of access that a reload has applied. Those that the user
-// has not asked for are warnings.
-func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeView, asked func(AccessChange) bool) []AccessChange {
+// ReportReload prints and returns the changes of access that a reload has applied. Those for which requested returns
+// false come from earlier edits of the file, and are printed as warnings.
+func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeView, requested func(AccessChange) bool) []AccessChange {
+	// Rebuild the old and the new rules from the text of the changed settings.
 	var before, after config.Config
 	for _, change := range changes {
 		if change.Status != ChangeApplied || !slices.Contains([]string{"route", "forward", "on"}, change.Key) {
 			continue
 		}
-		if errors.Join(before.SetTables(change.Key, change.Old), after.SetTables(change.Key, change.New)) != nil { // a newer node
+		if errors.Join(before.SetTables(change.Key, change.Old), after.SetTables(change.Key, change.New)) != nil {
+			// A newer node may use syntax that this version cannot parse.
 			a.Warn("cannot tell who gains or loses access; [[%s]] changed from %q to %q", change.Key, change.Old, change.New)
 		}
 	}
@@ -260,15 +275,16 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 	access := diffAccess(before, after, known)
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
-	name := c.namer(ctx)
+	nameOf := c.namer(ctx)
 	evicted := c.EvictedMembers(ctx)
 	for i, change := range access {
+		// An evicted ID stays locked out, unless it has joined again and is listed as ID@TIME, or holds a listed role.
 		access[i].refused = change.Gains && slices.ContainsFunc(evicted, func(m AdmissionView) bool {
 			refusedByID := m.ID == change.Member && (m.Evicted == nil || !change.rejoined)
 			return refusedByID && known.roleIn(grantsOf(after)[change.Rule], m.ID) == ""
 		})
-		access[i].Name = name(change.Member)
-		if asked(change) {
+		access[i].Name = nameOf(change.Member)
+		if requested(change) {
 			access[i].Print(a)
 		} else {
 			a.Warn("by an earlier change to %s, %s", config.FileName, access[i])
@@ -280,11 +296,11 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 // namer returns a function that returns the name of a member, or "" if it is not known. It asks the
 // network only about members that the node does not list.
 func (c *Client) namer(ctx context.Context) func(id string) string {
-	p, _ := c.Picture(ctx)
+	p, _ := c.Picture(ctx) // names are optional, so errors only leave them unknown
 	names := p.names()
 	return func(id string) string {
 		if _, known := names[id]; !known && cli.CheckID(id) == nil {
-			names[id] = ""
+			names[id] = "" // so that a failed search is not repeated
 			if list, _ := c.Admissions(ctx, id); len(list.Members) == 1 {
 				names[id] = list.Members[0].Name
 			}

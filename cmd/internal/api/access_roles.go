@@ -27,14 +27,16 @@ func rolesIn(c config.Config) (entries []string) {
 // roleHolders lists the members whose roles are known. It is nil if the node could not be asked.
 type roleHolders []AdmissionView
 
-// holders returns the members with their roles, or nil if neither set of lists names a role. It warns of
-// each new role that no member or token has.
-func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string) (known roleHolders) {
-	if len(before)+len(after) == 0 {
+// holders returns the members with their roles. oldRoles and newRoles are the role:NAME entries before and after a
+// change. It returns nil if both are empty, or if the node does not know the roles reliably. It warns of each added role
+// that no member or usable token has.
+func (c *Client) holders(ctx context.Context, a *cli.App, oldRoles, newRoles []string) (known roleHolders) {
+	if len(oldRoles)+len(newRoles) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
+	// The result only adds detail to a report, so a call that fails counts as an empty answer.
 	p, _ := c.Picture(ctx)
 	if p.Self.RolesState == "" || p.Self.Status.Isolated { // an isolated node may lack grants
 		return nil
@@ -42,13 +44,13 @@ func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string
 	tokens, _ := c.Nominations(ctx)
 	list, _ := c.Admissions(ctx, "")
 	known = list.Members
-	if len(known) == 0 { // the network was too slow
+	if len(known) == 0 { // the network was too slow, so fall back on the view
 		for _, peer := range append(p.Peers, p.Self.asPeer) {
 			known = append(known, AdmissionView{ID: peer.ID, Name: peer.Name, RolesView: RolesView{Roles: peer.Roles}})
 		}
 	}
-	for _, entry := range after {
-		if !slices.Contains(before, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens, func(n NominationView) bool {
+	for _, entry := range newRoles {
+		if !slices.Contains(oldRoles, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens, func(n NominationView) bool {
 			state := n.State(p.Taken)
 			return holds(n.Roles, entry) && (state == health.TokenOpen || state == health.TokenStanding)
 		}) {
@@ -58,6 +60,7 @@ func (c *Client) holders(ctx context.Context, a *cli.App, before, after []string
 	return known
 }
 
+// holds reports whether entry is role:NAME for one of the roles.
 func holds(roles []string, entry string) bool {
 	role, ok := strings.CutPrefix(entry, rolePrefix)
 	return ok && slices.Contains(roles, role)
@@ -97,31 +100,34 @@ func (h roleHolders) roleIn(g grant, id string) string {
 	return ""
 }
 
-// qualify corrects a change for the members that match another entry. g is the list that lacks the
-// changed entry: the old one for a gain, and the new one for a loss. The result is empty if a member
-// already had the access that it would gain.
-func (h roleHolders) qualify(c AccessChange, g grant) []AccessChange {
-	roles := Matching(g.entries, IsRole)
-	through := h.roleIn(g, c.Member)
+// qualify corrects a change for the members that match another entry. other is the list that lacks the changed entry:
+// the old one for a gain, and the new one for a loss. The result is empty if a member already had the access that it
+// would gain.
+func (h roleHolders) qualify(c AccessChange, other grant) []AccessChange {
+	roles := Matching(other.entries, IsRole)
+	matchingRole := h.roleIn(other, c.Member)
 	clause := map[bool]string{true: "; already allowed by another entry: ", false: "; still allowed by another entry: "}[c.Gains]
 	switch {
-	case through != "" && c.Gains:
+	case matchingRole != "" && c.Gains:
 		return nil
-	case through != "":
-		c.Keeps = through
+	case matchingRole != "":
+		c.Keeps = matchingRole
 	case IsRole(c.Member) && h != nil:
+		// The entry is a role whose holders are known. Name those that another entry allows.
 		c.holders = h.describe(c.Member)
 		unaffected := roleHolders(Matching(h.of(c.Member), func(m AdmissionView) bool {
-			listed := slices.Contains(g.entries, m.ID) // without @TIME, which an evicted ID needs
-			allowedDirectly := g.allows(m.ID) && (m.Evicted == nil || !listed)
-			return h.roleIn(g, m.ID) != "" || allowedDirectly
+			listed := slices.Contains(other.entries, m.ID) // without @TIME, which an evicted ID needs
+			allowedDirectly := other.allows(m.ID) && (m.Evicted == nil || !listed)
+			return h.roleIn(other, m.ID) != "" || allowedDirectly
 		}))
 		if len(unaffected) > 0 {
 			c.except = clause + unaffected.String()
 		}
-	case IsRole(c.Member) && len(g.entries) > 0:
-		c.except = clause + "any holder that matches " + cli.ListFirst(g.entries)
+	case IsRole(c.Member) && len(other.entries) > 0:
+		// The entry is a role whose holders are not known, so any of them may match another entry.
+		c.except = clause + "any holder that matches " + cli.ListFirst(other.entries)
 	case len(roles) > 0 && !slices.ContainsFunc(h, func(m AdmissionView) bool { return m.ID == c.Member }):
+		// The member's roles are not known, so it may hold one that the list allows.
 		for i := 0; h != nil && i < len(roles); i++ {
 			roles[i] += " (" + h.describe(roles[i]) + ")"
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Whatever the rules, a member is listed as gaining access to a backend exactly if it does, and as
-// losing access to a service if it has none left.
+// For random forwards of one service on two addresses, DiffAccess lists a member as gaining access to a forward exactly
+// if it does. It never lists a false loss, and always lists the loss of a member that has no forward left.
 func TestDiffAccessListsEveryChange(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	members := []pki.ID{{1}, {2}, {3}}
@@ -33,16 +33,20 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 			allowed := func(c config.Config, address string) bool {
 				return slices.ContainsFunc(c.Forwards, func(p config.Passage) bool { return p.Address == address && p.Allow.Matcher()(id) })
 			}
+			// at[0] is the forward under test, and at[1] is the other one.
 			for _, at := range [][2]string{{"127.0.0.1:0", "127.0.0.1:1"}, {"127.0.0.1:1", "127.0.0.1:0"}} {
 				listed := func(gains bool, member string) bool {
 					return slices.ContainsFunc(changes, func(c AccessChange) bool {
 						return c.Gains == gains && c.Member == member && c.Rule == "the gRPC forward for db at "+at[0]
 					})
 				}
-				was, is := allowed(before, at[0]), allowed(after, at[0])
+				wasAllowed, isAllowed := allowed(before, at[0]), allowed(after, at[0])
 				gains, loses := listed(true, id.String()), listed(false, id.String())
-				if !was && is && !gains && !listed(true, "*") || gains && (was || !is) || loses && (is || !was) ||
-					was && !is && !allowed(after, at[1]) && !loses && !listed(false, "*") {
+				missedGain := !wasAllowed && isAllowed && !gains && !listed(true, "*")
+				falseGain := gains && (wasAllowed || !isAllowed)
+				falseLoss := loses && (isAllowed || !wasAllowed)
+				if missedGain || falseGain || falseLoss ||
+					wasAllowed && !isAllowed && !allowed(after, at[1]) && !loses && !listed(false, "*") { // or a missed loss
 					t.Fatalf("wrong changes for %s from %v to %v: %v", id, before.Forwards, after.Forwards, changes)
 				}
 			}
@@ -50,6 +54,8 @@ func TestDiffAccessListsEveryChange(t *testing.T) {
 	}
 }
 
+// The cases are, in order: a new program, an empty from list (which allows everyone), a dropped @TIME suffix, a loss
+// that another handler covers, and a query that falls to the handler for all queries.
 func TestDiffAccessOfHandlers(t *testing.T) {
 	id := pki.ID{1}.String()
 	on := func(event, program string, allow ...string) config.Handler {
@@ -76,6 +82,8 @@ func TestDiffAccessOfHandlers(t *testing.T) {
 	}
 }
 
+// DiffAccess takes roles into account. In the allow lists, A, B and C stand for node IDs. A holds ops and web, B holds
+// web but was evicted and has joined again, and the roles of C are not known. With nil holders, no roles are known.
 func TestDiffAccessWithRoles(t *testing.T) {
 	a, b, c := pki.ID{1}.String(), pki.ID{2}.String(), pki.ID{3}.String()
 	known := roleHolders{
@@ -112,6 +120,8 @@ func TestDiffAccessWithRoles(t *testing.T) {
 	}
 }
 
+// Narrowing the sources or the socket mode of a forward changes no member's access, but widening them does. In each
+// pair, the wider configuration comes first.
 func TestOnlyAWiderListenerIsAGain(t *testing.T) {
 	with := func(sources, mode string) config.Config {
 		return config.Config{Forwards: []config.Passage{{Service: "db", Address: "192.0.2.1:1", Sources: sources, SocketMode: mode}}}

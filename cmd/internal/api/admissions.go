@@ -38,7 +38,8 @@ type AdmissionView struct {
 
 // RolesChange describes the member's roles, and how a change affects them. It is empty if no grant is involved.
 func (v AdmissionView) RolesChange() string {
-	first, after := v.TokenID == "", RolesView{v.RolesAfter, v.MayGrantAfter}
+	first := v.TokenID == "" // admitted by the founder key, like the first member
+	after := RolesView{v.RolesAfter, v.MayGrantAfter}
 	switch {
 	case !v.HasGranted(first) && !after.HasGranted(first) && v.Action != "roles":
 		return ""
@@ -95,6 +96,7 @@ func (c *Client) Admissions(ctx context.Context, peer string) (AdmissionList, er
 	return c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: peer})
 }
 
+// admissions collects the streamed parts of the reply to req. After an error, the list is empty.
 func (c *Client) admissions(ctx context.Context, req *adminpb.AdmissionsRequest) (list AdmissionList, err error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
@@ -109,8 +111,8 @@ func (c *Client) admissions(ctx context.Context, req *adminpb.AdmissionsRequest)
 	return AdmissionList{}, err
 }
 
-// EvictedMembers returns the members that are evicted, or were and have joined again, as far as the node
-// can tell.
+// EvictedMembers returns the members that are evicted, or were evicted and have joined again. It searches the network
+// only if the node has a record of an eviction. If a call fails, it returns no members.
 func (c *Client) EvictedMembers(ctx context.Context) []AdmissionView {
 	var list AdmissionList
 	if records, _ := c.Revocations(ctx); slices.ContainsFunc(records, func(r RevocationView) bool { return r.Out }) {
@@ -152,6 +154,7 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 	return cli.Listing[AdmissionView]{Name: func(m AdmissionView) string { return cmp.Or(m.Name, m.ID) }, Columns: columns}
 }
 
+// lastSeen returns the text of the LAST SEEN column.
 func lastSeen(m AdmissionView, now time.Time) string {
 	switch {
 	case m.State == StateRunning:

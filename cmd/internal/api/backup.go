@@ -19,13 +19,13 @@ func (c *Client) Backup(ctx context.Context, w io.Writer, skipSamples bool) erro
 	idle := time.AfterFunc(backupIdleTimeout, func() { cancel(TimeoutError(c.Dir)) })
 	defer idle.Stop()
 	err := each(ctx, c.RPC.Backup, &adminpb.BackupRequest{SkipSamples: skipSamples, MaxFormat: 2}, func(part *adminpb.BackupResponse) error {
-		idle.Stop()
+		idle.Stop() // the time that w takes does not count against the node
 		defer idle.Reset(backupIdleTimeout)
 		_, err := w.Write(part.GetData())
 		return err
 	})
 	if err == nil || ctx.Err() != nil {
-		return context.Cause(ctx)
+		return context.Cause(ctx) // nil unless the backup timed out or was canceled
 	}
 	return c.ended(err)
 }

@@ -36,6 +36,7 @@ type ShareView struct {
 	Failures    uint64   `json:"failures"`
 }
 
+// balancersOf converts the node's balancers. It takes each provider's name, group and RTT from peers.
 func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 	shareOf := func(p *adminpb.Balancer_Provider) ShareView {
 		v := ShareView{

@@ -11,7 +11,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// Call dials the node that a selects, runs call and closes the connection. It applies [Client.Explain].
+// Call connects to the node in the data directory that the user selected, runs call and closes the connection. It passes
+// the error of call through [Client.Explain].
 func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
 	dir, err := a.Dir()
 	if err != nil {
@@ -41,7 +42,7 @@ func Run(a *cli.App, run func(ctx context.Context, node *Client, args []string) 
 	}
 }
 
-// Fetch returns a snapshot of the node that a selects.
+// Fetch returns a snapshot of the node that the user selected.
 func Fetch(ctx context.Context, a *cli.App) (Picture, error) { return FetchWith(ctx, a, "") }
 
 // FetchWith is like Fetch, but first has the node look up a peer that may be outside its view.

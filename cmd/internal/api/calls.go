@@ -31,11 +31,11 @@ func (c *Client) Rotate(ctx context.Context, revoke bool) (RotatedView, error) {
 	}, nil
 }
 
-// Ping pings the peer with the given ID count times, and calls see for each round trip.
-func (c *Client) Ping(ctx context.Context, id string, count uint32, see func(TripView) error) error {
+// Ping pings the peer with the given ID count times, and calls visit for each round trip.
+func (c *Client) Ping(ctx context.Context, id string, count uint32, visit func(TripView) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pingTime*time.Duration(count+1))
 	defer cancel()
-	return each(ctx, c.RPC.Ping, &adminpb.PingRequest{Peer: id, Count: count}, func(trip *adminpb.PingResponse) error { return see(tripOf(trip)) })
+	return each(ctx, c.RPC.Ping, &adminpb.PingRequest{Peer: id, Count: count}, func(trip *adminpb.PingResponse) error { return visit(tripOf(trip)) })
 }
 
 // Counters returns the node's counters.
@@ -50,7 +50,7 @@ func (c *Client) Counters(ctx context.Context) ([]CounterView, error) {
 
 func tripOf(p *adminpb.PingResponse) TripView {
 	t := TripView{Seq: p.GetSeq(), Error: p.GetError()}
-	// Released nodes send only the text.
+	// Nodes of earlier releases do not set NotMember, so also recognize their error text.
 	t.NotMember = p.GetNotMember() || admin.NotMember(status.Error(codes.Unavailable, t.Error))
 	if t.Error == "" {
 		rtt := float64(p.GetRttUs()) / 1000

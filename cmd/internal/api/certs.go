@@ -87,11 +87,11 @@ func DueOf(certs []ChainView, now time.Time, within time.Duration) []DueView {
 		if c.NotAfter == nil {
 			continue
 		}
-		enough := within
-		if enough == 0 {
-			enough = quarterOf(c)
+		threshold := within
+		if threshold == 0 {
+			threshold = quarterOf(c)
 		}
-		if left := c.NotAfter.Sub(now); left < enough {
+		if left := c.NotAfter.Sub(now); left < threshold {
 			due = append(due, DueView{What: dueCert, ID: c.ID, Name: c.Name, Self: c.Self, Epoch: c.Epoch, NotAfter: c.NotAfter, LeftS: int64(left / time.Second)})
 		}
 	}
@@ -103,11 +103,12 @@ func (s StatusView) DueMembership(now time.Time) []DueView {
 	if s.MemberUntil == nil {
 		return nil
 	}
-	left, last := s.MemberUntil.Sub(now), time.Duration(0)
+	left := s.MemberUntil.Sub(now)
+	lastThird := time.Duration(0) // without a start time, the membership is due only once it has expired
 	if s.MemberFrom != nil {
-		last = s.MemberUntil.Sub(*s.MemberFrom) / 3
+		lastThird = s.MemberUntil.Sub(*s.MemberFrom) / 3
 	}
-	if left >= last {
+	if left >= lastThird {
 		return nil
 	}
 	return []DueView{{

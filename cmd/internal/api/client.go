@@ -46,6 +46,7 @@ type Client struct {
 // Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close.
 func Dial(ctx context.Context, dir string) (*Client, error) {
 	path := admin.SocketPath(dir)
+	// gRPC connects lazily, so probe the socket first to report a missing node right away.
 	probe, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", path)
 	if err != nil {
 		return nil, noNode(ctx, dir, err)
@@ -85,8 +86,8 @@ func noNode(ctx context.Context, dir string, err error) error {
 
 // timeoutInterceptor returns TimeoutError for an expired deadline, whichever side detects it.
 func timeoutInterceptor(dir string) grpc.UnaryClientInterceptor {
-	return func(ctx context.Context, method string, ask, answer any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := call(ctx, method, ask, answer, conn, opts...)
+	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := call(ctx, method, request, reply, conn, opts...)
 		if err != nil && (errors.Is(ctx.Err(), context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded) {
 			return TimeoutError(dir)
 		}
@@ -111,10 +112,11 @@ func within[Request, Reply any](
 	return call(ctx, request)
 }
 
-// each makes a streaming call, and passes its replies to see until the stream ends or see fails.
+// each makes a streaming call, and passes its replies to visit until the stream ends or visit fails. It returns nil if
+// the stream ends normally.
 func each[Request, Reply any](
 	ctx context.Context, call func(context.Context, Request, ...grpc.CallOption) (grpc.ServerStreamingClient[Reply], error), request Request,
-	see func(*Reply) error,
+	visit func(*Reply) error,
 ) error {
 	stream, err := call(ctx, request)
 	for err == nil {
@@ -122,7 +124,7 @@ func each[Request, Reply any](
 		if reply, err = stream.Recv(); errors.Is(err, io.EOF) {
 			return nil
 		} else if err == nil {
-			err = see(reply)
+			err = visit(reply)
 		}
 	}
 	return err
@@ -140,23 +142,25 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 	return PictureOf(s), nil
 }
 
-// Watch calls see with the current snapshot and each new one, until see fails or the node stops.
-func (c *Client) Watch(ctx context.Context, see func(Picture) error) error {
+// Watch calls visit with the current snapshot and each new one, until visit fails, ctx is done or the node stops. It
+// never returns nil.
+func (c *Client) Watch(ctx context.Context, visit func(Picture) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
-	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return see(PictureOf(s)) })
+	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return visit(PictureOf(s)) })
 	return c.ended(err)
 }
 
 // withoutDeadline returns a context that ends with ctx but has no deadline. gRPC would send a
 // deadline to the node, and the stream's end could then be mistaken for the node stopping.
 func withoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	free, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	return free, func() { stop(); cancel() }
+	return detached, func() { stop(); cancel() }
 }
 
-// ended explains the unexpected end of a stream, for which each has returned err.
+// ended returns the error for a stream that ended too early with err. If err is nil or the connection was lost, the node
+// has stopped.
 func (c *Client) ended(err error) error {
 	if err == nil || status.Code(err) == codes.Unavailable {
 		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
@@ -164,13 +168,14 @@ func (c *Client) ended(err error) error {
 	return err
 }
 
-// Events calls see for each stored event that is newer than since, or for all if since is 0. With
-// follow, it continues with new events.
-func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, see func(EventView) error) error {
+// Events calls visit for each stored event that is newer than since, or for all if since is 0. With follow, it continues
+// with new events.
+func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, visit func(EventView) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req := &adminpb.EventsRequest{SinceMs: since.Milliseconds(), Follow: follow}
-	if err := each(ctx, c.RPC.Events, req, func(e *adminpb.Event) error { return see(EventOf(e)) }); err != nil || follow {
+	// A followed stream should never end, so even a normal end means that the node has stopped.
+	if err := each(ctx, c.RPC.Events, req, func(e *adminpb.Event) error { return visit(EventOf(e)) }); err != nil || follow {
 		return c.ended(err)
 	}
 	return nil

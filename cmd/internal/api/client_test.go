@@ -29,6 +29,8 @@ func TestNodeThatDoesNotAnswer(t *testing.T) {
 		t.Errorf("hung node: got %v, exit %d, hint %q; want a timeout with a hint and exit %d",
 			err, failure.Code, failure.Hint, cli.ExitUnreachable)
 	}
+
+	// The same distinction applies to the errors of dialing the socket.
 	if failure := cli.Explain(noNode(t.Context(), "d", &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded})); !strings.Contains(failure.Error(), "timed out waiting for the node") {
 		t.Errorf("dial timeout: got %v, want a timeout message", &failure)
 	}

@@ -104,6 +104,8 @@ func parseSignatures(text string) (Condition, error) {
 	return Condition{text: text, subject: SubjectSignatures, op: "<", bound: bound}, nil
 }
 
+// unknownCondition returns the usage error for text. If its first word resembles a subject, the hint suggests that
+// subject.
 func unknownCondition(text string) error {
 	words := slices.Concat(Simple, []string{SubjectSignatures}, Counted)
 	name, _, _ := strings.Cut(strings.NewReplacer(">", " ", "<", " ", "=", " ", "!", " ").Replace(text), " ")
@@ -114,14 +116,15 @@ func unknownCondition(text string) error {
 	return cli.WrongUsage(fmt.Sprintf("unknown condition %q", text), hint)
 }
 
+// parsePeerCondition parses peer:NAME=STATE.
 func parsePeerCondition(text string) (Condition, error) {
 	rest := strings.TrimPrefix(text, SubjectPeer+":")
-	at := strings.LastIndex(rest, "=")
-	if at <= 0 || at == len(rest)-1 {
+	equals := strings.LastIndex(rest, "=")
+	if equals <= 0 || equals == len(rest)-1 {
 		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: expected peer:NAME=STATE", text),
 			"for example, peer:node-b=alive")
 	}
-	name, state := rest[:at], rest[at+1:]
+	name, state := rest[:equals], rest[equals+1:]
 	if allowed := append(slices.Clone(States), Unreachable); !slices.Contains(allowed, state) {
 		return Condition{}, cli.WrongChoice("state", state, allowed)
 	}
@@ -166,6 +169,7 @@ func (c Condition) evaluate(p Picture) outcome {
 	return o
 }
 
+// evaluateHealth evaluates ready and healthy. Any finding makes a node unhealthy, but only some make it unready.
 func (c Condition) evaluateHealth(p Picture, o *outcome) {
 	var problems []string
 	for _, f := range p.Self.Status.Findings {
@@ -179,6 +183,7 @@ func (c Condition) evaluateHealth(p Picture, o *outcome) {
 	o.Met, o.Seen = len(problems) == 0, cmp.Or(strings.Join(problems, "; "), c.subject)
 }
 
+// evaluatePeer evaluates peer:NAME=STATE.
 func (c Condition) evaluatePeer(p Picture, o *outcome) {
 	peer, err := Resolve(p.Peers, c.peer)
 	if err != nil {
@@ -222,44 +227,45 @@ func (c Condition) evaluateSignatures(p Picture, o *outcome) {
 	}
 }
 
+// evaluateCount evaluates SUBJECT OP N. If the condition is not met, it lists the peers that explain why.
 func (c Condition) evaluateCount(p Picture, o *outcome) {
-	in, out := c.split(p.Peers)
-	seen := len(in)
+	counted, uncounted := c.split(p.Peers)
+	count := len(counted)
 	switch c.subject {
 	case subjectClients:
-		seen = int(p.Self.Status.Clients)
+		count = int(p.Self.Status.Clients)
 	case subjectGroups:
-		seen = len(p.Groups)
+		count = len(p.Groups)
 	}
-	o.Met, o.Seen = operators[c.op](seen, c.n), strconv.Itoa(seen)
+	o.Met, o.Seen = operators[c.op](count, c.n), strconv.Itoa(count)
 	if o.Met {
 		return
 	}
-	wrong := in // too many
-	if seen < c.n {
-		wrong = out // too few: those that could have counted
+	culprits := counted // too many
+	if count < c.n {
+		culprits = uncounted // too few: those that could have counted
 	}
-	for _, peer := range wrong {
+	for _, peer := range culprits {
 		o.Who = append(o.Who, peer.Name+" "+Describe(peer))
 	}
 }
 
-// split returns the peers that the condition counts, and those that it could have counted.
-func (c Condition) split(peers []PeerView) (in, out []PeerView) {
+// split returns the peers that the condition counts, and the other server-mode peers, which it could have counted.
+func (c Condition) split(peers []PeerView) (counted, uncounted []PeerView) {
 	switch c.subject {
 	case subjectPeers:
 		return peers, nil
 	case subjectClients, subjectGroups:
 		return nil, nil
 	case subjectOrder:
-		in = Matching(peers, func(p PeerView) bool { return p.Position > 0 })
+		counted = Matching(peers, func(p PeerView) bool { return p.Position > 0 })
 	default:
-		in = peersIn(peers, c.subject)
+		counted = peersIn(peers, c.subject)
 	}
-	out = Matching(peers, func(p PeerView) bool {
-		return p.Mode != ModeClient && !slices.ContainsFunc(in, func(q PeerView) bool { return q.ID == p.ID })
+	uncounted = Matching(peers, func(p PeerView) bool {
+		return p.Mode != ModeClient && !slices.ContainsFunc(counted, func(q PeerView) bool { return q.ID == p.ID })
 	})
-	return in, out
+	return counted, uncounted
 }
 
 // Describe returns a peer's state as text.

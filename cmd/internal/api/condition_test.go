@@ -37,6 +37,8 @@ func TestParseConditionRefuses(t *testing.T) {
 	}
 }
 
+// Each case evaluates a condition against FakePicture or a variant of it. There, node-b is alive, node-c is dead, and
+// node-d is late and unreachable.
 func TestConditionsAgainstASnapshot(t *testing.T) {
 	p := PictureOf(clitest.FakePicture())
 	unjoined := p
@@ -45,6 +47,7 @@ func TestConditionsAgainstASnapshot(t *testing.T) {
 	converged.Self.Converged = true
 	disagreeing := p
 	disagreeing.Self.Disagree = []string{"node-d"}
+	// node-b is in client mode here, so it counts as a client and not as alive.
 	client := p
 	client.Peers = slices.Clone(p.Peers)
 	client.Peers[0].Mode = ModeClient
@@ -91,6 +94,7 @@ func TestConditionsAgainstASnapshot(t *testing.T) {
 	}
 }
 
+// The text of a parsed condition parses to the same condition, and evaluating it does not panic.
 func FuzzParseCondition(f *testing.F) {
 	for _, text := range []string{"joined", "alive==4", "peer:a=dead", "peer:a=b=left", "late<0"} {
 		f.Add(text)

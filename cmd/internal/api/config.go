@@ -72,7 +72,7 @@ type ChangeView struct {
 
 // Reload makes the node reload its configuration.
 func (c *Client) Reload(ctx context.Context) ([]ChangeView, error) {
-	// longer than the node waits for its event loop
+	// The timeout must be longer than the node waits for its event loop.
 	reply, err := within(ctx, 2*CallTimeout, c.RPC.Reload, &adminpb.ReloadRequest{})
 	var changes []ChangeView
 	for _, s := range reply.GetChanged() {

@@ -21,6 +21,7 @@ func (c Console) Capture(ctx context.Context, f func(*cli.App, *Client) error) (
 	a := cli.NewApp(strings.NewReader(""), &out, &out, nil)
 	a.DirFlag = c.Dir
 	err := Call(ctx, a, func(node *Client) error { return f(a, node) })
+	// Remove "g2g: " from the start of each line. The temporary newline makes the first line match too.
 	text := strings.ReplaceAll("\n"+out.String(), "\ng2g: ", "\n")[1:]
 	if err != nil {
 		return text, cli.WithHint(err)

@@ -48,7 +48,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 		return nil, err
 	}
 	if text == "" {
-		_, err := Resolve(nil, text)
+		_, err := Resolve(nil, text) // returns the usage error for an empty name
 		return nil, err
 	}
 	if text == p.Self.ID {
@@ -58,6 +58,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+	// Add the peers that only other members list. For the rest, the local view takes precedence.
 	peers := slices.Concat(p.Peers, Matching(members.Peers, func(m PeerView) bool {
 		return !slices.ContainsFunc(p.Peers, func(local PeerView) bool { return local.ID == m.ID })
 	}))
@@ -71,8 +72,8 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 		return ids, nil
 	}
 	peer, err := Resolve(peers, text)
-	if _, invalid := pki.ParseID(text); err != nil && invalid == nil {
-		return []string{text}, nil // a member that did not answer may still list it
+	if _, parseErr := pki.ParseID(text); err != nil && parseErr == nil {
+		return []string{text}, nil // an unknown full ID, which a member that did not answer may still list
 	}
 	failure, _ := errors.AsType[*cli.Failure](err)
 	notFound := failure != nil && failure.Code == cli.ExitNobody
@@ -103,7 +104,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 // absent returns the IDs of the absent members with a name, or of the one with an ID prefix. They may
 // count as missing although no member lists them.
 func (c *Client) absent(ctx context.Context, text string) (ids []string) {
-	list, _ := c.Admissions(ctx, text) // without it, the caller reports that no peer was found
+	list, _ := c.Admissions(ctx, text) // after an error the list is empty, and the caller reports the failed lookup
 	for _, m := range list.Members {
 		if m.State == "absent" && (m.Name == text || len(list.Members) == 1) {
 			ids = append(ids, m.ID)
@@ -112,6 +113,7 @@ func (c *Client) absent(ctx context.Context, text string) (ids []string) {
 	return ids
 }
 
+// stillRunning returns the error for an attempt to forget a member that is neither dead nor has left.
 func stillRunning(name, state string) error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("%s is %s, and no dead or left peer has that name", name, state),

@@ -63,7 +63,8 @@ func (c *Client) Join(ctx context.Context, token, at string) (JoinedView, error)
 	return c.join(ctx, &adminpb.JoinRequest{Token: token, At: at})
 }
 
-// JoinRoot has the node join as a root through the server at. It signs the admission in this process.
+// JoinRoot has the node join as a root through the server at the given address. The first call fetches the genesis
+// record and the node's key. JoinRoot signs the admission in this process, and the second call delivers it.
 func (c *Client) JoinRoot(ctx context.Context, founder *pki.Identity, at string) (JoinedView, error) {
 	reply, err := within(ctx, joinTime, c.RPC.Join, &adminpb.JoinRequest{Founder: true, At: at})
 	if err != nil {
@@ -73,7 +74,7 @@ func (c *Client) JoinRoot(ctx context.Context, founder *pki.Identity, at string)
 	if err != nil || len(reply.GetKey()) != len(pki.Key{}) {
 		return JoinedView{}, errors.New("join: the node returned an invalid genesis record or key")
 	}
-	// Only the first node's admission has the time of the genesis record.
+	// Date the admission after the genesis record, because an equal time identifies the first node.
 	chain, err := pki.AdmitRoot(founder, genesis, pki.Key(reply.GetKey()), time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0))
 	if err != nil {
 		return JoinedView{}, &cli.Failure{Code: cli.ExitRefused, Why: fmt.Errorf(
@@ -129,7 +130,7 @@ type IssuedTokenView struct {
 
 // Nominate issues a token. The node does not store it, so it cannot be shown again.
 func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, error) {
-	// the node may first wait for a relay
+	// The timeout is doubled because the node may first wait for a relay.
 	reply, err := within(ctx, 2*CallTimeout, c.RPC.Nominate, &adminpb.NominateRequest{
 		Mode: n.Mode, TtlS: int64(n.TTL / time.Second), Uses: n.Uses, For: n.ForID, Label: n.Label,
 		NoNominate: n.NoNominate, At: n.At, Standing: n.Standing, Roles: n.Roles, MayGrant: n.MayGrant,
@@ -169,17 +170,17 @@ func (c *Client) TokenID(ctx context.Context, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var fit []string
+	var matches []string
 	for _, n := range all {
 		if strings.HasPrefix(n.TokenID, text) {
-			fit = append(fit, n.TokenID)
+			matches = append(matches, n.TokenID)
 		}
 	}
 	switch {
-	case len(fit) == 1:
-		return fit[0], nil
-	case len(fit) > 1:
-		return "", cli.WrongUsage(fmt.Sprintf("%q matches %d tokens: %s", text, len(fit), cli.ListFirst(fit)),
+	case len(matches) == 1:
+		return matches[0], nil
+	case len(matches) > 1:
+		return "", cli.WrongUsage(fmt.Sprintf("%q matches %d tokens: %s", text, len(matches), cli.ListFirst(matches)),
 			"use a longer prefix of the token ID")
 	case len(text) == len(pki.TokenID{}.String()):
 		return text, nil

@@ -57,7 +57,8 @@ func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) 
 // its view is partial and holds none.
 func (c *Client) PictureServing(ctx context.Context, service string) (Picture, error) {
 	p, err := c.Picture(ctx)
-	if _, invalid := pki.ParseSelector(service); err != nil || invalid != nil || !p.Self.PartialView || len(p.Serving(service)) > 0 {
+	// A service that is not a valid selector, such as a seed address, cannot be looked up.
+	if _, parseErr := pki.ParseSelector(service); err != nil || parseErr != nil || !p.Self.PartialView || len(p.Serving(service)) > 0 {
 		return p, err
 	}
 	if _, err := c.find(ctx, &adminpb.FindRequest{Service: service}); err != nil {

@@ -42,8 +42,9 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		}
 		return AdmissionView{ID: text, Name: text}, nil
 	}
-	current := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
-	found := Matching(known, func(m AdmissionView) bool { return current(m) || slices.Contains(m.FormerNames, text) })
+	matchesNow := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
+	found := Matching(known, func(m AdmissionView) bool { return matchesNow(m) || slices.Contains(m.FormerNames, text) })
+	// Prefer current members. An evicted or expired identity still counts if text is a prefix of its ID.
 	members := Matching(found, func(m AdmissionView) bool {
 		former := m.State == StateEvicted || m.State == "expired"
 		return !former || beginsWith(m.ID, text)
@@ -57,7 +58,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		return AdmissionView{}, ambiguousMember(found, text)
 	case len(found) == 0:
 		return AdmissionView{}, noSuchMember(known, text, list)
-	case !current(found[0]):
+	case !matchesNow(found[0]):
 		return AdmissionView{}, &cli.Failure{
 			Why:  fmt.Errorf("no peer is named %q now; %s had that name and is now named %s", text, found[0].ID, found[0].Name),
 			Hint: "if you mean that one, pass its node ID", Code: cli.ExitNobody,
@@ -72,6 +73,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 	return found[0], nil
 }
 
+// ambiguousMember returns the error for text that matches several members, and describes each of them.
 func ambiguousMember(found []AdmissionView, text string) error {
 	var described []string
 	for _, m := range found {
@@ -104,8 +106,8 @@ func noSuchMember(known []AdmissionView, text string, list AdmissionList) error 
 	return NoSuchPeer(cli.Map(known, func(m AdmissionView) PeerView { return PeerView{Name: m.Name} }), text)
 }
 
-// candidates returns the members that text could mean, among others, and the list that it got from
-// the network. The view and the revocation records make up for an older node, which has no such list.
+// candidates returns a superset of the members that text could mean, and the list of admissions that it got from the
+// node. It adds the view and the revocation records, because an older node has no such list.
 func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (known []AdmissionView, list AdmissionList, err error) {
 	p, err := c.Picture(ctx)
 	if err != nil {
@@ -117,7 +119,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	}
 	peers := append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
 	if purpose == ToConnect { // if either call fails, the search below reports why
-		if _, unknown := Resolve(peers, text); unknown != nil || p.Self.PartialView {
+		if _, resolveErr := Resolve(peers, text); resolveErr != nil || p.Self.PartialView {
 			_, _ = c.find(ctx, &adminpb.FindRequest{Peer: text}) // concurrent commands share this search
 		}
 		list, _ = c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: text, Local: true})
@@ -130,8 +132,11 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	case ctx.Err() != nil:
 		return nil, list, context.Cause(ctx)
 	case err != nil && (p.Self.PartialView || purpose == ToGrant):
+		// A complete view can make up for a failed search, but a partial one cannot, and granting access never relies on
+		// it.
 		list.Gap = cli.Reason(err)
 	case p.Self.Status.Isolated && !p.Self.PartialView && purpose != ToGrant:
+		// An isolated node can ask no one, so its complete view has to do.
 		list.Gap = ""
 	}
 	listed := map[string]bool{}
@@ -162,8 +167,9 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 // Labeler returns a function that returns a member's name, or its short ID if the name is unknown or
 // another member has it too. For an ID outside the view, it asks the network, at most once.
 func (c *Client) Labeler(ctx context.Context) func(id string) string {
-	p, _ := c.Picture(ctx)
-	names, asked := p.names(), false
+	p, _ := c.Picture(ctx) // after an error, labels fall back on short IDs
+	names := p.names()
+	asked := false
 	return func(id string) string {
 		if names[id] == "" && !asked {
 			asked = true

@@ -60,16 +60,16 @@ func (p Picture) Serving(service string) []PlaceView {
 	})
 }
 
-// Only returns the query order of only the peers for which fits is true.
-func (p Picture) Only(fits func(PeerView) bool) []PlaceView {
+// Only returns the query order of the peers for which keep is true, with their positions renumbered from 1.
+func (p Picture) Only(keep func(PeerView) bool) []PlaceView {
 	chosen := map[string]bool{}
 	for _, peer := range p.Peers {
-		chosen[peer.ID] = fits(peer)
+		chosen[peer.ID] = keep(peer)
 	}
-	group := p.ranks()
+	rankOf := p.ranks()
 	places := make([]order.Place[PlaceView], len(p.Order))
 	for i, place := range p.Order {
-		places[i] = order.Place[PlaceView]{Peer: place, Group: group(place)}
+		places[i] = order.Place[PlaceView]{Peer: place, Group: rankOf(place)}
 	}
 	var out []PlaceView
 	for i, place := range order.Only(places, func(p PlaceView) bool { return chosen[p.ID] }) {
@@ -81,11 +81,11 @@ func (p Picture) Only(fits func(PeerView) bool) []PlaceView {
 
 // ranks returns a function that gives the index of a place's group. The farthest group is 0.
 func (p Picture) ranks() func(PlaceView) int {
-	number := map[string]int{"": order.Unmeasured}
+	rankByLetter := map[string]int{"": order.Unmeasured}
 	for i, g := range p.Groups {
-		number[g.Letter] = i
+		rankByLetter[g.Letter] = i
 	}
-	return func(p PlaceView) int { return number[p.Group] }
+	return func(p PlaceView) int { return rankByLetter[p.Group] }
 }
 
 // Nearest returns the places in the nearest-first order in which calls try peers.

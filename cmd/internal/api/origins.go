@@ -69,7 +69,7 @@ func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) 
 		return found[0], nil
 	}
 	switch found := Matching(list.Members, named); len(found) {
-	case 0:
+	case 0: // search the network below
 	case 1:
 		return found[0], nil
 	default:
@@ -79,6 +79,7 @@ func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) 
 		}
 		return OriginView{}, ambiguousMember(peers, text)
 	}
+	// As for a reinstatement, the node may be evicted, and an incomplete search will do.
 	peer, err := c.Member(ctx, text, ToReinstate)
 	return OriginView{ID: peer.ID}, err
 }

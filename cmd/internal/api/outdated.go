@@ -41,8 +41,9 @@ func (c *Client) Outdated(ctx context.Context) string {
 	return fmt.Sprintf("the node still runs g2g %s, which may lack what you asked for; %s (%s)", running, restartAdvice, own)
 }
 
-// Explain adds Outdated to the hint of an error that an earlier release may have caused. Such a node
-// cannot tell a newer feature from a mistake, so its errors do not identify those cases.
+// Explain adds the advice of [Client.Outdated] to the hint of an error that an earlier release may have caused. Such a
+// node cannot distinguish a newer feature from a mistake, so the advice applies to any general failure, usage error or
+// failed lookup.
 func (c *Client) Explain(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

@@ -133,8 +133,8 @@ func (p Picture) lastError(service, provider string) *health.Check {
 	return nil
 }
 
-// excludes reports whether the node has forwards for a service, none of which lists a provider. A role
-// can match any provider whose roles are not known.
+// excludes reports whether the node has forwards for a service, and none of their allow lists matches the provider. If
+// the provider's roles are not known, any role:NAME entry counts as a match.
 func (p Picture) excludes(service string, provider ProviderView) bool {
 	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return f.isFor(service) })
 	if len(forwards) == 0 || provider.Self {
@@ -154,7 +154,9 @@ func (p Picture) excludes(service string, provider ProviderView) bool {
 // Catalog returns the services of this node and of the given peers, sorted by name. Within a service,
 // available providers come first, the nearest at the top. Members that left or were evicted are omitted.
 func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
-	byName, inView := map[string][]ProviderView{}, map[string]PeerView{p.Self.ID: p.Self.asPeer}
+	byService := map[string][]ProviderView{}
+	// Roles and throttling are known only for the members in this node's view.
+	inView := map[string]PeerView{p.Self.ID: p.Self.asPeer}
 	for _, peer := range p.Peers {
 		inView[peer.ID] = peer
 	}
@@ -175,18 +177,20 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 			if peer.State != StateDead {
 				v.LatencyMS = peer.LatencyMS
 			}
-			byName[o.GetService()] = append(byName[o.GetService()], v)
+			byService[o.GetService()] = append(byService[o.GetService()], v)
 		}
 	}
-	for _, name := range cli.KeysOf(byName) {
-		slices.SortFunc(byName[name], compareProviders)
+	for _, name := range cli.KeysOf(byService) {
+		slices.SortFunc(byService[name], compareProviders)
 		entries = append(entries, ServiceEntry{
-			Service: name, Providers: byName[name], Available: len(Matching(byName[name], ProviderView.Available)),
+			Service: name, Providers: byService[name], Available: len(Matching(byService[name], ProviderView.Available)),
 		})
 	}
 	return entries
 }
 
+// compareProviders orders the available providers first: this node, then the measured peers by RTT, then the unmeasured
+// ones. Names and IDs break ties.
 func compareProviders(a, b ProviderView) int {
 	rank := func(p ProviderView) (class int, latency float64) {
 		switch {

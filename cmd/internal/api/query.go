@@ -127,9 +127,9 @@ func (v QueryView) Succeeded() int { return v.Answered() - len(v.Errors()) }
 
 // Errors returns the names of the nodes whose handlers failed.
 func (v QueryView) Errors() (names []string) {
-	for _, one := range v.Answers {
-		if one.Error != "" {
-			names = append(names, one.Name)
+	for _, answer := range v.Answers {
+		if answer.Error != "" {
+			names = append(names, answer.Name)
 		}
 	}
 	return names

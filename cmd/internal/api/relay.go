@@ -118,11 +118,11 @@ func dialFailureOf(f *adminpb.DialFailure) DialFailureView {
 	return DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
 }
 
-// RelayedOnlyBy returns the names of this node and its live peers that are not in a set of node IDs,
-// but whose relays all are.
-func (p Picture) RelayedOnlyBy(set map[string]bool) (names []string) {
+// RelayedOnlyBy returns the names of the members that depend entirely on the nodes in ids: they are not in ids
+// themselves, but all of their relays are. It considers this node and its live peers.
+func (p Picture) RelayedOnlyBy(ids map[string]bool) (names []string) {
 	check := func(id, name string, relays []RelayView) {
-		if !set[id] && len(relays) > 0 && !slices.ContainsFunc(relays, func(r RelayView) bool { return !set[r.ID] }) {
+		if !ids[id] && len(relays) > 0 && !slices.ContainsFunc(relays, func(r RelayView) bool { return !ids[r.ID] }) {
 			names = append(names, name)
 		}
 	}
@@ -152,8 +152,8 @@ func WarnThrottled(a *cli.App, peers ...PeerView) {
 // AddressAdvice explains how to fix what WrongAddresses reports.
 const AddressAdvice = "open or forward that port, or correct gossip.advertise; if the node cannot accept connections, run g2g config unset gossip.advertise"
 
-// WrongAddresses describes each address in gossip.advertise at which a peer has failed to connect to
-// a node that has relays instead. The node itself reports the failure only if it has none.
+// WrongAddresses describes each address in gossip.advertise at which a peer has failed to connect to this node. It
+// applies only to a node that has relays, because a node without relays reports the failure itself.
 func (c *Client) WrongAddresses(ctx context.Context, s StatusView) []string {
 	if len(s.Relay.Relays) == 0 || len(s.Relay.Failures) == 0 {
 		return nil
@@ -163,10 +163,11 @@ func (c *Client) WrongAddresses(ctx context.Context, s StatusView) []string {
 	return wrongAddresses(s, strings.Split(configured.Value, ","))
 }
 
+// wrongAddresses describes the dial failures in s that concern one of the configured addresses.
 func wrongAddresses(s StatusView, configured []string) (found []string) {
 	for _, f := range s.Relay.Failures {
 		// Behind NAT, a private address is meant only for the peers on the same network.
-		at, _ := netip.ParseAddrPort(f.Address)
+		at, _ := netip.ParseAddrPort(f.Address) // a host name gives the zero value, which is not private
 		behindNAT := at.Addr().IsPrivate() && len(s.Observed) > 0 && !slices.Contains(s.Observed, at.Addr().String())
 		if slices.Contains(configured, f.Address) && !behindNAT {
 			found = append(found, fmt.Sprintf("%s cannot connect to the advertised address %s (%s), so the node depends on rate-limited relays",

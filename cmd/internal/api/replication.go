@@ -43,6 +43,7 @@ func (r ReplicationView) Fields(count uint64) (fields []cli.Field) {
 	return append(fields, cli.Field{Label: "limit", Value: "this node's data.rate limits " + limited})
 }
 
+// rateText formats a number of bytes per second in decimal units.
 func rateText(bytes uint64) string {
 	switch {
 	case bytes < 1000:

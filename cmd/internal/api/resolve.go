@@ -36,7 +36,7 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 	}
 	found := Matching(peers, func(p PeerView) bool { return p.ID == text })
 	if len(found) == 0 {
-		found = holders(Matching(peers, func(p PeerView) bool { return p.Name == text }))
+		found = currentNameHolders(Matching(peers, func(p PeerView) bool { return p.Name == text }))
 	}
 	if len(found) == 0 {
 		found = Matching(peers, func(p PeerView) bool { return beginsWith(p.ID, text) })
@@ -50,9 +50,9 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 	return PeerView{}, ambiguous(found, text)
 }
 
-// holders narrows peers with the same name to the live ones or, if there are none, to the one that
-// was heard from last.
-func holders(named []PeerView) []PeerView {
+// currentNameHolders narrows peers with the same name to the live ones or, if there are none, to the one that was heard
+// from last.
+func currentNameHolders(named []PeerView) []PeerView {
 	if living := Matching(named, func(p PeerView) bool { return !p.gone() }); len(living) > 0 || len(named) == 0 {
 		return living
 	}
@@ -64,18 +64,18 @@ func (p PeerView) gone() bool {
 	return p.State == StateDead || p.State == StateLeft || p.State == StateEvicted
 }
 
-// beginsWith reports whether text is a prefix of id that is longer than the prefix of all IDs.
+// beginsWith reports whether text is a prefix of id that goes beyond "g2gn1_", which all node IDs share.
 func beginsWith(id, text string) bool {
 	parsed, err := pki.ParseID(id)
 	return err == nil && parsed.HasPrefix(text)
 }
 
-// Matching returns the peers for which fits is true.
-func Matching[Peer any](peers []Peer, fits func(Peer) bool) []Peer {
-	var found []Peer
-	for _, p := range peers {
-		if fits(p) {
-			found = append(found, p)
+// Matching returns the elements of list for which keep is true.
+func Matching[T any](list []T, keep func(T) bool) []T {
+	var found []T
+	for _, element := range list {
+		if keep(element) {
+			found = append(found, element)
 		}
 	}
 	return found
@@ -91,6 +91,7 @@ func NoSuchPeer(peers []PeerView, text string) error {
 	return &cli.Failure{Why: fmt.Errorf("no peer matches %q", text), Hint: hint, Code: cli.ExitNobody}
 }
 
+// ambiguous returns the error for text that matches several peers.
 func ambiguous(found []PeerView, text string) error {
 	ids := cli.Map(found, func(p PeerView) string { return cli.Named(p.ID, p.Name) })
 	slices.Sort(ids)
@@ -103,6 +104,7 @@ func ambiguous(found []PeerView, text string) error {
 // InState counts the server-mode peers in a state, or those flagged unreachable.
 func InState(peers []PeerView, state string) int { return len(peersIn(peers, state)) }
 
+// peersIn returns the server-mode peers in a state, or those flagged unreachable.
 func peersIn(peers []PeerView, state string) []PeerView {
 	return Matching(peers, func(p PeerView) bool {
 		return p.Mode != ModeClient && p.hasState(state)

@@ -8,8 +8,11 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
+// Resolve accepts a name, a full ID or an ID prefix. An empty want means that it must fail.
 func TestResolve(t *testing.T) {
-	a, b, twin := PeerView{ID: clitest.FakeID(1), Name: "a"}, PeerView{ID: clitest.FakeID(2), Name: "b"}, PeerView{ID: clitest.FakeID(3), Name: "b"}
+	a := PeerView{ID: clitest.FakeID(1), Name: "a"}
+	b := PeerView{ID: clitest.FakeID(2), Name: "b"}
+	twin := PeerView{ID: clitest.FakeID(3), Name: "b"}
 	// If a name equals the prefix of another peer's ID, the name wins.
 	lookalike := PeerView{ID: clitest.FakeID(4), Name: clitest.FakeID(1)[:14]}
 	peers := []PeerView{a, b, twin, lookalike}
@@ -30,8 +33,8 @@ func TestResolve(t *testing.T) {
 
 // A replacement machine has the old name and a new identity. The name resolves to the live peer, or to the one seen last.
 func TestResolvePrefersTheLivePeer(t *testing.T) {
-	peer := func(n byte, state string, age int64) PeerView {
-		return PeerView{ID: clitest.FakeID(n), Name: "web-1", State: state, AgeMS: age}
+	peer := func(n byte, state string, heartbeatAgeMS int64) PeerView {
+		return PeerView{ID: clitest.FakeID(n), Name: "web-1", State: state, AgeMS: heartbeatAgeMS}
 	}
 	for _, c := range []struct {
 		what  string
@@ -50,6 +53,7 @@ func TestResolvePrefersTheLivePeer(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), clitest.FakeID(3)) {
 			t.Errorf("%s: the error also names the dead peer: %v", c.what, err)
 		}
+		// A condition of g2g wait resolves the name in the same way.
 		alive, _ := ParseCondition("peer:web-1=alive")
 		if met := alive.evaluate(Picture{Peers: c.peers}).Met; met != (c.what == "one lives") {
 			t.Errorf("%s: peer:web-1=alive is %t", c.what, met)
@@ -65,6 +69,7 @@ func TestResolveAmbiguousNamesEveryID(t *testing.T) {
 	}
 }
 
+// Of 200 peers with the same name, the error lists cli.MaxNamed, which is 8, and counts the other 192.
 func TestResolveAmbiguousErrorIsBounded(t *testing.T) {
 	var peers []PeerView
 	for n := range byte(200) {

@@ -80,8 +80,8 @@ func (c *Client) Preview(ctx context.Context, req *adminpb.PreviewRequest) (Memb
 	return result, err
 }
 
-// Evict revokes a peer or a token. If founder is not nil, that key signs the records, and the
-// grants that the preview listed.
+// Evict revokes a peer or a token. If founder is not nil, the first call only returns payloads. That key then signs the
+// records and the grants that the preview listed, and a second call delivers them.
 func (c *Client) Evict(
 	ctx context.Context, req *adminpb.EvictRequest, founder *pki.Identity, preview MembershipChangeView,
 ) (MembershipChangeView, error) {
@@ -93,12 +93,14 @@ func (c *Client) Evict(
 		return membershipChangeOf(reply), err
 	}
 	wanted := func(r pki.Ruling) bool {
+		// The main record must evict the requested target, and exempt members only if that was requested.
 		isPeer := req.GetToken() == "" && r.Node.String() == req.GetPeer()
 		isToken := r.Token.String() == req.GetToken()
 		keptAsRequested := len(r.Kept) == 0 || req.GetKeepOthers()
 		return r.Out && (isPeer || isToken) && keptAsRequested
 	}
 	carried := func(r pki.Ruling, earlier RevocationView) bool {
+		// With --keep-others, the evictions that the target had signed are signed again, so that they stay in effect.
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
 	}
 	signed := &adminpb.EvictRequest{Reinstate: req.GetReinstate()}
@@ -117,6 +119,7 @@ func (c *Client) Evict(
 func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
+	// The main record either reinstates the peer, or is an eviction that exempts some members.
 	wanted := func(r pki.Ruling) bool {
 		if r.Out {
 			return len(r.Kept) > 0
@@ -135,21 +138,22 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 	if err != nil {
 		return MembershipChangeView{}, err
 	}
-	p, err := c.Picture(ctx) // an older node overrides only one record at a time
+	// An older node overrides only one record at a time, so check that the peer is really reinstated.
+	p, err := c.Picture(ctx)
 	if slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
 		err = errors.New("the peer is still evicted by other revocation records; run the command again")
 	}
 	return membershipChangeOf(reply), err
 }
 
-// sign signs the payloads in a response with the founder key, after checking that the node asks for
-// no more than the operator did. Each additional payload must replace an eviction that is listed,
-// or be about an evicted ID that has joined again.
+// sign signs the payloads in a response with the founder key, after checking that the node asks for no more than the
+// operator did. The main payload must satisfy wanted. Each additional payload must either replace a listed eviction for
+// which carried is true, or evict an ID that was evicted before and has joined again.
 func (c *Client) sign(
-	ctx context.Context, founder *pki.Identity, asked *adminpb.EvictResponse,
+	ctx context.Context, founder *pki.Identity, reply *adminpb.EvictResponse,
 	wanted func(pki.Ruling) bool, carried func(r pki.Ruling, earlier RevocationView) bool,
 ) (target []byte, more [][]byte, err error) {
-	network, err := pki.ParseNetworkID(asked.GetNetwork())
+	network, err := pki.ParseNetworkID(reply.GetNetwork())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -168,7 +172,7 @@ func (c *Client) sign(
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, payload := range asked.GetMorePayloads() {
+	for _, payload := range reply.GetMorePayloads() {
 		signed, err := signIf(payload, func(r pki.Ruling) bool {
 			replacesListed := slices.ContainsFunc(listed, func(v RevocationView) bool {
 				sameSubject := v.ID == r.Node.String() || v.TokenID == r.Token.String()
@@ -184,7 +188,7 @@ func (c *Client) sign(
 		}
 		more = append(more, signed)
 	}
-	target, err = signIf(asked.GetPayload(), wanted)
+	target, err = signIf(reply.GetPayload(), wanted)
 	return target, more, err
 }
 

@@ -24,7 +24,7 @@ func NewRolesView(roles, mayGrant []string) RolesView {
 	return RolesView{cli.NonNil(roles), cli.NonNil(mayGrant)}
 }
 
-// RolesText describes both lists. It is empty if they are.
+// RolesText describes both lists. It returns "" if both are empty.
 func (v RolesView) RolesText() string {
 	if len(v.MayGrant) == 0 {
 		return cli.List(v.Roles)
@@ -32,8 +32,8 @@ func (v RolesView) RolesText() string {
 	return strings.TrimSpace(cli.List(v.Roles) + " (may grant " + cli.List(v.MayGrant) + ")")
 }
 
-// HasGranted reports whether a member has more than it would without any grants. The first member may
-// grant all roles by default.
+// HasGranted reports whether a member has more than it would without any grants. If first is true, it is the network's
+// first member, which may grant all roles by default.
 func (v RolesView) HasGranted(first bool) bool {
 	grantsByDefault := first && len(v.MayGrant) > 0 && v.MayGrant[0] == pki.AnyRole
 	return len(v.Roles) > 0 || (len(v.MayGrant) > 0 && !grantsByDefault)
@@ -109,6 +109,7 @@ func (c *Client) SetRoles(
 	signed, err := signGrants(founder, reply, previewed, func(g pki.Grant) bool {
 		node, standing := g.Subject(reply.GetSubjectChain())
 		token := cmp.Or(g.Token, standing)
+		// A member can have several admissions. Beside the main grant, accept those that give nothing.
 		emptiesOtherAdmission := req.GetPeer() != "" && g.Token.IsZero() && g.Roles.IsZero() && g.MayGrant.IsZero()
 		if emptiesOtherAdmission && len(reply.GetGrantPayloads()) > 1 {
 			return true
@@ -128,13 +129,13 @@ func (c *Client) SetRoles(
 // signGrants signs the grants in a response with the founder key. Each must be wanted, and must be one
 // that the preview listed.
 func signGrants(
-	founder *pki.Identity, asked *adminpb.EvictResponse, previewed []GrantView, wanted func(pki.Grant) bool,
+	founder *pki.Identity, reply *adminpb.EvictResponse, previewed []GrantView, wanted func(pki.Grant) bool,
 ) (signed [][]byte, err error) {
-	network, err := pki.ParseNetworkID(asked.GetNetwork())
+	network, err := pki.ParseNetworkID(reply.GetNetwork())
 	if err != nil {
 		return nil, err
 	}
-	for _, payload := range asked.GetGrantPayloads() {
+	for _, payload := range reply.GetGrantPayloads() {
 		g, err := pki.ParseGrant(payload)
 		if err != nil {
 			return nil, err
@@ -153,8 +154,8 @@ func signGrants(
 	return signed, nil
 }
 
-// carriesOver returns a check that a grant gives only roles that the previewed members hold or may
-// grant. A member that is reinstated has none yet, so those that it gets back count.
+// carriesOver returns a function that reports whether a grant is for a member, and gives only roles that the previewed
+// members hold or may grant. A member that is being reinstated has no roles yet, so those that it gets back count.
 func carriesOver(preview MembershipChangeView) func(pki.Grant) bool {
 	known := map[string]bool{}
 	for _, m := range preview.Members {

@@ -247,19 +247,23 @@ func PictureOf(s *adminpb.Snapshot) Picture {
 	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: viewsOf(s.GetPeers(), PeerOf)}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
 	findings := health.Of(s)
-	p.Self.Status.Ready, p.Self.Status.Findings = health.Blocking(findings) == nil, viewsOf(findings, findingOf)
+	p.Self.Status.Ready = health.Blocking(findings) == nil
+	p.Self.Status.Findings = viewsOf(findings, findingOf)
 	p.Self.Diagnosed = s.GetSelf().GetDiagnosed()
-	p.Staleness, p.ProvisionalGroups = stalenessOf(s), health.ProvisionalGroups(s)
+	p.Staleness = stalenessOf(s)
+	p.ProvisionalGroups = health.ProvisionalGroups(s)
 	p.Groups, p.Order = viewsOf(s.GetSelf().GetGroups(), groupOf), viewsOf(s.GetSelf().GetOrder(), placeOf)
 	return p
 }
 
+// selfOf converts the local node's part of a snapshot. It needs the peers to count them and to name providers.
 func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	cert := certSummaryOf(s.GetLeaf())
-	standing := ""
+	// Only a membership from a standing token expires. The node's own link in the chain names that token.
+	standingTokenID := ""
 	for _, link := range s.GetChain() {
 		if link.GetSubject() == s.GetId() && s.GetMemberUntil() != 0 {
-			standing = link.GetTokenId()
+			standingTokenID = link.GetTokenId()
 		}
 	}
 	return selfView{
@@ -282,7 +286,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 				ReplicationView: replicationOf(s),
 			},
 			Leaf: cert, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
-			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standing,
+			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standingTokenID,
 			PID: s.GetPid(), Relay: relayUseOf(s.GetRelay()), Relaying: relayingOf(s.GetRelay().GetRelaying()),
 			RolesView: NewRolesView(s.GetRoles(), s.GetMayGrant()),
 		},
@@ -313,7 +317,8 @@ func countsOf(peers []PeerView) PeerCounts {
 
 // PeerOf converts a peer from the admin API.
 func PeerOf(p *adminpb.Peer) PeerView {
-	cert, tags := certSummaryOf(p.GetLeaf()), p.GetTags()
+	cert := certSummaryOf(p.GetLeaf())
+	tags := p.GetTags()
 	if tags == nil {
 		tags = map[string]string{}
 	}

@@ -23,24 +23,24 @@ type Waiter struct {
 // ErrMet is returned by a callback to end a stream whose condition is met.
 var ErrMet = errors.New("met")
 
-// Run waits, then prints the outcomes in format f.
-func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, f string) error {
+// Run waits for the conditions. If format is a JSON format, it then prints their outcomes, even after a timeout.
+func (w *Waiter) Run(ctx context.Context, dir string, timeout time.Duration, format string) error {
 	started := time.Now()
 	err := w.Wait(ctx, dir, timeout)
-	if !cli.IsTable(f) && (err == nil || cli.CodeOf(err) == cli.ExitTimeout) {
-		if werr := w.print(w.App.Out, f); werr != nil {
+	if !cli.IsTable(format) && (err == nil || cli.CodeOf(err) == cli.ExitTimeout) {
+		if werr := w.print(w.App.Out, format); werr != nil {
 			return werr
 		}
 	}
 	if err != nil {
 		return err
 	}
-	w.App.Note("condition met after %s: %s", cli.Span(time.Since(started)), w.texts(true))
+	w.App.Note("condition met after %s: %s", cli.Span(time.Since(started)), w.describeConditions(true))
 	return nil
 }
 
-func (w *Waiter) print(out io.Writer, f string) error {
-	if f == cli.AsLines {
+func (w *Waiter) print(out io.Writer, format string) error {
+	if format == cli.AsLines {
 		return cli.WriteLines(out, w.outcomes)
 	}
 	return cli.WriteJSON(out, w.outcomes)
@@ -49,12 +49,12 @@ func (w *Waiter) print(out io.Writer, f string) error {
 // Wait returns nil once the conditions are met, or a failure with ExitTimeout after the timeout.
 func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) error {
 	w.markUnreachable(errors.New("no response yet"))
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	p := w.App.Progress("waiting for " + w.texts(false))
-	defer p.End()
+	progress := w.App.Progress("waiting for " + w.describeConditions(false))
+	defer progress.End()
 	for {
-		err := w.watch(limited, dir, p)
+		err := w.watch(timeoutCtx, dir, progress)
 		switch {
 		case errors.Is(err, ErrMet):
 			return nil
@@ -63,30 +63,31 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 		case cli.CodeOf(err) == cli.ExitRefused:
 			return err // retrying cannot help
 		}
-		if limited.Err() == nil {
+		// If the timeout ended the stream, keep the last outcomes for the error message.
+		if timeoutCtx.Err() == nil {
 			w.markUnreachable(err)
 		}
-		p.Step("waiting for %s", w.texts(false))
-		cli.Pause(limited, cli.RetryInterval)
-		if limited.Err() != nil {
-			p.End()
+		progress.Step("waiting for %s", w.describeConditions(false))
+		cli.Pause(timeoutCtx, cli.RetryInterval)
+		if timeoutCtx.Err() != nil {
+			progress.End()
 			return w.timedOut(timeout)
 		}
 	}
 }
 
 // watch follows the node's snapshots until the conditions are met or the node stops.
-func (w *Waiter) watch(ctx context.Context, dir string, p *cli.Progress) error {
+func (w *Waiter) watch(ctx context.Context, dir string, progress *cli.Progress) error {
 	node, err := Dial(ctx, dir)
 	if err != nil {
 		return err
 	}
 	defer node.Close()
-	return node.Watch(ctx, func(seen Picture) error {
-		if w.evaluate(seen) {
+	return node.Watch(ctx, func(snapshot Picture) error {
+		if w.evaluate(snapshot) {
 			return ErrMet
 		}
-		p.Step("waiting for %s", w.texts(false))
+		progress.Step("waiting for %s", w.describeConditions(false))
 		return nil
 	})
 }
@@ -112,14 +113,15 @@ func (w *Waiter) markUnreachable(err error) {
 	}
 }
 
-// texts lists either the conditions that are met, or the others with their observed values.
-func (w *Waiter) texts(met bool) string {
+// describeConditions lists the conditions that are met if wantMet is true, and otherwise the unmet ones with their
+// observed values.
+func (w *Waiter) describeConditions(wantMet bool) string {
 	var texts []string
 	for _, o := range w.outcomes {
 		switch {
-		case o.Met && met:
+		case o.Met && wantMet:
 			texts = append(texts, o.Condition)
-		case !o.Met && !met:
+		case !o.Met && !wantMet:
 			texts = append(texts, o.Condition+" (observed: "+o.Seen+")")
 		}
 	}
@@ -146,8 +148,9 @@ func (w *Waiter) timedOut(timeout time.Duration) error {
 	}
 }
 
-func outcomeLine(o outcome, widest int) string {
-	line := fmt.Sprintf("%-*s  %-3s  observed: %s", widest, o.Condition, cli.YesNo(o.Met), o.Seen)
+// outcomeLine formats one line of the timeout error, with the condition padded to the given width.
+func outcomeLine(o outcome, width int) string {
+	line := fmt.Sprintf("%-*s  %-3s  observed: %s", width, o.Condition, cli.YesNo(o.Met), o.Seen)
 	if len(o.Who) > 0 {
 		line += "; details: " + cli.ListFirst(o.Who)
 	}

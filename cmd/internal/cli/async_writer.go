@@ -44,6 +44,7 @@ func (o *AsyncWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
+// run writes the queued lines, and acknowledges the markers of Flush. It never returns.
 func (o *AsyncWriter) run() {
 	for line := range o.lines {
 		if line.written != nil {
@@ -57,19 +58,20 @@ func (o *AsyncWriter) run() {
 	}
 }
 
-// Flush waits until the queued lines are written, for at most flushTime.
+// Flush waits until the queued lines are written, for at most flushTime. It does nothing if o is nil.
 func (o *AsyncWriter) Flush() {
 	if o == nil {
 		return
 	}
-	written, late := make(chan struct{}), time.After(flushTime)
+	written := make(chan struct{})
+	timeout := time.After(flushTime)
 	select {
 	case o.lines <- asyncLine{written: written}:
-	case <-late:
+	case <-timeout:
 		return
 	}
 	select {
 	case <-written:
-	case <-late:
+	case <-timeout:
 	}
 }

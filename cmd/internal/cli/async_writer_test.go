@@ -12,19 +12,20 @@ import (
 // lines.
 func TestAsyncWriterNeverBlocks(t *testing.T) {
 	r, w := io.Pipe()
-	o := NewAsyncWriter(w)
-	log, err := NewNodeLog(o, config.Log{Format: "text", Level: "info"})
+	async := NewAsyncWriter(w)
+	log, err := NewNodeLog(async, config.Log{Format: "text", Level: "info"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.Log.Store(log.To(w))
+	async.Log.Store(log.To(w))
+	// Nothing reads the pipe yet, so the queue overflows.
 	for range maxQueuedLines + 10 {
 		log.Info("a line")
 	}
-	go func() { o.Flush(); _ = w.Close() }()
-	all, err := io.ReadAll(r)
-	if err != nil || strings.Count(string(all), "a line") < maxQueuedLines || !strings.Contains(string(all), "dropped log lines") {
+	go func() { async.Flush(); _ = w.Close() }()
+	output, err := io.ReadAll(r)
+	if err != nil || strings.Count(string(output), "a line") < maxQueuedLines || !strings.Contains(string(output), "dropped log lines") {
 		t.Errorf("got %d lines (%v) that end in %q, want a full queue and a note about dropped lines",
-			strings.Count(string(all), "\n"), err, all[max(0, len(all)-200):])
+			strings.Count(string(output), "\n"), err, output[max(0, len(output)-200):])
 	}
 }

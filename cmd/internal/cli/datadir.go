@@ -13,9 +13,9 @@ import (
 // Dir returns the node's data directory. The path is absolute, because its length determines the
 // location of the admin socket.
 func (a *App) Dir() (string, error) {
-	given, from := a.DirFlag, "--dir"
+	given, source := a.DirFlag, "--dir"
 	if given == "" {
-		given, from = a.Getenv("G2G_DIR"), "G2G_DIR"
+		given, source = a.Getenv("G2G_DIR"), "G2G_DIR"
 	}
 	if given == "" {
 		if name := config.Mistyped(a.Environ, "G2G_DIR"); name != "" {
@@ -29,18 +29,19 @@ func (a *App) Dir() (string, error) {
 		}
 		return ExpandHome(ownDir)
 	}
-	return ResolveDir(given, from)
+	return ResolveDir(given, source)
 }
 
-// ResolveDir returns the absolute form of a path that the user gave. An existing path is used as
-// is. Otherwise it expands ~, and rejects a path that a shell or an environment file should have
-// expanded or unquoted, because that would create a new data directory with a new identity.
-func ResolveDir(given, from string) (string, error) {
+// ResolveDir returns the absolute form of a path that the user gave. An existing path is used as is. Otherwise it
+// expands ~, and rejects a path that a shell or an environment file should have expanded or unquoted, because that would
+// create a new data directory with a new identity. Errors name source, which is the flag or variable that the path came
+// from.
+func ResolveDir(given, source string) (string, error) {
 	path := given
 	if _, err := os.Lstat(given); err != nil {
 		if why := suspiciousPath(given); why != "" {
 			return "", &Failure{
-				Why:  fmt.Errorf("%s %q: %s", from, given, why),
+				Why:  fmt.Errorf("%s %q: %s", source, given, why),
 				Hint: "use a literal path; if the name is intentional, create the directory first", Code: ExitUsage,
 			}
 		}
@@ -78,7 +79,7 @@ func suspiciousPath(path string) string {
 		return "the path is empty"
 	}
 	first, last := path[0], path[len(path)-1]
-	_, variable, dollar := strings.Cut(path, "$")
+	_, afterDollar, hasDollar := strings.Cut(path, "$")
 	switch {
 	case strings.ContainsFunc(path, unicode.IsControl):
 		return "the path contains a control character, such as a Windows line ending"
@@ -86,7 +87,7 @@ func suspiciousPath(path string) string {
 		return "the path has leading or trailing whitespace"
 	case strings.ContainsRune(`"'`, rune(first)) || strings.ContainsRune(`"'`, rune(last)):
 		return "the path starts or ends with a quotation mark"
-	case dollar && variable != "" && (strings.ContainsRune("{(_", rune(variable[0])) || unicode.IsLetter(rune(variable[0]))):
+	case hasDollar && afterDollar != "" && (strings.ContainsRune("{(_", rune(afterDollar[0])) || unicode.IsLetter(rune(afterDollar[0]))):
 		return "the path contains an unexpanded variable"
 	case first == '~' && len(path) > 1 && !os.IsPathSeparator(path[1]):
 		return "~user paths are not supported, only ~/"

@@ -24,20 +24,21 @@ func DurationFlag(c *cobra.Command, to *time.Duration, name string, value time.D
 
 func (d *duration) Type() string { return "duration" }
 
+// Set parses a duration. The part after the days must not have a sign, and is limited so that the sum cannot overflow.
 func (d *duration) Set(text string) error {
-	days, rest, found := strings.Cut(text, "d")
-	if !found {
+	days, rest, hasDays := strings.Cut(text, "d")
+	if !hasDays {
 		days, rest = "0", text
 	} else if rest == "" {
 		rest = "0"
 	}
 	n, errDays := strconv.ParseUint(days, 10, 16) // a larger number could overflow
-	more, err := time.ParseDuration(rest)
-	invalidAfterDays := found && (strings.ContainsAny(rest, "+-") || more > 1000*Day)
+	remainder, err := time.ParseDuration(rest)
+	invalidAfterDays := hasDays && (strings.ContainsAny(rest, "+-") || remainder > 1000*Day)
 	if errDays != nil || err != nil || invalidAfterDays {
 		return errors.New(`expected a duration such as "500ms", "1h30m" or "90d"`)
 	}
-	*d = duration(time.Duration(n)*Day + more)
+	*d = duration(time.Duration(n)*Day + remainder)
 	return nil
 }
 
@@ -56,13 +57,13 @@ func InDays(d time.Duration) string {
 	}
 	text := ""
 	for _, unit := range []struct {
-		long time.Duration
-		name string
+		length time.Duration
+		name   string
 	}{{Day, "d"}, {time.Hour, "h"}, {time.Minute, "m"}} {
-		if n := d / unit.long; n > 0 {
+		if n := d / unit.length; n > 0 {
 			text += strconv.Itoa(int(n)) + unit.name
 		}
-		d %= unit.long
+		d %= unit.length
 	}
 	if d > 0 {
 		text += d.String()

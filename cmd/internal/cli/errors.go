@@ -81,8 +81,8 @@ func CheckRange[T cmp.Ordered](flag string, value, least, most T) error {
 	return nil
 }
 
-// Explain converts any error to a Failure. If err wraps one, the result has the text of err and the
-// hint of the wrapped failure.
+// Explain converts any error to a Failure with an exit code. If err wraps a Failure, the result has the full text of
+// err, and the hint and exit code of that Failure.
 func Explain(err error) Failure {
 	failure := Failure{Why: err}
 	if f, ok := errors.AsType[*Failure](err); ok {
@@ -221,6 +221,7 @@ func (e *hintedError) Error() string {
 	if e.Hint == "" {
 		return e.Failure.Error()
 	}
+	// In the dashboard, a filter is typed without the flag.
 	return e.Failure.Error() + "\nhint: " + strings.Replace(e.Hint, "try --filter ", "try ", 1)
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// Explain maps each error to its exit code, and to a text without gRPC's status prefix.
 func TestExitCodes(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -46,6 +47,8 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
+// Failed writes the error, hint, usage line and JSON object to stderr only, and escapes control characters. With color,
+// the label is red.
 func TestFailedFormatsTheError(t *testing.T) {
 	f := Failure{What: "join", Why: errors.New("refused\x1b[2J"), Hint: "ask again", Code: ExitUsage, Usage: true}
 	var out, plainErr, colorErr strings.Builder

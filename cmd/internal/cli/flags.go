@@ -31,6 +31,7 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 		if key.Flag == "" || slices.Contains(except, key.Flag) {
 			continue
 		}
+		// Seed addresses have two flags: the old one, which is hidden, and --seed.
 		if key.Path == oldSeedsKey {
 			flags.add(c, key)
 			hideOldFlag(c, key.Flag)
@@ -41,6 +42,7 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 	return flags
 }
 
+// add defines the flag for a configuration key, with its help text and completion.
 func (f *NodeFlags) add(c *cobra.Command, key config.Key) {
 	f.Keys = append(f.Keys, key)
 	usage := cmp.Or(flagUsage[key.Flag], "sets "+key.Path)
@@ -76,8 +78,8 @@ func (f NodeFlags) Values() config.Values {
 		if !flag.Changed {
 			continue
 		}
-		if many, ok := flag.Value.(pflag.SliceValue); ok {
-			values[key.Path] = many.GetSlice()
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			values[key.Path] = list.GetSlice()
 			continue
 		}
 		values[key.Path] = []string{flag.Value.String()}
@@ -99,17 +101,17 @@ func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	}
 	loaded, err := config.Load(dir, a.Getenv, flags)
 	if err == nil {
-		loss, _ := FindConfigLoss(dir, loaded)
+		loss, _ := FindConfigLoss(dir, loaded) // only an unsafe loss is an error
 		return loaded, loss.Err()
 	}
 	if denied := store.CheckReadable(dir, store.Files()...); denied != nil && errors.Is(err, fs.ErrPermission) {
 		return config.Loaded{}, &Failure{Why: denied, Code: ExitFailed}
 	}
 	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
-	if last, _ := readConfig(dir, store.LastConfigFile); len(last) > 0 && strings.Contains(err.Error(), config.FileName) {
+	if lastValid, _ := readConfig(dir, store.LastConfigFile); len(lastValid) > 0 && strings.Contains(err.Error(), config.FileName) {
 		f.Hint += "; the last valid file is " + ShellWord(filepath.Join(dir, store.LastConfigFile))
 	}
-	if _, without := config.Load(dir, a.Getenv, nil); without == nil {
+	if _, errWithoutFlags := config.Load(dir, a.Getenv, nil); errWithoutFlags == nil {
 		f.Code = ExitUsage // the flags caused the error
 	}
 	return config.Loaded{}, f

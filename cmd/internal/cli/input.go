@@ -50,10 +50,10 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-// ReadAll reads up to most+1 bytes, so that the caller can detect input that is too long. It
-// returns early if ctx is done.
-func ReadAll(ctx context.Context, r io.Reader, what string, most int64) (string, error) {
-	data, err := io.ReadAll(io.LimitReader(Interruptible(ctx, r), most+1))
+// ReadAll reads up to limit+1 bytes, so that the caller can detect input that is too long. It returns early if ctx is
+// done. Errors refer to the input as what.
+func ReadAll(ctx context.Context, r io.Reader, what string, limit int64) (string, error) {
+	data, err := io.ReadAll(io.LimitReader(Interruptible(ctx, r), limit+1))
 	switch {
 	case errors.Is(err, os.ErrClosed):
 		return "", fmt.Errorf("read %s: standard input is closed", what)

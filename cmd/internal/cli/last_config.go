@@ -29,12 +29,14 @@ func RememberConfig(dir string) {
 	last, _ := readConfig(dir, store.LastConfigFile)
 	switch {
 	case err != nil, len(data) > 0 && bytes.Equal(data, last):
+		// The file cannot be read, or the copy is up to date.
 	case len(data) == 0 || store.WriteDataFile(dir, store.LastConfigFile, true, data) != nil:
+		// There is nothing to copy, or writing failed. An outdated copy could report a loss that did not happen.
 		_ = os.Remove(filepath.Join(dir, store.LastConfigFile))
 	}
 }
 
-// readConfig returns the contents of a configuration file. A missing file is empty.
+// readConfig returns the contents of a configuration file. One that is missing or is not a regular file counts as empty.
 func readConfig(dir, name string) ([]byte, error) {
 	path := filepath.Join(dir, name)
 	info, err := os.Stat(path)
@@ -78,10 +80,10 @@ func (a *App) CheckConfigLoss(dir string) error {
 	return loss.Err()
 }
 
-// FindConfigLoss reports whether g2g.toml is missing, empty or cut off, although it had settings
-// when it was last used. now is the configuration without them. A cut at the end of a line looks
-// like an edit, so it counts only if it opens a rule, or takes a restriction along with other lines.
-// It also reports what [FindEmptiedFrom] finds.
+// FindConfigLoss reports whether g2g.toml is missing, empty or cut off, although it had settings when it was last used.
+// now is the configuration as it loads at present. A cut at the end of a line looks like a deliberate edit, so it counts
+// only if it removes the allow list of a rule, or removes several lines that include one of the restrictions.
+// FindConfigLoss also reports what [FindEmptiedFrom] finds.
 func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) {
 	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
 		return loss, false // the copy is from an earlier node
@@ -96,54 +98,59 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	if err != nil {
 		return loss, false
 	}
-	rest, isStart := bytes.CutPrefix(lastData, data)
-	if !isStart {
+	missingTail, isPrefix := bytes.CutPrefix(lastData, data)
+	if !isPrefix {
 		return FindEmptiedFrom(last.Config, now.Config)
 	}
-	left, _ := config.LoadFile(path)
-	if reflect.DeepEqual(last.Config, left.Config) {
+	remaining, _ := config.LoadFile(path)
+	// Losing only comments or blank lines changes nothing.
+	if reflect.DeepEqual(last.Config, remaining.Config) {
 		return loss, false
 	}
-	var keys []string
+	// Find the settings whose value has changed, except those that a flag or a variable now overrides.
+	var lostKeys []string
 	current := now.Entries()
 	for i, e := range last.Entries() {
 		overridden := current[i].Origin != "default" && !strings.HasPrefix(current[i].Origin, "file ")
 		if e.Value != current[i].Value && !overridden {
-			keys = append(keys, SettingName(e.Key))
+			lostKeys = append(lostKeys, SettingName(e.Key))
 			loss.Unsafe = loss.Unsafe || slices.Contains(restrictions, e.Key)
 		}
 	}
-	loss.What = fmt.Sprintf("%s is missing or empty, but it used to set %s", path, strings.Join(keys, ", "))
+	loss.What = fmt.Sprintf("%s is missing or empty, but it used to set %s", path, strings.Join(lostKeys, ", "))
 	cut := len(data) > 0
 	if cut {
-		atLineEnd := data[len(data)-1] == '\n' || rest[0] == '\n' || rest[0] == '\r'
-		severalLines := bytes.ContainsRune(bytes.TrimSpace(rest), '\n')
-		if atLineEnd && !opensRule(last.Config, left.Config) && (!loss.Unsafe || !severalLines) {
+		atLineEnd := data[len(data)-1] == '\n' || missingTail[0] == '\n' || missingTail[0] == '\r'
+		severalLines := bytes.ContainsRune(bytes.TrimSpace(missingTail), '\n')
+		if atLineEnd && !opensRule(last.Config, remaining.Config) && (!loss.Unsafe || !severalLines) {
 			return ConfigLoss{}, false
 		}
 		loss.What, loss.Unsafe = path+" is cut off, and has lost settings", true
 	}
 	loss.Remedy = fmt.Sprintf("to get them back, run cp -p %s %s; to do without them, remove %s",
 		ShellWord(lastPath), ShellWord(path), store.LastConfigFile)
-	return loss, cut || len(keys) > 0
+	return loss, cut || len(lostKeys) > 0
 }
 
 // FindEmptiedFrom reports whether a handler that was restricted in last has an empty from list in
 // now, which allows everyone. It recognizes a handler that has kept its command or one of its events.
 func FindEmptiedFrom(last, now config.Config) (loss ConfigLoss, lost bool) {
-	has := func(c config.Config, h config.Handler, restricted bool) bool {
+	// hasHandler reports whether c has a handler with the command and events of h, which is restricted or open as
+	// specified.
+	hasHandler := func(c config.Config, h config.Handler, restricted bool) bool {
 		return slices.ContainsFunc(c.On, func(other config.Handler) bool {
 			_, everyone := other.AllowList().IDs()
 			return everyone != restricted && slices.Equal(other.Run, h.Run) && slices.Equal(other.Event, h.Event)
 		})
 	}
 	for _, h := range now.On {
-		if h.From == nil || len(h.From) > 0 || has(last, h, false) {
+		// Consider only a handler with from = [] that was not already open.
+		if h.From == nil || len(h.From) > 0 || hasHandler(last, h, false) {
 			continue
 		}
 		for _, old := range last.On {
 			related := slices.Equal(old.Run, h.Run) || slices.ContainsFunc(old.Event, func(e string) bool { return slices.Contains(h.Event, e) })
-			if related && has(last, old, true) && !has(now, old, true) {
+			if related && hasHandler(last, old, true) && !hasHandler(now, old, true) {
 				return ConfigLoss{
 					What:   "the from list of the handler for " + List(h.Event) + " has been emptied, which would let every member run it",
 					Remedy: "in " + config.FileName + `, replace from = [] with allow = [] for no one, or with allow = ["*"] for everyone`,
@@ -155,14 +162,14 @@ func FindEmptiedFrom(last, now config.Config) (loss ConfigLoss, lost bool) {
 	return loss, false
 }
 
-// opensRule reports whether a rule of left, which is the beginning of last, has lost the list of the
-// members that it is limited to.
-func opensRule(last, left config.Config) bool {
-	opened := func(last, left []config.Passage) bool {
-		i := len(left) - 1
-		return i >= 0 && i < len(last) && left[i].Allow != last[i].Allow
+// opensRule reports whether cutting the file last down to remaining has removed the allow list of a rule. Only the final
+// rule of each kind can have been cut.
+func opensRule(last, remaining config.Config) bool {
+	opened := func(last, remaining []config.Passage) bool {
+		i := len(remaining) - 1
+		return i >= 0 && i < len(last) && remaining[i].Allow != last[i].Allow
 	}
-	i := len(left.On) - 1
-	handlerOpened := i >= 0 && i < len(last.On) && left.On[i].AllowList() != last.On[i].AllowList()
-	return opened(last.Routes, left.Routes) || opened(last.Forwards, left.Forwards) || handlerOpened
+	i := len(remaining.On) - 1
+	handlerOpened := i >= 0 && i < len(last.On) && remaining.On[i].AllowList() != last.On[i].AllowList()
+	return opened(last.Routes, remaining.Routes) || opened(last.Forwards, remaining.Forwards) || handlerOpened
 }

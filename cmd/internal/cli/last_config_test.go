@@ -11,16 +11,18 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Each case remembers one g2g.toml (last), replaces it with another (now), and checks whether that counts as a loss. An
+// unsafe loss also makes Load fail. data.rate is a restriction, and tags are harmless.
 func TestFindConfigLoss(t *testing.T) {
 	const (
-		missing = "\x00"
+		missing = "\x00" // stands for a file that does not exist
 		local   = "name = \"a\"\ndata.rate = \"0\"\n"
 		tagged  = "tags = [\"zone=eu\"]\n"
 		route   = "[[route]]\nservice = \"test.Echo\"\nbackend = \"127.0.0.1:5432\"\n"
-		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"/bin/true\"]\n# on"
+		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"/bin/true\"]\n# on" // a handler, cut off in a comment
 	)
-	list := " = [\"" + pki.ID{1}.String() + "\"]\n"
-	handler := cut + "ly one sender\nfrom" + list
+	onlyOneMember := " = [\"" + pki.ID{1}.String() + "\"]\n"
+	handler := cut + "ly one sender\nfrom" + onlyOneMember
 	emptied := cut + "\nfrom = []\n"
 	for name, c := range map[string]struct {
 		last, now    string
@@ -38,7 +40,7 @@ func TestFindConfigLoss(t *testing.T) {
 		"replaced":                  {last: local, now: tagged},
 		"cut before a from list":    {last: handler, now: cut, lost: true, unsafe: true},
 		"cut at the from line":      {last: handler, now: cut + "ly one sender\n", lost: true, unsafe: true},
-		"cut at the allow line":     {last: route + "allow" + list, now: route, lost: true, unsafe: true},
+		"cut at the allow line":     {last: route + "allow" + onlyOneMember, now: route, lost: true, unsafe: true},
 		"cut at a handler's allow":  {last: cut + "\nallow = []\n", now: cut + "\n", lost: true, unsafe: true},
 		"from emptied":              {last: handler, now: emptied, lost: true, unsafe: true},
 		"from emptied, run changed": {last: handler, now: strings.Replace(emptied, "true", "false", 1), lost: true, unsafe: true},
@@ -46,12 +48,13 @@ func TestFindConfigLoss(t *testing.T) {
 		"from replaced with allow":  {last: handler, now: cut + "\nallow = []\n"},
 		"open handler added":        {last: handler, now: handler + strings.Replace(emptied, "broadcast", "dead", 1)},
 		"cut at a restriction":      {last: local + tagged, now: "name = \"a\"\n", lost: true, unsafe: true},
-		"last rule deleted":         {last: local + route + "allow" + list, now: local},
+		"last rule deleted":         {last: local + route + "allow" + onlyOneMember, now: local},
 		"cut in a final comment":    {last: local + "# the end\n", now: local + "# the"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, config.FileName)
+			// Without an identity key, the remembered copy would be ignored as that of an earlier node.
 			if err := os.WriteFile(filepath.Join(dir, store.IdentityFile), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -74,6 +77,7 @@ func TestFindConfigLoss(t *testing.T) {
 	}
 }
 
+// writeOrRemove leaves path with the given text or, if remove is true, without a file.
 func writeOrRemove(t *testing.T, path, text string, remove bool) {
 	t.Helper()
 	err := os.WriteFile(path, []byte(text), 0o600)

@@ -25,7 +25,7 @@ type Column[T any] struct {
 	// The remaining fields apply to the default table.
 	Brief func(T) string // replaces Cell
 	Wide  bool           // never shown
-	Spare int            // if positive, shown only if it has a value and there is room; 1 gets room first
+	Spare int            // if positive, shown only if it has a value and fits; 1 has the highest priority
 	Need  func([]T) bool // reports whether these rows need it, despite Wide and Spare
 	List  bool           // a comma-separated list, which may be shortened
 	Text  bool           // a sentence in the last column, which a terminal wraps
@@ -51,8 +51,9 @@ type filled[T any] struct {
 	cells []string // the title comes first
 }
 
-// table formats rows for a terminal of the given width, or for a file if that is 0.
-func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
+// table formats rows for a terminal of the given width, or for a file if that is 0. With wide, it shows the columns in
+// full.
+func (l Listing[T]) table(rows []T, wide bool, termWidth int) string {
 	var columns []filled[T]
 	for _, c := range l.Columns {
 		if c.Brief != nil && !wide {
@@ -69,41 +70,44 @@ func (l Listing[T]) table(rows []T, wide bool, terminal int) string {
 		}
 	}
 	if !wide {
-		columns = fit(columns, max(terminal, TableWidth))
+		columns = fit(columns, max(termWidth, TableWidth))
 	}
 	grid := make([][]string, 1+len(rows))
-	first := 0
+	skippedLines := 0
 	for i := range grid {
 		grid[i] = Map(columns, func(c filled[T]) string { return c.cells[i] })
 	}
 	if l.NoHeader {
 		grid = grid[1:]
-		first = 1
+		skippedLines = 1
 	}
 	var b strings.Builder
-	for i, line := range align(grid, terminal) {
+	for i, line := range align(grid, termWidth) {
 		b.WriteString(line)
-		if row := first + i - 1; row >= 0 && !wide {
-			b.WriteString(l.notes(rows[row], terminal))
+		// Line 0 of the full grid is the header, which has no notes.
+		if row := skippedLines + i - 1; row >= 0 && !wide {
+			b.WriteString(l.notes(rows[row], termWidth))
 		}
 	}
 	return b.String()
 }
 
-func (l Listing[T]) notes(row T, terminal int) (lines string) {
+// notes returns the lines that the default table shows below a row.
+func (l Listing[T]) notes(row T, termWidth int) (lines string) {
 	for _, note := range l.Notes {
 		if text := note.Cell(row); text != "" {
-			lines += wrap("  "+note.Title+": ", Printable(text), terminal)
+			lines += wrap("  "+note.Title+": ", Printable(text), termWidth)
 		}
 	}
 	return lines
 }
 
-// fit chooses the spare columns that there is room for, and then shortens the lists until the table
-// is no wider than width.
+// fit chooses the spare columns that fit, and then shortens the lists until the table is no wider than width or they
+// cannot get shorter.
 func fit[T any](all []filled[T], width int) []filled[T] {
 	shown := map[string]bool{}
-	columns := func(listWidth int) (chosen []filled[T], total int) {
+	// layout returns the shown columns with their lists shortened to listWidth, and the width of the resulting table.
+	layout := func(listWidth int) (chosen []filled[T], total int) {
 		for _, c := range all {
 			if c.Spare > 0 && !shown[c.Title] {
 				continue
@@ -111,21 +115,22 @@ func fit[T any](all []filled[T], width int) []filled[T] {
 			if c.List {
 				c.cells = Map(c.cells, func(list string) string { return shorten(list, listWidth) })
 			}
-			needs := slices.Max(Map(c.cells, cellWidth))
+			columnWidth := slices.Max(Map(c.cells, cellWidth))
 			if c.Text {
-				needs = min(needs, textWidth)
+				columnWidth = min(columnWidth, textWidth)
 			}
-			chosen, total = append(chosen, c), total+needs
+			chosen, total = append(chosen, c), total+columnWidth
 		}
 		return chosen, total + gap*(len(chosen)-1)
 	}
+	// Try each column in order of priority. A spare one stays only if the table still fits.
 	for _, c := range slices.SortedStableFunc(slices.Values(all), func(a, b filled[T]) int { return a.Spare - b.Spare }) {
 		shown[c.Title] = true
-		_, total := columns(textWidth)
+		_, total := layout(textWidth)
 		shown[c.Title] = total <= width
 	}
 	for listWidth := width; ; listWidth-- {
-		if chosen, total := columns(listWidth); total <= width || listWidth == 0 {
+		if chosen, total := layout(listWidth); total <= width || listWidth == 0 {
 			return chosen
 		}
 	}

@@ -39,23 +39,23 @@ func JSONLog(w io.Writer) *NodeLog {
 // TakeAll redirects the default loggers of Go and gRPC to this log.
 func (l NodeLog) TakeAll(getenv func(string) string) {
 	slog.SetDefault(l.Logger)
-	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL"))
-	to := map[string]io.Writer{"info": io.Discard, "warning": io.Discard, "error": io.Discard}
+	verbosity, _ := strconv.Atoi(getenv("GRPC_GO_LOG_VERBOSITY_LEVEL")) // 0 if unset or invalid
+	writers := map[string]io.Writer{"info": io.Discard, "warning": io.Discard, "error": io.Discard}
 	level := strings.ToLower(getenv("GRPC_GO_LOG_SEVERITY_LEVEL")) // a writer also gets the more severe levels
-	if to[level] == nil {
+	if writers[level] == nil {
 		level = "error"
 	}
-	to[level] = grpcLines{l.Logger}
-	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(to["info"], to["warning"], to["error"], verbosity))
+	writers[level] = grpcLines{l.Logger}
+	grpclog.SetLoggerV2(grpclog.NewLoggerV2WithVerbosity(writers["info"], writers["warning"], writers["error"], verbosity))
 }
 
 // grpcLines converts gRPC's log lines, of the form "TIME SEVERITY: TEXT", to log records.
 type grpcLines struct{ log *slog.Logger }
 
 func (g grpcLines) Write(line []byte) (int, error) {
-	before, text, _ := strings.Cut(strings.TrimSpace(string(line)), ": ")
+	header, text, _ := strings.Cut(strings.TrimSpace(string(line)), ": ")
 	level := slog.LevelWarn
-	if strings.HasSuffix(before, "INFO") {
+	if strings.HasSuffix(header, "INFO") {
 		level = slog.LevelInfo
 	}
 	g.log.Log(context.Background(), level, text, "from", "grpc")

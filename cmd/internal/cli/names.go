@@ -51,8 +51,8 @@ func hideOldFlag(c *cobra.Command, name string) {
 // indexed the letter, so it keeps working. pflag's MarkShorthandDeprecated would print a warning.
 func HideShorthand(c *cobra.Command, name string) { c.Flags().Lookup(name).Shorthand = "" }
 
-// SettingList names settings in a sentence. Tables keep their brackets, because "on" alone does not
-// read as a name.
+// SettingList names settings in a sentence. TOML tables are written with their brackets, as in [[on]], because "on"
+// alone does not read as a name.
 func SettingList(keys []string) string {
 	names := make([]string, len(keys))
 	for i, key := range keys {

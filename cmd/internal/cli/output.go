@@ -84,7 +84,7 @@ func WriteObject(w io.Writer, f string, object any, name string, fields []Field)
 	if len(fields) == 0 {
 		return nil
 	}
-	return Table(w, nil, Map(fields, func(one Field) []string { return []string{one.Label, one.Value} }))
+	return Table(w, nil, Map(fields, func(field Field) []string { return []string{field.Label, field.Value} }))
 }
 
 // WriteJSON prints value as indented JSON.

@@ -22,12 +22,12 @@ type Progress struct {
 	ended   bool
 
 	stop chan struct{}
-	gone chan struct{}
+	done chan struct{} // closed when run has returned
 }
 
 // Progress starts showing progress. The caller must call End.
 func (t *Terminal) Progress(step string) *Progress {
-	p := &Progress{t: t, started: time.Now(), step: step, stop: make(chan struct{}), gone: make(chan struct{})}
+	p := &Progress{t: t, started: time.Now(), step: step, stop: make(chan struct{}), done: make(chan struct{})}
 	go p.run()
 	return p
 }
@@ -45,20 +45,21 @@ func (p *Progress) Step(format string, args ...any) {
 // End clears the progress line and waits for the goroutine that updates it. It can be called again.
 func (p *Progress) End() {
 	p.mu.Lock()
-	ended := p.ended
+	alreadyEnded := p.ended
 	p.ended = true
-	if !ended && p.shown {
+	if !alreadyEnded && p.shown {
 		fmt.Fprint(p.t.Err, clearLine)
 	}
 	p.mu.Unlock()
-	if !ended {
+	if !alreadyEnded {
 		close(p.stop)
 	}
-	<-p.gone
+	<-p.done
 }
 
+// run shows the current step after progressDelay and then every second, until End is called.
 func (p *Progress) run() {
-	defer close(p.gone)
+	defer close(p.done)
 	next := time.NewTimer(progressDelay)
 	defer next.Stop()
 	for {
@@ -74,7 +75,7 @@ func (p *Progress) run() {
 	}
 }
 
-// show writes the step; mu is held.
+// show writes the current step, unless progress is turned off or has ended. The caller must hold p.mu.
 func (p *Progress) show() {
 	switch {
 	case p.t.Quiet || p.ended:

@@ -7,11 +7,13 @@ import (
 	"time"
 )
 
-// progressOutput simulates 4.5 seconds of work in three steps and returns what was written to stderr.
+// progressOutput simulates 4.5 seconds of work and returns what was written to stderr. Step one ends before
+// progressDelay, step two starts after one second, step three is set twice after three seconds, and a last step is set
+// after End.
 func progressOutput(t *testing.T, term Terminal) string {
-	var err strings.Builder
+	var stderr strings.Builder
 	synctest.Test(t, func(t *testing.T) {
-		term.Err = &err
+		term.Err = &stderr
 		p := term.Progress("one")
 		defer p.End()
 		time.Sleep(time.Second)
@@ -23,7 +25,7 @@ func progressOutput(t *testing.T, term Terminal) string {
 		p.End()
 		p.Step("too late")
 	})
-	return err.String()
+	return stderr.String()
 }
 
 func TestProgressPrintsOneLinePerStepWithoutATerminal(t *testing.T) {
@@ -39,18 +41,19 @@ func TestProgressRewritesOneLineOnATerminal(t *testing.T) {
 	}
 }
 
+// No progress is shown with -q, or for work that ends before progressDelay.
 func TestProgressIsSilent(t *testing.T) {
 	if got := progressOutput(t, Terminal{Quiet: true}); got != "" {
 		t.Errorf("with -q: %q", got)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		var err strings.Builder
-		term := Terminal{Err: &err, Live: true}
+		var stderr strings.Builder
+		term := Terminal{Err: &stderr, Live: true}
 		p := term.Progress("short")
 		time.Sleep(progressDelay - time.Millisecond)
 		p.End()
-		if err.Len() > 0 {
-			t.Errorf("short work showed %q", err.String())
+		if stderr.Len() > 0 {
+			t.Errorf("short work showed %q", stderr.String())
 		}
 	})
 }

@@ -27,6 +27,7 @@ func (a *App) usesService() bool {
 	return a.DirFlag == "" && a.Getenv("G2G_DIR") == "" && installed && !hasOwnDir() && (os.Geteuid() == 0 || os.Geteuid() == owner)
 }
 
+// hasOwnDir reports whether the user's own data directory, ~/.g2g, exists.
 func hasOwnDir() bool {
 	dir, err := ExpandHome(ownDir)
 	if err == nil {
@@ -75,8 +76,8 @@ func ServeCommand(dir, atDir string) string {
 	return "g2g serve" + atDir
 }
 
-// OrService returns the hint for a data directory without a running node. If dir is the user's
-// default and the service is installed, the result also says how to reach that instead.
+// OrService returns the hint for a data directory without a running node. If dir is the user's default and the service
+// is installed, the result also says how to reach the service's node.
 func OrService(dir, hint string) string {
 	own, _ := ExpandHome(ownDir) // "" matches no directory
 	switch _, installed := serviceOwner(); {

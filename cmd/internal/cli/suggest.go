@@ -39,9 +39,8 @@ func DidYouMean(words []string) string {
 	return "did you mean " + strings.Join(words, " or ") + "?"
 }
 
-// UnknownCommand returns the error for a word that is not a subcommand of c. Suggestions are
-// prefixed with before.
-func UnknownCommand(c *cobra.Command, before, typed string) error {
+// UnknownCommand returns the error for a word that is not a subcommand of c. Each suggested command starts with prefix.
+func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 	names := make([]string, 0, len(c.Commands()))
 	var near []string
 	for _, sub := range c.Commands() {
@@ -59,7 +58,7 @@ func UnknownCommand(c *cobra.Command, before, typed string) error {
 	}
 	hint := "for a list of commands, run " + c.CommandPath() + " --help"
 	if len(near) > 0 {
-		hint = DidYouMean(WithPrefix(before+" ", near))
+		hint = DidYouMean(WithPrefix(prefix+" ", near))
 	}
 	if typed == "restart" && !c.HasParent() { // its nearest word is restore, which replaces the node
 		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or g2g leave and then g2g serve"
@@ -96,25 +95,25 @@ func WithPrefix(prefix string, words []string) []string {
 func Group(c *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	c.AddCommand(subs...)
 	c.DisableFlagsInUseLine = true
-	list := slices.IndexFunc(subs, func(sub *cobra.Command) bool { return sub.Name() == "list" })
+	listIndex := slices.IndexFunc(subs, func(sub *cobra.Command) bool { return sub.Name() == "list" })
 	c.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return UnknownCommand(c, c.CommandPath(), args[0])
 		}
-		if list >= 0 {
+		if listIndex >= 0 {
 			return nil
 		}
 		names := Map(subs, (*cobra.Command).Name)
 		return WrongUsage("a subcommand is required: "+strings.Join(names, ", "), "see "+c.CommandPath()+" --help")
 	}
-	if list < 0 {
+	if listIndex < 0 {
 		c.Use += " COMMAND"
 		c.RunE = func(*cobra.Command, []string) error { return nil }
 		return c
 	}
 	c.Use += " [COMMAND]"
-	c.Flags().AddFlagSet(subs[list].Flags())
-	c.RunE = subs[list].RunE
+	c.Flags().AddFlagSet(subs[listIndex].Flags())
+	c.RunE = subs[listIndex].RunE
 	return c
 }
 

@@ -16,7 +16,7 @@ const (
 	TableWidth = 80
 
 	gap       = 2  // between columns
-	textWidth = 24 // what a list or a sentence keeps before a spare column is shown
+	textWidth = 24 // the width that a list or a sentence must keep for a spare column to be shown
 )
 
 // Table aligns cells in columns two spaces apart. On a terminal, it wraps the last column. Elsewhere
@@ -60,23 +60,23 @@ func align(rows [][]string, width int) []string {
 	})
 }
 
-// wrap returns start and text as lines of the given width, with text indented. It breaks lines only
-// at spaces, and not at all if there is too little room or the text has a command to copy.
-func wrap(start, text string, width int) string {
-	indent := utf8.RuneCountInString(start)
-	room := width - indent
-	if room < textWidth/2 || strings.Contains(text, "g2g ") {
-		return start + text + "\n"
+// wrap returns prefix and text as lines of the given width, with continuation lines indented to where text starts. It
+// breaks lines only at spaces, and not at all if too little width is left or the text has a command to copy.
+func wrap(prefix, text string, width int) string {
+	indent := utf8.RuneCountInString(prefix)
+	available := width - indent
+	if available < textWidth/2 || strings.Contains(text, "g2g ") {
+		return prefix + text + "\n"
 	}
 	var lines []string
 	for word := range strings.SplitSeq(text, " ") {
-		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < room {
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < available {
 			lines[last] += " " + word
 		} else {
 			lines = append(lines, word)
 		}
 	}
-	return start + strings.Join(lines, "\n"+strings.Repeat(" ", indent)) + "\n"
+	return prefix + strings.Join(lines, "\n"+strings.Repeat(" ", indent)) + "\n"
 }
 
 // Cell returns the text of a table cell. It is never empty, so that scripts can split the columns.
@@ -91,13 +91,14 @@ func shorten(list string, limit int) string {
 		return list
 	}
 	items := strings.Split(list, ",")
-	kept := func(n int) string { return fmt.Sprintf("%s,+%d", List(items[:n]), len(items)-n) }
+	firstItems := func(n int) string { return fmt.Sprintf("%s,+%d", List(items[:n]), len(items)-n) }
 	n := 1
-	for n+1 < len(items) && cellWidth(kept(n+1)) <= limit {
+	for n+1 < len(items) && cellWidth(firstItems(n+1)) <= limit {
 		n++
 	}
-	if n == len(items) || len(kept(n)) >= len(list) {
+	// Keep the whole list if it has only one item, or if the count would save no space.
+	if n == len(items) || len(firstItems(n)) >= len(list) {
 		return list
 	}
-	return kept(n)
+	return firstItems(n)
 }

@@ -20,6 +20,8 @@ func TestShorten(t *testing.T) {
 	}
 }
 
+// A sentence is wrapped on a terminal, but not in a file, which has width 0. A note with a command to copy is never
+// wrapped, and control characters in notes are escaped.
 func TestOnlyATerminalWrapsSentences(t *testing.T) {
 	const long = "the backend of the route did not accept a connection within two seconds, so it gets no calls"
 	const command = "if the backend of the route has moved to another port on this host, run g2g route add redis --replace"

@@ -27,8 +27,8 @@ type Terminal struct {
 	Log      *NodeLog     // of the node that g2g serve runs; otherwise nil
 }
 
-// lines returns the logger if messages must be JSON lines, and otherwise nil.
-func (t *Terminal) lines() *slog.Logger {
+// jsonLogger returns the logger if messages must be JSON lines, and otherwise nil.
+func (t *Terminal) jsonLogger() *slog.Logger {
 	if t.Log == nil || !t.Log.json.Load() {
 		return nil
 	}
@@ -42,8 +42,8 @@ func newTerminal(in io.Reader, out, err io.Writer, getenv func(string) string) *
 	return t
 }
 
-// enableEscapes reports whether w is a terminal that interprets escape sequences. Windows' classic
-// console does so only on request, so it makes that request. The mode stays, as shells set their own.
+// enableEscapes reports whether w is a terminal that interprets escape sequences. The classic Windows console does so
+// only on request, so enableEscapes makes that request. It does not restore the mode, because shells set their own.
 func enableEscapes(w io.Writer) bool {
 	if !IsTerminal(w) {
 		return false
@@ -60,12 +60,12 @@ func IsTerminal(stream any) bool {
 
 // Failed prints an error with its hint and usage line. With asJSON, it also prints an ErrorView.
 func (t *Terminal) Failed(f Failure, usage string, asJSON bool) {
-	what := f.Error()
-	if log := t.lines(); log != nil {
-		log.Error(what, "hint", f.Hint, "code", f.Code)
+	message := f.Error()
+	if log := t.jsonLogger(); log != nil {
+		log.Error(message, "hint", f.Hint, "code", f.Code)
 		return
 	}
-	line := "g2g: " + t.paint(red, "error:") + " " + sanitize(what)
+	line := "g2g: " + t.paint(red, "error:") + " " + sanitize(message)
 	if f.Hint != "" {
 		line += "\ng2g: " + t.paint(bold, "hint:") + " " + sanitize(f.Hint)
 	}
@@ -74,7 +74,7 @@ func (t *Terminal) Failed(f Failure, usage string, asJSON bool) {
 	}
 	fmt.Fprintln(t.Err, line)
 	if asJSON {
-		_ = json.NewEncoder(t.Err).Encode(ErrorView{Error: what, Hint: f.Hint, Code: f.Code})
+		_ = json.NewEncoder(t.Err).Encode(ErrorView{Error: message, Hint: f.Hint, Code: f.Code})
 	}
 }
 
@@ -87,7 +87,7 @@ type ErrorView struct {
 
 // Note reports what has changed or what to do next.
 func (t *Terminal) Note(format string, args ...any) {
-	if log := t.lines(); log != nil {
+	if log := t.jsonLogger(); log != nil {
 		log.Info(fmt.Sprintf(format, args...))
 	} else if !t.Quiet {
 		fmt.Fprintln(t.Err, "g2g: "+sanitize(fmt.Sprintf(format, args...)))
@@ -95,13 +95,14 @@ func (t *Terminal) Note(format string, args ...any) {
 }
 
 // Hint prints advice that does not belong to an error.
-func (t *Terminal) Hint(format string, args ...any) { t.flag("hint:", format, args...) }
+func (t *Terminal) Hint(format string, args ...any) { t.printLabeled("hint:", format, args...) }
 
 // Warn reports a limitation of a result. Unlike a note, it is also written with --quiet.
-func (t *Terminal) Warn(format string, args ...any) { t.flag("warning:", format, args...) }
+func (t *Terminal) Warn(format string, args ...any) { t.printLabeled("warning:", format, args...) }
 
-func (t *Terminal) flag(label, format string, args ...any) {
-	if log := t.lines(); log != nil {
+// printLabeled prints a message after a bold label, or logs it as a warning if messages must be JSON lines.
+func (t *Terminal) printLabeled(label, format string, args ...any) {
+	if log := t.jsonLogger(); log != nil {
 		log.Warn(fmt.Sprintf(format, args...))
 		return
 	}
@@ -117,6 +118,7 @@ const (
 	ClearScreen = "\x1b[H\x1b[2J"
 )
 
+// paint wraps text in the escape sequences for a color, if color is enabled.
 func (t *Terminal) paint(color, text string) string {
 	if !t.color {
 		return text

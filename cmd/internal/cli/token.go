@@ -56,6 +56,7 @@ func cleanPasted(given string) string {
 			words = append(words, line)
 			continue
 		}
+		// This line continues a token that was folded.
 		words[len(words)-1] += line
 	}
 	return strings.TrimSpace(strings.Join(words, " "))
@@ -68,9 +69,9 @@ func BadToken(why error) error {
 
 // readToken returns the text and a description of its source.
 func (a *App) readToken(ctx context.Context, given string) (token, from string, err error) {
-	variable := a.Getenv("G2G_TOKEN")
-	if given == "" && strings.HasPrefix(variable, "@") {
-		given = variable
+	fromEnv := a.Getenv("G2G_TOKEN")
+	if given == "" && strings.HasPrefix(fromEnv, "@") {
+		given = fromEnv
 	}
 	switch {
 	case given == "-":
@@ -92,8 +93,8 @@ func (a *App) readToken(ctx context.Context, given string) (token, from string, 
 		a.Hint("a token on the command line is visible in the process list; " +
 			"use - (standard input), @FILE or G2G_TOKEN instead")
 		return given, "the argument", nil
-	case variable != "":
-		return variable, "G2G_TOKEN", nil
+	case fromEnv != "":
+		return fromEnv, "G2G_TOKEN", nil
 	}
 	return "", "", WrongUsage("a token is required",
 		"run g2g nominate on a member, then pass the token with - (standard input), @FILE or G2G_TOKEN")

@@ -21,6 +21,7 @@ var builds = []struct{ release, module, want string }{
 	{"v0.5.0-dev", "v0.4.1-0.20270303000000-abcdef012345", "v0.5.0-dev+20270303000000.gabcdef0"},
 }
 
+// The version of every build starts with its release. An untagged commit adds its time and hash.
 func TestVersionNamesTheRelease(t *testing.T) {
 	for _, b := range builds {
 		if got := versionOf(b.release, b.module); got != b.want {
@@ -32,6 +33,7 @@ func TestVersionNamesTheRelease(t *testing.T) {
 	}
 }
 
+// dpkg sorts the package of each build after that of the previous one, so that installing it is an upgrade.
 func TestLaterBuildsSortHigher(t *testing.T) {
 	testenv.NeedPrograms(t, "dpkg")
 	earlier := "0.0.0~20261227124252-fc426cc" // the form of the packages up to release 0.3

@@ -11,12 +11,12 @@ import (
 // Timeout is the default deadline for tests. It is generous because a busy machine is slow.
 const Timeout = 60 * time.Second
 
-// WantContains reports an error for each wanted string that found does not contain.
-func WantContains(t *testing.T, found string, want ...string) {
+// WantContains reports an error for each wanted string that got does not contain.
+func WantContains(t *testing.T, got string, want ...string) {
 	t.Helper()
-	for _, line := range want {
-		if !strings.Contains(found, line) {
-			t.Errorf("no %q in\n%s", line, found)
+	for _, part := range want {
+		if !strings.Contains(got, part) {
+			t.Errorf("no %q in\n%s", part, got)
 		}
 	}
 }

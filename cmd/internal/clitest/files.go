@@ -14,9 +14,9 @@ func WriteFile(dir, name, text string) error {
 	return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)
 }
 
-// SetModTime sets a file's modification time to now plus by.
-func SetModTime(dir, name string, by time.Duration) error {
-	return os.Chtimes(filepath.Join(dir, name), time.Time{}, time.Now().Add(by))
+// SetModTime sets a file's modification time to now plus offset.
+func SetModTime(dir, name string, offset time.Duration) error {
+	return os.Chtimes(filepath.Join(dir, name), time.Time{}, time.Now().Add(offset))
 }
 
 // OtherUser is a user ID other than root's.

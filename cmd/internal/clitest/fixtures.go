@@ -15,12 +15,12 @@ import (
 // FakeID returns the ID of the nth node in the fixtures.
 func FakeID(n byte) string { return pki.ID{n}.String() }
 
-// FakePicture returns node-a's snapshot of a network of four: node-b is alive, node-c is dead, and
-// node-d is late and unreachable.
+// FakePicture returns node-a's snapshot of a network of four. Its peers are, in this order, node-b (alive), node-c
+// (dead) and node-d (late and unreachable). The IDs of node-a to node-d are FakeID(1) to FakeID(4).
 func FakePicture() *adminpb.Snapshot {
-	peer := func(n byte, name, state, reason string, age int64) *adminpb.Peer {
+	peer := func(n byte, name, state, reason string, ageMS int64) *adminpb.Peer {
 		return &adminpb.Peer{
-			Id: FakeID(n), Name: name, Mode: "server", State: state, Reason: reason, AgeMs: age, LimitMs: 10_000,
+			Id: FakeID(n), Name: name, Mode: "server", State: state, Reason: reason, AgeMs: ageMS, LimitMs: 10_000,
 			Addresses: []string{"192.0.2." + string('0'+rune(n)) + ":7401"}, Sequence: uint64(n) * 100, Depth: 1,
 			NominatedBy: FakeID(1), FirstSeenMs: 1_700_000_000_000, LastExchangeMs: 1_700_000_001_500,
 			Leaf: &adminpb.Leaf{Epoch: 7},
@@ -57,7 +57,8 @@ func FakeNomination() *adminpb.Nomination {
 	}
 }
 
-// FakeServices returns a seed address of each origin, and one that leads to the node itself.
+// FakeServices returns four seed addresses: a.example:1 from the configuration, b.example:1 and c.example:1 that were
+// added at run time, and d.example:1 from peers. The second leads to the node itself, and dialing the third has failed.
 func FakeServices() []*adminpb.Service {
 	return []*adminpb.Service{
 		{Address: "a.example:1", Origin: "config", LastVisitMs: 1_700_000_000_000, LastId: FakeID(2), LastName: "node-b", Visits: 3, ToldBy: []string{"node-b", "node-c"}},
@@ -75,12 +76,12 @@ func LastSnapshot(t testing.TB, path string) *adminpb.Snapshot {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-	var of struct{ Snapshot json.RawMessage }
-	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &of); err != nil {
+	var lastLine struct{ Snapshot json.RawMessage }
+	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &lastLine); err != nil {
 		t.Fatal(err)
 	}
 	s := &adminpb.Snapshot{}
-	if err := protojson.Unmarshal(of.Snapshot, s); err != nil {
+	if err := protojson.Unmarshal(lastLine.Snapshot, s); err != nil {
 		t.Fatal(err)
 	}
 	return s

@@ -21,15 +21,15 @@ type FakeNode struct {
 	Dir        string
 	Shows      []*adminpb.Snapshot // Show returns the first; Watch sends all and stays open
 	EventLog   []*adminpb.Event
-	Ended      func() // if set, streams call it and end instead of staying open
-	Refuse     error
-	Hangs      bool
-	Asked      *adminpb.NominateRequest
-	Revoked    string
+	Ended      func()                   // if set, streams call it and end instead of staying open
+	Refuse     error                    // if set, Show, Nominate, Rotate, Query and the seed address calls fail with it
+	Hangs      bool                     // those same calls block until the caller gives up
+	Asked      *adminpb.NominateRequest // the latest request to Nominate
+	Revoked    string                   // the token ID of the latest request to RevokeToken
 	LastRotate *adminpb.RotateRequest
 	Trips      []*adminpb.PingResponse
-	Unheard    error // what Ping ends with; if set, Rotate reaches no peer
-	Shared     []*adminpb.Service
+	Unheard    error              // what Ping ends with; if set, Rotate reaches no peer
+	Shared     []*adminpb.Service // the seed addresses
 	LastQuery  *adminpb.QueryRequest
 	Answers    *adminpb.QueryResponse
 	Full       bool // AddService adds nothing
@@ -42,8 +42,8 @@ func ServeFake(t *testing.T, f *FakeNode) *FakeNode {
 	return f
 }
 
-// ServeAdmin creates f.Dir and serves answers on its admin socket until the test ends.
-func ServeAdmin(t testing.TB, f *FakeNode, answers adminpb.AdminServer) {
+// ServeAdmin sets f.Dir to a new directory, and serves impl on the admin socket there until the test ends.
+func ServeAdmin(t testing.TB, f *FakeNode, impl adminpb.AdminServer) {
 	t.Helper()
 	f.Dir = testenv.ShortTempDir(t)
 	socket, err := net.Listen("unix", filepath.Join(f.Dir, "admin.sock"))
@@ -51,12 +51,13 @@ func ServeAdmin(t testing.TB, f *FakeNode, answers adminpb.AdminServer) {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer()
-	adminpb.RegisterAdminServer(server, answers)
+	adminpb.RegisterAdminServer(server, impl)
 	go func() { _ = server.Serve(socket) }()
 	t.Cleanup(server.Stop)
 }
 
-func (f *FakeNode) wait(ctx context.Context) error {
+// injectFault blocks until ctx is done if Hangs is set. Otherwise it returns Refuse, which is normally nil.
+func (f *FakeNode) injectFault(ctx context.Context) error {
 	if f.Hangs {
 		<-ctx.Done()
 		return status.FromContextError(ctx.Err()).Err()
@@ -66,7 +67,7 @@ func (f *FakeNode) wait(ctx context.Context) error {
 
 // Show returns the first of Shows.
 func (f *FakeNode) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
-	if err := f.wait(ctx); err != nil {
+	if err := f.injectFault(ctx); err != nil {
 		return nil, err
 	}
 	if len(f.Shows) == 0 {
@@ -111,7 +112,7 @@ func (f *FakeNode) Events(r *adminpb.EventsRequest, stream grpc.ServerStreamingS
 // Nominate records the request and returns a fixed token.
 func (f *FakeNode) Nominate(ctx context.Context, r *adminpb.NominateRequest) (*adminpb.NominateResponse, error) {
 	f.Asked = r
-	if err := f.wait(ctx); err != nil {
+	if err := f.injectFault(ctx); err != nil {
 		return nil, err
 	}
 	return &adminpb.NominateResponse{Token: "g2gs1_secret", Nomination: FakeNomination()}, nil
@@ -136,7 +137,7 @@ func (f *FakeNode) RevokeToken(_ context.Context, r *adminpb.RevokeTokenRequest)
 // Rotate records the request and returns a fixed certificate.
 func (f *FakeNode) Rotate(ctx context.Context, r *adminpb.RotateRequest) (*adminpb.RotateResponse, error) {
 	f.LastRotate = r
-	if err := f.wait(ctx); err != nil {
+	if err := f.injectFault(ctx); err != nil {
 		return nil, err
 	}
 	reply := &adminpb.RotateResponse{Leaf: &adminpb.Leaf{Epoch: 8, NotBefore: 1_700_000_000, NotAfter: 4_000_000_000, Fingerprint: "aabb"}, MinEpoch: 5}
@@ -171,12 +172,12 @@ func (f *FakeNode) Why(_ context.Context, r *adminpb.WhyRequest) (*adminpb.WhyRe
 // Query records the request and returns Answers.
 func (f *FakeNode) Query(ctx context.Context, r *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
 	f.LastQuery = r
-	return f.Answers, f.wait(ctx)
+	return f.Answers, f.injectFault(ctx)
 }
 
 // Services lists Shared.
 func (f *FakeNode) Services(ctx context.Context, _ *adminpb.ServicesRequest) (*adminpb.ServicesResponse, error) {
-	return &adminpb.ServicesResponse{Services: f.Shared}, f.wait(ctx)
+	return &adminpb.ServicesResponse{Services: f.Shared}, f.injectFault(ctx)
 }
 
 // AddService adds to Shared unless Full is set.

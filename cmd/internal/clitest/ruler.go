@@ -25,16 +25,17 @@ type FakeRuler struct {
 	Answer     *adminpb.EvictResponse
 	Previewed  *adminpb.EvictResponse
 	Payload    pki.Ruling
-	More       []pki.Ruling // further payloads
+	More       []pki.Ruling // what the founder key is asked to sign in addition to Payload
 	Old        bool         // whether it lacks Preview
-	Gap        string       // of the list of revocation records
+	Gap        string       // why the list of revocation records may be incomplete
 
 	// Changes counts the Evict and Vouch calls. Tests that run g2g as a process read it instead of
 	// the lists, because nothing else synchronizes them with the server.
 	Changes atomic.Int32
 }
 
-// ServeRuler serves a FakeRuler with three revocation records until the test ends.
+// ServeRuler serves a FakeRuler until the test ends. It shows FakePicture, and replies to evictions with answer. Its
+// three revocation records evict node-h, which is FakeID(8), evict the token labeled web, and reinstate node-c.
 func ServeRuler(t *testing.T, answer *adminpb.EvictResponse) *FakeRuler {
 	t.Helper()
 	f := &FakeRuler{Answer: answer}
@@ -75,8 +76,9 @@ func (f *FakeRuler) Vouch(_ context.Context, r *adminpb.VouchRequest) (*adminpb.
 	return f.reply(r.GetFounder())
 }
 
-func (f *FakeRuler) reply(founder bool) (*adminpb.EvictResponse, error) {
-	if founder {
+// reply returns the payloads to sign if the caller has the founder key, and otherwise the preset answer.
+func (f *FakeRuler) reply(withFounderKey bool) (*adminpb.EvictResponse, error) {
+	if withFounderKey {
 		reply := &adminpb.EvictResponse{Payload: f.Payload.Payload(), Network: pki.NetworkID{9}.String()}
 		for _, r := range f.More {
 			reply.MorePayloads = append(reply.MorePayloads, r.Payload())
@@ -86,7 +88,7 @@ func (f *FakeRuler) reply(founder bool) (*adminpb.EvictResponse, error) {
 	return f.Answer, f.Refuse
 }
 
-// FounderKey writes the key file of the fake's founder as g2g init does.
+// FounderKey generates a key, makes it the founder key of the fake's network, and writes it to a file as g2g init does.
 func (f *FakeRuler) FounderKey(t *testing.T) (file string, key *pki.Identity) {
 	t.Helper()
 	key, err := pki.NewIdentity(rand.Reader)

@@ -30,17 +30,17 @@ func Peers(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// PeerNames returns a completion for each peer, prefixed with before. It uses the ID of a peer
-// whose name is ambiguous or resolves to another peer.
-func PeerNames(ctx context.Context, a *cli.App, before string) []cobra.Completion {
+// PeerNames returns a completion for each peer, starting with prefix. It uses the ID of a peer whose name is ambiguous
+// or resolves to another peer.
+func PeerNames(ctx context.Context, a *cli.App, prefix string) []cobra.Completion {
 	var names []cobra.Completion
 	peers := Snapshot(ctx, a).Peers
 	for _, p := range peers {
 		word := p.Name
-		if meant, err := api.Resolve(peers, p.Name); err != nil || meant.ID != p.ID {
+		if resolved, err := api.Resolve(peers, p.Name); err != nil || resolved.ID != p.ID {
 			word = p.ID
 		}
-		names = append(names, cobra.CompletionWithDesc(before+word, p.State+" "+p.Mode))
+		names = append(names, cobra.CompletionWithDesc(prefix+word, p.State+" "+p.Mode))
 	}
 	return names
 }
@@ -81,13 +81,14 @@ func TagFilter(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
-// ServicesOfPeers returns the sorted, distinct services that of returns for the peers.
-func ServicesOfPeers(ctx context.Context, a *cli.App, of func(api.PeerView) []string) (services []string) {
+// ServicesOfPeers returns the sorted, distinct strings that valuesOf returns for the peers, such as their services or
+// roles.
+func ServicesOfPeers(ctx context.Context, a *cli.App, valuesOf func(api.PeerView) []string) (values []string) {
 	for _, p := range Snapshot(ctx, a).Peers {
-		services = append(services, of(p)...)
+		values = append(values, valuesOf(p)...)
 	}
-	slices.Sort(services)
-	return slices.Compact(services)
+	slices.Sort(values)
+	return slices.Compact(values)
 }
 
 // tagsOfPeers returns the sorted, distinct tags of the peers.

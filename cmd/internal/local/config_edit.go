@@ -17,8 +17,8 @@ import (
 // ErrRejected means that a node has refused an edited file, and keeps all of its settings.
 var ErrRejected = errors.New("the node rejected the change")
 
-// EditConfig is OpenConfig for the data directory that a selects. It fails if the file seems to have
-// lost settings by accident. The caller must call Close.
+// EditConfig is OpenConfig for the data directory that the user selected. It fails if the file seems to have lost
+// settings by accident. The caller must call Close.
 func EditConfig(ctx context.Context, a *cli.App) (*ConfigFile, error) {
 	dir, err := a.Dir()
 	if err != nil {
@@ -57,7 +57,7 @@ func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, d
 		return nil, errors.New("the node is embedded in a program that does not support reloading; change the program's own configuration")
 	}
 	switch s, known := running.Setting(key); {
-	case !known:
+	case !known: // the node does not report the setting, so let the reload decide
 	case !s.Reloadable:
 		return nil, api.TooOld("changing " + what + " while it runs")
 	case s.Origin != "default" && !s.FromFile():
@@ -80,6 +80,7 @@ func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, d
 // changes that this applies. If the node rejects the file, Reload restores it and returns ErrRejected.
 func (f *ConfigFile) Reload(ctx context.Context, a *cli.App, node *api.Client, key string) ([]api.ChangeView, error) {
 	changes, err := node.Reload(ctx)
+	// A node reports an invalid file with codes.Unknown. After any other error, the file may be in effect, so it stays.
 	if reply, answered := status.FromError(err); answered && reply.Code() == codes.Unknown {
 		return nil, errors.Join(fmt.Errorf("%w: %s", ErrRejected, reply.Message()), f.Revert())
 	}

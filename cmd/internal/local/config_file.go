@@ -57,6 +57,7 @@ func OpenConfig(ctx context.Context, dir string) (*ConfigFile, error) {
 	return f, nil
 }
 
+// read sets Original and info, and resolves the links in Path. It does nothing if the file does not exist.
 func (f *ConfigFile) read() error {
 	if _, err := os.Lstat(f.Path); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -107,8 +108,8 @@ func (f *ConfigFile) Write(data []byte) error {
 	return nil
 }
 
-// explainUnchangeable adds the cause and the fix to the error from replacing or renaming a
-// configuration file that is mounted or read-only.
+// explainUnchangeable returns an error with the cause and the fix if the configuration file at path cannot be replaced
+// because it is mounted or read-only. Otherwise it returns err, which is the error of the attempt or nil.
 func explainUnchangeable(path string, err error) error {
 	const source = "change the file where it comes from, such as the host or the ConfigMap, then "
 	switch {

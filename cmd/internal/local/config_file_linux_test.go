@@ -15,6 +15,7 @@ import (
 
 const serviceUser = 4321
 
+// writeConfig replaces g2g.toml in dir as a command does.
 func writeConfig(t *testing.T, dir, text string) error {
 	t.Helper()
 	f, err := OpenConfig(t.Context(), dir)
@@ -25,10 +26,13 @@ func writeConfig(t *testing.T, dir, text string) error {
 	return f.Write([]byte(text))
 }
 
+// Root follows a symbolic link at g2g.toml only while the link belongs to root. Otherwise another user could have root
+// overwrite any file.
 func TestRootEditsOnlyThroughItsOwnLink(t *testing.T) {
 	testenv.NeedRoot(t, "to change the owner of files")
 	dir, target := t.TempDir(), filepath.Join(t.TempDir(), "target")
 	link := filepath.Join(dir, config.FileName)
+	// The first write goes through root's own link. Then the link is given to another user.
 	if err := errors.Join(os.WriteFile(target, nil, 0o600), os.Symlink(target, link), writeConfig(t, dir, "first"),
 		os.Lchown(link, serviceUser, 0)); err != nil {
 		t.Fatal(err)
@@ -41,6 +45,8 @@ func TestRootEditsOnlyThroughItsOwnLink(t *testing.T) {
 	}
 }
 
+// A user can create and edit g2g.toml in a directory that belongs to root, but cannot replace another user's file, even
+// a writable one, because that would change its owner.
 func TestWriteNeverChangesTheOwner(t *testing.T) {
 	testenv.NeedRoot(t, "to act as another user")
 	dir := t.TempDir()
@@ -54,6 +60,7 @@ func TestWriteNeverChangesTheOwner(t *testing.T) {
 		}
 		return errors.Join(writeConfig(t, dir, "text"), syscall.Seteuid(0))
 	}
+	// Create the file, edit it, and then give it to a different user.
 	if err := errors.Join(writeAsUser(), writeAsUser(), os.Chown(path, serviceUser+1, 0), os.Chmod(path, 0o666)); err != nil {
 		t.Fatalf("creating and editing a file in root's directory: %v", err)
 	}

@@ -27,7 +27,8 @@ func copyOwner(file *os.File, from fs.FileInfo) error {
 	switch {
 	case err == nil:
 	case from.IsDir() && (mine || stat.Uid == 0): // a volume often belongs to root, even if another user runs the node
-	case mine && perm>>3&0o7 == perm&0o7: // the group makes no difference
+	// The group could not be set, but it has the same permissions as all other users.
+	case mine && perm>>3&0o7 == perm&0o7:
 	default:
 		return fmt.Errorf("cannot set the owner to %d:%d; run the command as that user or as root: %w",
 			stat.Uid, stat.Gid, err)

@@ -28,7 +28,7 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 		return foundDry(dir, c, o)
 	}
 	if o.Force {
-		if file := filepath.Join(dir, config.FileName); store.IsMounted(file) { // before the network is abandoned
+		if file := filepath.Join(dir, config.FileName); store.IsMounted(file) { // fail while the node still has its network
 			return api.FoundedView{}, explainUnchangeable(file, nil)
 		}
 		if err := GiveUpNetwork(dir); err != nil {
@@ -48,7 +48,8 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 	}, nil
 }
 
-// foundDry makes the checks of Found without creating anything.
+// foundDry returns what Found would create, without creating anything. Unless o.Force is set, it fails if dir is in use
+// or already has a network.
 func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
 	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(node.FirstTokenLife / time.Second)}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {

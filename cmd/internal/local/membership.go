@@ -24,7 +24,7 @@ type Membership struct {
 	evicted                   string // why it is no longer a member; from its own records if it is stopped
 
 	dir   string   // set by StartingMembership
-	seeds []string // added at run time; of a running node, only StartingMembership asks for them
+	seeds []string // seed addresses added at run time; for a running node, set only by StartingMembership
 }
 
 // Network returns the network's ID and name for display, or "" if there is none.
@@ -58,7 +58,7 @@ func MembershipIn(dir string) (Membership, error) {
 	if err != nil || !member {
 		return Membership{}, err
 	}
-	token, _ := chain.Token(chain.Depth() - 1)
+	token, _ := chain.Token(chain.Depth() - 1) // the last link admits this node
 	return Membership{
 		ID: genesis.Network().String(), name: genesis.Name, Mode: chain.Mode().String(), nominator: chain.Nominator().String(), depth: chain.Depth(),
 		token: token.String(), evicted: evicted, seeds: seeds,

@@ -26,6 +26,7 @@ func PortHint(err error, dir string, c config.Config) error {
 	if !ok {
 		return err
 	}
+	// The node's own settings may conflict, for example by using one port twice.
 	if _, conflict := StartingMembership(context.Background(), dir).CheckConfig(c); conflict != nil {
 		return errors.Join(err, conflict)
 	}
@@ -42,6 +43,7 @@ func PortHint(err error, dir string, c config.Config) error {
 	return &cli.Failure{Why: err, Hint: hint, Code: cli.ExitFailed}
 }
 
+// forwardHint adds a hint to err if one of the forwards listens on the port, which is given as ":N".
 func forwardHint(err error, port string, forwards []config.Passage) error {
 	for _, f := range forwards {
 		if strings.HasSuffix(f.Address, port) {
@@ -54,6 +56,7 @@ func forwardHint(err error, port string, forwards []config.Passage) error {
 	return err
 }
 
+// anyPort returns address with port 0, quoted for a shell.
 func anyPort(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return cli.ShellWord(net.JoinHostPort(host, "0"))

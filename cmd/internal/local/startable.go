@@ -63,11 +63,11 @@ func (m Membership) CheckConfig(c config.Config) (warning string, err error) {
 	return "", nil
 }
 
-// CheckNew returns an error if a node that is about to be admitted, with at least the given depth,
-// could not start with c. If c is to be written to a new g2g.toml, it must also fit there.
-func CheckNew(c config.Config, mode string, depth int, written bool) error {
+// CheckNew returns an error if a node that is about to be admitted, with at least the given depth, could not start with
+// c. If willWrite is true, c is to be written to a new g2g.toml, and must also fit there.
+func CheckNew(c config.Config, mode string, depth int, willWrite bool) error {
 	_, err := Membership{Mode: mode, depth: depth}.CheckConfig(c)
-	if err == nil && written {
+	if err == nil && willWrite {
 		_, err = config.Parse(config.Template(c), "cannot save the settings in "+config.FileName)
 	}
 	return err
@@ -77,9 +77,11 @@ func CheckNew(c config.Config, mode string, depth int, written bool) error {
 // is used up. Without a token, the node joins as a root.
 func LoadForJoin(a *cli.App, dir string, flags config.Values, token string) (config.Loaded, error) {
 	loaded, err := a.Load(dir, flags)
+	// Without a valid token, the mode is empty, which counts as server mode.
 	if t, _ := ParseToken(token); err == nil {
-		_, missing := os.Lstat(filepath.Join(dir, config.FileName))
-		err = CheckNew(loaded.Config, t.Mode, 2, missing != nil)
+		_, statErr := os.Lstat(filepath.Join(dir, config.FileName))
+		// A node that joins with a token has an admission chain of at least two links.
+		err = CheckNew(loaded.Config, t.Mode, 2, statErr != nil)
 	}
 	return loaded, err
 }
@@ -101,7 +103,7 @@ func (f *ConfigFile) CheckEdit(ctx context.Context, a *cli.App, edited config.Co
 	warning, err := m.CheckConfig(edited)
 	if err != nil {
 		before, _ := f.Settings()
-		if _, already := m.CheckConfig(before); already == nil {
+		if _, errBefore := m.CheckConfig(before); errBefore == nil {
 			return Unchanged(err)
 		}
 		warning = err.Error()

@@ -54,12 +54,14 @@ func ParseToken(text string) (TokenView, error) {
 // five bits per character.
 const pinCharacters = 6 + pki.PinSize*8/5
 
+// networkPrefix returns the start of the network ID that a pin determines.
 func networkPrefix(pin pki.Pin) string {
 	var id pki.NetworkID
 	copy(id[:], pin[:])
 	return id.String()[:pinCharacters]
 }
 
+// nodePrefix returns the start of the node ID that a pin determines.
 func nodePrefix(pin pki.Pin) string {
 	var id pki.ID
 	copy(id[:], pin[:])
@@ -91,6 +93,7 @@ func JoinToken(ctx context.Context, a *cli.App, given string) (string, error) {
 		return "", err
 	}
 	if _, err := ParseToken(text); err != nil {
+		// The user may have passed the name of a token file without the @.
 		if info, statErr := os.Stat(given); given != "-" && statErr == nil && !info.IsDir() {
 			f := cli.Explain(err)
 			f.Hint = "to read the token from that file, pass @" + given

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 )
 
+// The hint for a failed join mentions DNS only if a name could not be resolved.
 func TestJoinHintNamesDNS(t *testing.T) {
 	for cause, want := range map[error]bool{
 		&net.DNSError{Err: "no such host", Name: "a.example"}:                       true,

@@ -49,6 +49,7 @@ func Parse(text string) (Filter, error) {
 	if key == TagKey {
 		return Filter{key, value}, checkTagFilter(value)
 	}
+	// Matching against an empty string only checks the syntax of the pattern.
 	if _, err := path.Match(value, ""); err != nil {
 		return Filter{}, cli.WrongUsage(fmt.Sprintf("filter %q: malformed pattern", text), "")
 	}
@@ -74,6 +75,7 @@ func Check(p api.Picture, filters []Filter) error {
 	return nil
 }
 
+// checkTagFilter validates the value of a tag filter, which is KEY=VALUE or only KEY.
 func checkTagFilter(text string) error {
 	if !strings.Contains(text, "=") {
 		text += "="
@@ -101,6 +103,7 @@ func ParseTags(texts []string) ([]Filter, error) {
 	return filters, nil
 }
 
+// fits reports whether the filter selects p.
 func (f Filter) fits(p api.PeerView) bool {
 	switch f.Key {
 	case "state":
@@ -118,13 +121,13 @@ func (f Filter) fits(p api.PeerView) bool {
 	case RoleKey:
 		return slices.ContainsFunc(p.Roles, f.matches)
 	case TagKey:
-		key, value, exact := strings.Cut(f.Value, "=")
-		have, ok := p.Tags[key]
-		return ok && (!exact || have == value)
+		key, value, hasValue := strings.Cut(f.Value, "=")
+		actual, ok := p.Tags[key]
+		return ok && (!hasValue || actual == value)
 	case "serves":
 		return slices.ContainsFunc(p.Serves, f.matches)
 	}
-	return f.matches(p.Name)
+	return f.matches(p.Name) // the only remaining key is "name"
 }
 
 // matches reports whether text matches the filter's pattern.

@@ -9,6 +9,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
+// Each filter selects among the peers of FakePicture: node-b is alive, node-c is dead because it is silent, and node-d
+// is late and unreachable. A peer must match all filters.
 func TestFilter(t *testing.T) {
 	peers := api.PictureOf(clitest.FakePicture()).Peers
 	peers[0].Serves, peers[1].Serves = []string{"a.B", "pkg.Search"}, []string{"pkg.Other"}
@@ -42,6 +44,7 @@ func TestFilter(t *testing.T) {
 	}
 }
 
+// An invalid filter is a usage error. Each want has the error and its hint, separated by a semicolon.
 func TestFilterRefuses(t *testing.T) {
 	for text, want := range map[string]string{
 		"alive":        `invalid filter "alive": expected KEY:VALUE; try --filter state:alive`,
