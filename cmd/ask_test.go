@@ -19,6 +19,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// g2g peers filters and sorts the peers of FakePicture: node-b is alive, node-c is dead and has the oldest heartbeat,
+// and node-d is late and unreachable.
 func TestPeersFromANode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for _, c := range []struct {
@@ -38,6 +40,8 @@ func TestPeersFromANode(t *testing.T) {
 			t.Errorf("%q: exit %d, %q, %s; want %d, %q", c.args, got.code, got.out, got.err, c.code, c.out)
 		}
 	}
+
+	// G2G_DIR selects the node, as --dir does.
 	got := run(t, "", []string{"G2G_DIR=" + f.Dir}, "peers", "-o", "json")
 	var peers []map[string]any
 	if err := json.Unmarshal([]byte(got.out), &peers); err != nil || len(peers) != 3 || peers[0]["name"] != "node-b" {
@@ -45,18 +49,20 @@ func TestPeersFromANode(t *testing.T) {
 	}
 }
 
+// The node sends three snapshots, of which the second differs from the first only in a heartbeat age. JSON output has
+// all three. The output for people skips the second.
 func TestPeersWatchPrintsEverySnapshot(t *testing.T) {
-	second := clitest.FakePicture()
-	second.Peers = second.Peers[:1]
-	older := clitest.FakePicture() // differs only in a measurement
-	older.Peers[0].AgeMs += 100
+	onePeer := clitest.FakePicture()
+	onePeer.Peers = onePeer.Peers[:1]
+	remeasured := clitest.FakePicture() // differs only in a measurement
+	remeasured.Peers[0].AgeMs += 100
 	for format, want := range map[string]string{
 		cli.AsName:  "node-b\nnode-c\nnode-d\n\nnode-b\n\n",
-		cli.AsJSON:  "",
+		cli.AsJSON:  "", // checked below, as is the table
 		cli.AsTable: "",
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
-		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), older, second}})
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture(), remeasured, onePeer}})
 		f.Ended = func() {
 			if f.Shows == nil { // the command has reconnected
 				cancel(cli.ErrInterrupted)
@@ -68,6 +74,7 @@ func TestPeersWatchPrintsEverySnapshot(t *testing.T) {
 			t.Errorf("-o %s: exit %d (want %d), stdout %q, stderr %q", format, got.code, cli.ExitInterrupted, got.out, got.err)
 		}
 		lines := strings.Split(got.out, "\n")
+		// Three lines and the empty string after the last newline make four.
 		if format == cli.AsJSON && (len(lines) != 4 || !json.Valid([]byte(lines[0])) || !json.Valid([]byte(lines[1]))) {
 			t.Errorf("-o json: got %q, want one array per line", got.out)
 		}
@@ -83,12 +90,13 @@ func TestEventsFollowARestart(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	streams := 0
 	f.Ended = func() {
-		switch streams++; streams {
-		case 1:
+		streams++
+		switch streams {
+		case 1: // The next stream repeats the old events, and adds one.
 			f.EventLog = append(f.EventLog, &adminpb.Event{Seq: 3, TimeMs: 12, Kind: "three"})
-		case 2:
+		case 2: // The node has restarted, so its sequence numbers and times are lower.
 			f.EventLog = []*adminpb.Event{{Seq: 1, TimeMs: 5, Kind: "four"}}
-		case 3:
+		case 3: // The last stream is empty.
 			f.EventLog = nil
 		case 4:
 			cancel(cli.ErrInterrupted)
@@ -100,6 +108,8 @@ func TestEventsFollowARestart(t *testing.T) {
 	}
 }
 
+// An interrupt is the normal way to end a stream, so it prints no error. For g2g wait it is a failure, which is
+// reported.
 func TestInterruptedStreamsPrintNoError(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	ctx, cancel := context.WithCancelCause(t.Context())
@@ -116,10 +126,12 @@ func TestInterruptedStreamsPrintNoError(t *testing.T) {
 	}
 }
 
+// Without a running node, each command names itself in the error, and suggests how to start one.
 func TestNoRunningNode(t *testing.T) {
 	dir := t.TempDir()
 	for _, words := range []string{"peers", "status", "events", "nominate", "token list", "token revoke 00aa", "cert list", "cert show", "leave"} {
 		got := run(t, "", nil, append(strings.Fields(words), "--dir", dir)...)
+		// The error names the command without its argument.
 		want := "g2g: error: " + strings.TrimSuffix(words, " 00aa") + ": no node is running in " + dir + "\ng2g: hint: start the node with g2g serve --dir " + dir + "\n"
 		if got.code != cli.ExitUnreachable || got.err != want || got.out != "" {
 			t.Errorf("%s: exit %d, %q, want %q", words, got.code, got.err, want)
@@ -143,15 +155,16 @@ func TestStaleSocketIsNoNode(t *testing.T) {
 	}
 }
 
+// Standard output has only the token, so that it can be piped. The summary goes to standard error.
 func TestNominatePrintsOnlyTheToken(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "nominate", "--dir", f.Dir, "--ttl", "1h", "--uses", "2", "--label", "x", "--no-nominate", "--at", "192.0.2.1:1", "--at", "b.example:2", "--for", clitest.FakeID(7))
 	if got.code != cli.ExitDone || got.out != "g2gs1_secret\n" || got.err != "g2g: issued a server-mode token: 2 uses, expires in 1h\n" {
 		t.Errorf("nominate: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
-	a := f.Asked
-	if a.GetMode() != api.ModeServer || a.GetTtlS() != 3600 || a.GetUses() != 2 || a.GetLabel() != "x" || !a.GetNoNominate() || len(a.GetAt()) != 2 || a.GetFor() != clitest.FakeID(7) {
-		t.Errorf("the request does not match the flags: %v", a)
+	request := f.Asked
+	if request.GetMode() != api.ModeServer || request.GetTtlS() != 3600 || request.GetUses() != 2 || request.GetLabel() != "x" || !request.GetNoNominate() || len(request.GetAt()) != 2 || request.GetFor() != clitest.FakeID(7) {
+		t.Errorf("the request does not match the flags: %v", request)
 	}
 	if got := run(t, "", nil, "nominate", "-q", "--dir", f.Dir); got.out != "g2gs1_secret\n" || got.err != "" || f.Asked.GetTtlS() != 1800 || f.Asked.GetUses() != 1 {
 		t.Errorf("-q: got stdout %q, stderr %q, request %v; want only the token, with the default TTL and uses",
@@ -186,6 +199,8 @@ func TestNominateRejectsInvalidFlags(t *testing.T) {
 	}
 }
 
+// g2g token revoke takes a prefix of a token ID. The fake node has one token, 00000000000000aa, with one of two uses
+// spent.
 func TestTokenRevoke(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	if got := run(t, "", nil, "token", "revoke", "0000", "--dir", f.Dir); got.code != cli.ExitDone || f.Revoked != "00000000000000aa" || !strings.Contains(got.err, "(uses: 1 of 2)") {
@@ -194,11 +209,13 @@ func TestTokenRevoke(t *testing.T) {
 	if got := run(t, "", nil, "token", "revoke", "ff", "--dir", f.Dir); got.code != cli.ExitNobody || !strings.Contains(got.err, `token revoke: no token matches "ff"`) {
 		t.Errorf("an unknown prefix: exit %d (want %d), stderr %q", got.code, cli.ExitNobody, got.err)
 	}
+	// A token that is passed by mistake must not be echoed in the error.
 	if got := run(t, "", nil, "token", "revoke", "g2gs1_secret", "--dir", f.Dir); got.code != cli.ExitUsage || strings.Contains(got.err, "secret") {
 		t.Errorf("a token instead of its ID: exit %d (want %d), stderr %q", got.code, cli.ExitUsage, got.err)
 	}
 }
 
+// g2g events prints one JSON line per event. It refuses to follow with -o json, because the array would never end.
 func TestEvents(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "joined"}, {Seq: 2, TimeMs: 2, Kind: "left"}}})
 	if got := run(t, "", nil, "events", "--dir", f.Dir, "-o", "jsonl"); got.code != cli.ExitDone || strings.Count(got.out, "\n") != 2 {
@@ -209,14 +226,17 @@ func TestEvents(t *testing.T) {
 	}
 }
 
+// The node sends a snapshot from before it has joined, and then FakePicture, which has one live and one dead peer.
 func TestWaitAgainstANode(t *testing.T) {
-	before := clitest.FakePicture()
-	before.Self.Network = ""
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{before, clitest.FakePicture()}})
+	unjoined := clitest.FakePicture()
+	unjoined.Self.Network = ""
+	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{unjoined, clitest.FakePicture()}})
 	got := run(t, "", nil, "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==1", "--timeout", "20s")
 	if got.code != cli.ExitDone || got.out != "" || !strings.Contains(got.err, ": joined, alive==1\n") {
 		t.Errorf("conditions that are met: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
+
+	// After a timeout, the error has a line for each condition, with the observed value.
 	got, limit := runUntilTimeout(t, "observed: in network", "wait", "--dir", f.Dir, "--for", "joined", "--for", "alive==3", "--for", "peer:node-x=dead")
 	want := `g2g: error: wait: timed out after ` + limit.String() + ` (2 of 3 conditions not met)
   joined            yes  observed: in network ` + clitest.FakePicture().GetSelf().GetNetwork() + `
@@ -227,24 +247,28 @@ g2g: hint: run g2g peers and g2g events to inspect the network
 	if got.code != cli.ExitTimeout || got.err != want || got.out != "" {
 		t.Errorf("conditions that are not met: got exit %d, %s; want exit %d, %s", got.code, got.err, cli.ExitTimeout, want)
 	}
+
+	// With --any, one condition is enough. The output still lists both.
 	got = run(t, "", nil, "wait", "--dir", f.Dir, "--any", "--for", "alive==3", "--for", "dead==1", "--timeout", "20s", "-o", "jsonl", "-q")
 	if got.code != cli.ExitDone || got.err != "" || strings.Count(got.out, `"met":true`) != 1 || strings.Count(got.out, "\n") != 2 {
 		t.Errorf("--any: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 }
 
-// runUntilTimeout runs a g2g wait that is expected to time out. It doubles the timeout until stderr contains seen, because on a
-// busy machine a short timeout can expire before the first poll.
-func runUntilTimeout(t *testing.T, seen string, args ...string) (got call, limit time.Duration) {
+// runUntilTimeout runs a g2g wait that is expected to time out, and returns the result and the timeout of the last
+// attempt. It doubles the timeout until stderr contains wantErr, because on a busy machine a short timeout can expire
+// before the first poll.
+func runUntilTimeout(t *testing.T, wantErr string, args ...string) (got call, limit time.Duration) {
 	t.Helper()
 	for limit = 50 * time.Millisecond; ; limit *= 2 {
 		got = run(t, "", nil, append(args, "--timeout", limit.String())...)
-		if strings.Contains(got.err, seen) || limit > clitest.Timeout/5 {
+		if strings.Contains(got.err, wantErr) || limit > clitest.Timeout/5 {
 			return got, limit
 		}
 	}
 }
 
+// g2g wait keeps retrying while no node is running. It times out if none starts, and succeeds if one does.
 func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 	dir := t.TempDir()
 	got, _ := runUntilTimeout(t, "no node is running", "wait", "--dir", dir, "--for", "joined")
@@ -252,6 +276,8 @@ func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 		t.Errorf("no node: exit %d (want %d), stderr %s", got.code, cli.ExitTimeout, got.err)
 	}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
+	// The command waits on a path that does not exist yet. Linking that path to the fake's directory starts the node
+	// there.
 	later := filepath.Join(testenv.ShortTempDir(t), "later")
 	done := make(chan call)
 	go func() { done <- run(t, "", nil, "wait", "--dir", later, "--for", "joined", "--timeout", "20s") }()
@@ -271,6 +297,7 @@ func TestWaitRejectsInvalidFlags(t *testing.T) {
 	}
 }
 
+// g2g cert show takes a name or an ID prefix. Without an argument, it shows the local node, node-a.
 func TestCertShowResolvesThePeer(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for arg, want := range map[string]string{"": "node-a", "node-a": "node-a", "node-b": "node-b", clitest.FakeID(3)[:12]: "node-c"} {
@@ -287,6 +314,8 @@ func TestCertShowResolvesThePeer(t *testing.T) {
 	}
 }
 
+// Completion offers the peers, tokens and seed addresses of the running node. Cobra ends its output with a directive for
+// the shell: ":4" turns off file names, and ":6" also turns off the trailing space.
 func TestCompletionUsesTheRunningNode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Shared: clitest.FakeServices()})
 	// The shell's completion script filters candidates by the typed prefix, so this test sees all of them. An underscore stands
@@ -328,6 +357,7 @@ func TestCompletionIsSilentOnFailure(t *testing.T) {
 	for _, dir := range []string{hung.Dir, t.TempDir()} {
 		started := time.Now()
 		got := run(t, "", nil, "__complete", "cert", "show", "--dir", dir, "")
+		// ":4" is Cobra's final directive, so no candidate comes before it.
 		if took := time.Since(started); got.code != cli.ExitDone || got.out != ":4\n" || took > clitest.Timeout/3 {
 			t.Errorf("got exit %d and %q after %s, want a prompt success without candidates", got.code, got.out, took)
 		}

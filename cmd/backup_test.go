@@ -20,9 +20,11 @@ func (truncatingNode) Backup(_ *adminpb.BackupRequest, stream grpc.ServerStreami
 	return stream.Send(&adminpb.BackupResponse{Data: []byte{0x1f, 0x8b, 8}})
 }
 
+// A backup that fails does not overwrite the file, even with --force, and leaves no temporary file.
 func TestFailedBackupKeepsTheEarlierOne(t *testing.T) {
 	shows := []*adminpb.Snapshot{{Self: &adminpb.Self{}}}
-	old, truncating := clitest.ServeFake(t, &clitest.FakeNode{Shows: shows}), &clitest.FakeNode{Shows: shows}
+	old := clitest.ServeFake(t, &clitest.FakeNode{Shows: shows}) // FakeNode does not implement Backup
+	truncating := &clitest.FakeNode{Shows: shows}
 	clitest.ServeAdmin(t, truncating, truncatingNode{truncating})
 	for want, node := range map[string]*clitest.FakeNode{
 		"the running node does not support online backups": old,

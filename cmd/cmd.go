@@ -78,23 +78,25 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return cli.ExitDone
 	}
-	f := cli.Explain(err)
-	if !f.Mute {
-		if f.What == "" {
-			f.What = strings.TrimPrefix(strings.TrimPrefix(c.CommandPath(), root.Name()), " ")
-			if strings.HasPrefix(f.Error(), f.What+": "+f.What+": ") {
-				f.What = "" // the node's error already names the operation
+	failure := cli.Explain(err)
+	if !failure.Mute {
+		// The operation defaults to the name of the command, such as "token revoke".
+		if failure.What == "" {
+			failure.What = strings.TrimPrefix(strings.TrimPrefix(c.CommandPath(), root.Name()), " ")
+			if strings.HasPrefix(failure.Error(), failure.What+": "+failure.What+": ") {
+				failure.What = "" // the node's error already names the operation
 			}
 		}
+		// If g2g serve failed before it opened its log, report the error in the format that the log would have had.
 		if a.Log == nil && c.Name() == serve.Name {
 			serve.QueueStderr(a.App)
 			if a.wantsJSONLog(c, args) {
 				a.Log = cli.JSONLog(a.Err)
 			}
 		}
-		a.Failed(f, c.UseLine(), wantsJSON(c, args))
+		a.Failed(failure, c.UseLine(), wantsJSON(c, args))
 	}
-	return f.Code
+	return failure.Code
 }
 
 // wantsJSON reports whether -o asks for JSON, even if parsing failed before that flag.
@@ -102,16 +104,17 @@ func wantsJSON(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("output"); f != nil && f.Changed {
 		return f.Value.String() == cli.AsJSON || f.Value.String() == cli.AsLines
 	}
-	value := typed(args, "--output", "-o")
+	value := rawFlagValue(args, "--output", "-o")
 	return value == cli.AsJSON || value == cli.AsLines || slices.Contains(args, "--json")
 }
 
-// wantsJSONLog reports whether a node that failed before opening its log was to log JSON lines.
+// wantsJSONLog reports whether a node that failed before opening its log is configured to log JSON lines. It checks the
+// flag, then the environment, then g2g.toml.
 func (a *app) wantsJSONLog(c *cobra.Command, args []string) bool {
 	if f := c.Flags().Lookup("log-format"); f != nil && f.Changed {
 		return f.Value.String() == cli.AsJSON
 	}
-	if value := cmp.Or(typed(args, "--log-format", ""), a.Getenv("G2G_LOG_FORMAT")); value != "" {
+	if value := cmp.Or(rawFlagValue(args, "--log-format", ""), a.Getenv("G2G_LOG_FORMAT")); value != "" {
 		return value == cli.AsJSON
 	}
 	dir, err := a.Dir()
@@ -122,18 +125,19 @@ func (a *app) wantsJSONLog(c *cobra.Command, args []string) bool {
 	return err == nil && file.Config.Log.Format == cli.AsJSON
 }
 
-// typed returns the value of a flag from the raw arguments, for when parsing failed before it.
-func typed(args []string, long, short string) string {
+// rawFlagValue returns the value of a flag from the unparsed arguments, or "". It is needed when parsing failed before
+// that flag. It accepts --long=V, --long V, -sV, -s=V and -s V. If the flag has no shorthand, short is empty.
+func rawFlagValue(args []string, long, short string) string {
 	for i, arg := range args {
-		value, joined := strings.CutPrefix(arg, long+"=")
-		if !joined && short != "" {
-			value, joined = strings.CutPrefix(arg, short)
+		value, found := strings.CutPrefix(arg, long+"=")
+		if !found && short != "" {
+			value, found = strings.CutPrefix(arg, short)
 			value = strings.TrimPrefix(value, "=")
 		}
 		if (arg == long || arg == short) && i+1 < len(args) {
-			value, joined = args[i+1], true
+			value, found = args[i+1], true
 		}
-		if joined {
+		if found {
 			return value
 		}
 	}
@@ -215,6 +219,7 @@ var otherNames = map[string][]string{
 	"status":    {"info"},
 }
 
+// addCommands adds all commands and help topics to root, and builds the index that its help shows.
 func (a *app) addCommands(root *cobra.Command) {
 	var index strings.Builder
 	add := func(title string, commands ...*cobra.Command) {
@@ -239,6 +244,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Other commands", demo.NewCommand(a.App, connectDashboard), sim.NewCommand(a.App), bench.NewCommand(a.App),
 		a.completionCommand(), a.docsCommand(), a.versionCommand(), help)
 	root.Annotations = map[string]string{commandIndex: index.String()}
+	// services is the old name of seeds. It keeps working, but is not in the index.
 	root.AddCommand(settings.NewServicesCommand(a.App))
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]

@@ -13,6 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// A g2g.toml that cannot be read must not be mistaken for a missing one, to which the defaults would apply. Each case
+// breaks the path to the file in another way, and every command that needs the file must fail.
 func TestUnreadableConfigurationIsNeverReplacedByDefaults(t *testing.T) {
 	const dangling = "symbolic link"
 	for name, c := range map[string]struct {
@@ -49,14 +51,19 @@ func TestUnreadableConfigurationIsNeverReplacedByDefaults(t *testing.T) {
 	}
 }
 
+// Containers often mount g2g.toml. A command that cannot replace the file for that reason says so.
 func TestMountedConfigurationIsExplained(t *testing.T) {
 	testenv.NeedRoot(t, "to mount files")
-	dir, source, backup := memberDir(t, pki.Server, 1), t.TempDir(), filepath.Join(t.TempDir(), "backup")
+	dir := memberDir(t, pki.Server, 1)
+	source := t.TempDir()
+	backup := filepath.Join(t.TempDir(), "backup")
 	file, mounted := filepath.Join(dir, config.FileName), filepath.Join(source, config.FileName)
 	g2g := func(args ...string) call { return run(t, "", nil, append(args, "--dir", dir)...) }
 	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.WriteFile(mounted, []byte("name = 'a'\n"), 0o600)); err != nil || g2g("backup", backup).code != 0 {
 		t.Fatal("cannot back up the node", err)
 	}
+
+	// First case: g2g.toml is a bind mount of a single file.
 	if err := syscall.Mount(mounted, file, "", syscall.MS_BIND, ""); err != nil {
 		t.Skip("cannot mount:", err)
 	}
@@ -66,8 +73,10 @@ func TestMountedConfigurationIsExplained(t *testing.T) {
 	} {
 		wantFailure(t, g2g(args...), "mounted as a single file")
 	}
+	// The refused init --force has not discarded the membership.
 	clitest.WantContains(t, g2g("doctor").out, "the node is a member")
 
+	// Second case: g2g.toml is a symbolic link into a read-only mount, as with a Kubernetes ConfigMap.
 	err := errors.Join(syscall.Unmount(file, syscall.MNT_DETACH), os.Remove(file), os.Symlink(mounted, file),
 		syscall.Mount(source, source, "", syscall.MS_BIND, ""), syscall.Mount("", source, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	defer func() { _ = syscall.Unmount(source, syscall.MNT_DETACH) }()

@@ -71,6 +71,7 @@ func sectionDir(dir, section string) string {
 	switch base := filepath.Base(dir); {
 	case base == "man":
 		return filepath.Join(dir, "man"+section)
+	// dir is itself a section directory, man1 to man9, so use its sibling.
 	case len(base) == len("man1") && strings.HasPrefix(base, "man") && base[3] >= '1' && base[3] <= '9':
 		return filepath.Join(filepath.Dir(dir), "man"+section)
 	}
@@ -101,6 +102,7 @@ func writePages(c *cobra.Command, dir string) (pages int, err error) {
 	return pages + 1, nil
 }
 
+// writePage writes the man page of one command to path.
 func writePage(c *cobra.Command, section, path string) error {
 	file, err := os.Create(path)
 	if err != nil {

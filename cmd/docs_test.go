@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
+// markdown turns a paragraph with aligned text into a code block, and escapes the special characters of any other.
 func TestMarkdown(t *testing.T) {
 	for text, want := range map[string]string{
 		"One line\nand more.":        "One line\nand more.",
@@ -79,6 +80,7 @@ func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 	}
 	commands := 0
 	for line := range strings.Lines(string(page)) {
+		// Only the rows of two-column tables matter. The second column has the g2g equivalents.
 		cells := strings.Split(line, " | ")
 		if len(cells) != 2 || strings.HasPrefix(line, "| --") {
 			continue
@@ -87,6 +89,7 @@ func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 			words := strings.Fields(span)
 			switch {
 			case i%2 == 0 || span == "[[on]]" || span == config.FileName || strings.Contains(span, " = "):
+				// Skip prose, which is at the even indexes, the file's name and TOML syntax.
 			case words[0] == "g2g":
 				commands++
 				c, args, err := testRoot().Find(words[1:])
@@ -100,10 +103,11 @@ func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 					t.Errorf("%s is not a runnable command line: %v", span, err)
 				}
 			default:
-				setting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return cli.SettingName(k.Path) == span })
+				// The span must name a setting, or else an event that a handler can subscribe to.
+				isSetting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return cli.SettingName(k.Path) == span })
 				withHandler := config.Default()
 				withHandler.On = []config.Handler{{Event: []string{span}, Run: []string{"/x"}, Timeout: time.Second}}
-				if !setting && withHandler.Validate() != nil {
+				if !isSetting && withHandler.Validate() != nil {
 					t.Errorf("%s is neither a setting nor an event", span)
 				}
 			}

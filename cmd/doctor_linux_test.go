@@ -11,6 +11,8 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 )
 
+// Doctor reports files that do not belong to the owner of the data directory. The test runs as root, and first gives
+// only the directory to another user.
 func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 	clitest.NeedOtherUser(t)
 	dir := founderDir(t)
@@ -22,6 +24,8 @@ func TestDoctorOfAnotherUsersFiles(t *testing.T) {
 	if code != cli.ExitUnhealthy {
 		t.Errorf("doctor: exit %d (want %d)", code, cli.ExitUnhealthy)
 	}
+
+	// Giving the files to that user too resolves the problem.
 	for _, name := range []string{store.StateFile, store.IdentityFile, store.FounderFile, store.ConfigFile} {
 		if err := os.Chown(filepath.Join(dir, name), clitest.OtherUser, clitest.OtherUser); err != nil {
 			t.Fatal(err)

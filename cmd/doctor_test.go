@@ -52,6 +52,7 @@ func founderDir(t *testing.T) string {
 	return dir
 }
 
+// A missing data directory is a problem. An empty one only causes warnings, and doctor creates no files in it.
 func TestDoctorWithoutState(t *testing.T) {
 	found, code := runDoctor(t, filepath.Join(t.TempDir(), "none"))
 	clitest.WantContains(t, found, "problem folder data directory ", "none does not exist\n")
@@ -72,6 +73,7 @@ func TestDoctorWithoutState(t *testing.T) {
 	}
 }
 
+// After g2g init, doctor finds no problem, but warns for as long as the founder key is in the data directory.
 func TestDoctorOfAFounder(t *testing.T) {
 	dir := founderDir(t)
 	found, code := runDoctor(t, dir)
@@ -130,10 +132,12 @@ func TestDoctorFindsDamage(t *testing.T) {
 	}
 }
 
+// moveIn moves the named file from one directory to another.
 func moveIn(from, to, name string) error {
 	return os.Rename(filepath.Join(from, name), filepath.Join(to, name))
 }
 
+// takePort occupies a port until the test ends, and configures it as the gossip port of the node in dir.
 func takePort(t *testing.T, dir string) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -152,6 +156,7 @@ func ownPorts(t *testing.T, p *adminpb.Snapshot) *adminpb.Snapshot {
 	return p
 }
 
+// ownListener returns a loopback listener that stays open until the test ends.
 func ownListener(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -173,11 +178,15 @@ func closedPort(t *testing.T) string {
 	return conn.LocalAddr().String()
 }
 
+// Doctor checks a running node's addresses, peers, seed addresses, events and rules, and compares its settings with
+// g2g.toml.
 func TestDoctorOfARunningNode(t *testing.T) {
 	p := ownPorts(t, clitest.FakePicture())
 	p.Self.Version = cli.BuildVersion().Version
+	// Only the first observed address deserves a warning. The second is advertised, and the third is loopback.
 	p.Self.Observed = []string{"198.51.100.7", "192.0.2.1", "127.0.0.1"}
 	f := clitest.ServeFake(t, &clitest.FakeNode{
+		// trips(0) is one ping without an answer.
 		Shows: []*adminpb.Snapshot{p}, Shared: clitest.FakeServices(), Trips: trips(0),
 		EventLog: []*adminpb.Event{
 			{Kind: "clone", Severity: "error", Detail: "another node uses this node's identity"},
@@ -187,11 +196,14 @@ func TestDoctorOfARunningNode(t *testing.T) {
 			{Kind: "rotated", Severity: "info", Detail: "epoch 7"},
 		},
 	})
+
+	// Of the routes, a.A has a backend and a.B has none. Of the forwards, node-b provides a.C and no peer provides a.D.
 	p.Peers[0].Serves = []string{"a.C"}
 	p.Self.Order = []*adminpb.Place{{Position: 1, Id: p.Peers[0].Id, Name: p.Peers[0].Name}}
-	l := ownListener(t)
-	rules := "[[route]]\nservice = \"a.A\"\nbackend = \"" + l.Addr().String() + "\"\n[[route]]\nservice = \"a.B\"\nbackend = \"" + closedPort(t) + "\"\n" +
+	backend := ownListener(t)
+	rules := "[[route]]\nservice = \"a.A\"\nbackend = \"" + backend.Addr().String() + "\"\n[[route]]\nservice = \"a.B\"\nbackend = \"" + closedPort(t) + "\"\n" +
 		"[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n[[forward]]\nservice = \"a.D\"\nlisten = \"127.0.0.1:0\"\n"
+	// The file disagrees with the running node about its name, seed addresses, gossip port and advertised address.
 	if err := clitest.WriteFile(f.Dir, config.FileName, "name = \"other\"\nservices = [\"x.example:1\"]\n[gossip]\nlisten = \":7401\"\nadvertise = [\"192.0.2.9:7401\"]\n[register]\nlisten = \":0\"\n"+rules); err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +212,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	}
 	found, code := runDoctor(t, f.Dir)
 	clitest.WantContains(t, found,
-		"ok route backend "+l.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
+		"ok route backend "+backend.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
 		"problem route cannot connect to the backend for a.B: ",
 		"ok forward 1 peer available for a.C",
 		"warning forward no available peer serves a.D",
@@ -220,6 +232,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 		`problem events 1 "clone" event in the last hour; most recent: another node uses`,
 		`warning events 2 "refused" events in the last hour; most recent (peer node-x): token bb: expired`,
 	)
+	// Doctor reports neither the dead and rotated events nor the two harmless observed addresses.
 	for _, unwanted := range []string{"told by the peers", "rotated", "from 192.0.2.1,", "from 127.0.0.1,"} {
 		if strings.Contains(found, unwanted) {
 			t.Errorf("unexpected %q in\n%s", unwanted, found)
@@ -234,7 +247,9 @@ func TestDoctorOfARunningNode(t *testing.T) {
 // overrides.
 func TestDoctorOfSettings(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{ownPorts(t, clitest.FakePicture())}})
-	settings := func(text string, age time.Duration) string {
+	// configFindings writes g2g.toml, dates it age ago, and returns doctor's config findings. The fake node started 65
+	// seconds ago.
+	configFindings := func(text string, age time.Duration) string {
 		t.Helper()
 		if err := errors.Join(clitest.WriteFile(f.Dir, config.FileName, text), clitest.SetModTime(f.Dir, config.FileName, -age)); err != nil {
 			t.Fatal(err)
@@ -257,7 +272,7 @@ func TestDoctorOfSettings(t *testing.T) {
 		"name set by a flag":        {"name = \"b\"\n", time.Hour, "a g2g serve flag", "SIGHUP"},
 		"no name in file":           {"", time.Hour, "g2g.toml is valid", "warning"},
 	} {
-		got := settings(c.text, c.age)
+		got := configFindings(c.text, c.age)
 		if !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
 			t.Errorf("%s: want %q and no %q in\n%s", name, c.want, c.unwanted, got)
 		}
@@ -267,6 +282,8 @@ func TestDoctorOfSettings(t *testing.T) {
 	}
 }
 
+// Having no live peer is fine for a node that knows none, deserves a warning if its only peer has left, and is a problem
+// if the node is isolated.
 func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
 	alone := ownPorts(t, clitest.FakePicture())
 	alone.Peers = nil
@@ -275,13 +292,13 @@ func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
 	lastRunning := ownPorts(t, clitest.FakePicture())
 	lastRunning.Peers, lastRunning.Self.Isolated = lastRunning.Peers[:1], true
 	lastRunning.Peers[0].State = api.StateLeft
-	lost := ownPorts(t, clitest.FakePicture())
-	lost.Peers = lost.Peers[1:2]
+	onlyDeadPeer := ownPorts(t, clitest.FakePicture())
+	onlyDeadPeer.Peers = onlyDeadPeer.Peers[1:2] // only node-c, which is dead
 	for want, s := range map[string]*adminpb.Snapshot{
 		"ok peers the node has no known peers":                                                       alone,
 		"problem peers the node is isolated: 0 peers known, 0 alive; last error: the link is down\n": isolated,
 		"warning peers this is the only running node: 1 peer left the network":                       lastRunning,
-		"problem peers the node is isolated: 1 peer known, 0 alive":                                  lost,
+		"problem peers the node is isolated: 1 peer known, 0 alive":                                  onlyDeadPeer,
 		"warning network the node is not a member of a network yet":                                  {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{

@@ -17,9 +17,11 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// Each case gives the arguments of g2g evict and the node's reply, and then the message that the command must print and
+// the request that it must send. FakeID(2) is node-b, and FakeID(3) is node-c.
 func TestEvict(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
-	below := []string{"node-d", "node-e"}
+	descendants := []string{"node-d", "node-e"}
 	for _, c := range []struct {
 		args    []string
 		answer  *adminpb.EvictResponse
@@ -27,11 +29,11 @@ func TestEvict(t *testing.T) {
 		request *adminpb.EvictRequest
 	}{
 		{
-			[]string{"node-c", "--reason", "laptop stolen", "--yes", "node-c"}, &adminpb.EvictResponse{Name: "node-c", Below: below},
+			[]string{"node-c", "--reason", "laptop stolen", "--yes", "node-c"}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
 			"g2g: evicted node-c and 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), Reason: "laptop stolen"},
 		},
 		{
-			[]string{"node-c", "--keep-others", "--yes", clitest.FakeID(3)}, &adminpb.EvictResponse{Name: "node-c", Below: below},
+			[]string{"node-c", "--keep-others", "--yes", clitest.FakeID(3)}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
 			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true, DropAbsent: true},
 		},
 		{
@@ -57,15 +59,17 @@ func TestEvict(t *testing.T) {
 			t.Errorf("%q: got requests %v, want only %v", c.args, f.Evicts, c.request)
 		}
 	}
-	f.Answer = &adminpb.EvictResponse{Name: "node-c", Below: below}
+	f.Answer = &adminpb.EvictResponse{Name: "node-c", Below: descendants}
 	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir, "-q", "-o", "json")
 	var view api.MembershipChangeView
-	if err := json.Unmarshal([]byte(got.out), &view); err != nil || got.err != "" || view.ID != clitest.FakeID(3) || !slices.Equal(view.Below, below) {
+	if err := json.Unmarshal([]byte(got.out), &view); err != nil || got.err != "" || view.ID != clitest.FakeID(3) || !slices.Equal(view.Below, descendants) {
 		t.Errorf("-q -o json: got %+v (%v), want the ID and the descendants of node-c, and nothing on stderr", got, err)
 	}
 }
 
-// --yes needs no value. A name that follows it must be the target's, wherever the flag is on the command line.
+// --yes needs no value. A name that follows it must be the target's, wherever the flag is on the command line. Each line
+// maps to its usage error, or to "" if it evicts. TOKEN is a token ID, PREFIX a prefix of node-c's ID, and EMPTY an
+// empty argument.
 func TestEvictYes(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	f.Answer = &adminpb.EvictResponse{Name: "node-c"}
@@ -107,20 +111,22 @@ func TestEvictYes(t *testing.T) {
 		"evict node-c --yes node-c node-b":        `unexpected argument "node-b"`,
 	} {
 		id := clitest.FakeID(3)
-		words := strings.NewReplacer("TOKEN", "00000000000000aa", "PREFIX", id[:len(id)-1], "EMPTY", "", "DIR", f.Dir)
+		placeholders := strings.NewReplacer("TOKEN", "00000000000000aa", "PREFIX", id[:len(id)-1], "EMPTY", "", "DIR", f.Dir)
 		f.Evicts = nil
-		got := run(t, "", nil, strings.Split(words.Replace("--dir DIR "+line), " ")...)
+		got := run(t, "", nil, strings.Split(placeholders.Replace("--dir DIR "+line), " ")...)
 		switch {
 		case refusal != "":
 			if got.code != cli.ExitUsage || !strings.Contains(got.err, refusal) || len(f.Evicts) > 0 {
 				t.Errorf("%s: got %+v and evictions %v, want the usage error %q and no eviction", line, got, f.Evicts, refusal)
 			}
+		// The request must name node-c, unless the command line names a token.
 		case got.code != cli.ExitDone || len(f.Evicts) != 1 || (f.Evicts[0].GetPeer() == id) == strings.Contains(line, "--token"):
 			t.Errorf("%s: got %+v and evictions %v, want one eviction of the target", line, got, f.Evicts)
 		}
 	}
 }
 
+// g2g evict sends no eviction if its arguments are invalid, unconfirmed or ambiguous, and reports a refusal by the node.
 func TestEvictRefuses(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	for line, want := range map[string]call{
@@ -142,6 +148,8 @@ func TestEvictRefuses(t *testing.T) {
 			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", line, got.code, want.code, got.out, got.err)
 		}
 	}
+
+	// A second peer named node-b makes the name ambiguous, although that peer is dead.
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateDead})
 	if got := run(t, "", nil, "evict", "node-b", "--yes", "node-b", "--dir", f.Dir); got.code != cli.ExitUsage || len(f.Evicts) > 0 {
 		t.Errorf("two peers with the same name: got %+v, want exit %d", got, cli.ExitUsage)
@@ -156,7 +164,8 @@ func TestEvictRefuses(t *testing.T) {
 	}
 }
 
-// A name also finds a peer that only a revocation record lists. It is refused if another peer has it too.
+// g2g vouch resolves a name, even of a peer that only a revocation record lists (node-h), and accepts any full ID, even
+// an unknown one (FakeID(7)). It refuses a name that no peer has (node-x) or that two have (node-b).
 func TestVouch(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateEvicted})
@@ -179,30 +188,32 @@ func TestVouch(t *testing.T) {
 func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Name: "node-c"})
 	file, key := f.FounderKey(t)
-	node := pki.Ruling{Node: pki.ID{3}, Out: true, Version: 1}
-	token := pki.Ruling{Token: pki.TokenID{7: 0xaa}, Out: true, Version: 1}
-	other := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1}
-	kept := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
+	// Payloads that the node can ask the key to sign. ID 3 is node-c, and ID 4 is node-d.
+	evictsC := pki.Ruling{Node: pki.ID{3}, Out: true, Version: 1}
+	evictsToken := pki.Ruling{Token: pki.TokenID{7: 0xaa}, Out: true, Version: 1}
+	evictsD := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1}
+	evictsDKeepingOthers := pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
 	for _, c := range []struct {
 		line    string
 		payload pki.Ruling
-		good    bool
+		signs   bool
 	}{
-		{"evict node-c --yes node-c", node, true},
-		{"evict node-c --yes node-c", other, false},
-		{"evict node-c --yes node-c", token, false},
-		{"evict --token 00000000000000aa --yes 00000000000000aa", token, true},
-		{"evict --token 00000000000000aa --yes 00000000000000aa", node, false},
-		{"token revoke 00000000000000aa", token, true},
+		{"evict node-c --yes node-c", evictsC, true},
+		{"evict node-c --yes node-c", evictsD, false},
+		{"evict node-c --yes node-c", evictsToken, false},
+		{"evict --token 00000000000000aa --yes 00000000000000aa", evictsToken, true},
+		{"evict --token 00000000000000aa --yes 00000000000000aa", evictsC, false},
+		{"token revoke 00000000000000aa", evictsToken, true},
 		{"vouch node-c", pki.Ruling{Node: pki.ID{3}, Version: 1}, true},
-		{"vouch node-c", kept, true},
-		{"vouch node-c", other, false},
+		{"vouch node-c", evictsDKeepingOthers, true},
+		{"vouch node-c", evictsD, false},
 		{"vouch node-c", pki.Ruling{Node: pki.ID{4}, Version: 1}, false},
-		{"evict node-d --yes node-d --keep-others", kept, true},
-		{"evict node-d --yes node-d", kept, false},
+		{"evict node-d --yes node-d --keep-others", evictsDKeepingOthers, true},
+		{"evict node-d --yes node-d", evictsDKeepingOthers, false},
 	} {
 		f.Payload, f.Evicts, f.Vouches = c.payload, nil, nil
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir, "--founder-key", file)...)
+		// The first call fetches the payload and has no signature. A second call, if any, delivers the signed record.
 		var signatures [][]byte
 		for _, r := range f.Evicts {
 			signatures = append(signatures, r.GetSealed())
@@ -210,7 +221,7 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 		for _, r := range f.Vouches {
 			signatures = append(signatures, r.GetSealed())
 		}
-		if !c.good {
+		if !c.signs {
 			if got.code != cli.ExitFailed || len(signatures) != 1 || !strings.Contains(got.err, "refusing to sign") {
 				t.Errorf("%s, with payload %+v: got %+v, want a refusal to sign", c.line, c.payload, got)
 			}
@@ -230,7 +241,8 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 	}
 }
 
-// The founder key signs further records only in place of those that the evicted node had signed.
+// When a node is evicted with --keep-others, the founder key signs additional records only to replace those that this
+// node had signed. Here node-d, which is ID 4, has evicted node 6. Node 8 was evicted by node-a, and node 2 by no one.
 func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	file, _ := f.FounderKey(t)
@@ -245,7 +257,8 @@ func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 	}
 }
 
-// A dry run changes nothing, not even on a node that does not know about dry runs.
+// A dry run lists the affected members and changes nothing. On an old node, which lacks Preview, it fails and also
+// changes nothing.
 func TestDryRun(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
 		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 3,
@@ -261,6 +274,7 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
+// Evicting node-c causes a warning about node-b only if node-c is its only relay.
 func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
 		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 1,
@@ -277,6 +291,7 @@ func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
 	}
 }
 
+// The preview lists no member, but the eviction keeps one named late. The command reports the difference, even with -q.
 func TestChangesAfterThePreviewAreReported(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
 	f.Previewed = &adminpb.EvictResponse{}
@@ -297,6 +312,8 @@ func TestFounderKeyAtAnEvictedNodeWarns(t *testing.T) {
 	}
 }
 
+// With --founder-key, the command issues a standing token itself, and prints it only if the node accepts the signed
+// record that announces it.
 func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Old: []string{"node-d"}})
 	file, key := f.FounderKey(t)
@@ -310,6 +327,8 @@ func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	if got.code != cli.ExitDone || got.err != want {
 		t.Errorf("got exit %d and %q, want exit %d and %q", got.code, got.err, cli.ExitDone, want)
 	}
+
+	// The announcement is a revocation record that does not evict, so the node receives it through Evict.
 	e, err := pki.ParseEnvelope(f.Evicts[0].GetSealed())
 	if err != nil {
 		t.Fatal(err)
@@ -319,16 +338,18 @@ func TestStandingTokenOfTheFounderKey(t *testing.T) {
 	}
 	f.Refuse = status.Error(codes.ResourceExhausted, "the disk is full")
 	if got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir); got.code != cli.ExitFailed || got.out != "" {
-		t.Errorf("a rejected request must fail without printing the token; got got %+v, want exit %d with the expected output",
+		t.Errorf("a rejected request must fail without printing the token; got %+v, want exit %d with the expected output",
 			got, cli.ExitFailed)
 	}
 	f.Refuse = nil
+	// Give the node's network a different founder key.
 	f.Shows[0].Self.Chain[0].Nominator = clitest.FakeID(9)
 	if got := run(t, "", nil, "nominate", "--standing", "--founder-key", file, "--dir", f.Dir); got.code != cli.ExitRefused || got.out != "" {
 		t.Errorf("the key of another network: got %+v, want exit %d and no token", got, cli.ExitRefused)
 	}
 }
 
+// Without --founder-key, the node issues the standing token. Flags that apply only to ordinary tokens are usage errors.
 func TestStandingTokenOfANode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	for line, want := range map[string]*adminpb.NominateRequest{
@@ -357,6 +378,8 @@ func TestStandingTokenOfANode(t *testing.T) {
 	}
 }
 
+// g2g peers --evicted lists the evictions that are in effect. It omits void and superseded ones, and warns about a void
+// one, about peers that ignore evictions, and about a list that may be out of date or incomplete.
 func TestPeersEvicted(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	f.RulingList[0].Status, f.RulingList[0].Members, f.RulingList[0].MemberCount = "enforced", []string{"x", "y"}, 20
@@ -384,6 +407,7 @@ func TestPeersEvicted(t *testing.T) {
 // In the last third of a membership that a standing token granted, doctor warns and cert check fails.
 func TestExpiringMembershipIsReported(t *testing.T) {
 	p := clitest.FakePicture()
+	// At the time of the snapshot, 31 of the membership's 120 days are left.
 	p.Self.MemberFrom, p.Self.MemberUntil = 1_700_000_002-89*86400, 1_700_000_002+31*86400
 	p.Self.Chain = []*adminpb.ChainLink{{Subject: clitest.FakeID(1), TokenId: "00000000000000cc"}}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{p}})
@@ -400,6 +424,7 @@ func TestExpiringMembershipIsReported(t *testing.T) {
 	check(cli.ExitUnhealthy, "membership has expired or expires soon")
 	found, _ := runDoctor(t, f.Dir)
 	clitest.WantContains(t, found, "warning membership the node needs a newer standing token: the membership expires in 31d (2023-12-15")
+	// Now 61 of 150 days are left, which is more than a third.
 	p.Self.MemberUntil += 30 * 86400
 	check(cli.ExitDone, "none expiring soon")
 }

@@ -25,17 +25,18 @@ func expiredMember(t *testing.T) (dir, token string) {
 			t.Fatal(err)
 		}
 	}
-	top := testenv.ShortTempDir(t)
-	first, dir := filepath.Join(top, "first"), filepath.Join(top, "pod")
-	if got := run(t, "", nil, "init", "--dir", first); got.code != cli.ExitDone {
+	parent := testenv.ShortTempDir(t)
+	founderData := filepath.Join(parent, "first")
+	dir = filepath.Join(parent, "pod")
+	if got := run(t, "", nil, "init", "--dir", founderData); got.code != cli.ExitDone {
 		t.Fatalf("init: got %+v, want exit %d", got, cli.ExitDone)
 	}
-	founder, err := store.Open(first)
+	founder, err := store.Open(founderData)
 	check(err)
 	genesis, _, _, err := founder.Membership()
 	key, keyErr := founder.Founder()
 	check(err, keyErr, founder.Close())
-	issue := func(at time.Time) pki.Token {
+	issueToken := func(at time.Time) pki.Token {
 		token, _, err := pki.NewStanding(rand.Reader, key, pki.Chain{}, genesis.Network(), pki.Server, at, 3*time.Hour, "", []string{"g2g:7402"})
 		check(err)
 		return token
@@ -46,12 +47,14 @@ func expiredMember(t *testing.T) (dir, token string) {
 	check(err)
 	identity, err := pod.EnsureIdentity(rand.Reader)
 	check(err)
+	// The memberships of a token with a life of three hours end after four hours, so this one ended an hour ago.
 	joined := time.Now().Add(-5 * time.Hour)
-	chain, err := issue(joined).Admit(genesis, identity.Key(), joined)
+	chain, err := issueToken(joined).Admit(genesis, identity.Key(), joined)
 	check(err, pod.SaveMembership(genesis, chain), pod.Close())
-	return dir, issue(time.Now()).Reveal()
+	return dir, issueToken(time.Now()).Reveal()
 }
 
+// Doctor and restore report that the membership of a stopped node has expired, and join refuses to renew it.
 func TestStoppedNodeWithExpiredMembership(t *testing.T) {
 	dir, token := expiredMember(t)
 	const message = "no longer a member of"

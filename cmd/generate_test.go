@@ -20,6 +20,7 @@ const (
 	maxObjectName = 253 // in Kubernetes
 )
 
+// template returns one of the files that g2g generate embeds.
 func template(t *testing.T, file string) string {
 	t.Helper()
 	text, err := templates.ReadFile("generate/" + file)
@@ -29,7 +30,7 @@ func template(t *testing.T, file string) string {
 	return string(text)
 }
 
-// fileBlock finds the files on a page of the manual.
+// fileBlock matches a fenced block that shows a file on a page of the manual, and captures its text.
 var fileBlock = regexp.MustCompile("(?s)```(?:ini|yaml|dockerfile)\n(.*?)```")
 
 // A page that shows a file from g2g generate shows the current version in full.
@@ -49,6 +50,7 @@ func TestPagesShowTheGeneratedFiles(t *testing.T) {
 		}
 		for _, block := range fileBlock.FindAllStringSubmatch(string(text), -1) {
 			for _, f := range files {
+				// A block counts as a copy of a file if their first lines are equal.
 				if whole := template(t, f.Name()); firstLine(block[1]) == firstLine(whole) && block[1] != whole {
 					t.Errorf("the copy in %s differs from cmd/generate/%s", page, f.Name())
 				}
@@ -57,6 +59,7 @@ func TestPagesShowTheGeneratedFiles(t *testing.T) {
 	}
 }
 
+// g2g generate puts the image into a manifest, and refuses an image name that is empty or could inject YAML or a flag.
 func TestGenerate(t *testing.T) {
 	for _, kind := range []string{"kubernetes", "compose"} {
 		got := run(t, "", nil, "generate", kind, "--image", "registry.example:5000/g2g:v1")
@@ -79,6 +82,7 @@ func TestGenerate(t *testing.T) {
 	}
 }
 
+// g2g generate systemd refuses a binary that the unit's sandbox would hide, and names the responsible option (hiddenBy).
 func TestUnitCanExecuteItsBinary(t *testing.T) {
 	for _, c := range []struct{ binary, dir, hiddenBy string }{
 		{"/home/ann/go/bin/g2g", unitDir, "ProtectHome"},
@@ -102,6 +106,7 @@ func TestUnitCanExecuteItsBinary(t *testing.T) {
 	}
 }
 
+// Without flags, the manifest equals the template. --replicas and --storage change it, and reject invalid values.
 func TestKubernetesFlags(t *testing.T) {
 	generate := func(flags ...string) call {
 		return run(t, "", nil, append([]string{"generate", "kubernetes", "--image", anImage}, flags...)...)
@@ -123,14 +128,16 @@ func TestKubernetesFlags(t *testing.T) {
 	}
 }
 
+// g2g generate secret accepts only an intact, unexpired standing token on standard input, and only a valid Kubernetes
+// name.
 func TestSecretNeedsACompleteStandingToken(t *testing.T) {
 	founder, err := pki.NewIdentity(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	network, at := pki.NetworkID{1}, []string{"g2g:7402"}
+	network, addresses := pki.NetworkID{1}, []string{"g2g:7402"}
 	standing := func(issued time.Time) string {
-		token, _, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, pki.Server, issued, time.Hour, "", at)
+		token, _, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, pki.Server, issued, time.Hour, "", addresses)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,12 +150,12 @@ func TestSecretNeedsACompleteStandingToken(t *testing.T) {
 		t.Errorf("want a Secret with a quoted name and the token, got %+v", got)
 	}
 
-	once, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), network, founder.ID(), at)
+	ordinary, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), network, founder.ID(), addresses)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, in := range []string{
-		"", "\n", token[:len(token)-1], token[:len(token)/2], "error: connection refused", once.Reveal(),
+		"", "\n", token[:len(token)-1], token[:len(token)/2], "error: connection refused", ordinary.Reveal(),
 		standing(time.Now().Add(-2 * time.Hour)),
 	} {
 		// A token in the environment must not hide that the previous command of the pipeline failed.

@@ -15,7 +15,7 @@ import (
 // list is always alphabetical, unless a global variable turns sorting off for the whole program.
 const commandIndex = "index"
 
-// commandSection formats one section of that list.
+// commandSection formats one titled section of the root command's list of commands.
 func commandSection(title string, commands []*cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n\n%s:", title)
@@ -45,6 +45,7 @@ func helpTopics() []*cobra.Command {
 	}
 }
 
+// exitCodesText returns the text of g2g help exit-codes.
 func exitCodesText() string {
 	var b strings.Builder
 	b.WriteString("Every g2g command exits with one of the following codes:\n\n")
@@ -97,24 +98,26 @@ func helpCommand() *cobra.Command {
 		Long:    "Shows help for a command or for one of these topics: exit-codes, environment, config and formatting.",
 		Example: "  g2g help peers\n  g2g help exit-codes",
 		ValidArgsFunction: func(c *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-			at, rest, err := c.Root().Find(args)
+			target, rest, err := c.Root().Find(args)
 			if err != nil || len(rest) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return helpNames(at), cobra.ShellCompDirectiveNoFileComp
+			return helpNames(target), cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(c *cobra.Command, args []string) error {
-			at, rest, err := c.Root().Find(args)
+			target, rest, err := c.Root().Find(args)
 			if err != nil || len(rest) > 0 {
-				before := strings.Replace(at.CommandPath(), "g2g", "g2g help", 1)
-				return cli.UnknownCommand(at, before, slices.Concat(rest, args)[0])
+				prefix := strings.Replace(target.CommandPath(), "g2g", "g2g help", 1)
+				// The unknown word is the first that Find did not consume, or else the first argument.
+				return cli.UnknownCommand(target, prefix, slices.Concat(rest, args)[0])
 			}
-			at.InitDefaultHelpFlag()
-			return at.Help()
+			target.InitDefaultHelpFlag()
+			return target.Help()
 		},
 	}
 }
 
+// helpNames returns a completion for each subcommand and help topic below c.
 func helpNames(c *cobra.Command) []cobra.Completion {
 	var names []cobra.Completion
 	for _, sub := range c.Commands() {

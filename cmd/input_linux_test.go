@@ -40,12 +40,13 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 				}
 				return writer
 			}
-			stdin, silent := io.Pipe()
+			stdin, stdinWriter := io.Pipe()
 			if hasWriter {
 				writer := openWriter()
 				t.Cleanup(func() { _ = writer.Close() })
 			}
-			ctx, cancel := context.WithCancelCause(t.Context()) // a deadline would also time out dials
+			// Simulate the signal by canceling. A deadline would also make dials time out.
+			ctx, cancel := context.WithCancelCause(t.Context())
 			time.AfterFunc(50*time.Millisecond, func() { cancel(cli.ErrInterrupted) })
 			args := strings.Fields(strings.NewReplacer("PIPE", pipe, "NEW", filepath.Join(tmp, "new")).Replace(line))
 			var stderr bytes.Buffer
@@ -59,11 +60,14 @@ func TestBlockedInputIsInterruptible(t *testing.T) {
 			case <-time.After(30 * time.Second):
 				t.Fatalf("g2g %s ignores the signal", line)
 			}
-			_, _ = silent.Close(), openWriter().Close() // end the abandoned calls
+			// The command has abandoned a blocked read or open. Let that call return.
+			_ = stdinWriter.Close()
+			_ = openWriter().Close()
 		}
 	}
 }
 
+// g2g top --replay refuses a device, which it could otherwise read forever.
 func TestReplayRefusesAStream(t *testing.T) {
 	c := run(t, "", nil, "top", "--once", "--replay", "/dev/zero")
 	if c.code != cli.ExitFailed || !strings.Contains(c.err, "not a regular file") {

@@ -19,10 +19,12 @@ import (
 type largeNetwork struct {
 	clitest.FakeRuler
 	outside    []*adminpb.Peer // members that only a lookup finds
-	exhaustive bool
-	askedAll   bool
+	exhaustive bool            // if false, a member named hung does not answer searches
+	askedAll   bool            // a command has asked the whole network for admissions
 }
 
+// serveLargeNetwork serves a node that has the peers of FakePicture in its view, and finds the given ones only by
+// searching.
 func serveLargeNetwork(t *testing.T, outside ...*adminpb.Peer) *largeNetwork {
 	f := &largeNetwork{outside: outside, exhaustive: true}
 	f.Shows, f.Answer = []*adminpb.Snapshot{clitest.FakePicture()}, &adminpb.EvictResponse{}
@@ -31,6 +33,7 @@ func serveLargeNetwork(t *testing.T, outside ...*adminpb.Peer) *largeNetwork {
 	return f
 }
 
+// Find adds the requested peer to the view if it is among those outside.
 func (f *largeNetwork) Find(_ context.Context, r *adminpb.FindRequest) (*adminpb.FindResponse, error) {
 	for _, p := range f.outside {
 		if p.GetName() == r.GetPeer() {
@@ -53,6 +56,7 @@ func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStre
 	return stream.Send(last)
 }
 
+// Admissions lists the members outside the view. A local request gets only those that Find has added to the view since.
 func (f *largeNetwork) Admissions(r *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
 	last := &adminpb.AdmissionsResponse{}
 	known := f.outside
@@ -70,10 +74,13 @@ func (f *largeNetwork) Admissions(r *adminpb.AdmissionsRequest, stream grpc.Serv
 	return stream.Send(last)
 }
 
+// outsidePeer returns a live peer with the ID FakeID(n).
 func outsidePeer(n byte, name string) *adminpb.Peer {
 	return &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: "server", State: "alive"}
 }
 
+// g2g evict accepts a name only if an exhaustive search finds exactly one member with it. A full ID needs no such
+// search. Outside the view are db and a second node-c.
 func TestEvictNeverGuessesAName(t *testing.T) {
 	for _, c := range []struct {
 		peer       string
@@ -98,6 +105,7 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 	}
 }
 
+// Connect reports a working path, and then sends the request's allow list as the data of the connection.
 func (*largeNetwork) Connect(stream adminpb.Admin_ConnectServer) error {
 	r, err := stream.Recv()
 	_ = stream.Send(&adminpb.ConnectResponse{Path: &adminpb.PathCheck{}})
@@ -105,6 +113,8 @@ func (*largeNetwork) Connect(stream adminpb.Admin_ConnectServer) error {
 	return err
 }
 
+// g2g connect resolves a name with a lookup and the node's own records, so a member that does not answer cannot block
+// it. The fake sends back the ID that the name was resolved to.
 func TestConnectFindsANameWithoutAskingEveryone(t *testing.T) {
 	f := serveLargeNetwork(t, outsidePeer(20, "db"))
 	f.exhaustive = false
@@ -113,6 +123,7 @@ func TestConnectFindsANameWithoutAskingEveryone(t *testing.T) {
 	}
 }
 
+// Commands find db, a provider of postgres outside the view, and say so when a search was not exhaustive.
 func TestCommandsSearchBeyondTheView(t *testing.T) {
 	for _, c := range []struct {
 		line       string
@@ -146,6 +157,8 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 	}
 }
 
+// g2g cert rotate --revoke fails if no peer has seen the new certificate, but still prints the result. Setting Unheard
+// makes the fake's rotation reach no peer.
 func TestRevocationThatReachedNobodyFails(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Unheard: context.DeadlineExceeded})
 	got := run(t, "", nil, "cert", "rotate", "--revoke", "--dir", f.Dir)
@@ -169,6 +182,8 @@ func (*slowSearch) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Rel
 	return &adminpb.ReloadResponse{}, nil
 }
 
+// The forward is in effect before the command searches for a provider, so a failed search is reported but is not a
+// failure.
 func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
 	f := &slowSearch{}
 	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// runLine runs a command line, given as one string, on the node in dir.
 func runLine(t *testing.T, dir, line string) call {
 	t.Helper()
 	return run(t, "", nil, append(strings.Fields(line), "--dir", dir)...)
@@ -45,20 +46,24 @@ func TestSameCommands(t *testing.T) {
 			t.Errorf("%s nonsense: got %+v, want exit %d with the expected output", group, got, cli.ExitUsage)
 		}
 	}
-	for line, same := range pairs {
-		got, want := runLine(t, f.Dir, line), runLine(t, f.Dir, same)
+	for line, equivalent := range pairs {
+		got, want := runLine(t, f.Dir, line), runLine(t, f.Dir, equivalent)
+		// An error names the command as it was typed, so the bare group's error lacks "list".
 		if got.code != want.code || got.out != want.out || got.err != strings.ReplaceAll(want.err, " list: ", ": ") {
-			t.Errorf("%s: %+v\n%s: %+v", line, got, same, want)
+			t.Errorf("%s: %+v\n%s: %+v", line, got, equivalent, want)
 		}
 	}
 }
 
+// Help, completion and suggestions show neither the old names of commands, flags and settings nor remarks about older
+// versions.
 func TestHelpTeachesOnlyNewNames(t *testing.T) {
 	testenv.Long(t)
 	old := regexp.MustCompile(`g2g services|(?m)^ *services\s|G2G_SERVICES|--service strings|Flag: --service|-f, --follow|` +
 		`sort.*distance|--yes [a-z0-9]+[-0-9]|(?i)older (version|node|member)|too old|g2g version that`)
 	walkTree(testRoot(), func(c *cobra.Command) {
 		path := strings.Fields(c.CommandPath())[1:]
+		// The help of the old command itself has to use its name.
 		if slices.Contains(path, "services") {
 			return
 		}
@@ -66,6 +71,8 @@ func TestHelpTeachesOnlyNewNames(t *testing.T) {
 			t.Errorf("the help of %s has %q", c.CommandPath(), found)
 		}
 	})
+
+	// Each partial command line must complete to the first word, and not to the second.
 	for line, words := range map[string][2]string{
 		"se":              {"seeds", "services"},
 		"help se":         {"seeds", "services"},
@@ -84,6 +91,7 @@ func TestHelpTeachesOnlyNewNames(t *testing.T) {
 	}
 }
 
+// g2g --help lists each available command exactly once, starting with the most used ones, and points to the manual.
 func TestRootHelpListsEveryCommandOnce(t *testing.T) {
 	help := run(t, "", nil, "--help").out
 	_, index, _ := strings.Cut(help, "Most used commands:")
@@ -100,13 +108,15 @@ func TestRootHelpListsEveryCommandOnce(t *testing.T) {
 			want = append(want, c.Name())
 		}
 	}
-	if slices.Sort(want); !slices.Equal(slices.Sorted(slices.Values(listed)), want) {
+	slices.Sort(want)
+	if !slices.Equal(slices.Sorted(slices.Values(listed)), want) {
 		t.Errorf("listed %q, want %q", listed, want)
 	}
 	clitest.WantContains(t, help, "docs/README.md")
 }
 
-// A file gets the name that the user typed. Output for scripts has the old name, and tables the new one.
+// The setting for seed addresses is named seeds, and was named services. g2g.toml keeps the name that matches the flag
+// given to g2g init. Output for scripts always has the old name, and tables have the new one.
 func TestSeedsSetting(t *testing.T) {
 	for flag, name := range map[string]string{"--seed": "seeds", "--service": "services"} {
 		dir := filepath.Join(t.TempDir(), "n")

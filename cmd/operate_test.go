@@ -15,6 +15,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// g2g cert rotate revokes older certificates only with --revoke. The fake rotates to epoch 8, and shows a revocation to
+// 2 peers.
 func TestCertRotate(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{})
 	got := run(t, "", nil, "cert", "rotate", "--dir", f.Dir)
@@ -55,6 +57,7 @@ func TestCertCheck(t *testing.T) {
 		"--peers --within soon": {cli.ExitUsage, ""},
 	} {
 		words := append([]string{"cert", "check", "--dir", f.Dir}, strings.Fields(args)...)
+		// The expected output is a list of names, unless the case chooses its own format.
 		if want.out != "" && !strings.Contains(args, "-o") {
 			words = append(words, "-o", "name")
 		}
@@ -66,6 +69,8 @@ func TestCertCheck(t *testing.T) {
 	if got.err != "g2g: checked 2 certificates, none expiring soon; skipped 2 peers whose certificate this node has not seen yet\n" {
 		t.Errorf("--peers: got %q, want 2 certificates checked and 2 skipped", got.err)
 	}
+
+	// Without --within, a certificate is due in the last quarter of its lifetime, which is about 6 hours.
 	late := clitest.FakePicture()
 	late.TimeMs = 1_700_086_400_000 - 6*3_600_000 // 6 of its 24 hours are left
 	f.Shows[0] = late
@@ -82,6 +87,8 @@ func TestCertCheck(t *testing.T) {
 	}
 }
 
+// g2g services lists, adds and removes seed addresses. Only added ones can be removed: a.example:1 comes from the
+// configuration, and d.example:1 from peers.
 func TestServices(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shared: clitest.FakeServices()})
 	for line, want := range map[string]call{
@@ -112,8 +119,10 @@ func TestServices(t *testing.T) {
 	if got.code != cli.ExitDone || got.out != "" || len(f.Shared) != 4 {
 		t.Errorf("services remove: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
+
+	// A node at its limit ignores the request. The command must notice that the address was not added.
 	f.Full = true
-	for _, address := range []string{"z.example:1", "d.example:1"} { // the second one is listed, but not this node's
+	for _, address := range []string{"z.example:1", "d.example:1"} { // the second is listed, but as learned from peers
 		if got := run(t, "", nil, "services", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "maximum of 64 seed addresses") {
 			t.Errorf("%s: exit %d (want %d), stderr %q", address, got.code, cli.ExitFailed, got.err)
 		}
@@ -121,8 +130,8 @@ func TestServices(t *testing.T) {
 }
 
 // trips returns one ping response for each RTT, in microseconds. Zero means no answer.
-func trips(answers ...int64) (all []*adminpb.PingResponse) {
-	for i, us := range answers {
+func trips(rtts ...int64) (all []*adminpb.PingResponse) {
+	for i, us := range rtts {
 		trip := &adminpb.PingResponse{Seq: uint32(i + 1), RttUs: us}
 		if us == 0 {
 			trip.Error = "no answer"
@@ -132,6 +141,8 @@ func trips(answers ...int64) (all []*adminpb.PingResponse) {
 	return all
 }
 
+// g2g ping prints each round trip and a summary. It exits with ExitUnreachable if the peer never answers, but with
+// ExitFailed if the local node is too busy.
 func TestPing(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}, Trips: trips(300, 0, 100, 250, 5000)})
 	got := run(t, "", nil, "ping", "node-b", "-c", "4", "--dir", f.Dir)
@@ -164,8 +175,11 @@ func TestPing(t *testing.T) {
 	}
 }
 
+// If a ping fails because of an eviction, the hint points to g2g peers --evicted. The refusal can be the status of the
+// stream or the error of one round trip. A current node marks it, whatever its wording, and a released node sends only
+// the text.
 func TestPingExplainsAMembershipRefusal(t *testing.T) {
-	const released = "refused /g2g.gossip.v1.Gossip/Ping: not a member of this network: evicted by the founder key"
+	const releasedText = "refused /g2g.gossip.v1.Gossip/Ping: not a member of this network: evicted by the founder key"
 	detailed, err := status.New(codes.Unavailable, "reworded").WithDetails(&errdetails.ErrorInfo{Domain: "g2g", Reason: "EVICTED"})
 	if err != nil {
 		t.Fatal(err)
@@ -173,8 +187,8 @@ func TestPingExplainsAMembershipRefusal(t *testing.T) {
 	for name, f := range map[string]*clitest.FakeNode{
 		"status":              {Unheard: detailed.Err()},
 		"round trip":          {Trips: []*adminpb.PingResponse{{Error: "reworded", NotMember: true}}},
-		"released status":     {Unheard: status.Error(codes.Unavailable, released)},
-		"released round trip": {Trips: []*adminpb.PingResponse{{Error: released}}},
+		"released status":     {Unheard: status.Error(codes.Unavailable, releasedText)},
+		"released round trip": {Trips: []*adminpb.PingResponse{{Error: releasedText}}},
 	} {
 		f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
 		got := run(t, "", nil, "ping", "node-b", "--dir", clitest.ServeFake(t, f).Dir)
@@ -184,6 +198,7 @@ func TestPingExplainsAMembershipRefusal(t *testing.T) {
 	}
 }
 
+// g2g ping refuses invalid arguments, an unknown peer, and the local node itself, which is node-a or FakeID(1).
 func TestPingRefuses(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
 	for line, code := range map[string]int{

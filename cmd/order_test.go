@@ -12,7 +12,9 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// nearAndFarSnapshot returns a snapshot with two near peers, two far ones, one that was never measured, and the dead node-c.
+// nearAndFarSnapshot returns a snapshot in which node-e and node-f are near (group A), node-b and node-d are far (group
+// B), node-g was never measured, and node-c is dead. The query order is b, e, d, f, g. Nodes e, f and g have the seed
+// address s.example:1, and serve pkg.e, pkg.f and pkg.g.
 func nearAndFarSnapshot() *adminpb.Snapshot {
 	s := clitest.FakePicture()
 	s.Peers[2].State, s.Peers[2].Unreachable = api.StateAlive, false
@@ -20,6 +22,7 @@ func nearAndFarSnapshot() *adminpb.Snapshot {
 		s.Peers = append(s.Peers, &adminpb.Peer{Id: clitest.FakeID(n), Name: name, Mode: api.ModeServer, State: api.StateAlive, Services: []string{"s.example:1"}, Serves: []string{"pkg." + name[5:]}})
 	}
 	slices.SortFunc(s.Peers, func(a, b *adminpb.Peer) int { return strings.Compare(a.GetName(), b.GetName()) })
+	// group puts the named peers into a latency group. Their RTTs start at its label and are 0.1ms apart.
 	group := func(letter string, label float64, members ...string) *adminpb.Group {
 		g := &adminpb.Group{Letter: letter, LabelMs: label}
 		for i, name := range members {
@@ -43,6 +46,8 @@ func nearAndFarSnapshot() *adminpb.Snapshot {
 	return s
 }
 
+// Commands show, filter and sort by the latency groups and the query order of nearAndFarSnapshot. An empty want means
+// that only the exit code is checked.
 func TestOrderCommand(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	for _, c := range []struct {
@@ -86,6 +91,7 @@ func TestOrderCommand(t *testing.T) {
 	}
 }
 
+// g2g why explains each peer's latency group and position in the query order. The fake has RTT samples only for node-d.
 func TestWhy(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	for peer, want := range map[string][]string{

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// pickyNode rejects every g2g.toml, as a node does that lacks one of its settings.
+// pickyNode rejects every g2g.toml, like an older node that does not know one of the settings in it.
 type pickyNode struct{ clitest.FakeNode }
 
 func (*pickyNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
@@ -30,25 +30,26 @@ func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
 	for version, earlier := range map[string]bool{"(devel)": true, "v0.4.0+20260101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false, "shop 2": false} {
 		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
 		node.Shows[0].Self.Version, node.Shows[0].Self.RolesState = version, "synchronized"
+		// A program that embeds a node reports its own version, and the release of g2g separately.
 		if version == "shop 2" {
 			node.Shows[0].Self.Release = cli.BuildVersion().Version
 		}
 		clitest.ServeAdmin(t, &node.FakeNode, node)
-		try := func(command string, code int) {
+		check := func(command string, code int) {
 			t.Helper()
 			got := run(t, "", nil, append(strings.Fields(command), "--dir", node.Dir)...)
-			if advice := strings.Count(got.err, "restart it with this version"); got.code != code || advice > 1 || (advice == 1) != earlier {
+			if suggestions := strings.Count(got.err, "restart it with this version"); got.code != code || suggestions > 1 || (suggestions == 1) != earlier {
 				t.Errorf("g2g %s on %s: exit %d (want %d), stderr %q", command, version, got.code, code, got.err)
 			}
 		}
-		try("why echo", cli.ExitNobody)
-		try("reload", cli.ExitFailed)
-		try("data stat", cli.ExitFailed)
-		try("config set relay.direct false", cli.ExitFailed)
+		check("why echo", cli.ExitNobody)
+		check("reload", cli.ExitFailed)
+		check("data stat", cli.ExitFailed)
+		check("config set relay.direct false", cli.ExitFailed)
 		if _, err := os.Stat(filepath.Join(node.Dir, config.FileName)); err == nil {
 			t.Errorf("%s: the rejected file was kept", version)
 		}
-		try("config set relay.direct false --no-reload", cli.ExitDone)
+		check("config set relay.direct false --no-reload", cli.ExitDone)
 		node.Answers = &adminpb.QueryResponse{}
 		if got := run(t, "", nil, "query", "--require-answers", "--dir", node.Dir); strings.Contains(got.err, "too old to count") != earlier {
 			t.Errorf("--require-answers on %s: %q", version, got.err)

@@ -63,26 +63,26 @@ func TestFormats(t *testing.T) {
 		Version: "v1", Nodes: 32, CompleteMS: 1500, HalfMS: 900, SettleS: 5, WindowS: 60, SentBytesS: 1830.5, SentPacketsS: 7.25,
 		CPUMSS: 1.75, WakeupsS: 51.2, PSSKiB: 9000, PSSMaxKiB: 9900,
 	}
-	for _, f := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
+	for _, format := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
 		var b bytes.Buffer
 		for _, err := range []error{
-			inspect.PeerListing.Write(&b, f, p.Peers),
-			cli.WriteObject(&b, f, p.Self.Status, p.Self.Name, inspect.StatusFields(p)),
-			members.NominationListing(now).Write(&b, f, nominations),
-			inspect.EventListing.Write(&b, f, events),
-			cli.WriteObject(&b, f, api.CertsOf(p)[2], "node-c", certs.ChainFields(api.CertsOf(p)[2], p)),
-			inspect.PeerListing.Write(&b, f, nil),
-			settings.SeedListing(now).Write(&b, f, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
-			certs.DueListing(now).Write(&b, f, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
-			cli.WriteObject(&b, f, rotated, "8", certs.RotatedFields(rotated, now)),
-			doctor.WriteFindings(&b, f, findings),
-			cli.WriteObject(&b, f, measured, "", bench.Fields(measured)),
+			inspect.PeerListing.Write(&b, format, p.Peers),
+			cli.WriteObject(&b, format, p.Self.Status, p.Self.Name, inspect.StatusFields(p)),
+			members.NominationListing(now).Write(&b, format, nominations),
+			inspect.EventListing.Write(&b, format, events),
+			cli.WriteObject(&b, format, api.CertsOf(p)[2], "node-c", certs.ChainFields(api.CertsOf(p)[2], p)),
+			inspect.PeerListing.Write(&b, format, nil),
+			settings.SeedListing(now).Write(&b, format, api.ServicesOf(&adminpb.ServicesResponse{Services: clitest.FakeServices()})),
+			certs.DueListing(now).Write(&b, format, api.DueOf(api.CertsOf(p), now, 30*time.Hour)),
+			cli.WriteObject(&b, format, rotated, "8", certs.RotatedFields(rotated, now)),
+			doctor.WriteFindings(&b, format, findings),
+			cli.WriteObject(&b, format, measured, "", bench.Fields(measured)),
 		} {
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
-		golden(t, "formats."+f, b.String())
+		golden(t, "formats."+format, b.String())
 	}
 }
 

@@ -22,16 +22,19 @@ func TestMousetrapIsOff(t *testing.T) {
 	}
 }
 
+// Windows tools save text with CRLF line ends, and with a byte order mark or as UTF-16. A founder key saved that way can
+// be read from a file and from standard input.
 func TestFounderKeySavedOnWindows(t *testing.T) {
 	key, err := pki.NewIdentity(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	pem, err := key.MarshalPEM()
-	lines, dir := strings.ReplaceAll(string(pem), "\n", "\r\n"), t.TempDir()
+	crlf := strings.ReplaceAll(string(pem), "\n", "\r\n")
+	dir := t.TempDir()
 	for name, saved := range map[string]string{
-		"byte order mark": "\ufeff" + lines,
-		"UTF-16":          "\xff\xfe" + strings.Join(strings.Split(lines, ""), "\x00") + "\x00",
+		"byte order mark": "\ufeff" + crlf,
+		"UTF-16":          "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00",
 	} {
 		if err := errors.Join(err, clitest.WriteFile(dir, name, saved)); err != nil {
 			t.Fatal(err)

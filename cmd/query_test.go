@@ -32,6 +32,8 @@ func fakeAnswers() *adminpb.QueryResponse {
 	}
 }
 
+// g2g query passes its flags to the node and prints the answers, with control characters escaped and binary data in
+// base64. A note on stderr summarizes the counters of the reply.
 func TestQueryCommand(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: fakeAnswers()})
 	got := run(t, "", nil, "query", "inventory", "--question", "apples", "--fanout", "5", "--timeout", "1500ms", "--dir", f.Dir)
@@ -66,6 +68,8 @@ func TestQueryCommand(t *testing.T) {
 	}
 }
 
+// g2g query --map lists the links between members, and numbers the connected components from the largest. node-d did not
+// answer, so the link to it has only the first bytes of its ID.
 func TestQueryMap(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: fakeAnswers()})
 	got := run(t, "", nil, "query", "--map", "-o", "json", "--dir", f.Dir)
@@ -88,6 +92,7 @@ func TestQueryMap(t *testing.T) {
 	}
 }
 
+// g2g query prints nothing if its flags are invalid, or if no member has a handler, like the fake's only member.
 func TestQueryRefusals(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Unknown: true}}}})
 	for line, want := range map[string]int{
@@ -105,6 +110,8 @@ func TestQueryRefusals(t *testing.T) {
 	}
 }
 
+// A query reports how much of the network it reached. --require-all turns incomplete coverage and failed handlers into
+// failures.
 func TestQueryCoverage(t *testing.T) {
 	answers := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a"}}
 	failed := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Error: "no disk"}}
@@ -137,7 +144,8 @@ func TestQueryCoverage(t *testing.T) {
 	}
 }
 
-// matchingReply has an answer from web1, and a matching member without one for each reason.
+// matchingReply returns a reply in which web1 has answered. For each reason, it adds a member that matches the filter
+// but gave no successful answer. Those are named web2, web3 and so on.
 func matchingReply(reasons ...string) *adminpb.QueryResponse {
 	r := &adminpb.QueryResponse{
 		Answers:  []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "web1"}},
@@ -157,10 +165,13 @@ func matchingReply(reasons ...string) *adminpb.QueryResponse {
 	return r
 }
 
+// A query reports why each matching member did not answer. With --require-answers, it succeeds only if all of them are
+// known to have answered.
 func TestQueryRequireAnswers(t *testing.T) {
 	withoutWeb1 := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = r.GetAnswers()[1:]; return r }
 	inexhaustive, bystander := matchingReply(), matchingReply()
 	inexhaustive.Matching.Exhaustive = false
+	// The query missed db, but that does not count, because db does not match the filter.
 	bystander.Coverage, bystander.MissedCount = "partial", 1
 	bystander.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(9), Name: "db", Reason: "late"}}
 	withoutAnswers := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = nil; return r }
@@ -197,7 +208,8 @@ func TestQueryRequireAnswers(t *testing.T) {
 	}
 }
 
-// An unset shell variable must not pass for a handler that every member ran.
+// An empty query name, as from an unset shell variable, is a usage error. Otherwise it would look as if every member had
+// run the intended handler.
 func TestQueryRequiresAName(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: matchingReply()})
 	if got := run(t, "", nil, "query", "", "--require-answers", "--dir", f.Dir); got.code != cli.ExitUsage {
@@ -205,6 +217,8 @@ func TestQueryRequiresAName(t *testing.T) {
 	}
 }
 
+// With -o text, each line of an answer is escaped and prefixed with the member's name, and errors go to stderr.
+// --question - reads the payload from standard input, up to a size limit.
 func TestQueryTextAndStandardInput(t *testing.T) {
 	reply := fakeAnswers()
 	reply.Answers[0].Body, reply.Answers[1].Error = []byte("red \x1b[31m\n\nlast\r\n"), "failed\nno apples"

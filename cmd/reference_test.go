@@ -77,6 +77,7 @@ These names keep working and print no warning. Help and completion do not show t
 JSON, ~-o name~, the log and the admin API still use ~services~ for seed addresses, and ~distance~ for divergence.
 `, "~", "`")
 
+// docs/reference/cli.md matches the help text. With -update, the test rewrites the page.
 func TestCommandReference(t *testing.T) {
 	const page = "../docs/reference/cli.md"
 	want := commandReference(t, newApp(strings.NewReader(""), io.Discard, io.Discard, nil).root())
@@ -90,6 +91,8 @@ func TestCommandReference(t *testing.T) {
 	}
 }
 
+// commandReference returns the text of docs/reference/cli.md. It fails the test if one of referenceNotes matches no help
+// text.
 func commandReference(t *testing.T, root *cobra.Command) string {
 	var commands, topics []*cobra.Command
 	for _, c := range visibleCommands(root) {
@@ -132,6 +135,7 @@ func visibleCommands(c *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
+// isTopic reports whether c is a help topic, such as exit-codes, rather than a command.
 func isTopic(c *cobra.Command) bool { return c.IsAdditionalHelpTopicCommand() && c.Name() != "help" }
 
 // sharedFlags returns the flags that at least minSharers commands describe identically. If a name has
@@ -145,7 +149,8 @@ func sharedFlags(commands []*cobra.Command) *pflag.FlagSet {
 				return
 			}
 			help := flagHelp(f)
-			if counts[help]++; counts[help] == minSharers && shared.Lookup(f.Name) == nil {
+			counts[help]++
+			if counts[help] == minSharers && shared.Lookup(f.Name) == nil {
 				shared.AddFlag(f)
 			}
 		})
@@ -177,7 +182,7 @@ type reference struct {
 	first  map[string]string // the first command that has a given description or list of flags
 }
 
-// earlier returns the command that had text before c, or "" if c is the first.
+// earlier returns the path of the first command that had the same text. If that is c, it records c and returns "".
 func (r reference) earlier(c *cobra.Command, text string) string {
 	path, ok := r.first[text]
 	if !ok {
@@ -224,21 +229,22 @@ func (r reference) synopsis(c *cobra.Command) string {
 	if !c.Runnable() {
 		return ""
 	}
-	usage, own := strings.TrimSuffix(c.UseLine(), " [flags]"), new(pflag.FlagSet)
-	var names []string
+	usage := strings.TrimSuffix(c.UseLine(), " [flags]")
+	ownFlags := new(pflag.FlagSet)
+	var sharedNames []string
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch shared := r.shared.Lookup(f.Name); {
 		case outputFormats(f) != "":
 			usage += " [-o " + outputFormats(f) + "]"
 		case shared != nil && flagHelp(shared) == flagHelp(f):
-			names = append(names, "--"+f.Name)
+			sharedNames = append(sharedNames, "--"+f.Name)
 		default:
-			own.AddFlag(f)
+			ownFlags.AddFlag(f)
 		}
 	})
-	flags := own.FlagUsages()
-	if len(names) > 0 {
-		flags += "      shared flags: " + strings.Join(names, ", ") + "\n"
+	flags := ownFlags.FlagUsages()
+	if len(sharedNames) > 0 {
+		flags += "      shared flags: " + strings.Join(sharedNames, ", ") + "\n"
 	}
 	if strings.Count(flags, "\n") > 2 { // a shorter list is easier to read than to look up
 		if path := r.earlier(c, flags); path != "" {
@@ -255,6 +261,7 @@ func (r reference) synopsis(c *cobra.Command) string {
 	return "\n" + fenced(text)
 }
 
+// headingLink returns a Markdown link to the heading with the given title on the same page.
 func headingLink(title string) string {
 	return fmt.Sprintf("[%s](#%s)", title, strings.ToLower(strings.ReplaceAll(title, " ", "-")))
 }

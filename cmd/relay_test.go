@@ -11,7 +11,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// relayedSnapshot returns FakePicture with node-b behind two relays. The relay in use is throttled.
+// relayedSnapshot returns FakePicture with node-b behind two relays: vm, which is in use and throttled, and one that is
+// known only by its address. node-b provides the service files. The dead node-c also lists vm, and node-d has no relay.
 func relayedSnapshot() *adminpb.Snapshot {
 	s := clitest.FakePicture()
 	vm := &adminpb.Relay{Id: clitest.FakeID(7), Name: "vm", Addresses: []string{"192.0.2.7:7401"}, Throttled: true}
@@ -27,6 +28,7 @@ func relayedSnapshot() *adminpb.Snapshot {
 	return s
 }
 
+// serveSnapshot serves a fake node that shows s and answers one ping, and returns its data directory.
 func serveSnapshot(t *testing.T, s *adminpb.Snapshot) string {
 	t.Helper()
 	return clitest.ServeFake(t, &clitest.FakeNode{
@@ -34,6 +36,8 @@ func serveSnapshot(t *testing.T, s *adminpb.Snapshot) string {
 	}).Dir
 }
 
+// Commands name the relay through which node-b is reached, and explain how to raise its rate limit. Runs of whitespace
+// in the output are collapsed before it is compared.
 func TestCommandsShowRelayedPeer(t *testing.T) {
 	dir := serveSnapshot(t, relayedSnapshot())
 	const advice = "on vm, run g2g config set relay.rate RATE"
@@ -66,6 +70,8 @@ func TestCommandsShowRelayedPeer(t *testing.T) {
 	}
 }
 
+// node-b has relays, but is an active peer with a direct connection. Commands must not show throttling or earlier dial
+// failures.
 func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
 	s := relayedSnapshot()
 	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, true
@@ -85,12 +91,15 @@ func TestCommandsShowDirectPeerWithRelays(t *testing.T) {
 	}
 }
 
+// That no relay is in use does not make a path direct. node-b is not active and has no RTT, so this node has never
+// called it.
 func TestPeerThatWasNeverCalledIsNotDirect(t *testing.T) {
 	s := relayedSnapshot()
 	s.Peers[0].Via, s.Peers[0].ViaReason, s.Peers[0].LatencyMs, s.Peers[0].Active = nil, "", nil, false
 	clitest.WantContains(t, run(t, "", nil, "why", "node-b", "--json", "--dir", serveSnapshot(t, s)).out, `"direct": false`)
 }
 
+// g2g status shows whether the node uses relays or acts as one. Each key is the expected relay line, or "" for none.
 func TestStatusShowsRelayRoles(t *testing.T) {
 	relaying := func(rate, limit uint64) *adminpb.RelayStatus {
 		return &adminpb.RelayStatus{Relaying: &adminpb.Relaying{Members: []string{"x", "y", "z"}, Connections: 12, Rate: rate, Limit: limit}}
@@ -105,7 +114,8 @@ func TestStatusShowsRelayRoles(t *testing.T) {
 	} {
 		s := clitest.FakePicture()
 		s.Self.Relay = relay
-		dir, got := serveSnapshot(t, s), ""
+		dir := serveSnapshot(t, s)
+		got := ""
 		for line := range strings.Lines(run(t, "", nil, "status", "--dir", dir).out) {
 			if text, ok := strings.CutPrefix(line, "relay "); ok {
 				got += strings.TrimSpace(text)
@@ -124,6 +134,8 @@ func TestStatusShowsRelayRoles(t *testing.T) {
 	}
 }
 
+// A node that needs relays is joined through their registration ports. g2g nominate always issues the token, but warns
+// if it may not work. Each case expects one of three warnings, or none.
 func TestNominateChecksRelays(t *testing.T) {
 	listen := func() net.Listener {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -142,23 +154,23 @@ func TestNominateChecksRelays(t *testing.T) {
 		}
 		return r
 	}
-	const port, missing, stable = "cannot connect to the registration port", "it has no relay", "stable DNS name"
+	const portClosed, noRelay, unstableAddress = "cannot connect to the registration port", "it has no relay", "stable DNS name"
 	for name, c := range map[string]struct {
 		relay       *adminpb.RelayStatus
 		flags, want string
 	}{
 		"reachable":          {nil, "", ""},
 		"one port is open":   {through(closed, open), "", ""},
-		"no port is open":    {through(closed), "", port},
+		"no port is open":    {through(closed), "", portClosed},
 		"explicit address":   {through(closed), "--at 192.0.2.1:7402", ""},
-		"no relay":           {through(), "", missing},
-		"standing":           {through(open), "--standing", stable},
+		"no relay":           {through(), "", noRelay},
+		"standing":           {through(open), "--standing", unstableAddress},
 		"standing with --at": {through(), "--standing --at 192.0.2.1:7402", ""},
 	} {
 		s := clitest.FakePicture()
 		s.Self.Relay = c.relay
 		got := run(t, "", nil, append(strings.Fields("nominate "+c.flags), "--dir", serveSnapshot(t, s))...)
-		for _, text := range []string{port, missing, stable} {
+		for _, text := range []string{portClosed, noRelay, unstableAddress} {
 			if strings.Contains(got.err, text) != (text == c.want) || got.code != 0 || got.out != "g2gs1_secret\n" {
 				t.Errorf("%s: exit %d, %q; want %q", name, got.code, got.err, c.want)
 			}

@@ -18,11 +18,11 @@ import (
 // granter is a fake node that supports roles. It previews one grant, and may ask the founder key to sign another.
 type granter struct {
 	clitest.FakeRuler
-	asked    pki.Grant
-	subject  pki.Chain
-	signed   int // grants that it has received
-	outside  []*adminpb.Peer
-	admitted []*adminpb.Admission
+	asked    pki.Grant            // what it asks the founder key to sign
+	subject  pki.Chain            // the admission chain that it sends with that grant
+	signed   int                  // the number of signed grants that it has received
+	outside  []*adminpb.Peer      // the reply to Members
+	admitted []*adminpb.Admission // the reply to Admissions
 }
 
 func serveGranter(t *testing.T) *granter {
@@ -34,7 +34,8 @@ func serveGranter(t *testing.T) *granter {
 }
 
 func (f *granter) SetRoles(_ context.Context, r *adminpb.SetRolesRequest) (*adminpb.EvictResponse, error) {
-	if f.signed += len(r.GetSignedGrants()); r.GetDryRun() {
+	f.signed += len(r.GetSignedGrants())
+	if r.GetDryRun() {
 		return f.Previewed, nil
 	}
 	return f.withGrant(&adminpb.EvictResponse{Network: pki.NetworkID{9}.String(), SubjectChain: f.subject.Bytes()}, f.Refuse)
@@ -45,6 +46,7 @@ func (f *granter) Evict(ctx context.Context, r *adminpb.EvictRequest) (*adminpb.
 	return f.withGrant(f.FakeRuler.Evict(ctx, r))
 }
 
+// withGrant adds f.asked to a reply, as the grant to sign.
 func (f *granter) withGrant(reply *adminpb.EvictResponse, err error) (*adminpb.EvictResponse, error) {
 	if reply != nil {
 		reply.GrantPayloads = [][]byte{f.asked.Payload()}
@@ -100,10 +102,14 @@ func TestRolesNeedANodeThatSupportsThem(t *testing.T) {
 	}
 }
 
+// The founder key signs a grant only if it matches both the command line and the preview, whatever the node asks for.
+// Each case has a command line and the grant that the node asks the key to sign.
 func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 	const token = "0100000000000000"
 	founder, _ := pki.NewIdentity(rand.Reader)
 	genesis, _ := pki.Found(rand.Reader, founder, "test", time.Now())
+	// subject is the admission chain of node-c, which borrows the founder's key and ID. other is the chain of a
+	// different member.
 	subject, _ := pki.AdmitRoot(founder, genesis, founder.Key(), time.Now())
 	other, _ := pki.AdmitRoot(founder, genesis, pki.Key{1}, time.Now())
 	target := founder.ID()
@@ -113,7 +119,7 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 	for _, c := range []struct {
 		line     string
 		asked    pki.Grant
-		unlisted bool // the preview shows a grant of web instead
+		unlisted bool // the preview lists a grant of only web, instead of asked
 		signs    bool
 	}{
 		{"roles set node-c web", pki.Grant{Chain: chain, Roles: web}, false, true},
@@ -134,9 +140,12 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		{"evict node-c --yes", pki.Grant{Chain: chain, Roles: web}, false, false},
 	} {
 		f := serveGranter(t)
-		key, _ := f.FounderKey(t)
-		f.asked, f.Payload = c.asked, pki.Ruling{Node: target, Out: strings.HasPrefix(c.line, "evict"), Version: 1}
-		f.asked.Version, f.subject, f.Shows[0].Peers[1].Id = 1, subject, target.String()
+		keyFile, _ := f.FounderKey(t)
+		f.asked = c.asked
+		f.Payload = pki.Ruling{Node: target, Out: strings.HasPrefix(c.line, "evict"), Version: 1}
+		f.asked.Version = 1
+		f.subject = subject
+		f.Shows[0].Peers[1].Id = target.String() // node-c
 		if c.asked.Chain == other.Hash() {
 			f.subject = other
 		}
@@ -147,18 +156,20 @@ func TestFounderKeySignsOnlyTheRequestedGrants(t *testing.T) {
 		f.Previewed = &adminpb.EvictResponse{
 			Grants: []*adminpb.Grant{listed}, Members: []*adminpb.Admission{{Id: clitest.FakeID(4), Action: "keep", Roles: web.Names()}},
 		}
-		got := run(t, "", nil, append(strings.Fields(c.line), "--founder-key", key, "--dir", f.Dir)...)
+		got := run(t, "", nil, append(strings.Fields(c.line), "--founder-key", keyFile, "--dir", f.Dir)...)
 		if (f.signed == 1) != c.signs || (got.code == cli.ExitDone) != c.signs || strings.Contains(got.err, "refusing to sign") == c.signs {
 			t.Errorf("%s, asked for %v: signed %d, exit %d, %s", c.line, c.asked, f.signed, got.code, got.err)
 		}
 	}
 }
 
+// Commands show roles and filter by them. node-b has the role db. node-c only has the tag role=db, which must not count.
 func TestPeersShowRoles(t *testing.T) {
 	f := serveGranter(t)
 	s := f.Shows[0]
 	s.Self.Roles, s.Peers[0].Roles, s.Peers[1].Tags = []string{"ops"}, []string{"db"}, map[string]string{"role": "db"}
 	f.outside = []*adminpb.Peer{{Id: s.Peers[0].GetId(), Name: "node-b"}, {Id: clitest.FakeID(20), Name: "far"}}
+	// check looks for want in the output, with whitespace collapsed. In want, ^ and $ stand for the start and the end.
 	check := func(line string, code int, want string) {
 		t.Helper()
 		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
@@ -171,7 +182,7 @@ func TestPeersShowRoles(t *testing.T) {
 	check("status", cli.ExitDone, " roles ops ")
 	check("why node-b", cli.ExitDone, " roles db ")
 
-	// Beyond the view, roles come from the admissions. A missing one matters only where roles are in use.
+	// Beyond the view, roles come from the admissions. That far has none is an error only for a filter by role.
 	check("peers --all -f role:web", cli.ExitUnreachable, "")
 	check("peers --all -f name:far -o name", cli.ExitDone, "^far$")
 	f.admitted = []*adminpb.Admission{{Id: clitest.FakeID(20), Name: "far", Roles: []string{"web"}}}

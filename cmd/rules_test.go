@@ -17,11 +17,12 @@ import (
 
 // A ruleEdit is a case of TestRuleEdits.
 type ruleEdit struct {
-	file, command string
+	file, command string // g2g.toml before the command, and the command line
 	code          int
-	want, says    string // want is empty if the file stays as it is
+	want, says    string // the file afterward, or "" if it is unchanged, and part of the output
 }
 
+// ruleEdits returns the cases of TestRuleEdits, which explains their placeholders.
 func ruleEdits() []ruleEdit {
 	const (
 		grpc    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
@@ -37,6 +38,7 @@ func ruleEdits() []ruleEdit {
 		atRoute = " access to the TCP route for db at 127.0.0.1:1"
 	)
 	return []ruleEdit{
+		// Adding members to an allow list, and removing them.
 		{tcp + onlyA, "route allow db $B", 0, tcp + both, "$B gains" + atRoute},
 		{tcp + onlyA, "route allow db $A", 0, "", "no member gains or loses access"},
 		{tcp + both, "route allow db $a --remove", 0, tcp + onlyB, "$A loses" + atRoute},
@@ -55,12 +57,14 @@ func ruleEdits() []ruleEdit {
 		{first + both + second, "forward allow db $B --remove --listen localhost:1 -q", 0, first + onlyA + second,
 			"but keeps access through the gRPC forward for db at 127.0.0.1:2"},
 
+		// Entries of the form ID@TIME, which allow an evicted ID that has joined again.
 		{tcp + "allow = ['$A$T']\n", "route allow db $A", 0, "", ""},
 		{tcp + "allow = ['$A$T']\n", "route allow db $A --remove", 0, tcp + noOne, "$A loses"},
 		{tcp + onlyA, "route allow db $A$T", 0, tcp + "allow = [\"$A$T\"]\n", "$A, as an evicted ID that has joined again, gains"},
 		{grpc + "allow = ['$A$T']\n", "route add db --backend 127.0.0.1:1 --allow $A", 0, "", ""},
 		{tcp + "allow = ['$A$T']\n", "route add db --replace --allow $B,$A", 0, tcp + "allow = [\"$A$T\", \"$B\"]\n", "$B gains"},
 
+		// Replacing a rule.
 		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:1 --allow $B", 0, tcp + onlyB, "$A loses" + atRoute},
 		{tcp + onlyA, "route add db --backend 127.0.0.1:1", cli.ExitFailed, "", "pass --replace"},
 		{tcp + onlyA, "route add db --replace --proxy-protocol=false", 0, strings.Replace(tcp, "proxy_protocol = true\n", "", 1) + onlyA, ""},
@@ -71,6 +75,7 @@ func ruleEdits() []ruleEdit {
 		{first + onlyA + second, "forward add db --replace --listen 127.0.0.1:3", cli.ExitUsage, "", "several forwards"},
 		{first + onlyA + second, "forward add db --replace --listen localhost:1", 0, first + onlyA, "every member loses access"},
 
+		// Handlers.
 		{"", "handler add query:q -q -- $P", 0, "\n[[on]]\nevent = [\"query:q\"]\nrun = [\"$P\"]\n", "warning: every member can run"},
 		{deploy, "handler add broadcast:deploy -q -- $P", 0, "", "warning: every member can run"},
 		{deploy + "from = ['$A']\n", "handler add broadcast:deploy -- $P", cli.ExitFailed, "", "pass --replace"},
@@ -96,7 +101,7 @@ func ruleEdits() []ruleEdit {
 }
 
 // Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
-// the suffix of an entry and $P is a program. A failing command must not change the file.
+// the @TIME suffix of an entry and $P is a program. A failing command must not change the file.
 func TestRuleEdits(t *testing.T) {
 	program, err := os.Executable()
 	if err != nil {
@@ -124,6 +129,8 @@ func TestRuleEdits(t *testing.T) {
 	}
 }
 
+// The arguments of a handler are read back from g2g.toml unchanged, even if they look like TOML, flags or escape
+// sequences.
 func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
 	program, err := os.Executable()
 	if err != nil {

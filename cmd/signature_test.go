@@ -26,6 +26,8 @@ func (r *publishRecorder) PublishSignature(_ context.Context, req *adminpb.Publi
 	return &adminpb.PublishSignatureResponse{Sequence: 1, Hash: req.GetHash()}, nil
 }
 
+// g2g signature publish sends a digest of the input's hash field, or 0 if it is empty. The command fails if an older
+// node ignores a hash that was given.
 func TestSignaturePublishSendsHash(t *testing.T) {
 	const abc = 0xba7816bf8f01cfea // start of the SHA-256 digest of "abc"
 	for _, c := range []struct {
@@ -42,7 +44,8 @@ func TestSignaturePublishSendsHash(t *testing.T) {
 		{"older node without hash", "", true, cli.ExitDone, 0, "published"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f, node := &clitest.FakeNode{}, &publishRecorder{ignoresHash: c.olderNode}
+			f := &clitest.FakeNode{} // only holds the data directory
+			node := &publishRecorder{ignoresHash: c.olderNode}
 			clitest.ServeAdmin(t, f, node)
 			got := run(t, `{"mean": [1], "histogram": [1], "count": 1`+c.field+`}`, nil, "signature", "publish", "-", "--dir", f.Dir)
 			if got.code != c.code || node.hash.Load() != c.sent || !strings.Contains(got.err, c.message) {

@@ -32,10 +32,12 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// memberDir returns the data directory of a stopped member with the given mode, depth and added seeds.
+// memberDir returns the data directory of a stopped member. depth is the length of its admission chain, which is 1 for a
+// root, and seeds are addresses that were added at run time. A root is in server mode, whatever mode says.
 func memberDir(t *testing.T, mode pki.Mode, depth int, seeds ...string) string {
 	t.Helper()
-	dir, now := filepath.Join(testenv.ShortTempDir(t), "n"), time.Now()
+	dir := filepath.Join(testenv.ShortTempDir(t), "n")
+	now := time.Now()
 	d := must(store.Open(must(dir, store.Create(dir))))
 	keys := make([]*pki.Identity, depth+1) // the founder key, then the subject of each link
 	for i := range depth {
@@ -97,6 +99,7 @@ func (d configGenerator) list(most int, item func(i int) string) (items []string
 	return items
 }
 
+// listen returns a listen address with one of the hosts and one of the generator's ports.
 func (d configGenerator) listen(hosts ...string) string {
 	return d.pick(hosts...) + ":" + d.pick(d.ports...)
 }
@@ -108,7 +111,8 @@ func (d configGenerator) generators() map[string]func() string {
 		return func() string { return strings.Join(d.list(most, item), ",") }
 	}
 	listen := func() string { return d.listen("127.0.0.1", "localhost", "0.0.0.0", "[::]", "") }
-	boolean, id := oneOf("true", "false"), clitest.FakeID(1)
+	boolean := oneOf("true", "false")
+	id := clitest.FakeID(1)
 	return map[string]func() string{
 		"name":     oneOf("a", "0", "a..b", strings.Repeat("n", config.MaxNameLength)),
 		"services": list(config.MaxServices, func(i int) string { return d.sinks[i] }),
@@ -155,6 +159,7 @@ func (d configGenerator) generators() map[string]func() string {
 	}
 }
 
+// freePorts returns count different loopback ports that were free a moment ago.
 func freePorts(t *testing.T, count int) []string {
 	t.Helper()
 	if count == 0 {
@@ -201,9 +206,10 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 			t.Fatalf("add the setting %s to configGenerator.generators", k.Path)
 		}
 	}
-	const margin = 64 // for leaving, revoking and the address of localhost
-	seeds, started := testenv.ByTier[uint64](15, 30, 60), 0
-	sinks := silentListeners(t, 68)
+	const margin = 64 // bytes that the check may reserve for leaving, revoking and the address of localhost
+	seeds := testenv.ByTier[uint64](15, 30, 60)
+	started := 0
+	sinks := silentListeners(t, 68) // the last 8 serve as the seed addresses that were added at run time
 	for seed := range seeds {
 		d := configGenerator{rand.New(rand.NewPCG(seed, 0)), append(freePorts(t, 3), "0", "0", "0"), sinks}
 		environment, generators := map[string]string{}, d.generators()
@@ -212,7 +218,7 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 		}
 		loaded, err := config.Load(t.TempDir(), func(name string) string { return environment[name] }, nil)
 		if err != nil {
-			continue
+			continue // the random settings are invalid
 		}
 		mode, depth := pki.Server, []int{1, 2, 7, pki.MaxDepth}[d.IntN(4)]
 		if depth > 1 && d.IntN(4) == 0 {
@@ -234,16 +240,19 @@ func TestAcceptedConfigurationsStart(t *testing.T) {
 				refused = middle
 			}
 		}
+		// The largest accepted configuration must start. Calling accepted again writes it to the file.
 		if fits >= 0 && accepted(fits) {
 			started++
 			if err := tryServe(t, dir); err != nil && !takenByOthers(d.ports) {
 				t.Errorf("seed %d: accepted with %d bytes of padding, but: %v", seed, fits, err)
 			}
 		}
+		// A configuration that is larger by the margin must not start.
 		if fits < pki.MaxPayload && !accepted(refused+margin) && tryServe(t, dir) == nil {
 			t.Errorf("seed %d: the node starts, although config check refuses it: %s", seed, run(t, "", nil, "config", "check", "--dir", dir).err)
 		}
 	}
+	// The test proves little if the generator rarely produces a configuration that is accepted.
 	if started < int(seeds)/5 {
 		t.Errorf("only %d of %d configurations were accepted", started, seeds)
 	}
@@ -257,6 +266,7 @@ func takenByOthers(ports []string) bool {
 	})
 }
 
+// wantFailure reports an error unless the command has failed, and its output contains each wanted string.
 func wantFailure(t *testing.T, c call, want ...string) {
 	t.Helper()
 	if c.code == 0 {
@@ -265,17 +275,21 @@ func wantFailure(t *testing.T, c call, want ...string) {
 	clitest.WantContains(t, c.out+c.err, want...)
 }
 
+// Commands refuse settings with which the node could not start. The member has the longest possible admission chain,
+// which leaves the least space for routes in its member record.
 func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	dir := memberDir(t, pki.Server, pki.MaxDepth)
 	path := filepath.Join(dir, config.FileName)
 	g2g := func(args ...string) call { return run(t, "", nil, append(args, "--dir", dir)...) }
 	large := withPadding(config.Default(), 4000)
 	large.Gossip.Listen, large.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
-	add := []string{"route", "add", "--backend", "127.0.0.1:1"}
+	addRoutes := []string{"route", "add", "--backend", "127.0.0.1:1"}
 	for _, r := range large.Routes {
-		add = append(add, r.Service)
+		addRoutes = append(addRoutes, r.Service)
 	}
-	wantFailure(t, g2g(add...), "too large", "the file was not changed")
+
+	// Edits are refused before they reach the file.
+	wantFailure(t, g2g(addRoutes...), "too large", "the file was not changed")
 	wantFailure(t, g2g("config", "set", "gossip.listen", "224.0.0.1:7401"), "multicast")
 	wantFailure(t, g2g("config", "set", "signature.period", "100.5ms"), "whole number of milliseconds")
 	if runtime.GOOS == "linux" {
@@ -285,11 +299,13 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 		t.Error("a refused edit wrote the file")
 	}
 
+	// Doctor and config check refuse an oversized file that was written by hand.
 	if err := os.WriteFile(path, config.Template(large), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	wantFailure(t, g2g("doctor"), "too large")
 	wantFailure(t, run(t, "", []string{"G2G_DIR=" + dir}, "config", "check", path), "too large")
+	// Checking the file without this member, and an edit that starts to repair it, succeed with a warning.
 	elsewhere := run(t, "", []string{"G2G_DIR=" + t.TempDir()}, "config", "check", path)
 	repair := g2g("route", "remove", large.Routes[0].Service)
 	for c, warning := range map[call]string{elsewhere: "or more links", repair: "too large"} {
@@ -298,8 +314,9 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 		}
 	}
 
-	own := silentListeners(t, 2)
-	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", own[0], "--register", own[1])
+	// init and join refuse such settings from the environment. A new network provides the token for join.
+	addresses := silentListeners(t, 2)
+	founded := run(t, "", nil, "init", "--dir", filepath.Join(t.TempDir(), "a"), "--listen", addresses[0], "--register", addresses[1])
 	_, token, _ := strings.Cut(founded.out, "server token")
 	token = strings.Fields(strings.TrimPrefix(token, ":"))[0]
 	var routes []string
@@ -316,9 +333,11 @@ func TestCommandsRefuseWhatCannotStart(t *testing.T) {
 	}
 }
 
-// A gossip port that the system chose may since have been configured as the registration port.
+// A node with gossip port 0 reuses its previous gossip port. It must still start if that port has since been configured
+// as the registration port.
 func TestRememberedPortYieldsToConfiguredOne(t *testing.T) {
-	dir, port := memberDir(t, pki.Server, 1), freePorts(t, 1)
+	dir := memberDir(t, pki.Server, 1)
+	port := freePorts(t, 1)
 	for _, settings := range []string{
 		"gossip.listen = '127.0.0.1:PORT'\nregister.listen = '127.0.0.1:0'", "gossip.listen = '127.0.0.1:0'\nregister.listen = '127.0.0.1:PORT'",
 	} {

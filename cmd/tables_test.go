@@ -20,15 +20,23 @@ type busyNode struct {
 	members []*adminpb.Admission
 }
 
+// wrongAddress is the public address in the busy node's gossip.advertise setting.
 const wrongAddress = "203.0.113.7:7499"
 
+// busyName returns the name of the member with the ID FakeID(n).
 func busyName(n byte) string { return fmt.Sprintf("web-paris-%02d", n) }
 
+// serveBusyNode serves a busyNode until the test ends. It has the peers of FakePicture under longer names, ten admitted
+// members, one route, one failing forward and a relay.
 func serveBusyNode(t *testing.T) *busyNode {
-	f, s, now := &busyNode{}, clitest.FakePicture(), time.Now()
+	f := &busyNode{}
+	s := clitest.FakePicture()
+	now := time.Now()
 	relay := &adminpb.Relay{Id: clitest.FakeID(2), Name: busyName(2), Addresses: []string{"203.0.113.102:7401"}}
 	offers := []*adminpb.Offer{{Service: "shop.v1.Inventory", Protocol: "grpc", Health: "unhealthy"}}
-	group, latency, roles := &adminpb.Group{Letter: "A", LabelMs: 12.5}, 12.5, []string{"web", "backup"}
+	group := &adminpb.Group{Letter: "A", LabelMs: 12.5}
+	latency := 12.5
+	roles := []string{"web", "backup"}
 	for i, p := range s.Peers {
 		p.Name, p.Roles, p.Tags = busyName(byte(i+2)), roles, map[string]string{"tier": "web", "zone": "eu-west"}
 		p.Addresses = []string{fmt.Sprintf("203.0.113.10%d:7401", i+2), "172.17.0.1:7401"}
@@ -49,7 +57,12 @@ func serveBusyNode(t *testing.T) *busyNode {
 		})
 	}
 	self := s.Self
-	self.Name, self.NetworkName, self.Groups, self.Diagnosed, self.HasRules, self.RolesState = busyName(1), busyName(1), []*adminpb.Group{group}, true, true, "ready"
+	self.Name = busyName(1)
+	self.NetworkName = busyName(1)
+	self.Groups = []*adminpb.Group{group}
+	self.Diagnosed = true
+	self.HasRules = true
+	self.RolesState = "ready"
 	self.Routes = []*adminpb.ProxyRule{{Service: "shop.v1.Inventory", Protocol: "grpc", Address: "127.0.0.1:50051", Health: "unhealthy", Allow: allow}}
 	self.Forwards = []*adminpb.ProxyRule{{
 		Service: "shop.v1.Inventory", Protocol: "grpc", Balance: "connection", Address: "192.168.10.20:15432", Sources: []string{"192.168.10.0/24"},
@@ -110,7 +123,8 @@ func (*busyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Reloa
 
 // Each default table fits a terminal and contains the first string of its case. The wide table contains the second.
 func TestTablesFit(t *testing.T) {
-	f, id := serveBusyNode(t), cli.ShortID(clitest.FakeID(2))
+	f := serveBusyNode(t)
+	id := cli.ShortID(clitest.FakeID(2))
 	for line, want := range map[string][2]string{
 		"peers":                           {"203.0.113.102:7401,+1", "203.0.113.102:7401,172.17.0.1:7401"},
 		"peers -f state:alive":            {"tier=web,zone=eu-west", id},
@@ -152,16 +166,18 @@ func TestTablesFit(t *testing.T) {
 			}
 		}
 	}
+	// Sorting by a column shows it in the default table.
 	clitest.WantContains(t, run(t, "", nil, "peers", "--sort", "-divergence", "--dir", f.Dir).out, "DIVERGENCE")
 }
 
-// A name that two members have does not say which of them is allowed.
+// If two members have the same name, an allow list shows the ID, because the name would not say which one is allowed.
 func TestAllowListShowsTheIDOfASharedName(t *testing.T) {
 	f := serveBusyNode(t)
-	f.Shows[0].Peers[1].Name = busyName(2)
+	f.Shows[0].Peers[1].Name = busyName(2) // the name of Peers[0]
 	clitest.WantContains(t, run(t, "", nil, "route", "list", "--dir", f.Dir).out, cli.ShortID(clitest.FakeID(2)))
 }
 
+// The busy node's forward is denied by its provider. If the node has been evicted, commands report that as the cause.
 func TestEvictedCallerDoesNotBlameProviders(t *testing.T) {
 	f := serveBusyNode(t)
 	f.Shows[0].Self.Evicted = "evicted by a"
@@ -172,6 +188,9 @@ func TestEvictedCallerDoesNotBlameProviders(t *testing.T) {
 	}
 }
 
+// A node that uses relays warns if peers cannot connect to an address in gossip.advertise, unless that address is
+// private and the node is behind NAT. The busy node has configured wrongAddress and 10.0.0.2:7401. In each case, failed
+// is the address that a peer dialed, and observed is the host that peers see the node connecting from.
 func TestRelayedNodeReportsAWrongAdvertisedAddress(t *testing.T) {
 	for _, c := range []struct {
 		name, failed, observed string
@@ -195,9 +214,11 @@ func TestRelayedNodeReportsAWrongAdvertisedAddress(t *testing.T) {
 	}
 }
 
+// Of two advertised addresses on this machine, doctor reports only the one on which nothing listens.
 func TestDoctorTestsTheAdvertisedPortsOfThisMachine(t *testing.T) {
 	const closed = "127.0.0.1:9"
-	f, open := serveBusyNode(t), silentListeners(t, 1)[0]
+	f := serveBusyNode(t)
+	open := silentListeners(t, 1)[0]
 	self := f.Shows[0].Self
 	self.GossipAddress, self.RegisterAddress, self.Routes, self.Relay = open, open, nil, nil
 	self.Advertised = []string{open, closed}
@@ -207,6 +228,7 @@ func TestDoctorTestsTheAdvertisedPortsOfThisMachine(t *testing.T) {
 	}
 }
 
+// The default table of g2g peers shows the mode if a peer is in client mode, and the ID if two peers have the same name.
 func TestPeersShowsModeAndIDWhenTheyMatter(t *testing.T) {
 	f := serveBusyNode(t)
 	peers := f.Shows[0].Peers

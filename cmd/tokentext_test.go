@@ -17,16 +17,20 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-func realToken(t *testing.T, until time.Time) (pki.Token, pki.NetworkID) {
+// realToken returns a well-formed server token that expires at the given time, and its network. Its nominator is
+// pki.ID{4, 5, 6}.
+func realToken(t *testing.T, expiry time.Time) (pki.Token, pki.NetworkID) {
 	t.Helper()
 	network := pki.NetworkID{1, 2, 3}
-	token, err := pki.NewToken(rand.Reader, pki.Server, until, network, pki.ID{4, 5, 6}, []string{"192.0.2.7:7402"})
+	token, err := pki.NewToken(rand.Reader, pki.Server, expiry, network, pki.ID{4, 5, 6}, []string{"192.0.2.7:7402"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return token, network
 }
 
+// A token can come from standard input, a file, the environment or an argument. Only an argument causes a hint, because
+// other users can see it in the process list.
 func TestTokenIsReadFromEverySource(t *testing.T) {
 	token, _ := realToken(t, time.Now().Add(time.Hour))
 	text := token.Reveal()
@@ -104,6 +108,7 @@ func TestBadTokensAreRefused(t *testing.T) {
 			if got.code != c.code || !strings.Contains(got.err, c.why) || got.out != "" {
 				t.Errorf("%s, %s: exit %d, %q; want %d, %q", c.name, command[0], got.code, got.err, c.code, c.why)
 			}
+			// Look for the characters that follow the six-character prefix.
 			if len(c.in) > 20 && strings.Contains(got.err, c.in[6:20]) {
 				t.Errorf("%s: the error quotes the token", c.name)
 			}
@@ -119,11 +124,13 @@ func flip(text string) string {
 	return "a" + text[1:]
 }
 
+// g2g token inspect shows the public parts of a token, here an expired one, but no part of its secret seed in any
+// format.
 func TestInspectNeverPrintsTheSecret(t *testing.T) {
 	token, network := realToken(t, time.Now().Add(-time.Hour))
 	text := token.Reveal()
-	for _, f := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
-		got := run(t, text, nil, "token", "inspect", "-", "-o", f)
+	for _, format := range []string{cli.AsTable, cli.AsJSON, cli.AsLines, cli.AsName} {
+		got := run(t, text, nil, "token", "inspect", "-", "-o", format)
 		if got.code != cli.ExitDone {
 			t.Fatalf("token inspect: exit %d (want %d): stderr %s", got.code, cli.ExitDone, got.err)
 		}
@@ -131,7 +138,7 @@ func TestInspectNeverPrintsTheSecret(t *testing.T) {
 		// be a leak.
 		for i := len("g2gs1_") + (8+32)*8/5 + 1; i+8 <= len("g2gs1_")+(8+32+16)*8/5; i++ {
 			if strings.Contains(got.out+got.err, text[i:i+8]) {
-				t.Fatalf("-o %s shows %q of the seed: %s", f, text[i:i+8], got.out)
+				t.Fatalf("-o %s shows %q of the seed: %s", format, text[i:i+8], got.out)
 			}
 		}
 	}

@@ -39,6 +39,7 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
 			t.Fatal(err)
 		}
+		// The screen shows the number of peers, the failure threshold of the stalest one, and each late or dead peer.
 		stalest := slices.MaxFunc(views, func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })
 		want := []string{fmt.Sprintf("of %d", len(views)), fmt.Sprintf("its threshold %.1fs", float64(stalest.LimitMS)/1000)}
 		for _, p := range views {
@@ -57,6 +58,8 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 	}
 }
 
+// Without a terminal, g2g top prints screens as text with --batch or --once, and can record and replay them. It refuses
+// invalid flags.
 func TestTopAsText(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}, EventLog: []*adminpb.Event{{Seq: 1, TimeMs: 1, Kind: "late", Name: "b", Severity: "warning"}}})
 	recording := filepath.Join(t.TempDir(), "kept.jsonl")
@@ -64,6 +67,8 @@ func TestTopAsText(t *testing.T) {
 	if got.code != cli.ExitDone || strings.Count(got.out, "g2g top") != 2 {
 		t.Errorf("top --batch -n 2: got exit %d, want success and two screens: %s\n%s", got.code, got.err, got.out)
 	}
+
+	// The replay shows the peers and the one event that were recorded.
 	replay := run(t, "", nil, "top", "--once", "--replay", recording)
 	if replay.code != cli.ExitDone || !strings.Contains(replay.out, fmt.Sprintf("● %d peers alive", len(clitest.LastSnapshot(t, "../tui/testdata/well.jsonl").Peers))) || !strings.Contains(replay.out, "1 event") {
 		t.Errorf("the replay lacks the peers or the event: exit %d: %s\n%s", replay.code, replay.err, replay.out)
@@ -105,7 +110,7 @@ func TestTopColors(t *testing.T) {
 	}
 }
 
-// A locale without UTF-8 gets ASCII. Without any locale, as in containers, the dashboard assumes UTF-8.
+// The dashboard uses only ASCII in a locale without UTF-8. Without any locale, as in containers, it assumes UTF-8.
 func TestTopInALocale(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.LastSnapshot(t, "../tui/testdata/well.jsonl")}})
 	for environ, ascii := range map[string]bool{
@@ -127,6 +132,7 @@ func TestTopFiltersLikePeers(t *testing.T) {
 	s.Peers[1].Tags, s.Peers[2].Via = map[string]string{"zone": "us east"}, &adminpb.Relay{Id: clitest.FakeID(2), Name: "node-b"}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 	row := regexp.MustCompile(`(?m)^[ ▸]\S [a-z ]+ (node-[b-d]) `)
+	// shown returns the sorted names of the peers that have a row on the filtered dashboard.
 	shown := func(filter string) (names []string) {
 		screen := run(t, "", nil, "top", "--once", "--size", "80x24", "--filter", filter, "--dir", f.Dir)
 		for _, match := range row.FindAllStringSubmatch(screen.out, -1) {
@@ -149,6 +155,8 @@ func TestTopFiltersLikePeers(t *testing.T) {
 			t.Errorf("%s: top shows %q, and peers lists %q", filter, got, want)
 		}
 	}
+
+	// These forms of filters work only in the dashboard.
 	for filter, want := range map[string]string{
 		"service:hello.Greeter": "node-b", "service:g2g.example:7401": "node-b", "state:silent": "node-c", "group:a": "node-b",
 		"E-D": "node-d", "tag:zone !state:dead": "node-b", `tag:zone="us east" node`: "node-c",

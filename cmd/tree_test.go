@@ -22,6 +22,7 @@ func walkTree(c *cobra.Command, visit func(*cobra.Command)) {
 	}
 }
 
+// testRoot returns the tree of all commands, with empty input and no environment.
 func testRoot() *cobra.Command {
 	return newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil).root()
 }
@@ -36,21 +37,23 @@ var dataless = []string{
 	"g2g completion bash", "g2g completion zsh", "g2g completion fish", "g2g completion powershell",
 }
 
+// Every command has a summary. Unless it is a group or a help topic, it also has a description and an example, validates
+// its arguments, and has -o if it is not listed in dataless.
 func TestEveryCommandIsComplete(t *testing.T) {
 	walkTree(testRoot(), func(c *cobra.Command) {
 		path := c.CommandPath()
-		topic := c.IsAdditionalHelpTopicCommand() && c.Name() != "help"
+		isHelpTopic := c.IsAdditionalHelpTopicCommand() && c.Name() != "help"
 		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
 			t.Errorf("%s: Short is %q, want nonempty text without a final period", path, c.Short)
 		}
-		if topic || c.HasSubCommands() {
+		if isHelpTopic || c.HasSubCommands() {
 			return
 		}
 		if c.Example == "" || c.Long == "" {
 			t.Errorf("%s has no Example or no Long", path)
 		}
-		if has := c.Flags().Lookup("output") != nil; has == slices.Contains(dataless, path) {
-			t.Errorf("%s: has -o = %t, want %t", path, has, !has)
+		if hasOutput := c.Flags().Lookup("output") != nil; hasOutput == slices.Contains(dataless, path) {
+			t.Errorf("%s: has -o = %t, want %t", path, hasOutput, !hasOutput)
 		}
 		if c.Args == nil && c.Name() != "help" {
 			t.Errorf("%s does not validate its arguments", path)
@@ -156,16 +159,16 @@ func TestCompletionScripts(t *testing.T) {
 // The reduced command tree that g2g serve builds has the same serve command as the full tree.
 func TestServeCommandIsTheSameInTheReducedTree(t *testing.T) {
 	a := newApp(strings.NewReader(""), &strings.Builder{}, &strings.Builder{}, nil)
-	alone, _, err := a.rootFor([]string{serve.Name}).Find([]string{serve.Name})
+	inReduced, _, err := a.rootFor([]string{serve.Name}).Find([]string{serve.Name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole, _, err := testRoot().Find([]string{serve.Name})
+	inFull, _, err := testRoot().Find([]string{serve.Name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if alone.Name() != serve.Name || alone.UsageString() != whole.UsageString() || alone.CommandPath() != whole.CommandPath() {
-		t.Errorf("%s:\n%s\nin the whole tree:\n%s", alone.CommandPath(), alone.UsageString(), whole.UsageString())
+	if inReduced.Name() != serve.Name || inReduced.UsageString() != inFull.UsageString() || inReduced.CommandPath() != inFull.CommandPath() {
+		t.Errorf("%s:\n%s\nin the whole tree:\n%s", inReduced.CommandPath(), inReduced.UsageString(), inFull.UsageString())
 	}
 }
 

@@ -38,36 +38,41 @@ func runUntilOutput(t *testing.T, want string, args ...string) call {
 	}
 }
 
-// startPaths starts a caller, which has a forward for each way in which a path can fail, and returns
-// its data directory and that of the provider db. The provider edge depends on the node relay.
+// startPaths starts four nodes: relay, the providers db and edge, and a caller that has a forward for each way in which
+// a path can fail. Each service is named after its outcome. edge advertises a closed port, so it is reached only through
+// relay. startPaths returns the data directories of the caller and of db, and the relay.
 func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 	t.Helper()
-	backend, closed := ownListener(t), closedPort(t)
+	backend := ownListener(t)
+	closed := closedPort(t)
 	go func() {
 		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
 			_, _ = io.Copy(io.Discard, conn)
 			_ = conn.Close()
 		}
 	}()
-	everyone, other := node.Allow(config.AnyMember), node.Allow(clitest.FakeID(1))
+	everyone, someoneElse := node.Allow(config.AnyMember), node.Allow(clitest.FakeID(1))
 	tcp := func(service, address string, allow node.AllowList) config.Passage {
 		return config.Passage{Service: service, Address: address, Protocol: config.ProtocolTCP, Allow: allow}
 	}
-	up, free := backend.Addr().String(), "127.0.0.1:0"
+	listening := backend.Addr().String()
+	anyPort := "127.0.0.1:0"
 	nodes := nodetest.Start(t, 4, func(i int, cfg *node.Config, opt *node.Options) {
-		cfg.Name, cfg.Relay.Offer, opt.NoAdmin = []string{"relay", "db", "caller", "edge"}[i], i == 0, false
+		cfg.Name = []string{"relay", "db", "caller", "edge"}[i]
+		cfg.Relay.Offer = i == 0
+		opt.NoAdmin = false
 		switch cfg.Name {
 		case "db":
 			cfg.Routes = []config.Passage{
-				tcp("works", up, everyone), tcp("denies", up, other), tcp("untrusted", up, everyone), tcp("stopped", closed, everyone),
-				tcp("mismatch", up, everyone), tcp("unforwarded", up, everyone), tcp("db", up, everyone),
+				tcp("works", listening, everyone), tcp("denies", listening, someoneElse), tcp("untrusted", listening, everyone), tcp("stopped", closed, everyone),
+				tcp("mismatch", listening, everyone), tcp("unforwarded", listening, everyone), tcp("db", listening, everyone),
 			}
 		case "edge":
-			cfg.Routes, cfg.Gossip.Advertise = []config.Passage{tcp("relayed", up, everyone)}, []string{closed}
+			cfg.Routes, cfg.Gossip.Advertise = []config.Passage{tcp("relayed", listening, everyone)}, []string{closed}
 		case "caller":
 			cfg.Forwards = []config.Passage{
-				tcp("works", free, everyone), tcp("denies", free, everyone), tcp("untrusted", free, other), tcp("stopped", free, everyone),
-				{Service: "mismatch", Address: free}, tcp("missing", free, everyone), tcp("relayed", free, everyone),
+				tcp("works", anyPort, everyone), tcp("denies", anyPort, everyone), tcp("untrusted", anyPort, someoneElse), tcp("stopped", anyPort, everyone),
+				{Service: "mismatch", Address: anyPort}, tcp("missing", anyPort, everyone), tcp("relayed", anyPort, everyone),
 			}
 		}
 	})
@@ -75,17 +80,21 @@ func startPaths(t *testing.T) (caller, db string, relay *node.Node) {
 	if err := errors.Join(os.Chmod(caller, 0o700), os.Chmod(db, 0o700)); err != nil { // or doctor would always find a problem
 		t.Fatal(err)
 	}
+	// Wait until the caller can reach both providers.
 	for _, service := range []string{"works", "relayed"} {
 		runUntilOutput(t, "passes", "why", service, "--dir", caller)
 	}
 	return caller, db, nodes[0]
 }
 
+// For each forward of startPaths, g2g why names the step that fails and the fix, and doctor reports the same cause.
 func TestWhyAndDoctorNameTheCause(t *testing.T) {
 	testenv.Long(t)
 	caller, db, relay := startPaths(t)
 	t.Run("a call", func(t *testing.T) { testDeniedCallIsVisible(t, caller) })
 	t.Run("arguments", func(t *testing.T) { testWhyArguments(t, caller, db) })
+
+	// Stopping the relay breaks the path to edge, which provides the service relayed.
 	if err := relay.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -129,13 +138,15 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 	}
 }
 
+// testDeniedCallIsVisible connects to the forward whose provider denies the caller. The denial must then appear in
+// forward list, status and catalog, without making the node unready.
 func testDeniedCallIsVisible(t *testing.T, caller string) {
 	var forwards []api.ForwardView
 	if err := json.Unmarshal([]byte(run(t, "", nil, "forward", "list", "-o", "json", "--dir", caller).out), &forwards); err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(forwards, func(f api.ForwardView) bool { return f.Service == "denies" })
-	if conn, err := net.Dial("tcp", forwards[i].Listen); err == nil { // the reset can arrive first
+	if conn, err := net.Dial("tcp", forwards[i].Listen); err == nil { // the denial can reset the connection before Dial returns
 		defer conn.Close()
 	}
 	const message = "this node is not in the provider's allow list"
@@ -149,12 +160,14 @@ func testDeniedCallIsVisible(t *testing.T, caller string) {
 	}
 }
 
+// testWhyArguments checks how g2g why interprets its argument on the caller and on the provider. db is the name of both
+// a peer and a service.
 func testWhyArguments(t *testing.T, caller, db string) {
 	for _, c := range []struct {
 		dir, args, want string
 		code            int
 	}{
-		{caller, "db", "position", 0}, // the peer
+		{caller, "db", "position", 0}, // the peer takes precedence
 		{caller, "--service db", "g2g forward add db --protocol tcp", cli.ExitUnhealthy},
 		{caller, "unforwarded", "none on this node", cli.ExitUnhealthy},
 		{caller, "unknown", `no peer matches "unknown"`, cli.ExitNobody},
@@ -182,6 +195,7 @@ func TestCatalogShowsOwnFailedBackend(t *testing.T) {
 	clitest.WantContains(t, run(t, "", nil, "status", "--dir", dir).out, "backend is unhealthy: db (connection refused)")
 }
 
+// FakeNode does not implement CheckService, like an older node.
 func TestWhyServiceOnOlderNode(t *testing.T) {
 	got := run(t, "", nil, "why", "--service", "db", "--dir", serveSnapshot(t, clitest.FakePicture()))
 	if got.code == 0 || !strings.Contains(got.err, "does not support tests of services") {
@@ -196,7 +210,11 @@ func (n checkingNode) CheckService(ctx context.Context, _ *adminpb.FindRequest) 
 	return n.Show(ctx, nil)
 }
 
+// g2g why SERVICE shows how each balancer shares its calls among providers. It escapes a provider's name, and shows the
+// ID of one that is not in the view.
 func TestWhyShowsWhereCallsGo(t *testing.T) {
+	// why runs g2g why db on a node with the given balancers. An empty listen address stands for a node without a
+	// forward.
 	why := func(listen, format string, balancers ...*adminpb.Balancer) call {
 		s := clitest.FakePicture()
 		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[2].Name = "B", new(0.4), "d\x1b[31m"

@@ -21,6 +21,7 @@ func (n verdictNode) Why(context.Context, *adminpb.WhyRequest) (*adminpb.WhyResp
 	return &adminpb.WhyResponse{Verdict: n.verdict}, nil
 }
 
+// For a dead peer, g2g why shows when and on what evidence it was declared dead, both as text and as JSON.
 func TestWhyShowsVerdict(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}}
@@ -59,7 +60,8 @@ func TestWhyShowsVerdict(t *testing.T) {
 	}
 }
 
-// An older node reports no verdict, which must not read as a death without evidence.
+// An older node sends no verdict for the dead node-c, and neither does FakeNode. g2g why must say that the node is too
+// old, instead of showing zeros as the evidence.
 func TestWhyOnOlderNode(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
 	got := run(t, "", nil, "why", "node-c", "--dir", f.Dir)
