@@ -46,12 +46,12 @@ func (b *fleet) tally(ctx context.Context) (tally, error) {
 	return t, nil
 }
 
-// since returns the increase of each counter after an earlier tally, divided by a number.
-func (t tally) since(before tally, by float64) map[string]float64 {
+// since returns, for each counter that grew after the tally before, its increase divided by divisor.
+func (t tally) since(before tally, divisor float64) map[string]float64 {
 	rates := map[string]float64{}
 	for key, n := range t.sum {
 		if n > before.sum[key] {
-			rates[key] = float64(n-before.sum[key]) / by
+			rates[key] = float64(n-before.sum[key]) / divisor
 		}
 	}
 	return rates
@@ -68,7 +68,8 @@ type shareView struct {
 	Handing   float64 `json:"handing_s"`         // the rest: Go scheduler handoffs and gRPC timers
 }
 
-// share breaks down the external measurements with the nodes' own counters.
+// share splits the traffic and wake-ups that the system measured into parts, using the nodes' own counters. The
+// parts that have no counter are the remainders.
 func (b View) share() shareView {
 	s := shareView{Handshake: b.Account["handshake_written_bytes"], Timers: b.Account["loop_timers"]}
 	for key, rate := range b.Account {
@@ -101,9 +102,11 @@ func accountFields(b View) []cli.Field {
 	return fields
 }
 
-func (b View) perCall(what, calls, method string) float64 {
-	if n := b.Account[calls+" "+method]; n > 0 {
-		return b.Account[what+" "+method] / n
+// perCall returns the mean number of bytes per call of method, from the two named counters. It returns 0 if there
+// were no calls.
+func (b View) perCall(bytesCounter, callsCounter, method string) float64 {
+	if n := b.Account[callsCounter+" "+method]; n > 0 {
+		return b.Account[bytesCounter+" "+method] / n
 	}
 	return 0
 }

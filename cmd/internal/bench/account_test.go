@@ -16,6 +16,7 @@ func TestShareAddsUp(t *testing.T) {
 		"asked Exchange": 20, "asked_sent_bytes Exchange": 4000, "answered Exchange": 20, "answered_sent_bytes Exchange": 2000,
 		"answered_received_bytes Exchange": 4000, "asked_received_bytes Exchange": 2000,
 	}}
+	// The divisor 20 stands for two nodes over 10 seconds. The system measured 600 B/s and 12 wake-ups/s per node.
 	b := View{Account: last.since(first, 20), SentBytesS: 600, WakeupsS: 12}
 	if _, ok := b.Account["saves"]; ok {
 		t.Error("a counter that did not grow is reported")
@@ -25,9 +26,12 @@ func TestShareAddsUp(t *testing.T) {
 		t.Errorf("share() = %+v, want %+v", b.Share, want)
 	}
 	s := b.Share
-	if bytes, wakeups := s.Messages+s.Framing+s.Handshake+s.Link, s.Reads+s.Timers+s.Handing; math.Abs(bytes-b.SentBytesS)+math.Abs(wakeups-b.WakeupsS) > 1e-9 {
+	bytes := s.Messages + s.Framing + s.Handshake + s.Link
+	wakeups := s.Reads + s.Timers + s.Handing
+	if math.Abs(bytes-b.SentBytesS)+math.Abs(wakeups-b.WakeupsS) > 1e-9 {
 		t.Errorf("the parts sum to %v bytes and %v wake-ups, want %v and %v", bytes, wakeups, b.SentBytesS, b.WakeupsS)
 	}
+	// The last row describes the RPC: 20 calls each way, with 4000 bytes of requests and 2000 bytes of responses.
 	var text strings.Builder
 	for _, f := range accountFields(b) {
 		text.WriteString(f.Label + ": " + f.Value + "\n")

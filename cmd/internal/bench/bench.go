@@ -62,11 +62,11 @@ press Ctrl-C.`,
 		if err := o.check(); err != nil {
 			return err
 		}
-		seen, err := withFleet(c.Context(), a, o.nodes, o.run)
+		result, err := withFleet(c.Context(), a, o.nodes, o.run)
 		if err != nil {
 			return err
 		}
-		return cli.WriteObject(a.Out, f.Value, seen, "", Fields(seen))
+		return cli.WriteObject(a.Out, f.Value, result, "", Fields(result))
 	}
 	return c
 }
@@ -124,7 +124,7 @@ func Fields(b View) []cli.Field {
 func (o benchOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (view View, err error) {
 	view = View{Version: cli.BuildVersion().Version, Nodes: o.nodes}
 	p.Step("starting %d nodes", o.nodes)
-	if view.HalfMS, view.CompleteMS, err = b.complete(ctx); err != nil {
+	if view.HalfMS, view.CompleteMS, err = b.startAll(ctx); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
 	started, err := b.counters()
@@ -138,17 +138,18 @@ func (o benchOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (view 
 	}
 	view.Start = counts.since(tally{}, float64(o.nodes))
 	p.Step("waiting %s for the network to settle", o.settle)
-	if err := b.rest(ctx, o.settle); err != nil {
+	if err := b.sleep(ctx, o.settle); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
 	p.Step("measuring for %d s", o.seconds)
 	return b.measure(ctx, o, view)
 }
 
-// measure reads the system's counters before and after the window. It reads the nodes' own counters
-// outside the window, because that costs them resources.
+// measure measures the nodes for o.seconds and returns view with the results. It reads the system's counters at
+// both ends of that window. It reads the nodes' own counters outside the window, because answering costs the nodes
+// resources.
 func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, error) {
-	first, err := b.tally(ctx)
+	firstTally, err := b.tally(ctx)
 	if err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
@@ -156,7 +157,7 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 	if err != nil {
 		return View{}, err
 	}
-	if err := b.rest(ctx, time.Duration(o.seconds)*time.Second); err != nil {
+	if err := b.sleep(ctx, time.Duration(o.seconds)*time.Second); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
 	after, err := b.counters()
@@ -164,18 +165,22 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 		return View{}, err
 	}
 	window := after.at.Sub(before.at).Seconds()
-	each := func(amount float64) float64 { return amount / window / float64(o.nodes) }
-	view.SettleS, view.WindowS = o.settle.Seconds(), window
-	view.SentBytesS, view.SentPacketsS = each(float64(after.bytes-before.bytes)), each(float64(after.packets-before.packets))
-	view.CPUMSS, view.WakeupsS = each((after.processor-before.processor).Seconds()*1000), each(float64(after.wakeups-before.wakeups))
+	// rate converts a total to an amount per second and node.
+	rate := func(amount float64) float64 { return amount / window / float64(o.nodes) }
+	view.SettleS = o.settle.Seconds()
+	view.WindowS = window
+	view.SentBytesS = rate(float64(after.bytes - before.bytes))
+	view.SentPacketsS = rate(float64(after.packets - before.packets))
+	view.CPUMSS = rate((after.processor - before.processor).Seconds() * 1000)
+	view.WakeupsS = rate(float64(after.wakeups - before.wakeups))
 	if view.PSSKiB, view.PSSMaxKiB, err = b.memory(); err != nil {
 		return View{}, err
 	}
-	last, err := b.tally(ctx)
+	lastTally, err := b.tally(ctx)
 	if err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
-	view.Account = last.since(first, last.at.Sub(first.at).Seconds()*float64(o.nodes))
+	view.Account = lastTally.since(firstTally, lastTally.at.Sub(firstTally.at).Seconds()*float64(o.nodes))
 	view.Share = view.share()
 	return view, nil
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// benchable returns nil, because Linux has the counters that benchmarks need.
-func benchable() error { return nil }
+// checkSupported returns nil, because Linux has the counters that benchmarks need.
+func checkSupported() error { return nil }
 
 // KillWithParent makes the kernel kill c when this process exits. It also shields c from Ctrl-C, so
 // that it can be stopped gracefully.
@@ -69,14 +69,16 @@ func loopbackCounters() (bytes, packets uint64, err error) {
 	return parseLoopback(string(text))
 }
 
+// parseLoopback returns the mean of the received and sent counters of the interface lo, from the text of
+// /proc/net/dev.
 func parseLoopback(text string) (bytes, packets uint64, err error) {
 	for line := range strings.Lines(text) {
 		name, rest, _ := strings.Cut(line, ":")
 		if strings.TrimSpace(name) != "lo" {
 			continue
 		}
-		bytes, err := sumFields(rest, 0, 8) // received and sent
-		packets, errPackets := sumFields(rest, 1, 9)
+		bytes, err := sumFields(rest, 0, 8)          // the columns of received and sent bytes
+		packets, errPackets := sumFields(rest, 1, 9) // the columns of received and sent packets
 		return bytes / 2, packets / 2, cmp.Or(err, errPackets)
 	}
 	return 0, 0, fmt.Errorf("interface lo not found")
@@ -91,13 +93,14 @@ func processorTime(pid int) (time.Duration, error) {
 	return parseProcessorTime(string(text))
 }
 
+// parseProcessorTime returns the sum of the user and system time in the text of /proc/PID/stat.
 func parseProcessorTime(text string) (time.Duration, error) {
 	end := strings.LastIndexByte(text, ')') // the program's name can contain any character
 	if end < 0 {
 		return 0, errors.New("unexpected format: no program name")
 	}
-	sum, err := sumFields(text[end+1:], 11, 12)
-	return time.Duration(sum) * ticks, err //nolint:gosec // far from the bound
+	sum, err := sumFields(text[end+1:], 11, 12) // utime and stime, counted from the field after the name
+	return time.Duration(sum) * ticks, err      //nolint:gosec // far from the bound
 }
 
 // wakeupsOf returns the voluntary context switches of the current threads of a process.
@@ -130,13 +133,15 @@ func (b *fleet) memory() (mean, largest int64, err error) {
 			return 0, 0, fmt.Errorf("read memory usage of %s: %w", v.name, err)
 		}
 		kib := int64(n) //nolint:gosec // KiB of a process
-		sum, largest = sum+kib, max(largest, kib)
+		sum += kib
+		largest = max(largest, kib)
 	}
 	return sum / int64(len(b.nodes)), largest, nil
 }
 
-// proportionalSize returns the PSS of the process in a directory of /proc, in KiB. Only root can read
-// that of a node, which is not dumpable. Others get an estimate, in which all nodes share the mapped files.
+// proportionalSize returns the PSS, in KiB, of the process whose directory in /proc is proc. Only root can read
+// the PSS of a node, because a node is not dumpable. Other users get an estimate, which assumes that all nodes
+// share the mapped files equally.
 func proportionalSize(proc string, nodes uint64) (uint64, error) {
 	if text, err := os.ReadFile(proc + "smaps_rollup"); err == nil {
 		return parseKeyed(text, "Pss:")
@@ -147,7 +152,7 @@ func proportionalSize(proc string, nodes uint64) (uint64, error) {
 	return private + shared/nodes, cmp.Or(err, errPrivate, errShared)
 }
 
-// parseKeyed finds "KEY NUMBER" at the beginning of a line.
+// parseKeyed returns the number in the first line of text that starts with "KEY NUMBER".
 func parseKeyed(text []byte, key string) (uint64, error) {
 	for line := range strings.Lines(string(text)) {
 		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == key {

@@ -12,7 +12,9 @@ const netDev = `Inter-|   Receive                                               
   eth0: 99999999   99999    0    0    0     0          0         0 99999999   99999    0    0    0     0       0          0
 `
 
+// parseLoopback returns the mean of what lo received and sent, and rejects text without a valid line for lo.
 func TestParseLoopback(t *testing.T) {
+	// In netDev, lo received 1000 bytes in 10 packets and sent 3000 bytes in 30 packets.
 	if bytes, packets, err := parseLoopback(netDev); bytes != 2000 || packets != 20 || err != nil {
 		t.Errorf("parseLoopback = %d, %d, %v; want 2000 bytes and 20 packets", bytes, packets, err)
 	}
@@ -23,7 +25,10 @@ func TestParseLoopback(t *testing.T) {
 	}
 }
 
+// parseProcessorTime adds the user and system time, even if the program's name contains parentheses, and rejects
+// malformed text.
 func TestParseProcessorTime(t *testing.T) {
+	// The name is "g2g ) (x". The user and system times are 120 and 34 ticks of 10 ms.
 	const stat = "4242 (g2g ) (x) S 1 4242 4242 0 -1 4194560 1500 0 0 0 120 34 0 0 20 0 9 0 1 2 3"
 	if got, err := parseProcessorTime(stat); got != 1540*time.Millisecond || err != nil {
 		t.Errorf("parseProcessorTime = %s, %v; want 1.54s", got, err)
@@ -35,6 +40,7 @@ func TestParseProcessorTime(t *testing.T) {
 	}
 }
 
+// parseKeyed returns the number after exactly the given key, and fails if the key or its number is missing.
 func TestParseKeyed(t *testing.T) {
 	const text = "Rss:   9000 kB\nPss:   4321 kB\nPss_Dirty:  1 kB\n"
 	if got, err := parseKeyed([]byte(text), "Pss:"); got != 4321 || err != nil {

@@ -18,10 +18,10 @@ import (
 const (
 	maxBenchRounds = 100
 	detectTimeout  = 60 * time.Second // a failure that takes longer counts as undetected
-	beforeFault    = 5 * time.Second  // how long the network must stay converged first
-	pulseStopped   = 3 * time.Second  // of pulsePeriod
+	beforeFault    = 5 * time.Second  // how long the network must stay converged before each fault
+	pulseStopped   = 3 * time.Second  // how long the node is suspended in each pulsePeriod
 	pulsePeriod    = 4 * time.Second
-	pulseFound     = 12 * time.Second // when the measurement of ShownAlive starts
+	pulseWarmup    = 12 * time.Second // when the measurement of ShownAlive starts
 )
 
 func benchDetectCommand(a *cli.App) *cobra.Command {
@@ -118,6 +118,7 @@ type detectView struct {
 	FalseLate  int      `json:"false_late"`
 	Load       float64  `json:"load"`
 
+	// The measurements of each round, in milliseconds: until the first detection, the last detection and recovery.
 	firsts, alls, backs []int64
 	loads               []float64
 }
@@ -145,6 +146,7 @@ var detectListing = cli.Listing[detectView]{Columns: []cli.Column[detectView]{
 	{Title: "LOAD", Cell: func(v detectView) string { return fmt.Sprintf("%.1f", v.Load) }},
 }}
 
+// secondsOf formats milliseconds as seconds, or returns "-" for nil.
 func secondsOf(ms *int64) string {
 	if ms == nil {
 		return "-"
@@ -154,7 +156,7 @@ func secondsOf(ms *int64) string {
 
 // sum computes the statistics over all rounds.
 func (v *detectView) sum() {
-	v.FirstMS, v.AllMS = middle(v.firsts), middle(v.alls)
+	v.FirstMS, v.AllMS = lowerMedian(v.firsts), lowerMedian(v.alls)
 	if len(v.alls) > 0 {
 		v.AllWorstMS = new(slices.Max(v.alls))
 	}
@@ -166,7 +168,8 @@ func (v *detectView) sum() {
 	}
 }
 
-func middle(values []int64) *int64 {
+// lowerMedian returns the median of values, or nil if there are none. Of two middle values, it picks the lower.
+func lowerMedian(values []int64) *int64 {
 	if len(values) == 0 {
 		return nil
 	}
@@ -180,12 +183,12 @@ func (o detectOptions) run(ctx context.Context, b *fleet, p *cli.Progress) (rows
 	if o.events != "" {
 		defer func() { err = errors.Join(err, t.write(o.events)) }()
 	}
-	t.needApps(o)
-	inner, cancel := context.WithCancel(ctx)
+	t.assignApps(o)
+	appsCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go t.runApps(inner)
+	go t.runApps(appsCtx)
 	p.Step("starting %d nodes", o.nodes)
-	if _, err := t.launch(ctx, t.rotate(o.nodes)); err != nil {
+	if _, err := t.launch(ctx, t.nextNodes(o.nodes)); err != nil {
 		return nil, cli.PreferCause(ctx, err)
 	}
 	for _, name := range o.faults {

@@ -21,11 +21,16 @@ type fault struct {
 }
 
 func faults() []fault {
-	often := func(o detectOptions) int { return o.rounds }
-	half := func(o detectOptions) int { return (o.rounds + 1) / 2 }
+	allRounds := func(o detectOptions) int { return o.rounds }
+	halfRounds := func(o detectOptions) int { return (o.rounds + 1) / 2 }
 	once := func(detectOptions) int { return 1 }
 	return []fault{
-		{"kill", often, killRound}, {"stop", often, stopRound}, {"half", half, halfRound}, {"stall", often, stallRound}, {"pulse", once, pulseRound}, {"hogs", once, hogRound},
+		{"kill", allRounds, killRound},
+		{"stop", allRounds, stopRound},
+		{"half", halfRounds, halfRound},
+		{"stall", allRounds, stallRound},
+		{"pulse", once, pulseRound},
+		{"hogs", once, hogRound},
 	}
 }
 
@@ -50,8 +55,8 @@ func (t *trial) inject(ctx context.Context, o detectOptions, p *cli.Progress, ro
 	return nil
 }
 
-// rotate returns the next n nodes in rotation, so that no victim is damped for failing too often.
-func (t *trial) rotate(n int) (nodes []int) {
+// nextNodes returns the next n nodes in rotation, so that no victim is damped for failing too often.
+func (t *trial) nextNodes(n int) (nodes []int) {
 	for range n {
 		nodes = append(nodes, t.next)
 		t.next = (t.next + 1) % len(t.shown)
@@ -59,97 +64,104 @@ func (t *trial) rotate(n int) (nodes []int) {
 	return nodes
 }
 
+// killRound kills and restarts one node.
 func killRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	return t.kill(ctx, t.rotate(1), row)
+	return t.kill(ctx, t.nextNodes(1), row)
 }
 
+// halfRound kills and restarts half of the nodes.
 func halfRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	return t.kill(ctx, t.rotate(len(t.shown)/2), row)
+	return t.kill(ctx, t.nextNodes(len(t.shown)/2), row)
 }
 
-// kill kills nodes simultaneously, waits until all others have detected it, and restarts them.
-func (t *trial) kill(ctx context.Context, nodes []int, row *detectView) error {
-	t.mark(nodes, true)
-	at := time.Now()
-	for _, i := range nodes {
+// kill kills the victims simultaneously, waits until all other nodes have detected that, and restarts the victims.
+func (t *trial) kill(ctx context.Context, victims []int, row *detectView) error {
+	t.setDown(victims, true)
+	killedAt := time.Now()
+	for _, i := range victims {
 		_ = t.fleet.nodes[i].process.Process.Kill()
 	}
-	if err := t.awaitDetection(ctx, nodes, at, row); err != nil {
+	if err := t.awaitDetection(ctx, victims, killedAt, row); err != nil {
 		return err
 	}
-	for _, i := range nodes {
-		t.cancel[i]()
+	for _, i := range victims {
+		t.cancel[i]() // stop following the victim's events
 		<-t.fleet.nodes[i].gone
 	}
-	ready, err := t.launch(ctx, nodes)
+	ready, err := t.launch(ctx, victims)
 	if err != nil {
 		return err
 	}
-	row.backs = append(row.backs, max(0, t.lastAlive(nodes, ready).Sub(ready)).Milliseconds())
-	t.countFalseVerdicts(nodes, at, row)
+	row.backs = append(row.backs, max(0, t.lastAlive(victims, ready).Sub(ready)).Milliseconds())
+	t.countFalseVerdicts(victims, killedAt, row)
 	return nil
 }
 
 // stopRound suspends a node until all others have marked it dead, and then resumes it.
 func stopRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
-	nodes := t.rotate(1)
-	v := t.fleet.nodes[nodes[0]]
-	t.mark(nodes, true)
-	at := time.Now()
+	victims := t.nextNodes(1)
+	v := t.fleet.nodes[victims[0]]
+	t.setDown(victims, true)
+	pausedAt := time.Now()
 	if err := v.pause(); err != nil {
 		return err
 	}
-	found := t.awaitDetection(ctx, nodes, at, row)
-	again := time.Now()
-	if err := errors.Join(found, v.resume()); err != nil {
+	detectErr := t.awaitDetection(ctx, victims, pausedAt, row)
+	resumedAt := time.Now()
+	if err := errors.Join(detectErr, v.resume()); err != nil { // resume the node even if the wait failed
 		return err
 	}
-	t.mark(nodes, false)
-	return t.awaitRecovery(ctx, nodes, at, again, row, "the resumed node alive")
+	t.setDown(victims, false)
+	return t.awaitRecovery(ctx, victims, pausedAt, resumedAt, row, "the resumed node alive")
 }
 
-// awaitRecovery waits until all peers list the victim of a fault, which lasted from at to again, as
-// alive, and records the result. what completes the message for a timeout.
-func (t *trial) awaitRecovery(ctx context.Context, nodes []int, at, again time.Time, row *detectView, what string) error {
-	limit, cancel := context.WithTimeoutCause(ctx, listTime, errors.New("timed out waiting for all peers to mark "+what))
+// awaitRecovery waits until all running nodes list the single victim of a fault as alive, and records the result.
+// The parameter what completes the message for a timeout.
+func (t *trial) awaitRecovery(
+	ctx context.Context, victims []int, faultStart, faultEnd time.Time, row *detectView, what string,
+) error {
+	limit, cancel := context.WithTimeoutCause(ctx, convergeTimeout, errors.New("timed out waiting for all peers to mark "+what))
 	defer cancel()
-	if err := t.until(limit, func() bool { return t.everywhere(nodes[0], api.StateAlive) }); err != nil {
+	if err := t.until(limit, func() bool { return t.allReport(victims[0], api.StateAlive) }); err != nil {
 		return err
 	}
-	row.backs = append(row.backs, t.lastAlive(nodes, again).Sub(again).Milliseconds())
-	t.countFalseVerdicts(nodes, at, row)
+	row.backs = append(row.backs, t.lastAlive(victims, faultEnd).Sub(faultEnd).Milliseconds())
+	t.countFalseVerdicts(victims, faultStart, row)
 	return nil
 }
 
 // awaitDetection waits until all running nodes have marked all victims dead, and records the times.
-func (t *trial) awaitDetection(ctx context.Context, nodes []int, at time.Time, row *detectView) error {
+func (t *trial) awaitDetection(ctx context.Context, victims []int, faultStart time.Time, row *detectView) error {
 	limit, cancel := context.WithTimeout(ctx, detectTimeout)
 	defer cancel()
-	err := t.until(limit, func() bool {
-		return !slices.ContainsFunc(nodes, func(peer int) bool { return !t.everywhere(peer, api.StateDead) })
+	// A timeout is a result rather than an error: the missing verdicts count as missed.
+	timeoutErr := t.until(limit, func() bool {
+		return !slices.ContainsFunc(victims, func(peer int) bool { return !t.allReport(peer, api.StateDead) })
 	})
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	row.Victims = len(nodes)
+	row.Victims = len(victims)
 	row.loads = append(row.loads, LoadAverage())
-	var after []int64 // milliseconds until each node's first verdict on each victim
+	var delays []int64 // milliseconds until each node's first verdict on each victim
 	seen := map[[2]int]bool{}
-	for _, n := range t.since(at) {
-		key := [2]int{n.node, n.peer}
-		if n.state != api.StateDead || !slices.Contains(nodes, n.peer) || slices.Contains(nodes, n.node) || seen[key] {
+	for _, change := range t.since(faultStart) {
+		key := [2]int{change.node, change.peer}
+		survivorReportsVictim := slices.Contains(victims, change.peer) && !slices.Contains(victims, change.node)
+		if change.state != api.StateDead || !survivorReportsVictim || seen[key] {
 			continue
 		}
 		seen[key] = true
-		after = append(after, n.at.Sub(at).Milliseconds())
+		delays = append(delays, change.at.Sub(faultStart).Milliseconds())
 	}
-	row.Missed += len(nodes)*(len(t.shown)-len(nodes)) - len(seen)
-	if len(after) == 0 {
+	// Every survivor should have a verdict on every victim.
+	row.Missed += len(victims)*(len(t.shown)-len(victims)) - len(seen)
+	if len(delays) == 0 {
 		return nil
 	}
-	row.firsts = append(row.firsts, slices.Min(after))
-	if err == nil {
-		row.alls = append(row.alls, slices.Max(after))
+	row.firsts = append(row.firsts, slices.Min(delays))
+	if timeoutErr == nil {
+		row.alls = append(row.alls, slices.Max(delays))
 	}
 	return nil
 }
@@ -157,9 +169,9 @@ func (t *trial) awaitDetection(ctx context.Context, nodes []int, at time.Time, r
 // lastAlive returns the latest time after since at which any of the nodes was marked alive.
 func (t *trial) lastAlive(nodes []int, since time.Time) time.Time {
 	last := since
-	for _, n := range t.since(since) {
-		if n.state == api.StateAlive && slices.Contains(nodes, n.peer) && n.at.After(last) {
-			last = n.at
+	for _, change := range t.since(since) {
+		if change.state == api.StateAlive && slices.Contains(nodes, change.peer) && change.at.After(last) {
+			last = change.at
 		}
 	}
 	return last
@@ -167,11 +179,11 @@ func (t *trial) lastAlive(nodes []int, since time.Time) time.Time {
 
 // countFalseVerdicts counts the dead and late verdicts on healthy nodes.
 func (t *trial) countFalseVerdicts(victims []int, since time.Time, row *detectView) {
-	for _, n := range t.since(since) {
-		if slices.Contains(victims, n.peer) {
+	for _, change := range t.since(since) {
+		if slices.Contains(victims, change.peer) {
 			continue
 		}
-		switch n.state {
+		switch change.state {
 		case api.StateDead:
 			row.FalseDead++
 		case api.StateLate:
@@ -182,69 +194,70 @@ func (t *trial) countFalseVerdicts(victims []int, since time.Time, row *detectVi
 
 // pulseRound suspends a node for most of each period, and measures how long it is listed as alive.
 func pulseRound(ctx context.Context, t *trial, o detectOptions, row *detectView) error {
-	nodes := t.rotate(1)
-	v := t.fleet.nodes[nodes[0]]
-	at := time.Now()
-	for end := at.Add(time.Duration(o.seconds) * time.Second); time.Now().Before(end); {
+	victims := t.nextNodes(1)
+	v := t.fleet.nodes[victims[0]]
+	start := time.Now()
+	for end := start.Add(time.Duration(o.seconds) * time.Second); time.Now().Before(end); {
 		if err := v.pause(); err != nil {
 			return err
 		}
-		stopped := t.fleet.rest(ctx, pulseStopped)
-		if err := errors.Join(stopped, v.resume()); err != nil {
+		sleepErr := t.fleet.sleep(ctx, pulseStopped)
+		if err := errors.Join(sleepErr, v.resume()); err != nil {
 			return err
 		}
-		if err := t.fleet.rest(ctx, pulsePeriod-pulseStopped); err != nil {
+		if err := t.fleet.sleep(ctx, pulsePeriod-pulseStopped); err != nil {
 			return err
 		}
 	}
 	row.Victims = 1
 	row.loads = append(row.loads, LoadAverage())
-	row.ShownAlive = new(t.shownAlive(nodes[0], at, at.Add(pulseFound), time.Now()))
-	t.countFalseVerdicts(nodes, at, row)
+	row.ShownAlive = new(t.shownAlive(victims[0], start, start.Add(pulseWarmup), time.Now()))
+	t.countFalseVerdicts(victims, start, row)
 	return nil
 }
 
-// shownAlive returns the mean fraction of the time between from and to for which nodes list peer as
-// alive. All of them did at beginning.
+// shownAlive returns the mean fraction of the time between from and to for which the other nodes list peer as
+// alive. It replays the state changes since beginning, when all nodes listed peer as alive.
 func (t *trial) shownAlive(peer int, beginning, from, to time.Time) float64 {
 	var sum time.Duration
-	all := t.since(beginning)
+	changes := t.since(beginning)
 	for i := range t.shown {
 		if i == peer {
 			continue
 		}
-		state, at := api.StateAlive, beginning
-		count := func(until time.Time) {
+		state, stateSince := api.StateAlive, beginning
+		// addAliveTime adds the time from stateSince to until if the state is alive, but only the part after from.
+		addAliveTime := func(until time.Time) {
 			if state == api.StateAlive && until.After(from) {
-				sum += min(until.Sub(at), until.Sub(from))
+				sum += min(until.Sub(stateSince), until.Sub(from))
 			}
 		}
-		for _, n := range all {
-			if n.node == i && n.peer == peer && n.at.Before(to) {
-				count(n.at)
-				state, at = n.state, n.at
+		for _, change := range changes {
+			if change.node == i && change.peer == peer && change.at.Before(to) {
+				addAliveTime(change.at)
+				state, stateSince = change.state, change.at
 			}
 		}
-		count(to)
+		addAliveTime(to)
 	}
 	return float64(sum) / float64(to.Sub(from)) / float64(len(t.shown)-1)
 }
 
-// hogRound saturates all CPUs.
+// hogRound saturates all CPUs for o.seconds, and counts the false verdicts in that time.
 func hogRound(ctx context.Context, t *trial, o detectOptions, row *detectView) error {
-	at := time.Now()
-	var enough atomic.Bool
+	start := time.Now()
+	var done atomic.Bool
 	var hogs sync.WaitGroup
 	for range runtime.NumCPU() {
 		hogs.Go(func() {
-			for !enough.Load() { // a deliberate busy loop
+			for !done.Load() { // a deliberate busy loop
 			}
 		})
 	}
-	err := t.fleet.rest(ctx, time.Duration(o.seconds)*time.Second)
-	enough.Store(true)
+	err := t.fleet.sleep(ctx, time.Duration(o.seconds)*time.Second)
+	done.Store(true)
 	hogs.Wait()
 	row.loads = append(row.loads, LoadAverage())
-	t.countFalseVerdicts(nil, at, row)
+	t.countFalseVerdicts(nil, start, row)
 	return err
 }

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	readyTime = 60 * time.Second  // for a process to be ready
-	listTime  = 120 * time.Second // for the network to converge
-	stopTime  = 10 * time.Second  // for a graceful leave, after which the process is killed
+	readyTimeout    = 60 * time.Second  // for a process to be ready
+	convergeTimeout = 120 * time.Second // for the network to converge
+	stopTimeout     = 10 * time.Second  // for a graceful leave, after which the process is killed
 )
 
 // A fleet is a set of nodes that run as child processes.
@@ -65,8 +65,8 @@ func (b *fleet) nodeDir(i int) (name, dir string) {
 	return name, filepath.Join(b.dir, name)
 }
 
-// found creates the data directories of a network of n members, and leaves no node running.
-func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
+// createNetwork creates the data directories of a network of n members, and leaves no node running.
+func (b *fleet) createNetwork(ctx context.Context, n int, p *cli.Progress) error {
 	if err := b.create(ctx, 0, "", "init"); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 		return err
 	}
 	defer stop(founder)
-	if err := founder.await(ctx); err != nil {
+	if err := founder.awaitReady(ctx); err != nil {
 		return err
 	}
 	node, err := api.Dial(ctx, founder.dir)
@@ -89,22 +89,22 @@ func (b *fleet) found(ctx context.Context, n int, p *cli.Progress) error {
 	}
 	for i := 1; i < n; i++ {
 		p.Step("adding node %d of %d", i+1, n)
-		if err := b.create(ctx, i, issued.Token, "join", "-"); err != nil { // it retries at the founder's rate limit
+		if err := b.create(ctx, i, issued.Token, "join", "-"); err != nil { // g2g join retries at the founder's rate limit
 			return err
 		}
 	}
 	return nil
 }
 
-// create runs g2g init or g2g join for a node, with in as its standard input.
-func (b *fleet) create(ctx context.Context, i int, in string, command ...string) error {
+// create runs g2g init or g2g join for node i, with the given standard input.
+func (b *fleet) create(ctx context.Context, i int, stdin string, command ...string) error {
 	name, dir := b.nodeDir(i)
 	c, err := b.program(ctx, append(command, "-q", "--dir", dir, "--name", name, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")...)
 	if err != nil {
 		return err
 	}
 	var stderr bytes.Buffer
-	c.Stdin, c.Stderr = strings.NewReader(in), &stderr
+	c.Stdin, c.Stderr = strings.NewReader(stdin), &stderr
 	if err := c.Run(); err != nil {
 		return fmt.Errorf("g2g %s: %w: %s", command[0], err, strings.TrimSpace(stderr.String()))
 	}
@@ -114,7 +114,7 @@ func (b *fleet) create(ctx context.Context, i int, in string, command ...string)
 // launch starts the process of a node, with settings added to its environment.
 func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*nodeProcess, error) {
 	name, dir := b.nodeDir(i)
-	c, err := b.program(context.WithoutCancel(ctx), "serve", "--dir", dir) // stop ends it gracefully
+	c, err := b.program(context.WithoutCancel(ctx), "serve", "--dir", dir) // only stop ends the process, gracefully
 	if err != nil {
 		return nil, err
 	}
@@ -157,22 +157,22 @@ func idIn(line string) string {
 	return ""
 }
 
-// await waits for the process to print its ready line.
-func (v *nodeProcess) await(ctx context.Context) error {
+// awaitReady waits for the process to print its ready line.
+func (v *nodeProcess) awaitReady(ctx context.Context) error {
 	select {
 	case <-v.ready:
 		return nil
 	case <-v.gone:
-		return v.lost()
-	case <-time.After(readyTime):
-		return fmt.Errorf("%s was not ready within %s", v.name, readyTime)
+		return v.exitError()
+	case <-time.After(readyTimeout):
+		return fmt.Errorf("%s was not ready within %s", v.name, readyTimeout)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// lost returns the error for a process that exited unexpectedly, with its last log line.
-func (v *nodeProcess) lost() error {
+// exitError returns the error for a process that exited unexpectedly, with its last log line.
+func (v *nodeProcess) exitError() error {
 	log, _ := os.ReadFile(filepath.Join(v.dir, "serve.log")) // the exit code is reported regardless
 	lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 	return fmt.Errorf("%s exited unexpectedly (%s): %s", v.name, v.process.ProcessState, lines[len(lines)-1])
@@ -187,7 +187,7 @@ func stop(nodes ...*nodeProcess) {
 		}
 		stopping.Go(func() {
 			_ = v.process.Process.Signal(syscall.SIGTERM) // it may be gone already
-			kill := time.AfterFunc(stopTime, func() { _ = v.process.Process.Kill() })
+			kill := time.AfterFunc(stopTimeout, func() { _ = v.process.Process.Kill() })
 			defer kill.Stop()
 			<-v.gone
 		})
@@ -195,14 +195,15 @@ func stop(nodes ...*nodeProcess) {
 	stopping.Wait()
 }
 
-// complete starts all nodes, and returns the milliseconds until half of them, and all of them,
-// listed all others.
-func (b *fleet) complete(ctx context.Context) (half, all int64, err error) {
+// startAll starts all nodes. It returns the milliseconds until half of them listed all other nodes as alive, and
+// until all of them did.
+func (b *fleet) startAll(ctx context.Context) (half, all int64, err error) {
+	// b.dir holds one data directory for each node.
 	entries, err := os.ReadDir(b.dir)
 	if err != nil {
 		return 0, 0, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the network did not converge within %s", listTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, convergeTimeout, fmt.Errorf("the network did not converge within %s", convergeTimeout))
 	defer cancel()
 	started := time.Now()
 	for i := range entries {
@@ -212,23 +213,23 @@ func (b *fleet) complete(ctx context.Context) (half, all int64, err error) {
 		}
 		b.nodes = append(b.nodes, v)
 	}
-	var after []int64
+	var elapsed []int64
 	for _, v := range b.nodes {
-		at, err := v.lists(ctx, len(entries)-1)
+		at, err := v.awaitPeers(ctx, len(entries)-1)
 		if err != nil {
 			return 0, 0, cli.PreferCause(ctx, err)
 		}
-		after = append(after, at.Sub(started).Milliseconds())
+		elapsed = append(elapsed, at.Sub(started).Milliseconds())
 	}
-	slices.Sort(after)
-	return after[(len(after)-1)/2], after[len(after)-1], nil
+	slices.Sort(elapsed)
+	return elapsed[(len(elapsed)-1)/2], elapsed[len(elapsed)-1], nil
 }
 
-// lists waits until the node lists the given number of peers as alive, and returns the time of that
+// awaitPeers waits until the node lists the given number of peers as alive, and returns the time of that
 // event from the node's log. It polls slowly, one node at a time, because watching all nodes would
 // distort the measurement.
-func (v *nodeProcess) lists(ctx context.Context, others int) (at time.Time, err error) {
-	if err := v.await(ctx); err != nil {
+func (v *nodeProcess) awaitPeers(ctx context.Context, others int) (at time.Time, err error) {
+	if err := v.awaitReady(ctx); err != nil {
 		return at, err
 	}
 	node, err := api.Dial(ctx, v.dir)
@@ -239,10 +240,11 @@ func (v *nodeProcess) lists(ctx context.Context, others int) (at time.Time, err 
 	for {
 		p, err := node.Picture(ctx)
 		switch {
-		case err != nil && (v.ended() || ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable): // a node may time out while many are starting
+		// A running node may time out while many are starting, so that error alone is retried.
+		case err != nil && (v.ended() || ctx.Err() != nil || cli.CodeOf(err) != cli.ExitUnreachable):
 			return at, fmt.Errorf("%s: %w", v.name, err)
 		case err == nil && api.InState(p.Peers, api.StateAlive) >= others:
-			return v.listed(ctx, node, others)
+			return v.convergedAt(ctx, node, others)
 		}
 		cli.Pause(ctx, cli.RetryInterval)
 	}
@@ -258,8 +260,8 @@ func (v *nodeProcess) ended() bool {
 	}
 }
 
-// listed returns the time at which the event log first shows the given number of peers alive.
-func (v *nodeProcess) listed(ctx context.Context, node *api.Client, others int) (at time.Time, err error) {
+// convergedAt returns the time at which the event log first shows the given number of peers alive.
+func (v *nodeProcess) convergedAt(ctx context.Context, node *api.Client, others int) (at time.Time, err error) {
 	alive := map[string]bool{}
 	err = node.Events(ctx, 0, false, func(e api.EventView) error {
 		switch e.Kind {
@@ -283,8 +285,8 @@ func (v *nodeProcess) listed(ctx context.Context, node *api.Client, others int) 
 	return at, fmt.Errorf("%s: cannot determine from the event log when all %d peers were alive: %w", v.name, others, err)
 }
 
-// rest waits for d. It fails if a process exits.
-func (b *fleet) rest(ctx context.Context, d time.Duration) error {
+// sleep waits for d. It returns an error as soon as a node's process exits or ctx is done.
+func (b *fleet) sleep(ctx context.Context, d time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for _, v := range b.nodes {
@@ -299,7 +301,7 @@ func (b *fleet) rest(ctx context.Context, d time.Duration) error {
 	<-ctx.Done()
 	for _, v := range b.nodes {
 		if v.ended() {
-			return v.lost()
+			return v.exitError()
 		}
 	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -311,7 +313,7 @@ func (b *fleet) rest(ctx context.Context, d time.Duration) error {
 // withFleet creates a network of n nodes in a temporary directory and calls use, which starts them.
 // It then stops the nodes and removes the directory.
 func withFleet[T any](ctx context.Context, a *cli.App, n int, use func(context.Context, *fleet, *cli.Progress) (T, error)) (none T, err error) {
-	if err := benchable(); err != nil {
+	if err := checkSupported(); err != nil {
 		return none, err
 	}
 	b := &fleet{a: a}
@@ -322,7 +324,7 @@ func withFleet[T any](ctx context.Context, a *cli.App, n int, use func(context.C
 	defer func() { stop(b.nodes...) }()
 	p := a.Progress("creating the network")
 	defer p.End()
-	if err := b.found(ctx, n, p); err != nil {
+	if err := b.createNetwork(ctx, n, p); err != nil {
 		return none, cli.PreferCause(ctx, err)
 	}
 	return use(ctx, b, p)

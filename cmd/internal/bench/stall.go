@@ -13,7 +13,7 @@ import (
 const (
 	appPeriod       = 900 * time.Millisecond // between signatures; a little less than signature.period
 	appPollInterval = 100 * time.Millisecond // between checks for a due signature
-	appWait         = 4 * time.Second        // for the node to accept one
+	publishTimeout  = 4 * time.Second        // for the node to accept one
 	maxApps         = 8
 )
 
@@ -29,21 +29,21 @@ type publisher struct {
 func stallRound(ctx context.Context, t *trial, _ detectOptions, row *detectView) error {
 	app := t.apps[t.stalls%len(t.apps)]
 	t.stalls++
-	nodes := []int{app.node}
-	at := time.Now()
+	victims := []int{app.node}
+	stalledAt := time.Now()
 	app.stalled.Store(true)
-	err := t.awaitDetection(ctx, nodes, at, row)
-	again := time.Now()
+	err := t.awaitDetection(ctx, victims, stalledAt, row)
+	resumedAt := time.Now()
 	app.stalled.Store(false)
 	if err != nil {
 		return err
 	}
-	return t.awaitRecovery(ctx, nodes, at, again, row, "the node alive after its stall")
+	return t.awaitRecovery(ctx, victims, stalledAt, resumedAt, row, "the node alive after its stall")
 }
 
-// needApps gives each of the last few nodes an application if stalls are measured. It uses several,
-// so that none fails too often.
-func (t *trial) needApps(o detectOptions) {
+// assignApps gives each of the last few nodes an application if stalls are measured. The stalls rotate among these
+// nodes, so that none fails too often.
+func (t *trial) assignApps(o detectOptions) {
 	if !slices.Contains(o.faults, "stall") {
 		return
 	}
@@ -66,7 +66,9 @@ func (t *trial) runApps(ctx context.Context) {
 	defer tick.Stop()
 	for n := uint64(1); ; n++ {
 		for _, a := range t.apps {
-			if now := time.Now(); !a.stalled.Load() && !now.Before(a.next) && t.publish(ctx, a.node, n) == nil {
+			now := time.Now()
+			due := !a.stalled.Load() && !now.Before(a.next)
+			if due && t.publish(ctx, a.node, n) == nil {
 				a.next = now.Add(appPeriod)
 			}
 		}
@@ -78,11 +80,11 @@ func (t *trial) runApps(ctx context.Context) {
 	}
 }
 
-// publish publishes one signature. It fails if the node has not started or was killed, and the
-// caller then retries at the next tick.
+// publish publishes a signature on node i, with n as its mean and count. It fails if the node has not started or
+// was killed, and the caller then retries at the next tick.
 func (t *trial) publish(ctx context.Context, i int, n uint64) error {
 	_, dir := t.fleet.nodeDir(i)
-	ctx, cancel := context.WithTimeout(ctx, appWait)
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	node, err := api.Dial(ctx, dir)
 	if err != nil {

@@ -25,7 +25,7 @@ type trial struct {
 
 	mu      sync.Mutex
 	changed chan struct{}  // closed and replaced at each change
-	place   map[string]int // by ID
+	indexOf map[string]int // node index by ID
 	shown   [][]string     // shown[node][peer] is the state that node reports
 	heard   []stateChange  // in order of arrival
 	down    []bool         // killed, or stopped
@@ -43,16 +43,16 @@ type stateChange struct {
 
 func newTrial(b *fleet, n int) *trial {
 	t := &trial{
-		fleet: b, began: time.Now(), changed: make(chan struct{}), place: map[string]int{},
+		fleet: b, began: time.Now(), changed: make(chan struct{}), indexOf: map[string]int{},
 		shown: make([][]string, n), down: make([]bool, n), cancel: map[int]context.CancelFunc{},
 	}
 	b.nodes = make([]*nodeProcess, n)
 	return t
 }
 
-// launch starts some nodes and waits for convergence. It returns when the last of them was ready.
+// launch starts the given nodes and waits for convergence. The result is the time at which all of them were ready.
 func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, listTime, fmt.Errorf("the network did not converge within %s", listTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, convergeTimeout, fmt.Errorf("the network did not converge within %s", convergeTimeout))
 	defer cancel()
 	for _, i := range nodes {
 		if t.fleet.nodes[i], err = t.fleet.launch(ctx, i, t.settings(i)...); err != nil {
@@ -61,23 +61,23 @@ func (t *trial) launch(ctx context.Context, nodes []int) (ready time.Time, err e
 	}
 	for _, i := range nodes {
 		v := t.fleet.nodes[i]
-		if err := v.await(ctx); err != nil {
+		if err := v.awaitReady(ctx); err != nil {
 			return ready, err
 		}
 		t.mu.Lock()
-		t.place[v.id] = i
+		t.indexOf[v.id] = i
 		t.mu.Unlock()
 	}
 	ready = time.Now()
-	for _, i := range nodes { // only now are all IDs in t.place
+	for _, i := range nodes { // only now are all IDs in t.indexOf
 		if err := t.watch(ctx, i); err != nil {
 			return ready, err
 		}
 	}
-	return ready, t.until(ctx, t.whole)
+	return ready, t.until(ctx, t.converged)
 }
 
-// watch follows a node's events, starting with the first.
+// watch starts following the events of node i in the background, from the beginning of its log.
 func (t *trial) watch(ctx context.Context, i int) error {
 	t.mu.Lock()
 	t.shown[i], t.down[i] = make([]string, len(t.shown)), false
@@ -91,14 +91,15 @@ func (t *trial) watch(ctx context.Context, i int) error {
 	t.follow.Go(func() {
 		defer node.Close()
 		_ = node.Events(ctx, 0, true, func(e api.EventView) error { // the exit of the process is detected elsewhere
-			t.hear(i, e)
+			t.record(i, e)
 			return nil
 		})
 	})
 	return nil
 }
 
-func (t *trial) hear(i int, e api.EventView) {
+// record records an event of node i if it is a change in a peer's state, and wakes the callers of until.
+func (t *trial) record(i int, e api.EventView) {
 	switch e.Kind {
 	case api.StateAlive, api.StateLate, api.StateDead, api.StateLeft:
 	default:
@@ -106,7 +107,7 @@ func (t *trial) hear(i int, e api.EventView) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	peer, ok := t.place[e.Peer]
+	peer, ok := t.indexOf[e.Peer]
 	if !ok || e.Time == nil {
 		return
 	}
@@ -133,18 +134,18 @@ func (t *trial) until(ctx context.Context, met func() bool) error {
 	}
 }
 
-// whole reports whether every node lists all others as alive.
-func (t *trial) whole() bool {
+// converged reports whether every node lists all others as alive.
+func (t *trial) converged() bool {
 	for i := range t.shown {
-		if !t.everywhere(i, api.StateAlive) {
+		if !t.allReport(i, api.StateAlive) {
 			return false
 		}
 	}
 	return true
 }
 
-// everywhere reports whether all running nodes list a peer in the given state.
-func (t *trial) everywhere(peer int, state string) bool {
+// allReport reports whether all running nodes list a peer in the given state.
+func (t *trial) allReport(peer int, state string) bool {
 	for i := range t.shown {
 		if i != peer && !t.down[i] && t.shown[i][peer] != state {
 			return false
@@ -155,18 +156,18 @@ func (t *trial) everywhere(peer int, state string) bool {
 
 // settle waits until the network has stayed converged for beforeFault.
 func (t *trial) settle(ctx context.Context) error {
-	limit, cancel := context.WithTimeoutCause(ctx, listTime,
-		fmt.Errorf("the network did not stay converged for %s; timed out after %s", beforeFault, listTime))
+	overall, cancel := context.WithTimeoutCause(ctx, convergeTimeout,
+		fmt.Errorf("the network did not stay converged for %s; timed out after %s", beforeFault, convergeTimeout))
 	defer cancel()
 	for {
-		if err := t.until(limit, t.whole); err != nil {
+		if err := t.until(overall, t.converged); err != nil {
 			return err
 		}
-		quiet, cancel := context.WithTimeout(limit, beforeFault)
-		err := t.until(quiet, func() bool { return !t.whole() })
+		quiet, cancel := context.WithTimeout(overall, beforeFault)
+		err := t.until(quiet, func() bool { return !t.converged() })
 		cancel()
-		if err != nil {
-			return context.Cause(limit) // nil if only the quiet period ended
+		if err != nil { // the wait ended without a loss of convergence
+			return context.Cause(overall) // nil if only the quiet period ended
 		}
 	}
 }
@@ -178,7 +179,8 @@ func (t *trial) since(at time.Time) []stateChange {
 	return api.Matching(t.heard, func(n stateChange) bool { return !n.at.Before(at) })
 }
 
-func (t *trial) mark(nodes []int, down bool) {
+// setDown records whether the nodes are down. allReport ignores the reports of a node that is down.
+func (t *trial) setDown(nodes []int, down bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, i := range nodes {
@@ -204,8 +206,14 @@ func (t *trial) write(path string) error {
 		Detail string `json:"detail"`
 	}
 	var lines []line
-	for _, n := range t.since(time.Time{}) {
-		lines = append(lines, line{n.at.Sub(t.began).Milliseconds(), t.fleet.nodes[n.node].name, t.fleet.nodes[n.peer].name, n.state, n.detail})
+	for _, change := range t.since(time.Time{}) {
+		lines = append(lines, line{
+			AtMS:   change.at.Sub(t.began).Milliseconds(),
+			Node:   t.fleet.nodes[change.node].name,
+			Peer:   t.fleet.nodes[change.peer].name,
+			State:  change.state,
+			Detail: change.detail,
+		})
 	}
 	var b strings.Builder
 	err := errors.Join(cli.WriteLines(&b, lines), os.WriteFile(path, []byte(b.String()), 0o600))
