@@ -15,7 +15,7 @@ import (
 
 const (
 	demoAll    = "all"     // all nodes of a demo
-	demoRegion = "region-" // and a number from 1: the nodes of one region
+	demoRegion = "region-" // followed by a region number from 1, names the nodes of that region
 )
 
 // act applies an action to a node, a region or all nodes.
@@ -34,9 +34,11 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 			d.net.cutRegion(r, act.verb == "cut")
 		}
 	}
+	// The nodes of a region that is cut off still reach each other, so they are not cut individually.
 	if act.verb == "cut" && len(regions) > 0 {
 		return nil
 	}
+	// With several nodes, continue after a failure, and name the node in each error.
 	var errs []error
 	for _, node := range nodes {
 		if err := act.do(d, ctx, node); err != nil && len(nodes) > 1 {
@@ -48,29 +50,30 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	return errors.Join(errs...)
 }
 
-// targets returns the nodes that word names, and the regions if it names any.
-func (d *demo) targets(word string) (nodes []*demoNode, regions []int, err error) {
-	if number, is := strings.CutPrefix(word, demoRegion); is {
+// targets returns the nodes that target names. If target is a region or "all", it also returns the indexes of the
+// regions.
+func (d *demo) targets(target string) (nodes []*demoNode, regions []int, err error) {
+	if number, isRegion := strings.CutPrefix(target, demoRegion); isRegion {
 		n, err := strconv.Atoi(number)
 		populated := min(len(d.net.rtt), len(d.nodes)) // nodes are dealt to the regions in turn
 		if err != nil || n < 1 || n > populated {
 			return nil, nil, fmt.Errorf("%w matches %q: valid regions are %s1 to %s%d",
-				errNoTarget, word, demoRegion, demoRegion, populated)
+				errNoTarget, target, demoRegion, demoRegion, populated)
 		}
 		regions = []int{n - 1}
 	}
-	if word == demoAll {
+	if target == demoAll {
 		for r := range d.net.rtt {
 			regions = append(regions, r)
 		}
 	}
 	for _, node := range d.nodes {
-		if node.name == word || slices.Contains(regions, d.net.region(node.index)) {
+		if node.name == target || slices.Contains(regions, d.net.region(node.index)) {
 			nodes = append(nodes, node)
 		}
 	}
 	if len(nodes) == 0 && len(regions) == 0 {
-		return nil, nil, fmt.Errorf("%w matches %q", errNoTarget, word)
+		return nil, nil, fmt.Errorf("%w matches %q", errNoTarget, target)
 	}
 	return nodes, regions, nil
 }
@@ -91,13 +94,14 @@ func (d *demo) restart(ctx context.Context, node *demoNode) error {
 		}
 	}
 	node.stalled.Store(false)
-	again, err := local.StartWith(ctx, node.dir, d.configOf(node), d.options(node))
+	running, err := local.StartWith(ctx, node.dir, d.configOf(node), d.options(node))
 	if err == nil {
-		node.Running = again
+		node.Running = running
 	}
 	return err
 }
 
+// rotate rotates a node's certificate through its admin socket.
 func (d *demo) rotate(ctx context.Context, node *demoNode) error {
 	c, err := api.Dial(ctx, node.dir)
 	if err != nil {

@@ -43,15 +43,16 @@ func TestDemoKeysMatchSubcommands(t *testing.T) {
 			t.Errorf("%s has no key, or its key maps to another command", act.verb)
 		}
 	}
-	well, err := tui.ReadRecording("well", func() (io.ReadCloser, error) {
+	// Render one screen from a recording, and look for the keys in its footer.
+	recording, err := tui.ReadRecording("well", func() (io.ReadCloser, error) {
 		return os.Open("../../../tui/testdata/well.jsonl")
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	shown := tui.Options{Replay: well, Out: &out, Theme: "none", AllowActions: true, Controls: keys}
-	if err := tui.Batch(t.Context(), shown, tui.Size{Width: 80, Height: 24}, 1); err != nil {
+	options := tui.Options{Replay: recording, Out: &out, Theme: "none", AllowActions: true, Controls: keys}
+	if err := tui.Batch(t.Context(), options, tui.Size{Width: 80, Height: 24}, 1); err != nil {
 		t.Error(err)
 	}
 	for _, word := range []string{"X stop", "Z stall", "C cut", "H heal", "B back", "O rotate", "? help"} {
@@ -63,8 +64,9 @@ func TestDemoKeysMatchSubcommands(t *testing.T) {
 
 // Nodes in a region that is cut off still reach each other, and the region heals as a whole. An unknown target changes nothing.
 func TestDemoTargets(t *testing.T) {
-	d := stoppedDemo(t, 6, 3)
-	do := func(key, name string) error {
+	d := stoppedDemo(t, 6, 3) // the regions hold the nodes 1 and 4, 2 and 5, and 3 and 6
+	// press presses a dashboard key while the named node is selected.
+	press := func(key, name string) error {
 		t.Helper()
 		keys := d.controls()
 		i := slices.IndexFunc(keys, func(c tui.Control) bool { return c.Key == key })
@@ -73,42 +75,47 @@ func TestDemoTargets(t *testing.T) {
 		}
 		return keys[i].Do(t.Context(), name)
 	}
-	// held lists the node pairs whose traffic is blocked. "12" stands for node-1 and node-2.
-	held := func() string {
+	// blockedPairs lists the node pairs whose traffic is blocked. "12" stands for node-1 and node-2.
+	blockedPairs := func() string {
 		var pairs []string
 		for a := range d.nodes {
 			for b := range a {
-				if d.net.held(b, a) {
+				if d.net.blocked(b, a) {
 					pairs = append(pairs, fmt.Sprintf("%d%d", b+1, a+1))
 				}
 			}
 		}
 		return strings.Join(pairs, " ")
 	}
-	for _, c := range []struct{ key, name, held string }{
-		{"K", "node-2", "12 23 24 15 35 45 26 56"}, // 2 and 5 are one region
-		{"C", "node-6", "12 23 24 15 35 45 16 26 36 46 56"},
-		{"H", "node-6", "12 23 24 15 35 45 26 56"},
-		{"H", "node-2", "12 23 24 15 35 45 26 56"}, // a region is healed as one
-		{"L", "node-1", ""},
+	for _, c := range []struct{ key, name, want string }{
+		{"K", "node-2", "12 23 24 15 35 45 26 56"},          // cut off node-2's region
+		{"C", "node-6", "12 23 24 15 35 45 16 26 36 46 56"}, // also cut off node-6 alone
+		{"H", "node-6", "12 23 24 15 35 45 26 56"},          // heal node-6
+		{"H", "node-2", "12 23 24 15 35 45 26 56"},          // healing one node does not heal its region
+		{"L", "node-1", ""},                                 // heal all
 	} {
-		if err := do(c.key, c.name); err != nil || held() != c.held {
-			t.Errorf("after %s %s, %v: held between %q, want %q", c.key, c.name, err, held(), c.held)
+		if err := press(c.key, c.name); err != nil || blockedPairs() != c.want {
+			t.Errorf("after %s %s, %v: held between %q, want %q", c.key, c.name, err, blockedPairs(), c.want)
 		}
 	}
-	for _, word := range []string{"node-9", "region-0", "region-4", "region-x", ""} {
-		if err := d.act(t.Context(), demoActs[2], word); !errors.Is(err, errNoTarget) || !strings.HasPrefix(err.Error(), "no node") || held() != "" {
-			t.Errorf("cut %q: %v, held between %q", word, err, held())
+	cut := demoActs[2]
+	for _, target := range []string{"node-9", "region-0", "region-4", "region-x", ""} {
+		err := d.act(t.Context(), cut, target)
+		if !errors.Is(err, errNoTarget) || !strings.HasPrefix(err.Error(), "no node") || blockedPairs() != "" {
+			t.Errorf("cut %q: %v, held between %q", target, err, blockedPairs())
 		}
 	}
-	if err := do("Z", "node-1"); err == nil || err.Error() != "the node is not running" {
+	if err := press("Z", "node-1"); err == nil || err.Error() != "the node is not running" {
 		t.Errorf("stalling a stopped node: got %v, want an error that it is not running", err)
 	}
-	if d.over = true; do("C", "node-1") == nil || held() != "" {
+	// After the demo has ended, a cut fails and blocks nothing.
+	d.over = true
+	if press("C", "node-1") == nil || blockedPairs() != "" {
 		t.Error("a demo that has ended still performs actions")
 	}
 }
 
+// With two nodes in four regions, only the first two regions have a node and can be targets.
 func TestRegionWithoutNodesIsNoTarget(t *testing.T) {
 	d := stoppedDemo(t, 2, 4)
 	if nodes, _, err := d.targets("region-2"); err != nil || len(nodes) != 1 {

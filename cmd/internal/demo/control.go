@@ -87,13 +87,13 @@ select another, set --dir to its directory or to that of one of its nodes.`,
 var errNoTarget = errors.New("no node")
 
 // The control socket answers "ok" or "error MESSAGE". For errNoTarget, a line with noTargetCode
-// follows. Released binaries know no such line, and expect the message to start with legacyNoTarget.
+// follows. Older releases neither send nor read that line, and expect the message to start with legacyNoTarget.
 const (
 	noTargetCode   = "NOT_FOUND"
 	legacyNoTarget = "no node"
 )
 
-// actOn asks a demo to apply an action to the named nodes.
+// actOn asks the demo whose control socket is at path to apply an action to the named nodes.
 func actOn(ctx context.Context, path, verb, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, demoActTime)
 	defer cancel()
@@ -112,7 +112,7 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	}
 	lines := bufio.NewReader(io.LimitReader(c, 1<<12))
 	answer, err := lines.ReadString('\n')
-	code, _ := lines.ReadString('\n') // optional
+	code, _ := lines.ReadString('\n') // the second line is optional
 	answer = strings.TrimSpace(answer)
 	switch text, failed := strings.CutPrefix(answer, "error "); {
 	case answer == "ok":
@@ -137,14 +137,14 @@ func (d *demo) listen(ctx context.Context) (stop func(), err error) {
 			if err != nil {
 				return
 			}
-			go d.answer(ctx, c)
+			go d.serveControl(ctx, c)
 		}
 	}()
 	return func() { _ = l.Close() }, nil
 }
 
-// answer handles the request on one connection.
-func (d *demo) answer(ctx context.Context, c net.Conn) {
+// serveControl handles the request on one connection.
+func (d *demo) serveControl(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(demoActTime))
 	line, err := bufio.NewReader(io.LimitReader(c, demoLine)).ReadString('\n')
@@ -152,7 +152,7 @@ func (d *demo) answer(ctx context.Context, c net.Conn) {
 		return
 	}
 	verb, name, _ := strings.Cut(strings.TrimSpace(line), " ")
-	err = fmt.Errorf("unknown action %q", verb)
+	err = fmt.Errorf("unknown action %q", verb) // replaced if an action matches
 	for _, act := range demoActs {
 		if act.verb == verb {
 			err = d.act(ctx, act, name)

@@ -105,7 +105,8 @@ type demoNode struct {
 	*local.Running
 }
 
-// run runs a network until ctx ends.
+// run starts the network, and then shows the dashboard or, if headless, prints the nodes and waits. It stops all
+// nodes before it returns.
 func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // also clean up if the terminal is closed
 	defer stop()
@@ -147,7 +148,7 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	return d.watch(ctx)
 }
 
-// start starts all nodes and waits until each lists all others.
+// start starts n nodes, waits until each lists all others as alive, and grants their roles.
 func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	p := d.a.Progress("starting")
 	defer p.End()
@@ -163,8 +164,11 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 			return err
 		}
 	}
-	if err := d.grantRoles(ctx); err != nil || headless || d.size == 1 {
+	if err := d.grantRoles(ctx); err != nil {
 		return err
+	}
+	if headless || d.size == 1 {
+		return nil // only a dashboard with peers needs RTTs
 	}
 	p.Step("waiting for %s to measure RTTs to its peers", d.nodes[0].name)
 	_ = d.wait(ctx, d.nodes[0], "groups>=1", measureTime) // so that the map has something to show
@@ -193,7 +197,7 @@ func (d *demo) add(ctx context.Context, name string) error {
 		return err
 	}
 	d.nodes = append(d.nodes, node)
-	if err := d.fill(ctx, node); err != nil {
+	if err := d.loadSamples(ctx, node); err != nil {
 		return err
 	}
 	if node.Info().Member {
@@ -236,15 +240,16 @@ func demoConfig(name string) config.Config {
 // completeTime is how long the nodes may take to discover each other.
 const completeTime = 60 * time.Second
 
-func (d *demo) wait(ctx context.Context, node *demoNode, text string, most time.Duration) error {
-	c, err := api.ParseCondition(text)
+// wait waits until a node meets a condition in the syntax of g2g wait. It prints no progress.
+func (d *demo) wait(ctx context.Context, node *demoNode, condition string, timeout time.Duration) error {
+	c, err := api.ParseCondition(condition)
 	if err != nil {
 		return err
 	}
 	quiet := *d.a.Terminal
 	quiet.Quiet = true
 	w := api.Waiter{App: &cli.App{Terminal: &quiet}, Conditions: []api.Condition{c}}
-	return node.failure(w.Wait(ctx, node.dir, most))
+	return node.failure(w.Wait(ctx, node.dir, timeout))
 }
 
 // watch blocks until ctx is done, a node fails or all nodes have stopped.
@@ -252,10 +257,10 @@ func (d *demo) watch(ctx context.Context) error {
 	d.acting.Lock()
 	ended := make(chan error, len(d.nodes))
 	for _, node := range d.nodes {
-		r := node.Running // a restart replaces node.Running
+		running := node.Running // a restart replaces node.Running
 		go func() {
-			<-r.Node.Done() // at the latest when stop has been called
-			ended <- node.failure(r.Stop())
+			<-running.Node.Done() // at the latest when stop has been called
+			ended <- node.failure(running.Stop())
 		}()
 	}
 	d.acting.Unlock()
@@ -269,13 +274,13 @@ func (d *demo) watch(ctx context.Context) error {
 			}
 		}
 	}
-	if d.anyRuns() {
-		<-ctx.Done() // nodes were stopped and restarted
+	if d.anyRunning() {
+		<-ctx.Done() // every node has stopped once, but some were restarted
 	}
 	return nil
 }
 
-func (d *demo) anyRuns() bool {
+func (d *demo) anyRunning() bool {
 	d.acting.Lock()
 	defer d.acting.Unlock()
 	return slices.ContainsFunc(d.nodes, func(n *demoNode) bool { return !n.Ended() })

@@ -30,17 +30,17 @@ const (
 )
 
 // A demoNet is the simulated network of a demo. Nodes dial all connections through it, so that it
-// can delay or block both directions. Every port that a node has opened is in at.
+// can delay or block both directions. It knows every port that a node has opened.
 type demoNet struct {
 	seed uint64
 	rtt  [][]time.Duration // between regions
 
-	mu     sync.Mutex
-	random *rand.Rand
-	at     map[string]int // node index by listen address
-	cut    map[int]bool   // nodes whose traffic is blocked
-	apart  map[int]bool   // regions that are cut off from the others
-	healed chan struct{}  // closed and replaced when a cut ends
+	mu         sync.Mutex
+	random     *rand.Rand
+	nodeAt     map[string]int // node index by listen address
+	cutNodes   map[int]bool   // nodes whose traffic is blocked
+	cutRegions map[int]bool   // regions that are cut off from the others
+	healed     chan struct{}  // closed and replaced when a cut ends
 }
 
 // newDemoNet picks random RTTs between the regions. The RTT of regions a and b depends only on a
@@ -48,20 +48,23 @@ type demoNet struct {
 // latency groups. No geometry has such distances, but RTTs need not follow one.
 func newDemoNet(regions int, seed uint64) *demoNet {
 	n := &demoNet{
-		seed: seed, random: rand.New(rand.NewPCG(seed, 0)), at: map[string]int{}, cut: map[int]bool{}, apart: map[int]bool{}, healed: make(chan struct{}),
+		seed: seed, random: rand.New(rand.NewPCG(seed, 0)), nodeAt: map[string]int{},
+		cutNodes: map[int]bool{}, cutRegions: map[int]bool{}, healed: make(chan struct{}),
 	}
-	apart := make([]float64, 1<<bits.Len(uint(regions-1))-1)
-	for i := range apart {
-		share := (float64(i) + 0.5 + 0.03*n.random.NormFloat64()) / float64(len(apart))
-		apart[i] = nearestRegion * math.Pow(farthestRegion/nearestRegion, min(max(share, 0), 1))
+	// There is one RTT, in milliseconds, for each nonzero value of a xor b. They are spread almost evenly on a
+	// logarithmic scale from nearestRegion to farthestRegion.
+	rttByXor := make([]float64, 1<<bits.Len(uint(regions-1))-1)
+	for i := range rttByXor {
+		position := (float64(i) + 0.5 + 0.03*n.random.NormFloat64()) / float64(len(rttByXor))
+		rttByXor[i] = nearestRegion * math.Pow(farthestRegion/nearestRegion, min(max(position, 0), 1))
 	}
-	n.random.Shuffle(len(apart), func(i, j int) { apart[i], apart[j] = apart[j], apart[i] })
+	n.random.Shuffle(len(rttByXor), func(i, j int) { rttByXor[i], rttByXor[j] = rttByXor[j], rttByXor[i] })
 	for a := range regions {
 		row := make([]time.Duration, regions)
 		row[a] = withinRegion
 		for b := range regions {
 			if a != b {
-				row[b] = time.Duration(apart[a^b-1] * float64(time.Millisecond))
+				row[b] = time.Duration(rttByXor[(a^b)-1] * float64(time.Millisecond))
 			}
 		}
 		n.rtt = append(n.rtt, row)
@@ -70,7 +73,7 @@ func newDemoNet(regions int, seed uint64) *demoNet {
 }
 
 // region returns the region of the node with the given index.
-func (n *demoNet) region(place int) int { return place % len(n.rtt) }
+func (n *demoNet) region(index int) int { return index % len(n.rtt) }
 
 // latency returns a one-way delay between two nodes, including jitter.
 func (n *demoNet) latency(from, to int) time.Duration {
@@ -81,31 +84,34 @@ func (n *demoNet) latency(from, to int) time.Duration {
 }
 
 // options returns the options that attach a node to the simulated network.
-func (d *demo) options(of *demoNode) node.Options {
+func (d *demo) options(member *demoNode) node.Options {
 	return node.Options{
-		Log: local.QuietLog(), Stalled: of.stalled.Load,
+		Log: local.QuietLog(), Stalled: member.stalled.Load,
 		Listen: func(network, address string) (net.Listener, error) {
 			l, err := net.Listen(network, address)
 			if err == nil {
 				d.net.mu.Lock()
-				d.net.at[l.Addr().String()] = of.index
+				d.net.nodeAt[l.Addr().String()] = member.index
 				d.net.mu.Unlock()
 			}
 			return l, err
 		},
-		Dial: func(ctx context.Context, address string) (net.Conn, error) { return d.net.dial(ctx, of.index, address) },
+		Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			return d.net.dial(ctx, member.index, address)
+		},
 	}
 }
 
-// dial connects a node to an address after one round trip. It blocks while either end is cut off.
+// dial connects the node with index from to an address. If the address is another node's, dial waits while either
+// end is cut off, takes one round trip, and returns a connection with simulated latency.
 func (n *demoNet) dial(ctx context.Context, from int, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, demoConnect)
 	defer cancel()
 	n.mu.Lock()
-	to, known := n.at[address]
+	to, known := n.nodeAt[address]
 	n.mu.Unlock()
 	if known {
-		if err := n.open(ctx.Done(), from, to); err != nil {
+		if err := n.awaitUnblocked(ctx.Done(), from, to); err != nil {
 			return nil, err
 		}
 		cli.Pause(ctx, n.latency(from, to)+n.latency(to, from))
@@ -121,18 +127,18 @@ func (n *demoNet) dial(ctx context.Context, from int, address string) (net.Conn,
 	return memnet.Slow(held, there, back), nil
 }
 
-// held reports whether traffic between two nodes is blocked. The caller holds mu.
-func (n *demoNet) held(a, b int) bool {
+// blocked reports whether traffic between two nodes is blocked. The caller holds mu.
+func (n *demoNet) blocked(a, b int) bool {
 	regionA, regionB := n.region(a), n.region(b)
-	partitioned := regionA != regionB && (n.apart[regionA] || n.apart[regionB])
-	return n.cut[a] || n.cut[b] || partitioned
+	partitioned := regionA != regionB && (n.cutRegions[regionA] || n.cutRegions[regionB])
+	return n.cutNodes[a] || n.cutNodes[b] || partitioned
 }
 
-// open waits until neither of two nodes is cut off, or for done.
-func (n *demoNet) open(done <-chan struct{}, a, b int) error {
+// awaitUnblocked waits until traffic between the nodes a and b is not blocked. It fails if done is closed first.
+func (n *demoNet) awaitUnblocked(done <-chan struct{}, a, b int) error {
 	for {
 		n.mu.Lock()
-		held, healed := n.held(a, b), n.healed
+		held, healed := n.blocked(a, b), n.healed
 		n.mu.Unlock()
 		if !held {
 			return nil
@@ -146,15 +152,17 @@ func (n *demoNet) open(done <-chan struct{}, a, b int) error {
 }
 
 // setCut blocks or unblocks all traffic of a node.
-func (n *demoNet) setCut(place int, cut bool) { n.set(n.cut, place, cut) }
+func (n *demoNet) setCut(index int, cut bool) { n.set(n.cutNodes, index, cut) }
 
 // cutRegion blocks or unblocks the traffic between a region and the others.
-func (n *demoNet) cutRegion(region int, cut bool) { n.set(n.apart, region, cut) }
+func (n *demoNet) cutRegion(region int, cut bool) { n.set(n.cutRegions, region, cut) }
 
-func (n *demoNet) set(what map[int]bool, i int, cut bool) {
+// set cuts or heals one entry of cuts, which is n.cutNodes or n.cutRegions. Healing wakes the callers of
+// awaitUnblocked.
+func (n *demoNet) set(cuts map[int]bool, index int, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	what[i] = cut
+	cuts[index] = cut
 	if !cut {
 		close(n.healed)
 		n.healed = make(chan struct{})
@@ -172,16 +180,16 @@ type heldConn struct {
 
 // Read blocks after reading while the connection is cut.
 func (c *heldConn) Read(b []byte) (int, error) {
-	k, err := c.Conn.Read(b)
-	if held := c.net.open(c.closed, c.from, c.to); held != nil {
+	n, err := c.Conn.Read(b)
+	if waitErr := c.net.awaitUnblocked(c.closed, c.from, c.to); waitErr != nil {
 		return 0, net.ErrClosed
 	}
-	return k, err
+	return n, err
 }
 
 // Write blocks while the connection is cut.
 func (c *heldConn) Write(b []byte) (int, error) {
-	if err := c.net.open(c.closed, c.from, c.to); err != nil {
+	if err := c.net.awaitUnblocked(c.closed, c.from, c.to); err != nil {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)

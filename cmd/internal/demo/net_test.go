@@ -24,6 +24,8 @@ func TestDemoRegions(t *testing.T) {
 				if len(row) != regions || row[i] != withinRegion || sorted[regions-1] > 250*time.Millisecond {
 					t.Fatalf("seed %d: the RTT table has the wrong size, diagonal or maximum: %v", seed, n.rtt)
 				}
+				// Each RTT to another region is at least 2.5 times the next lower one. sorted[0] is the region's
+				// RTT to itself.
 				for k := 2; k < regions && regions <= 4; k++ {
 					if sorted[k] < sorted[k-1]*5/2 {
 						t.Errorf("seed %d: %s and %s look like one region", seed, sorted[k-1], sorted[k])
@@ -39,6 +41,7 @@ func TestDemoNet(t *testing.T) {
 	n := newDemoNet(2, 1)
 	n.rtt = [][]time.Duration{{0, 20 * time.Millisecond}, {20 * time.Millisecond, 0}}
 	d := &demo{net: n}
+	// Node 1 runs an echo server, and node 0, which is in the other region, connects to it.
 	l, err := d.options(&demoNode{index: 1}).Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -72,6 +75,7 @@ func TestDemoNet(t *testing.T) {
 	if took := echo(); took < 20*time.Millisecond {
 		t.Errorf("the round trip took %s, want at least 20ms", took)
 	}
+	// While node 1 is cut off, no echo arrives and a new dial fails.
 	n.setCut(1, true)
 	if _, err := c.Write([]byte("y")); err != nil { // held until the cut heals
 		t.Fatal(err)
@@ -88,6 +92,7 @@ func TestDemoNet(t *testing.T) {
 	if _, err := n.dial(ctx, 0, l.Addr().String()); err == nil {
 		t.Error("dialing a node that is cut off succeeded")
 	}
+	// After healing, the byte that was written during the cut is echoed.
 	n.setCut(1, false)
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		t.Fatal(err)

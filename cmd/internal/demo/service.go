@@ -31,7 +31,8 @@ const (
 	providerRole = "greeter"
 )
 
-// provides reports whether a node has a backend for the demo service.
+// provides reports whether a node has a backend for the demo service. The providers are the nodes after the first,
+// unless the first is the only node.
 func (d *demo) provides(node *demoNode) bool {
 	return node.index <= demoProviders && (node.index > 0 || d.size == 1)
 }
@@ -74,6 +75,7 @@ type backend struct {
 	failing atomic.Bool
 }
 
+// startBackend starts a backend on a free loopback port.
 func startBackend() (*backend, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -86,6 +88,7 @@ func startBackend() (*backend, error) {
 	return b, nil
 }
 
+// handle serves a call to any method.
 func (b *backend) handle(_ any, stream grpc.ServerStream) error {
 	if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
 		return err
@@ -126,7 +129,8 @@ func (d *demo) generateTraffic(ctx context.Context) {
 	}
 }
 
-// callService makes calls until the service is unavailable, since a restarted node listens on another port.
+// callService calls the service once per callInterval until it is unavailable or ctx is done. The caller then has
+// to dial again, because a restarted node listens on another port.
 func callService(ctx context.Context, conn *grpc.ClientConn) {
 	for ctx.Err() == nil {
 		next := time.Now().Add(callInterval)

@@ -27,7 +27,8 @@ const (
 // listenIn opens the control socket of the demo in dir.
 func listenIn(dir string) (net.Listener, error) {
 	path := filepath.Join(dir, demoSocket)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // stale: this demo holds the nodes' locks
+	// An existing socket is stale, because this demo holds the locks of the nodes' directories.
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	l, err := net.Listen("unix", path)
@@ -43,6 +44,8 @@ func listenIn(dir string) (net.Listener, error) {
 	return l, nil
 }
 
+// listenElsewhere opens a socket in the way that a node opens its admin socket, which also works for a long path.
+// admin.SocketPath(pointerDir) then returns the socket's path.
 func listenElsewhere(pointerDir string) (net.Listener, error) {
 	if err := os.MkdirAll(pointerDir, 0o700); err != nil {
 		return nil, err

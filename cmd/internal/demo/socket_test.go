@@ -25,11 +25,13 @@ func openSocket(t *testing.T, dir string) net.Listener {
 	return l
 }
 
+// findSocket ignores the socket of a killed demo, finds a single running demo, and refuses to choose between two.
 func TestFindSocketCountsOnlyRunningDemos(t *testing.T) {
 	temporary := testenv.ShortTempDir(t)
 	t.Setenv("TMPDIR", temporary)
 	t.Setenv("TMP", temporary)
 
+	// A killed demo leaves a socket file on which nothing listens.
 	killed := openSocket(t, filepath.Join(temporary, temporaryPrefix+"killed")).(*net.UnixListener)
 	killed.SetUnlinkOnClose(false)
 	_ = killed.Close()
@@ -37,7 +39,7 @@ func TestFindSocketCountsOnlyRunningDemos(t *testing.T) {
 		t.Errorf("found %s, although its demo was killed", path)
 	}
 
-	// This name is too long for a socket on every system.
+	// This name is too long for a socket on every system, so the demo uses its fallback socket.
 	running := openSocket(t, filepath.Join(temporary, temporaryPrefix+strings.Repeat("x", 110)))
 	if path, err := findSocket(t.Context(), &cli.App{}); err != nil || path != running.Addr().String() {
 		t.Errorf("got %q, %v; want the running demo's socket %s", path, err, running.Addr())

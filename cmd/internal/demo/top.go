@@ -25,6 +25,7 @@ func (d *demo) dashboard(ctx context.Context) error {
 // controls returns the dashboard keys that act on the selected node, its region or all nodes.
 func (d *demo) controls() []tui.Control {
 	var keys []tui.Control
+	// add binds key to the action verb. target maps the name of the selected node to the target of the action.
 	add := func(key, brief, help, verb string, target func(name string) string) {
 		act := demoActs[slices.IndexFunc(demoActs, func(a demoAct) bool { return a.verb == verb })]
 		keys = append(keys, tui.Control{
@@ -45,6 +46,7 @@ func (d *demo) controls() []tui.Control {
 	return keys
 }
 
+// allNodes returns the target name of all nodes, whichever node is selected.
 func allNodes(string) string { return demoAll }
 
 // regionOf returns the target name of a node's region.
