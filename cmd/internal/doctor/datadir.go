@@ -36,8 +36,8 @@ func (d *doctor) dataDir() bool {
 		d.problem("folder", "select a different data directory with --dir DIR", "%s is not a directory", d.dir)
 		return false
 	}
-	if mode := info.Mode().Perm(); modes && mode&0o077 != 0 {
-		d.exposed("folder", "chmod 700 "+cli.ShellWord(d.dir), d.dir, mode, mode&0o007, "access it")
+	if mode := info.Mode().Perm(); hasFileModes && mode&0o077 != 0 {
+		d.reportExposed("folder", "chmod 700 "+cli.ShellWord(d.dir), d.dir, mode, mode&0o007, "access it")
 		return true
 	}
 	d.ok("folder", "%s", d.dir)
@@ -45,20 +45,20 @@ func (d *doctor) dataDir() bool {
 }
 
 // disk reports whether a node could save its state, given the result of tryWrite.
-func (d *doctor) disk(err error) {
+func (d *doctor) disk(writeErr error) {
 	switch warning := store.SyncWarning(d.dir); {
-	case err == nil && warning != "":
+	case writeErr == nil && warning != "":
 		what, hint, _ := strings.Cut(warning, "; ")
 		d.warn("disk", hint, "%s", what)
-	case err == nil:
+	case writeErr == nil:
 		d.ok("disk", "the data directory is writable")
-	case errors.Is(err, fs.ErrPermission):
+	case errors.Is(writeErr, fs.ErrPermission):
 		d.problem("disk", "run this command as the same user as the node",
-			"the current user cannot write to the data directory: %v", err)
+			"the current user cannot write to the data directory: %v", writeErr)
 	default:
 		d.problem("disk",
 			"free up disk space for "+cli.ShellWord(d.dir)+" or remount it read-write; a running node recovers automatically",
-			"disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: %v", err)
+			"disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: %v", writeErr)
 	}
 }
 
@@ -67,44 +67,45 @@ func (d *doctor) disk(err error) {
 func tryWrite(dir string) error {
 	path := filepath.Join(dir, "doctor."+rand.Text()+".new")
 	err := os.WriteFile(path, make([]byte, 64<<10), 0o600)
-	if removed := os.Remove(path); err == nil {
-		err = removed
+	if removeErr := os.Remove(path); err == nil {
+		err = removeErr
 	}
 	return err
 }
 
-// exposed reports a file or directory that users other than its owner can access. Access by only
-// its group is a warning, because it may be intended.
-func (d *doctor) exposed(check, hint, name string, mode, others fs.FileMode, use string) {
-	if others != 0 {
-		d.problem(check, hint, "%s has mode %04o: other users can %s", name, mode, use)
+// reportExposed reports a file or directory that users other than its owner can access. worldBits are the
+// offending bits of mode for all users, and action says what those users can do. If worldBits is 0, only the group
+// has access, which is a warning because it may be intended.
+func (d *doctor) reportExposed(check, hint, name string, mode, worldBits fs.FileMode, action string) {
+	if worldBits != 0 {
+		d.problem(check, hint, "%s has mode %04o: other users can %s", name, mode, action)
 		return
 	}
-	d.warn(check, hint, "%s has mode %04o: users in its group can %s", name, mode, use)
+	d.warn(check, hint, "%s has mode %04o: users in its group can %s", name, mode, action)
 }
 
-// modes is false on Windows, where file modes do not control access.
-const modes = runtime.GOOS != "windows"
+// hasFileModes is false on Windows, where file modes do not control access.
+const hasFileModes = runtime.GOOS != "windows"
 
 // config loads the configuration as a starting node would, and reports whether it is valid.
 func (d *doctor) config() (config.Loaded, bool) {
 	path := filepath.Join(d.dir, config.FileName)
-	info, err := os.Stat(path)
-	if mode := fileMode(info, err); modes && mode&0o022 != 0 {
-		d.exposed("config", "chmod 600 "+cli.ShellWord(path), config.FileName, mode, mode&0o002, "modify it")
+	info, statErr := os.Stat(path)
+	if mode := fileMode(info, statErr); hasFileModes && mode&0o022 != 0 {
+		d.reportExposed("config", "chmod 600 "+cli.ShellWord(path), config.FileName, mode, mode&0o002, "modify it")
 	}
-	loaded, failed := d.a.Load(d.dir, nil)
+	loaded, loadErr := d.a.Load(d.dir, nil)
 	switch {
-	case errors.Is(failed, fs.ErrPermission) && d.reported("files"):
+	case errors.Is(loadErr, fs.ErrPermission) && d.reported("files"): // the file checks have reported the cause
 		return loaded, false
-	case failed != nil:
-		d.problem("config", cli.Explain(failed).Hint, "%s", failed)
+	case loadErr != nil:
+		d.problem("config", cli.Explain(loadErr).Hint, "%s", loadErr)
 		return loaded, false
 	}
 	switch loss, lost := cli.FindConfigLoss(d.dir, loaded); {
 	case lost:
 		d.warn("config", loss.Remedy, "%s", loss.What)
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(statErr, fs.ErrNotExist):
 		d.ok("config", "%s does not exist, so the default settings apply", config.FileName)
 	default:
 		d.ok("config", "%s is valid", path)
@@ -112,6 +113,7 @@ func (d *doctor) config() (config.Loaded, bool) {
 	return loaded, true
 }
 
+// fileMode returns the permission bits from the result of os.Stat, or 0 if that failed.
 func fileMode(info fs.FileInfo, err error) fs.FileMode {
 	if err != nil {
 		return 0

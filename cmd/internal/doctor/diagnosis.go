@@ -32,7 +32,7 @@ func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture)
 			explainIsolation(ctx, node, &found)
 		}
 		if f.Kind == health.DiskFailing { // replaces the result of doctor's own test write
-			d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Check == found.Check })
+			d.found = slices.DeleteFunc(d.found, func(old Finding) bool { return old.Check == found.Check })
 		}
 		d.found = append(d.found, found)
 	}
@@ -45,18 +45,18 @@ func (d *doctor) reported(check string) bool {
 
 // explainIsolation adds the cause and the advice from the node's latest isolated event to f.
 func explainIsolation(ctx context.Context, node *api.Client, f *Finding) {
-	what := f.What
-	const soon = "check that this machine is online and can reach its peers' gossip ports; " +
+	original := f.What
+	const defaultHint = "check that this machine is online and can reach its peers' gossip ports; " +
 		"run g2g doctor again in 15 seconds for a more specific diagnosis"
-	f.Hint = soon
+	f.Hint = defaultHint
 	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // the events check reports a failure
 		if e.Kind != "isolated" {
 			return nil
 		}
-		f.What, f.Hint = what, soon // in case the event reports a recovery
+		f.What, f.Hint = original, defaultHint // discard an earlier cause, in case this event reports a recovery
 		if i := strings.LastIndex(e.Detail, "; "); i >= 0 {
 			_, cause, _ := strings.Cut(e.Detail[:i], ": ") // the detail is "summary: cause; advice"
-			f.What, f.Hint = what+"; last error: "+cause, e.Detail[i+2:]
+			f.What, f.Hint = original+"; last error: "+cause, e.Detail[i+2:]
 		}
 		return nil
 	})

@@ -85,18 +85,21 @@ type doctor struct {
 	now   time.Time
 	found []Finding
 
-	locked bool // the identity key is unusable, so checks that need it are skipped
-	tested bool // the node has just tested its routes and forwards
+	keyUnusable bool // the identity key is unusable, so checks that need it are skipped
+	tested      bool // the node has just tested its routes and forwards
 }
 
+// ok records a check that passed.
 func (d *doctor) ok(check, format string, args ...any) {
 	d.found = append(d.found, Finding{Level: LevelOK, Check: check, What: fmt.Sprintf(format, args...)})
 }
 
+// warn records a warning, with a hint on how to fix it.
 func (d *doctor) warn(check, hint, format string, args ...any) {
 	d.found = append(d.found, Finding{Level: LevelWarning, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
 }
 
+// problem records a problem, with a hint on how to fix it.
 func (d *doctor) problem(check, hint, format string, args ...any) {
 	d.found = append(d.found, Finding{Level: LevelProblem, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
 }
@@ -108,15 +111,16 @@ func (d *doctor) examine(ctx context.Context) {
 	}
 	d.disk(tryWrite(d.dir))
 	d.files()
-	loaded, ok := d.config()
-	if ok {
+	loaded, configValid := d.config()
+	if configValid {
 		d.restartable(ctx, loaded.Config)
 		d.programs(loaded.Config)
 	}
 	d.clock()
-	d.node(ctx, loaded, ok)
+	d.node(ctx, loaded, configValid)
 }
 
+// count returns the number of findings with the given level.
 func (d *doctor) count(level string) (n int) {
 	for _, f := range d.found {
 		if f.Level == level {
@@ -126,6 +130,7 @@ func (d *doctor) count(level string) (n int) {
 	return n
 }
 
+// verdict prints the numbers of problems and warnings or, if there is a problem, returns them as an error.
 func (d *doctor) verdict() error {
 	problems := d.count(LevelProblem)
 	summary := fmt.Sprintf("%s, %s", cli.Count(problems, "problem"), cli.Count(d.count(LevelWarning), "warning"))
@@ -149,11 +154,11 @@ var findingListing = cli.Listing[Finding]{
 	Notes: []cli.Column[Finding]{{Title: "hint", Cell: func(f Finding) string { return f.Hint }}},
 }
 
-// WriteFindings prints findings in format f. In either table each hint goes below its finding,
+// WriteFindings prints findings in the given format. Even in a wide table, each hint goes below its finding,
 // because the two together are wider than a screen.
-func WriteFindings(w io.Writer, f string, findings []Finding) error {
-	if f == cli.AsWide {
-		f = cli.AsTable
+func WriteFindings(w io.Writer, format string, findings []Finding) error {
+	if format == cli.AsWide {
+		format = cli.AsTable
 	}
-	return findingListing.Write(w, f, findings)
+	return findingListing.Write(w, format, findings)
 }

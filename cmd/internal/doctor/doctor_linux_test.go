@@ -22,6 +22,7 @@ func TestDoctorOfAnotherUsersDirectory(t *testing.T) {
 	if _, err := local.Found(d.dir, c, local.FoundOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	// Run the checks as another user. The file system user ID applies to one thread, so stay on that thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := syscall.Setfsuid(clitest.OtherUser); err != nil {

@@ -20,36 +20,40 @@ import (
 // Doctor reports a handler program that cannot run, or that other users can replace.
 func TestDoctorOfHandlerPrograms(t *testing.T) {
 	testenv.NeedPrograms(t, "/bin/sh")
-	top, err := filepath.EvalSymlinks(t.TempDir()) // the findings name resolved paths
+	root, err := filepath.EvalSymlinks(t.TempDir()) // the findings name resolved paths
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := func(name string, mode os.FileMode) string {
-		path := filepath.Join(top, name)
+	writeScript := func(name string, mode os.FileMode) string {
+		path := filepath.Join(root, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("#!/bin/sh\n"), 0o600), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
-	fine, plain, open, group := file("fine", 0o700), file("plain", 0o600), file("open", 0o777), file("group", 0o770)
-	moved := file("shared/moved", 0o700)
-	if err := errors.Join(os.Chmod(filepath.Dir(moved), 0o777), os.Symlink(open, filepath.Join(top, "link"))); err != nil {
+	private := writeScript("fine", 0o700)
+	notExecutable := writeScript("plain", 0o600)
+	worldWritable := writeScript("open", 0o777)
+	groupWritable := writeScript("group", 0o770)
+	inSharedDir := writeScript("shared/moved", 0o700)
+	// Let everyone write to the shared directory, and link to the world-writable script.
+	if err := errors.Join(os.Chmod(filepath.Dir(inSharedDir), 0o777), os.Symlink(worldWritable, filepath.Join(root, "link"))); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		run  []string
-		want string
+		want string // a prefix of "LEVEL on FINDING\n"
 	}{
-		{[]string{fine, "/dev/null", "word"}, "ok on 1 handler can run\n"},
-		{[]string{"/bin/sh", plain}, "ok on 1 handler can run\n"},
-		{[]string{filepath.Join(top, "none")}, "problem on cannot run the handler for dead events: "},
-		{[]string{plain}, "problem on cannot run the handler for dead events: "},
-		{[]string{open}, "problem on " + open + " has mode 0777: other users can replace the handler program\n"},
-		{[]string{"/bin/sh", filepath.Join(top, "link")}, "problem on " + open + " has mode 0777: "},
-		{[]string{group}, "warning on " + group + " has mode 0770: users in its group can replace"},
-		{[]string{moved}, "problem on " + filepath.Dir(moved) + " has mode 0777: other users"},
+		{[]string{private, "/dev/null", "word"}, "ok on 1 handler can run\n"},
+		{[]string{"/bin/sh", notExecutable}, "ok on 1 handler can run\n"},
+		{[]string{filepath.Join(root, "none")}, "problem on cannot run the handler for dead events: "},
+		{[]string{notExecutable}, "problem on cannot run the handler for dead events: "},
+		{[]string{worldWritable}, "problem on " + worldWritable + " has mode 0777: other users can replace the handler program\n"},
+		{[]string{"/bin/sh", filepath.Join(root, "link")}, "problem on " + worldWritable + " has mode 0777: "},
+		{[]string{groupWritable}, "warning on " + groupWritable + " has mode 0770: users in its group can replace"},
+		{[]string{inSharedDir}, "problem on " + filepath.Dir(inSharedDir) + " has mode 0777: other users"},
 	} {
-		d := &doctor{dir: top}
+		d := &doctor{dir: root}
 		d.programs(config.Config{On: []config.Handler{{Event: []string{"dead"}, Run: c.run}}})
 		if len(d.found) != 1 || !strings.HasPrefix(d.found[0].Level+" on "+d.found[0].What+"\n", c.want) {
 			t.Errorf("%q: %+v, want %s", c.run, d.found, c.want)
@@ -57,13 +61,19 @@ func TestDoctorOfHandlerPrograms(t *testing.T) {
 	}
 }
 
+// Doctor reports a certificate that is missing, not yet valid, overdue or expired, and a peer whose clock is
+// ahead.
 func TestDoctorChecksCertificateAndClock(t *testing.T) {
+	// In the fixture, the node's certificate is valid from Unix time 1,700,000,000 to 1,700,086,400, and the time
+	// is 2 seconds after the start. Each key is the expected level, check and finding.
 	for want, change := range map[string]func(*adminpb.Snapshot){
 		"ok leaf epoch 6": func(*adminpb.Snapshot) {},
-		"problem clock the certificate is not valid for another 2m00s":          func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
-		"problem leaf the certificate expired 2.0s ago":                         func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
-		"warning leaf the certificate is overdue for rotation":                  func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
-		"problem leaf the node has no certificate":                              func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
+		"problem clock the certificate is not valid for another 2m00s": func(s *adminpb.Snapshot) { s.TimeMs = 1_699_999_880_000 },
+		"problem leaf the certificate expired 2.0s ago":                func(s *adminpb.Snapshot) { s.TimeMs = 1_700_086_402_000 },
+		"warning leaf the certificate is overdue for rotation":         func(s *adminpb.Snapshot) { s.TimeMs = 1_700_080_000_000 },
+		"problem leaf the node has no certificate":                     func(s *adminpb.Snapshot) { s.Self.Leaf = nil },
+		// Certificates are backdated by 3600 seconds, so node-b issued this one 998 seconds after the current
+		// time.
 		"warning clock the certificate of node-b is dated 16m38s in the future": func(s *adminpb.Snapshot) { s.Peers[0].Leaf.NotBefore = 1_700_000_000 - 2600 },
 	} {
 		s := clitest.FakePicture()
@@ -78,16 +88,17 @@ func TestDoctorChecksCertificateAndClock(t *testing.T) {
 	}
 }
 
+// Doctor distinguishes a full disk from a lack of permission by the error of its test write.
 func TestDoctorChecksTheDisk(t *testing.T) {
-	for want, err := range map[string]error{
+	for wantFinding, err := range map[string]error{
 		"ok disk the data directory is writable": nil,
 		"problem disk disk writes fail, so the node cannot issue tokens, admit nodes or revoke access: no space left on device": syscall.ENOSPC,
 		"problem disk the current user cannot write to the data directory: permission denied":                                   syscall.EACCES,
 	} {
 		d := &doctor{a: &cli.App{}}
 		d.disk(err)
-		if got := d.found[0].Level + " disk " + d.found[0].What; got != want {
-			t.Errorf("got %q, want %q", got, want)
+		if got := d.found[0].Level + " disk " + d.found[0].What; got != wantFinding {
+			t.Errorf("got %q, want %q", got, wantFinding)
 		}
 	}
 	if err := tryWrite(filepath.Join(t.TempDir(), "none")); err == nil {
@@ -95,6 +106,7 @@ func TestDoctorChecksTheDisk(t *testing.T) {
 	}
 }
 
+// Doctor warns of live peers that share a name, and does not count dead ones.
 func TestDoctorFindsDuplicatePeerNames(t *testing.T) {
 	s := clitest.FakePicture()
 	for _, p := range s.Peers {
@@ -102,26 +114,30 @@ func TestDoctorFindsDuplicatePeerNames(t *testing.T) {
 	}
 	d := &doctor{a: &cli.App{}}
 	d.names(api.PictureOf(s))
-	if len(d.found) != 1 || d.found[0].What != "2 peers share the name twin" { // the third is dead
+	if len(d.found) != 1 || d.found[0].What != "2 peers share the name twin" { // of the fixture's three peers, one is dead
 		t.Errorf("got %+v, want one finding that 2 peers share the name", d.found)
 	}
 }
 
+// boundAs accepts a bound address only if it can result from the configured one. Port 0 matches any port, a
+// wildcard matches either wildcard, and a host name matches any IP address.
 func TestBoundAs(t *testing.T) {
 	for _, c := range []struct {
-		wanted, bound string
-		fits          bool
+		configured, bound string
+		want              bool
 	}{
 		{":7401", "[::]:7401", true}, {":7401", "0.0.0.0:7401", true}, {":7401", "127.0.0.1:7401", false}, {":7401", "[::]:7402", false},
 		{":0", "[::]:31234", true}, {"127.0.0.1:0", "127.0.0.1:9", true}, {"127.0.0.1:0", "[::]:9", false}, {"0.0.0.0:1", "[::]:1", true},
 		{"localhost:1", "127.0.0.1:1", true}, {"localhost:1", "127.0.0.1:2", false}, {"nonsense", "127.0.0.1:2", false},
 	} {
-		if boundAs(c.wanted, c.bound) != c.fits {
-			t.Errorf("boundAs(%q, %q) = %t, want %t", c.wanted, c.bound, !c.fits, c.fits)
+		if boundAs(c.configured, c.bound) != c.want {
+			t.Errorf("boundAs(%q, %q) = %t, want %t", c.configured, c.bound, !c.want, c.want)
 		}
 	}
 }
 
+// kindOf classifies advertised addresses. seenElsewhere is true only for a valid, non-loopback IP address that is
+// not advertised.
 func TestKindsOfAddresses(t *testing.T) {
 	for address, want := range map[string]string{
 		"127.0.0.1:1": "loopback", "[::1]:1": "loopback", "10.1.2.3:1": "private", "192.168.0.1:1": "private", "[fd00::1]:1": "private",

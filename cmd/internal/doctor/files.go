@@ -15,22 +15,22 @@ import (
 
 // files checks the node's keys, the owner of each file, and whether records were lost.
 func (d *doctor) files() {
-	state, _ := d.private(store.StateFile)
-	switch there := d.key(store.IdentityFile); {
-	case !there && state:
+	hasState, _ := d.checkPrivate(store.StateFile)
+	switch hasKey := d.checkKey(store.IdentityFile); {
+	case !hasKey && hasState:
 		d.problem("identity", keyRemedy,
 			"%s is missing, and the existing %s cannot be used without it", store.IdentityFile, store.StateFile)
-	case !there:
+	case !hasKey:
 		d.warn("identity", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
 			"%s does not exist yet: the data directory is not initialized", store.IdentityFile)
 	}
-	if d.key(store.FounderFile) {
+	if d.checkKey(store.FounderFile) {
 		d.warn("founder", "move the founder key to secure storage off this machine; the node does not need it",
 			"%s is in the data directory: anyone who obtains it can admit or evict any node", store.FounderFile)
 	}
 	for _, name := range store.Files() {
 		if !slices.Contains([]string{store.IdentityFile, store.FounderFile, store.StateFile}, name) {
-			d.owned(name)
+			d.checkOwner(name)
 		}
 	}
 	for _, name := range store.FindLosses(d.dir).Tables {
@@ -60,7 +60,7 @@ func (d *doctor) stateInPlace() {
 	}
 }
 
-// lostState reports whether a node without a membership once had one, and adds the finding.
+// lostState reports whether a node without a membership once had one. If so, it records a problem.
 func (d *doctor) lostState() bool {
 	lost := store.FindLosses(d.dir).WasMember
 	if lost {
@@ -70,12 +70,13 @@ func (d *doctor) lostState() bool {
 	return lost
 }
 
-// key checks a key file, and reports whether it exists.
-func (d *doctor) key(name string) bool {
+// checkKey checks the identity or founder key file, and reports whether it exists. It sets d.keyUnusable if a node
+// could not use the identity key.
+func (d *doctor) checkKey(name string) bool {
 	check := map[string]string{store.IdentityFile: "identity", store.FounderFile: "founder"}[name]
-	exists, usable := d.private(name)
+	exists, usable := d.checkPrivate(name)
 	if !usable && name == store.IdentityFile {
-		d.locked = true
+		d.keyUnusable = true
 	}
 	if !exists || !usable {
 		return exists
@@ -83,7 +84,7 @@ func (d *doctor) key(name string) bool {
 	id, err := local.KeyID(filepath.Join(d.dir, name))
 	switch {
 	case err != nil:
-		d.locked = d.locked || name == store.IdentityFile
+		d.keyUnusable = d.keyUnusable || name == store.IdentityFile
 		hint := map[string]string{
 			store.IdentityFile: keyRemedy,
 			store.FounderFile:  "move " + name + " out of the data directory, and use the copy that you keep elsewhere",
@@ -95,47 +96,49 @@ func (d *doctor) key(name string) bool {
 	return true
 }
 
-// private checks a file's owner and mode. It reports whether the file exists, and whether a node
+// checkPrivate checks a file's owner and mode. It reports whether the file exists, and whether a node
 // would accept it.
-func (d *doctor) private(name string) (exists, usable bool) {
+func (d *doctor) checkPrivate(name string) (exists, usable bool) {
 	path := filepath.Join(d.dir, name)
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return false, true
+		return false, true // a missing file is no reason to refuse to start
 	case err != nil:
 		d.problem("files", "run this command as the same user as the node", "%v", err)
 		return true, false
 	}
-	if !d.owned(name) {
+	if !d.checkOwner(name) {
 		return true, false
 	}
-	if mode := info.Mode().Perm(); modes && info.Mode().IsRegular() && mode&0o077 != 0 {
-		d.exposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "access it")
+	if mode := info.Mode().Perm(); hasFileModes && info.Mode().IsRegular() && mode&0o077 != 0 {
+		d.reportExposed("files", "chmod 600 "+cli.ShellWord(path), name, mode, mode&0o007, "access it")
 		return true, mode&0o007 == 0
 	}
 	return true, true
 }
 
-// owned reports whether a file is missing or belongs to the user that runs the node. The node only
-// reads its configuration, so that may belong to another user who shares it.
-func (d *doctor) owned(name string) bool {
+// checkOwner reports whether a file is missing or the node's user can use it, and otherwise records a problem.
+// Root can use any file, and another user must own it. The exception is the configuration, which the node only
+// reads, so its owner may share it.
+func (d *doctor) checkOwner(name string) bool {
 	path := filepath.Join(d.dir, name)
-	node := store.NodeOwner(d.dir).User
+	nodeUser := store.NodeOwner(d.dir).User
 	info, err := os.Stat(path)
-	if err != nil || node == 0 {
+	if err != nil || nodeUser == 0 {
 		return true
 	}
 	owner, mode := store.OwnerOf(info), info.Mode().Perm()
 	shared := mode&0o004 != 0 || (mode&0o040 != 0 && owner.Group != 0) // readable by all, or by a group other than root's
-	if owner.User == node || (name == store.ConfigFile && shared) {
+	if owner.User == nodeUser || (name == store.ConfigFile && shared) {
 		return true
 	}
-	hint := fmt.Sprintf("chown %d %s", node, cli.ShellWord(path))
-	if link, err := os.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 { // root must not give away its target unseen
-		hint = fmt.Sprintf("check where the link %s leads, and let user %d use that file", cli.ShellWord(path), node)
+	hint := fmt.Sprintf("chown %d %s", nodeUser, cli.ShellWord(path))
+	// chown follows links, so do not advise root to give away a file without checking which it is.
+	if link, err := os.Lstat(path); err == nil && link.Mode()&fs.ModeSymlink != 0 {
+		hint = fmt.Sprintf("check where the link %s leads, and let user %d use that file", cli.ShellWord(path), nodeUser)
 	}
 	d.problem("files", hint, "%s is owned by user %d, so the node cannot use it when running as the directory's owner, user %d",
-		name, owner.User, node)
+		name, owner.User, nodeUser)
 	return false
 }

@@ -16,52 +16,53 @@ func (d *doctor) programs(c config.Config) {
 	for _, warning := range c.Warnings() {
 		d.problem("on", `in `+config.FileName+`, write an allow list with roles or plain node IDs, or "*" for everyone, and run g2g reload`, "%s", warning)
 	}
-	sound := 0
+	passed := 0
 	for _, h := range c.On {
 		if _, err := exec.LookPath(h.Run[0]); err != nil {
 			d.problem("on", "install the program, or correct the handler's run setting in "+config.FileName,
 				"cannot run the handler for %s events: %v", cli.List(h.Event), err)
 			continue
 		}
-		before := len(d.found)
-		for _, word := range h.Run { // also the script that an interpreter is given
-			if info, err := os.Stat(word); err == nil && filepath.IsAbs(word) && info.Mode().IsRegular() {
-				d.changeable(word)
+		findingsBefore := len(d.found)
+		for _, arg := range h.Run { // also the script that an interpreter is given
+			if info, err := os.Stat(arg); err == nil && filepath.IsAbs(arg) && info.Mode().IsRegular() {
+				d.checkWriters(arg)
 			}
 		}
-		if len(d.found) == before {
-			sound++
+		if len(d.found) == findingsBefore {
+			passed++
 		}
 	}
-	if sound > 0 {
-		d.ok("on", "%s can run", cli.Count(sound, "handler"))
+	if passed > 0 {
+		d.ok("on", "%s can run", cli.Count(passed, "handler"))
 	}
 }
 
-// changeable reports if other users can modify a program, or replace it through a parent directory.
-func (d *doctor) changeable(program string) {
+// checkWriters records a finding if other users can modify a program, or replace it through a parent directory.
+func (d *doctor) checkWriters(program string) {
 	path, err := filepath.EvalSymlinks(program)
-	if err != nil || !modes {
+	if err != nil || !hasFileModes {
 		return
 	}
-	user := store.NodeOwner(d.dir).User
+	nodeUser := store.NodeOwner(d.dir).User
+	// Walk from the program up to the root directory, which is its own parent.
 	for last := ""; path != last; path, last = filepath.Dir(path), path {
 		info, err := os.Stat(path)
 		if err != nil {
 			return
 		}
 		owner := store.OwnerOf(info).User
-		others := info.Mode().Perm() & 0o022
+		writeBits := info.Mode().Perm() & 0o022
 		if info.IsDir() {
-			others &= 0o002 // system directories are often group-writable
+			writeBits &= 0o002 // system directories are often group-writable
 		}
 		switch {
-		case owner != 0 && owner != user:
+		case owner != 0 && owner != nodeUser:
 			d.problem("on", "chown root "+cli.ShellWord(path), "user %d can modify the handler program %s", owner, program)
 			return
-		case others != 0 && info.Mode()&fs.ModeSticky == 0:
-			d.exposed("on", "chmod go-w "+cli.ShellWord(path), path,
-				info.Mode().Perm(), others&0o002, "replace the handler program")
+		case writeBits != 0 && info.Mode()&fs.ModeSticky == 0: // the sticky bit protects a directory's entries
+			d.reportExposed("on", "chmod go-w "+cli.ShellWord(path), path,
+				info.Mode().Perm(), writeBits&0o002, "replace the handler program")
 			return
 		}
 	}

@@ -14,7 +14,9 @@ import (
 
 // A node that its peers reject needs advice about its membership, not about ports or routes.
 func TestDoctorExplainsRejectedNode(t *testing.T) {
-	symptoms := []string{"can connect", "gossip ports", "seed address", "g2g route add", "refusal detail"}
+	// Doctor prints these texts for a member that cannot reach its peers. They would mislead a node that is no
+	// longer a member.
+	networkAdvice := []string{"can connect", "gossip ports", "seed address", "g2g route add", "refusal detail"}
 	for name, c := range map[string]struct {
 		change       func(*adminpb.Snapshot)
 		want, absent []string
@@ -26,21 +28,21 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 				"g2g vouch " + clitest.FakeID(1),
 				"problem peers peers reject this node",
 			},
-			absent: symptoms,
+			absent: networkAdvice,
 		},
 		"expired": {
 			change: func(s *adminpb.Snapshot) {
 				s.Self.Evicted, s.Self.MemberUntil = "its membership ended", s.TimeMs/1000-1
 			},
 			want:   []string{"problem membership", "newer standing token"},
-			absent: append([]string{"vouch"}, symptoms...),
+			absent: append([]string{"vouch"}, networkAdvice...),
 		},
 		"rejected by one peer but still a member": {
 			change: func(*adminpb.Snapshot) {},
 			want: append([]string{
 				`1 "evicted" event in the last hour; most recent (peer node-b): refusal detail`,
 				"ping to node-b failed: refused\none node does not accept the other as a member",
-			}, symptoms...),
+			}, networkAdvice...),
 			absent: []string{"problem membership"},
 		},
 	} {
@@ -49,17 +51,19 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 			s.Self.Mode = api.ModeClient // keeps doctor from dialing the fixture's ports
 			s.Self.Isolated = true
 			c.change(s)
-			f := clitest.ServeFake(t, &clitest.FakeNode{
+			// The fake node is isolated. It has a seed address that fails, a peer that rejects its ping, a refusal
+			// in its event log and a forward without a provider.
+			fake := clitest.ServeFake(t, &clitest.FakeNode{
 				Shows:    []*adminpb.Snapshot{s},
 				Shared:   clitest.FakeServices(),
 				Trips:    []*adminpb.PingResponse{{Error: "refused", NotMember: true}},
 				EventLog: []*adminpb.Event{{Kind: "evicted", Severity: "error", Name: "node-b", Detail: "refusal detail"}},
 			})
 			const forward = "[[forward]]\nservice = \"a.B\"\nlisten = \"127.0.0.1:0\"\n"
-			if err := clitest.WriteFile(f.Dir, config.FileName, forward); err != nil {
+			if err := clitest.WriteFile(fake.Dir, config.FileName, forward); err != nil {
 				t.Fatal(err)
 			}
-			d := &doctor{a: &cli.App{}, dir: f.Dir}
+			d := &doctor{a: &cli.App{}, dir: fake.Dir}
 			loaded, ok := d.config()
 			d.node(t.Context(), loaded, ok)
 

@@ -21,24 +21,25 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// answerTime is longer than a healthy node takes to return a snapshot, even when it is busy.
-const answerTime = 3 * time.Second
+// responseTimeout is longer than a healthy node takes to return a snapshot, even when it is busy.
+const responseTimeout = 3 * time.Second
 
-// node checks the running node or, if there is none, whether one could start.
-func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
+// node checks the running node or, if there is none, whether one could start. It skips the checks that need the
+// configuration c unless configValid is true.
+func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	node, err := api.Dial(ctx, d.dir)
 	switch {
 	case errors.Is(err, api.ErrNoNode):
-		d.stopped(ctx, c, known)
+		d.stopped(ctx, c, configValid)
 		return
 	case err != nil:
 		d.problem("node", cli.Explain(err).Hint, "%s", cli.Reason(err))
 		return
 	}
 	defer node.Close()
-	asking, cancel := context.WithTimeout(ctx, answerTime)
+	pictureCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	p, err := node.Picture(asking)
+	p, err := node.Picture(pictureCtx)
 	if err != nil {
 		d.problem("node", "check the node's log, then restart the node",
 			"the node is not responding on its admin socket: %s", cli.Reason(err))
@@ -46,7 +47,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	}
 	d.running(p)
 	d.diagnosis(ctx, node, p)
-	if known {
+	if configValid {
 		d.settings(ctx, node, c, p.Self.Status)
 	}
 	if p.Self.Network == "" {
@@ -58,12 +59,12 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 	d.membership(p)
 	d.rejoined(ctx, node)
 	d.limits(ctx, node)
-	d.bound(ctx, p.Self.Status)
-	wrong := node.WrongAddresses(ctx, p.Self.Status)
-	if wrong == nil {
-		wrong = refusedAtHome(ctx, p.Self.Status.Advertised)
+	d.checkPorts(ctx, p.Self.Status)
+	wrongAddresses := node.WrongAddresses(ctx, p.Self.Status)
+	if wrongAddresses == nil {
+		wrongAddresses = refusedLocally(ctx, p.Self.Status.Advertised)
 	}
-	for _, text := range wrong {
+	for _, text := range wrongAddresses {
 		d.warn("addresses", api.AddressAdvice, "%s", text)
 	}
 	if c.Config.Outbound.Proxy != "" {
@@ -79,17 +80,18 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, known bool) {
 		// Connectivity checks would fail and wrongly blame the network.
 		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
 	}
-	if known {
+	if configValid {
 		d.proxy(ctx, node, c.Config, p)
 	}
 	d.events(ctx, node, member)
 }
 
+// running reports the node's uptime, and checks the mode of its admin socket and its version.
 func (d *doctor) running(p api.Picture) {
 	s := p.Self.Status
 	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	socket := admin.SocketPath(d.dir)
-	if info, err := os.Stat(socket); err == nil && modes && info.Mode().Perm()&0o077 != 0 {
+	if info, err := os.Stat(socket); err == nil && hasFileModes && info.Mode().Perm()&0o077 != 0 {
 		d.problem("socket", "chmod 600 "+cli.ShellWord(socket),
 			"%s has mode %04o: other users can control the node", socket, info.Mode().Perm())
 	}
@@ -106,21 +108,22 @@ func (d *doctor) pending(running api.ConfigView) {
 		d.warn("config", "fix the file, then run g2g reload"+d.a.AtDir(d.dir), "the node cannot reload: %s", running.Error)
 	}
 	for _, s := range running.Settings {
-		wanted, hint := s.Pending, "restart the node"
+		inFile, hint := s.Pending, "restart the node"
 		switch {
-		case wanted == nil:
-			wanted, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"
+		case inFile == nil:
+			inFile, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"
 		case s.Reloadable:
 			hint = "run g2g reload" + d.a.AtDir(d.dir)
 		}
-		if wanted != nil {
-			d.warn("config", hint, "%s is set to %q, but the running node uses %q", cli.SettingName(s.Key), *wanted, s.Value)
+		if inFile != nil {
+			d.warn("config", hint, "%s is set to %q, but the running node uses %q", cli.SettingName(s.Key), *inFile, s.Value)
 		}
 	}
 }
 
-// unread reports whether g2g.toml is newer than the admin socket, which older nodes touch on reload.
-func (d *doctor) unread() bool {
+// configModified reports whether g2g.toml changed after the node last read it. It compares the file with the admin
+// socket, which is created at startup and which older nodes touch on reload.
+func (d *doctor) configModified() bool {
 	file, err := os.Stat(filepath.Join(d.dir, config.FileName))
 	if err != nil {
 		return false
@@ -136,41 +139,43 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		d.pending(running)
 		return
 	}
-	const flags = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
-	reload, restart := flags, flags
-	if d.unread() {
-		reload, restart = "send SIGHUP to the node to reload its configuration", "restart the node"
+	// If the file has not changed since the node read it, only an override can explain a difference.
+	const overrideHint = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
+	reloadHint, restartHint := overrideHint, overrideHint
+	if d.configModified() {
+		reloadHint, restartHint = "send SIGHUP to the node to reload its configuration", "restart the node"
 		d.warn("config", "send SIGHUP to the node to reload the file; the log lists any settings that require a restart",
 			"%s was modified after the node started, so some settings may not be in effect", config.FileName)
 	}
-	check := func(key, how string, wrong bool, format string, args ...any) {
-		if wrong && strings.HasPrefix(c.Origin(key), "file ") {
-			d.warn("config", how, "%s "+format, append([]any{key}, args...)...)
+	// check warns if a setting that comes from the file differs from what the node uses.
+	check := func(key, hint string, differs bool, format string, args ...any) {
+		if differs && strings.HasPrefix(c.Origin(key), "file ") {
+			d.warn("config", hint, "%s "+format, append([]any{key}, args...)...)
 		}
 	}
 	want := c.Config
-	check("name", reload, want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
+	check("name", reloadHint, want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
 	for _, l := range []struct{ key, wanted, bound string }{
 		{"gossip.listen", want.Gossip.Listen, s.GossipAddress}, {"register.listen", want.Register.Listen, s.RegisterAddress},
 	} {
-		check(l.key, restart, l.bound != "" && !boundAs(l.wanted, l.bound),
+		check(l.key, restartHint, l.bound != "" && !boundAs(l.wanted, l.bound),
 			"is set to %s, but the node is listening on %s", l.wanted, l.bound)
 	}
 	for _, address := range want.Gossip.Advertise {
 		advertised := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
-		check("gossip.advertise", reload, !advertised, "includes %s, but the node is not advertising that address", address)
+		check("gossip.advertise", reloadHint, !advertised, "includes %s, but the node is not advertising that address", address)
 	}
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
-		at, ok := api.ServiceAt(services, address)
-		check("seeds", reload, err == nil && (!ok || at.Origin == api.OriginPeers),
+		seed, ok := api.ServiceAt(services, address)
+		check("seeds", reloadHint, err == nil && (!ok || seed.Origin == api.OriginPeers),
 			"includes %s, but the node has not loaded that seed address", address)
 	}
 }
 
-// boundAs reports whether listening on wanted can result in the bound address.
-func boundAs(wanted, bound string) bool {
-	host, port, err := net.SplitHostPort(wanted)
+// boundAs reports whether listening on the configured address can result in the bound address.
+func boundAs(configured, bound string) bool {
+	host, port, err := net.SplitHostPort(configured)
 	boundHost, boundPort, boundErr := net.SplitHostPort(bound)
 	portMatches := port == "0" || port == boundPort
 	if err != nil || boundErr != nil || !portMatches {
@@ -189,23 +194,23 @@ func boundAs(wanted, bound string) bool {
 
 // certificate checks the node's certificate, and checks its peers' certificates for clock skew.
 func (d *doctor) certificate(p api.Picture) {
-	l := p.Self.Leaf
+	cert := p.Self.Leaf
 	switch {
-	case l.NotAfter == nil || l.NotBefore == nil:
+	case cert.NotAfter == nil || cert.NotBefore == nil:
 		d.problem("leaf", "check the node's log", "the node has no certificate")
 		return
-	case l.NotBefore.After(p.Taken):
+	case cert.NotBefore.After(p.Taken):
 		d.problem("clock", clockHint+", then run g2g cert rotate"+d.a.AtDir(d.dir),
 			"the certificate is not valid for another %s: the system clock has moved backward",
-			cli.Span(l.NotBefore.Sub(p.Taken)))
-	case !l.NotAfter.After(p.Taken):
+			cli.Span(cert.NotBefore.Sub(p.Taken)))
+	case !cert.NotAfter.After(p.Taken):
 		d.problem("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
-			"the certificate expired %s ago", cli.Span(p.Taken.Sub(*l.NotAfter)))
-	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0:
+			"the certificate expired %s ago", cli.Span(p.Taken.Sub(*cert.NotAfter)))
+	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0: // less than a quarter of the lifetime remains
 		d.warn("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
-			"the certificate is overdue for rotation and expires in %s", cli.Span(l.NotAfter.Sub(p.Taken)))
+			"the certificate is overdue for rotation and expires in %s", cli.Span(cert.NotAfter.Sub(p.Taken)))
 	default:
-		d.ok("leaf", "%s", api.CertText(l, p.Taken))
+		d.ok("leaf", "%s", api.CertText(cert, p.Taken))
 	}
 	d.clocks(p)
 }
@@ -225,7 +230,9 @@ func (d *doctor) limits(ctx context.Context, node *api.Client) {
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 	reply, err := node.RPC.Rulings(ctx, &adminpb.RulingsRequest{})
-	if len(reply.GetLimitWarnings()) > 0 { // members outside the node's view may change the result
+	// Members outside the node's view may change the result, so ask again with verification. If that fails, use
+	// the first reply.
+	if len(reply.GetLimitWarnings()) > 0 {
 		verified, _ := node.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: true})
 		reply = cmp.Or(verified, reply)
 	}
@@ -253,8 +260,8 @@ func (d *doctor) rejoined(ctx context.Context, node *api.Client) {
 	}
 }
 
-// bound connects to the node's own ports.
-func (d *doctor) bound(ctx context.Context, s api.StatusView) {
+// checkPorts connects to the node's own ports.
+func (d *doctor) checkPorts(ctx context.Context, s api.StatusView) {
 	if s.Mode == api.ModeClient {
 		d.ok("ports", "a client-mode node does not listen on any ports")
 		return

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	maxPinged   = 16               // peers that doctor pings concurrently
-	doctorPing  = 3 * time.Second  // for a ping
-	resolveTime = 3 * time.Second  // for a DNS lookup
-	eventsSince = time.Hour        // how far back events are reported
-	backdate    = pki.LeafBackdate // how far a certificate is backdated
+	maxPinged      = 16               // peers that doctor pings concurrently
+	pingTimeout    = 3 * time.Second  // for a ping
+	resolveTimeout = 3 * time.Second  // for a DNS lookup
+	eventsSince    = time.Hour        // how far back events are reported
+	backdate       = pki.LeafBackdate // how far a certificate is backdated
 )
 
 // addresses checks the addresses that the node advertises.
@@ -47,6 +47,8 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 		}
 		return
 	}
+	// Compare the number of addresses with the counts by kind: none at all, only loopback, or only private and
+	// loopback.
 	switch all := cli.List(s.Advertised); len(s.Advertised) {
 	case 0:
 		d.problem("addresses", hint, "the node does not advertise any address")
@@ -78,7 +80,7 @@ func kindOf(ctx context.Context, address string) (string, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		ctx, cancel := context.WithTimeout(ctx, resolveTime)
+		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
 		_, err := net.DefaultResolver.LookupHost(ctx, host)
 		return "name", err
@@ -106,13 +108,13 @@ func seenElsewhere(host string, advertised []string) bool {
 	})
 }
 
-// refusedAtHome describes each advertised address of this machine that refuses connections. It needs
+// refusedLocally describes each advertised address of this machine that refuses connections. It needs
 // no peer, so it also works on a first node that nobody can reach.
-func refusedAtHome(ctx context.Context, advertised []string) (found []string) {
-	own, _ := net.InterfaceAddrs() // without them, nothing is tested
+func refusedLocally(ctx context.Context, advertised []string) (found []string) {
+	localAddrs, _ := net.InterfaceAddrs() // if this fails, no address counts as local and none is tested
 	for _, address := range advertised {
 		host, _, _ := net.SplitHostPort(address)
-		if !slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host+"/") }) {
+		if !slices.ContainsFunc(localAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host+"/") }) {
 			continue
 		}
 		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
@@ -127,38 +129,39 @@ func refusedAtHome(ctx context.Context, advertised []string) (found []string) {
 
 // peers checks whether this node can reach its peers.
 func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
-	servers := api.Matching(p.Peers, func(q api.PeerView) bool {
-		return q.Mode != api.ModeClient && q.State != api.StateLeft && q.State != api.StateEvicted
+	servers := api.Matching(p.Peers, func(peer api.PeerView) bool {
+		return peer.Mode != api.ModeClient && peer.State != api.StateLeft && peer.State != api.StateEvicted
 	})
-	alive := api.Matching(servers, func(q api.PeerView) bool { return q.State == api.StateAlive })
+	alive := api.Matching(servers, func(peer api.PeerView) bool { return peer.State == api.StateAlive })
 	if len(servers) == 0 && p.Self.Status.Peers.Left == 0 && !p.Self.Status.Isolated {
 		d.ok("peers", "the node has no known peers")
 	}
-	for _, q := range servers[:min(len(servers), maxPinged)] {
-		hint := "check that the peer is running and that this machine can connect to " + q.DialTargets()
-		for _, f := range q.DialFailures {
+	for _, peer := range servers[:min(len(servers), maxPinged)] {
+		hint := "check that the peer is running and that this machine can connect to " + peer.DialTargets()
+		for _, f := range peer.DialFailures {
 			hint = adviceFor(f.Error, hint)
 		}
-		if q.Reason == stale.Stalled.String() {
+		if peer.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
-		if q.State != api.StateAlive || q.Unreachable {
-			d.warn("peers", hint, "%s is %s", q.Name, api.Describe(q))
+		if peer.State != api.StateAlive || peer.Unreachable {
+			d.warn("peers", hint, "%s is %s", peer.Name, api.Describe(peer))
 		}
 	}
 	d.names(p)
-	d.call(ctx, node, alive[:min(len(alive), maxPinged)])
+	d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
 	if p.Self.Status.Mode != api.ModeClient {
 		d.dimensions(ctx, node, alive)
 	}
 }
 
-// adviceFor returns the advice for a dial that failed: that for DNS if it is the cause, or else usual.
-func adviceFor(failure, usual string) string {
+// adviceFor returns the advice for a dial that failed with the given message: the DNS advice if a lookup failed,
+// and otherwise fallback.
+func adviceFor(failure, fallback string) string {
 	if admin.DNSFailure(failure) {
 		return admin.DNSAdvice
 	}
-	return usual
+	return fallback
 }
 
 // dimensions warns about peers whose data has a different dimension than this node's.
@@ -170,12 +173,13 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.P
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 	names := map[int][]string{} // by dimension
-	incomparable := api.Matching(alive, func(q api.PeerView) bool { return q.Distance == nil })
+	// A peer with a known divergence has the same dimension, so only the others need a request.
+	incomparable := api.Matching(alive, func(peer api.PeerView) bool { return peer.Distance == nil })
 	for batch := range slices.Chunk(incomparable, maxPinged) {
 		signatures := make([]api.ShownSignature, len(batch))
 		var wait sync.WaitGroup
-		for i, q := range batch {
-			wait.Go(func() { signatures[i], _ = node.Signature(ctx, q.ID) }) // a failure leaves Count at 0
+		for i, peer := range batch {
+			wait.Go(func() { signatures[i], _ = node.Signature(ctx, peer.ID) }) // a failure leaves Count at 0
 		}
 		wait.Wait()
 		for i, s := range signatures {
@@ -194,30 +198,30 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.P
 
 // names warns of live peers that share a name, because commands reject it as ambiguous.
 func (d *doctor) names(p api.Picture) {
-	called := map[string]int{}
-	for _, q := range p.Peers {
-		if q.State == api.StateAlive || q.State == api.StateLate {
-			called[q.Name]++
+	counts := map[string]int{}
+	for _, peer := range p.Peers {
+		if peer.State == api.StateAlive || peer.State == api.StateLate {
+			counts[peer.Name]++
 		}
 	}
-	for _, name := range cli.KeysOf(called) {
-		if called[name] > 1 {
+	for _, name := range cli.KeysOf(counts) {
+		if counts[name] > 1 {
 			d.warn("names", "run g2g config set name NAME on each of these peers; until then, use node IDs",
-				"%s share the name %s", cli.Count(called[name], "peer"), name)
+				"%s share the name %s", cli.Count(counts[name], "peer"), name)
 		}
 	}
 }
 
-// call pings peers concurrently.
-func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerView) {
-	ctx, cancel := context.WithTimeout(ctx, doctorPing)
+// pingPeers pings each peer once, concurrently. It warns of each failure, and reports how many peers responded.
+func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.PeerView) {
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	failed := make([]error, len(peers))
+	errs := make([]error, len(peers))
 	notMember := make([]bool, len(peers))
 	var wait sync.WaitGroup
-	for i, q := range peers {
+	for i, peer := range peers {
 		wait.Go(func() {
-			failed[i] = node.Ping(ctx, q.ID, 1, func(t api.TripView) error {
+			errs[i] = node.Ping(ctx, peer.ID, 1, func(t api.TripView) error {
 				notMember[i] = t.NotMember
 				if t.Error != "" {
 					return fmt.Errorf("%s", t.Error)
@@ -228,7 +232,7 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 	}
 	wait.Wait()
 	answered := 0
-	for i, err := range failed {
+	for i, err := range errs {
 		if err == nil {
 			answered++
 			continue
@@ -246,14 +250,15 @@ func (d *doctor) call(ctx context.Context, node *api.Client, peers []api.PeerVie
 
 // clocks compares the issue times of the peers' certificates with the local clock.
 func (d *doctor) clocks(p api.Picture) {
-	for _, q := range p.Peers {
-		if q.Leaf.NotBefore == nil {
+	for _, peer := range p.Peers {
+		if peer.Leaf.NotBefore == nil {
 			continue
 		}
-		if ahead := q.Leaf.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
+		// A certificate is backdated, so its issue time is NotBefore plus backdate.
+		if ahead := peer.Leaf.NotBefore.Add(backdate).Sub(p.Taken); ahead > pki.Tolerance {
 			d.warn("clock", clockHint,
 				"the certificate of %s is dated %s in the future: either that peer's clock or the local clock is wrong",
-				q.Name, cli.Span(ahead))
+				peer.Name, cli.Span(ahead))
 		}
 	}
 }
@@ -273,22 +278,22 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	}
 }
 
-// ordinary lists the event kinds whose current state other checks report.
-var ordinary = []string{
+// reportedElsewhere lists the event kinds whose current state other checks report.
+var reportedElsewhere = []string{
 	api.StateAlive, api.StateLate, api.StateDead, api.StateLeft, "reachable", api.Unreachable, "gap", "disk", "isolated", "dimension",
 }
 
 // events reports the most recent warning or error event of each kind. If the node is not a member,
 // it omits the node's own eviction, which the membership check already reports.
 func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
-	last, times := map[string]api.EventView{}, map[string]int{}
+	latest, counts := map[string]api.EventView{}, map[string]int{}
 	err := node.Events(ctx, eventsSince, false, func(e api.EventView) error {
 		if !member && e.Kind == api.StateEvicted && e.Severity == "error" {
 			return nil
 		}
-		if e.Severity != "info" && !slices.Contains(ordinary, e.Kind) {
-			last[e.Kind] = e
-			times[e.Kind]++
+		if e.Severity != "info" && !slices.Contains(reportedElsewhere, e.Kind) {
+			latest[e.Kind] = e
+			counts[e.Kind]++
 		}
 		return nil
 	})
@@ -296,9 +301,9 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 		d.warn("events", "", "%s", cli.Reason(err))
 		return
 	}
-	for _, kind := range cli.KeysOf(last) {
-		e := last[kind]
-		what := cli.Count(times[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
+	for _, kind := range cli.KeysOf(latest) {
+		e := latest[kind]
+		what := cli.Count(counts[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
 		if e.Name != "" {
 			what += " (peer " + e.Name + ")"
 		}

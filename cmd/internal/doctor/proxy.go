@@ -11,8 +11,9 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// proxy has the node test its routes and forwards. For an older node, it connects to the backends
-// and counts the providers. If that node does not report its rules, it uses those in the configuration.
+// proxy checks the node's routes and forwards. It asks the node to test them. For an older node, doctor itself
+// connects to the backends and counts the providers. If the node does not even report its routes and forwards,
+// doctor uses those in the configuration c.
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
 	if tested, err := node.CheckService(ctx, ""); err == nil && p.Self.Status.Evicted == "" {
 		d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Forward }) // the test is newer
@@ -23,7 +24,7 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 	forwards := p.Self.Forwards
 	caveat := ""
 	if !p.Self.HasRules {
-		if d.unread() {
+		if d.configModified() {
 			caveat = "; routes added to " + config.FileName + " take effect on restart"
 		}
 		for _, r := range c.Routes {
@@ -44,9 +45,11 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 	}
 }
 
+// routes reports whether the backend of each route works. It connects to the backends unless the node has just
+// tested them. It appends caveat to each finding that is ok.
 func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat string) {
 	const advice = "start the backend, or correct the route's backend setting"
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	for _, r := range routes {
 		if r.Health == health.Unhealthy && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
@@ -72,12 +75,15 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 	}
 }
 
+// forwards reports whether each forward has a usable provider. It uses the result of the test by the node if there
+// is one, and otherwise counts the providers in p.
 func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.ForwardView, p api.Picture) {
 	for i, f := range forwards {
 		if len(f.Checks) > 0 {
-			d.path(f)
+			d.reportForwardTest(f)
 			continue
 		}
+		// The providers may be outside the node's view, so ask the node to search for them.
 		if p.Self.PartialView && len(p.Serving(f.Service)) == 0 {
 			if found, err := node.PictureServing(ctx, f.Service); err == nil {
 				p = found
@@ -85,6 +91,7 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 		}
 		serving := len(p.Serving(f.Service))
 		usable := serving
+		// For the forwards that it reports, the node counts only the providers that it may use.
 		if i < len(p.Self.Forwards) {
 			usable = int(p.Self.Forwards[i].Providers)
 		}
@@ -101,11 +108,12 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 	}
 }
 
-// path reports the test of a forward. While a provider works, the others cause at most a warning.
-func (d *doctor) path(f api.ForwardView) {
+// reportForwardTest reports the result of the node's test of a forward. As long as one provider works, the
+// failures of the others are only warnings.
+func (d *doctor) reportForwardTest(f api.ForwardView) {
 	if c, failed := f.Failure(); failed {
 		found := Finding{Level: LevelProblem, Check: "forward", What: f.Service + ": " + c.String(), Hint: c.Advice, Kind: health.Forward}
-		if c.Cause == health.CauseNoProvider { // it may not be deployed yet
+		if c.Cause == health.CauseNoProvider { // the service may not be deployed yet
 			found.Level = LevelWarning
 		}
 		d.found = append(d.found, found)

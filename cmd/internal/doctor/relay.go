@@ -59,13 +59,15 @@ func (d *doctor) relays(s api.StatusView) {
 // sharedHost returns the host that two relays have in common, or "". A private address counts only
 // if it comes first for both, because unrelated machines often share one, such as a container bridge's.
 func sharedHost(a, b api.RelayView) string {
-	for i, one := range a.Addresses {
-		host, _, _ := net.SplitHostPort(one)
+	for i, address := range a.Addresses {
+		host, _, _ := net.SplitHostPort(address)
 		ip, err := netip.ParseAddr(host)
 		isName := err != nil
 		public := isName || (ip.IsGlobalUnicast() && !ip.IsPrivate())
 		for j, other := range b.Addresses {
-			if otherHost, _, _ := net.SplitHostPort(other); otherHost == host && (public || i+j == 0) {
+			otherHost, _, _ := net.SplitHostPort(other)
+			bothFirst := i == 0 && j == 0
+			if otherHost == host && (public || bothFirst) {
 				return host
 			}
 		}
@@ -73,8 +75,8 @@ func sharedHost(a, b api.RelayView) string {
 	return ""
 }
 
-// relayedAddresses reports the addresses of a node that has relays. Peers do not depend on them, so
-// it is normal for them to be private or to differ from the observed ones.
+// relayedAddresses reports the advertised addresses of a node that has relays. Peers do not depend on these
+// addresses, so it is normal for them to be private or to differ from the observed ones.
 func (d *doctor) relayedAddresses(s api.StatusView) {
 	found := Finding{Level: LevelOK, Check: "addresses", What: cmp.Or(cli.List(s.Advertised), "none") + " (and relays)"}
 	if s.Relay.Needed {

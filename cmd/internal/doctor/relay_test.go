@@ -9,6 +9,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+// Doctor lists the node's relays. It warns of relays on one host, of peers too old for relays, of a node that
+// needs a relay but has them disabled, and of a relay that is at capacity.
 func TestRelays(t *testing.T) {
 	relay := func(name string, addresses ...string) api.RelayView {
 		return api.RelayView{Name: name, Addresses: addresses}
@@ -16,6 +18,7 @@ func TestRelays(t *testing.T) {
 	using := func(relays ...api.RelayView) api.StatusView {
 		return api.StatusView{Relay: api.RelayUseView{Use: []string{"auto"}, Relays: relays}}
 	}
+	// a and b share only a container bridge's address, which does not put them on one host.
 	a, b := relay("a", "192.0.2.1:7401", "172.17.0.1:7401"), relay("b", "192.0.2.2:7401", "172.17.0.1:7401")
 	old := using(a, b)
 	old.Relay.OldPeers = []string{"x", "y"}
@@ -38,6 +41,7 @@ func TestRelays(t *testing.T) {
 		"disabled": {
 			api.StatusView{Relay: disabled}, "warning: x cannot connect to this node, which has no relay because relay.use is empty\n",
 		},
+		// The node's own diagnosis says that it is unreachable, so doctor does not repeat that.
 		"already reported": {api.StatusView{Relay: disabled, Findings: []api.FindingView{{Kind: health.Unreachable}}}, ""},
 		"full": {
 			api.StatusView{Relaying: api.RelayingView{Members: []string{"x"}, Full: true}},
@@ -56,6 +60,7 @@ func TestRelays(t *testing.T) {
 	}
 }
 
+// If peers observe an address that the node does not advertise, doctor warns only if the node has no relay.
 func TestAddressesBehindNAT(t *testing.T) {
 	s := api.StatusView{Mode: api.ModeServer, Advertised: []string{"10.0.0.2:7401"}, Observed: []string{"192.0.2.7"}}
 	for _, relays := range [][]api.RelayView{nil, {{Name: "a"}}} {

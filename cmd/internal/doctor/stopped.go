@@ -20,8 +20,8 @@ import (
 )
 
 // stopped checks whether a node could start in the data directory.
-func (d *doctor) stopped(ctx context.Context, c config.Loaded, known bool) {
-	d.startable(ctx, c, known)
+func (d *doctor) stopped(ctx context.Context, c config.Loaded, configValid bool) {
+	d.startable(ctx, c, configValid)
 	hint := "start the node with " + cli.ServeCommand(d.dir, d.a.AtDir(d.dir))
 	if d.count(LevelProblem) > 0 {
 		hint = "fix the problems above, then " + hint
@@ -29,29 +29,31 @@ func (d *doctor) stopped(ctx context.Context, c config.Loaded, known bool) {
 	d.warn("node", hint, "no node is running in this data directory")
 }
 
-func (d *doctor) startable(ctx context.Context, c config.Loaded, known bool) {
+// startable checks the state file and, if the configuration c is valid, whether the ports that the node needs are
+// free.
+func (d *doctor) startable(ctx context.Context, c config.Loaded, configValid bool) {
 	var m local.Membership
-	if !d.locked {
+	if !d.keyUnusable {
 		var ok bool
 		if m, ok = d.state(ctx); !ok {
 			return
 		}
 	}
-	if !known {
+	if !configValid {
 		return
 	}
 	if address := c.Config.Monitor.Listen; address != "" {
-		d.free("monitor.listen", address)
+		d.checkFree("monitor.listen", address)
 	}
 	for _, f := range c.Config.Forwards {
-		d.free("the listen address of forward "+f.Name(), f.Address)
+		d.checkFree("the listen address of forward "+f.Name(), f.Address)
 	}
 	if m.Mode == api.ModeClient {
 		d.ok("ports", "a client-mode node does not listen on any ports")
 		return
 	}
-	d.free("gossip.listen", c.Config.Gossip.Listen)
-	d.free("register.listen", c.Config.Register.Listen)
+	d.checkFree("gossip.listen", c.Config.Gossip.Listen)
+	d.checkFree("register.listen", c.Config.Register.Listen)
 }
 
 // restartable reports a configuration that is valid, but with which this node could not start.
@@ -86,7 +88,7 @@ func (d *doctor) state(ctx context.Context) (local.Membership, bool) {
 		d.problem("state", stateRemedy, "%v", err)
 	case err != nil:
 		d.problem("state", "restore the data directory from a backup; see g2g help restore", "%v", err)
-	case m.ID == "" && d.lostState():
+	case m.ID == "" && d.lostState(): // lostState has recorded the problem
 	case m.ID == "":
 		d.warn("state", "join a network with g2g join"+d.a.AtDir(d.dir), "the node has not joined a network yet")
 	case m.Evicted():
@@ -98,12 +100,14 @@ func (d *doctor) state(ctx context.Context) (local.Membership, bool) {
 	return m, err == nil
 }
 
-// databases reads all of state.db and returns its error. It also checks the samples.
+// databases reads all of state.db and returns any error in it. It also verifies the samples, but records a failure
+// there as a finding.
 func (d *doctor) databases(ctx context.Context) error {
 	dir, err := store.Open(d.dir)
 	if err != nil {
 		return err
 	}
+	// Skip a permission error if the file checks have reported its cause.
 	if err := dir.Samples().Verify(ctx); err != nil && (!errors.Is(err, fs.ErrPermission) || !d.reported("files")) {
 		what, hint, _ := strings.Cut(err.Error(), "; ")
 		d.problem("files", hint, "%s", what)
@@ -112,24 +116,24 @@ func (d *doctor) databases(ctx context.Context) error {
 	return errors.Join(err, dir.Close())
 }
 
-// free checks that a node could listen on an address.
-func (d *doctor) free(key, address string) {
+// checkFree checks that a node could listen on address. The findings call the address by the name in setting.
+func (d *doctor) checkFree(setting, address string) {
 	if admin.SharesPort(address) {
-		d.warn("ports", "choose a different port for "+key,
-			"another program listens on the port of %s %s, so its clients may reach the node instead", key, address)
+		d.warn("ports", "choose a different port for "+setting,
+			"another program listens on the port of %s %s, so its clients may reach the node instead", setting, address)
 		return
 	}
 	l, err := admin.ListenForward(address, net.Listen)
 	if err == nil {
 		_ = l.Close()
-		d.ok("ports", "%s %s is free", key, address)
+		d.ok("ports", "%s %s is free", setting, address)
 		return
 	}
-	hint := fmt.Sprintf("set %s to a different address; see g2g help config", key)
+	hint := fmt.Sprintf("set %s to a different address; see g2g help config", setting)
 	if admin.AddressInUse(err) {
-		hint = "stop the process that is using the port, or choose a different port for " + key
+		hint = "stop the process that is using the port, or choose a different port for " + setting
 	} else if errors.Is(err, syscall.ENOENT) {
 		hint = "create the socket's directory, or " + hint
 	}
-	d.problem("ports", hint, "%s: %v", key, err)
+	d.problem("ports", hint, "%s: %v", setting, err)
 }
