@@ -34,6 +34,7 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 		if since < 0 {
 			return cli.WrongUsage("--since must not be negative", "try --since 10m")
 		}
+		// With --follow, the flag --json means one object per line. An explicit -o json is an error.
 		if *follow && f.Value == cli.AsJSON && c.Flags().Changed("json") {
 			f.Value = cli.AsLines
 		}
@@ -58,24 +59,26 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 	return c
 }
 
-// followEvents prints each event as it arrives, so the columns cannot be aligned.
-func followEvents(a *cli.App, c *cobra.Command, f string, since time.Duration) error {
+// followEvents prints each event as it arrives, so the columns cannot be aligned. It reconnects if the node
+// restarts.
+func followEvents(a *cli.App, c *cobra.Command, format string, since time.Duration) error {
 	started := time.Now()
 	var seen tui.SeenEvents
 	listing := EventListing
 	listing.NoHeader = true
-	see := func(e api.EventView) error {
+	printEvent := func(e api.EventView) error {
 		if e.Time != nil && seen.Duplicate(e.Seq, e.Time.UnixMilli()) {
 			return nil // already printed before the connection broke
 		}
-		return listing.Write(a.Out, f, []api.EventView{e})
+		return listing.Write(a.Out, format, []api.EventView{e})
 	}
 	err := follow(c.Context(), a, func(node *api.Client) error {
+		// Keep the start of the window fixed, so that a reconnection misses no events.
 		age := since
 		if age > 0 {
 			age += time.Since(started)
 		}
-		return node.Events(c.Context(), age, true, see)
+		return node.Events(c.Context(), age, true, printEvent)
 	})
 	return cli.MuteInterrupt(c, err)
 }
@@ -92,7 +95,7 @@ var EventListing = cli.Listing[api.EventView]{
 	},
 }
 
-// eventTime omits the date of an event of the last 24 hours.
+// eventTime formats an event's time. It omits the date if the event is from the last 24 hours.
 func eventTime(e api.EventView) string {
 	if e.Time != nil && time.Since(*e.Time).Abs() < 24*time.Hour {
 		return e.Time.Format("15:04:05Z07:00")

@@ -117,7 +117,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		p.Peers = peerfilter.Select(p.Peers, filters)
 		places := p.Order
 		if len(filters) > 0 {
-			places = p.Only(func(api.PeerView) bool { return true })
+			places = p.Only(func(api.PeerView) bool { return true }) // p.Peers is already filtered
 			if len(places) == 0 {
 				return &cli.Failure{
 					Why:  errors.New("no peers in the query order match the filter"),
@@ -147,6 +147,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// checkOrderFlags validates --pick, --limit and --service.
 func checkOrderFlags(pick string, limit int, service string) error {
 	if pick != config.PickOrder && pick != config.PickNear {
 		return cli.WrongUsage(fmt.Sprintf("invalid --pick %s: must be order or near", pick), "")
@@ -154,6 +155,7 @@ func checkOrderFlags(pick string, limit int, service string) error {
 	if err := cli.CheckRange("--limit", limit, 0, maxLimit); err != nil {
 		return err
 	}
+	// A value without tags may be a seed address, which need not be a valid service name.
 	if _, err := pki.ParseSelector(service); err != nil && strings.Contains(service, "?") {
 		return cli.WrongUsage(err.Error(), "try --service 'pkg.Search?zone=eu'")
 	}
@@ -173,6 +175,7 @@ var orderListing = cli.Listing[api.PlaceView]{
 	},
 }
 
+// completeService completes the services and seed addresses of the peers.
 func completeService(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		named := func(p api.PeerView) []string { return slices.Concat(p.Serves, p.Services) }
@@ -180,6 +183,7 @@ func completeService(a *cli.App) cobra.CompletionFunc {
 	}
 }
 
+// latencyText formats milliseconds, or returns "" for nil.
 func latencyText(ms *float64) string {
 	if ms == nil {
 		return ""
@@ -187,7 +191,7 @@ func latencyText(ms *float64) string {
 	return cli.Fractional(*ms)
 }
 
-// countText formats a number, or nothing for 0.
+// countText formats n, or returns "" for 0.
 func countText(n uint32) string {
 	if n == 0 {
 		return ""

@@ -140,6 +140,7 @@ type peerChoice struct {
 	mustMatch bool // an empty result is an error
 }
 
+// parseChoice parses the values of --filter and --sort.
 func parseChoice(filters []string, sort string) (peerChoice, error) {
 	choice := peerChoice{listing: listingSortedBy(sort)}
 	for _, text := range filters {
@@ -168,12 +169,14 @@ func listingSortedBy(sort string) cli.Listing[api.PeerView] {
 	return l
 }
 
+// of returns the peers that match the filters, in sorted order.
 func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 	chosen := peerfilter.Select(peers, c.filters)
 	slices.SortStableFunc(chosen, c.compare)
 	return chosen
 }
 
+// printPeers prints the chosen peers of p in format f. It fails if there are none and choice.mustMatch is set.
 func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	if err := peerfilter.Check(p, choice.filters); err != nil {
 		return err
@@ -204,40 +207,43 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 
 // watchPeers prints JSON for every snapshot, and the other formats when they change. On a terminal,
 // each table replaces the last.
-func watchPeers(a *cli.App, c *cobra.Command, f string, choice peerChoice) error {
-	redraw := a.Screen && cli.IsTable(f)
-	last := "none yet"
-	comparedAs := f
+func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) error {
+	redraw := a.Screen && cli.IsTable(format)
+	lastPrinted := "none yet" // differs from any listing, even an empty one
+	comparedAs := format
 	if redraw {
-		comparedAs = cli.AsWide // a terminal may have room for more columns than a buffer
+		comparedAs = cli.AsWide // a terminal may fit more columns than a table that is written to a buffer
 	}
-	see := func(p api.Picture) error {
+	printSnapshot := func(p api.Picture) error {
 		if err := peerfilter.Check(p, choice.filters); err != nil {
 			return err
 		}
 		peers := choice.of(p.Peers)
-		switch f {
+		switch format {
 		case cli.AsJSON:
 			return cli.WriteLines(a.Out, [][]api.PeerView{cli.NonNil(peers)})
 		case cli.AsLines:
 			return cli.WriteLines(a.Out, peers)
 		}
+		// In a pipe, a change in a measurement does not count. On a terminal, every change redraws the table.
 		compared := cli.Map(peers, withoutMeasurements)
-		before := ""
-		after := "\n"
+		prefix := ""
+		suffix := "\n"
 		if redraw {
 			compared = peers
-			before = cli.ClearScreen
-			after = ""
+			prefix = cli.ClearScreen
+			suffix = ""
 		}
+		// Render the listing into a buffer first, and print nothing if it has not changed.
 		var text strings.Builder
-		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == last {
+		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == lastPrinted {
 			return err
 		}
-		last = text.String()
-		return cmp.Or(a.Print(before), choice.listing.Write(a.Out, f, peers), a.Print(after))
+		lastPrinted = text.String()
+		return cmp.Or(a.Print(prefix), choice.listing.Write(a.Out, format, peers), a.Print(suffix))
 	}
-	return cli.MuteInterrupt(c, follow(c.Context(), a, func(node *api.Client) error { return node.Watch(c.Context(), see) }))
+	err := follow(c.Context(), a, func(node *api.Client) error { return node.Watch(c.Context(), printSnapshot) })
+	return cli.MuteInterrupt(c, err)
 }
 
 // withoutMeasurements clears the columns that change all the time in a stable network.

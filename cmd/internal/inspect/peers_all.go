@@ -18,20 +18,20 @@ import (
 // incomplete.
 func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice) error {
 	req := &adminpb.MembersRequest{Tags: map[string]string{}}
-	for _, term := range choice.filters { // members apply these themselves, which keeps the result small
+	for _, term := range choice.filters { // members apply exact tag filters themselves, which keeps the result small
 		if key, value, exact := strings.Cut(term.Value, "="); exact && term.Key == peerfilter.TagKey {
 			req.Tags[key] = value
 		}
 	}
 	var members api.MembersView
-	var unknown []string
+	var rolesUnknown []string
 	err := api.Call(ctx, a, func(node *api.Client) error {
 		p, err := node.Picture(ctx)
 		if err = cmp.Or(err, peerfilter.Check(p, choice.filters)); err == nil {
 			members, err = node.Members(ctx, req)
 		}
 		if err == nil {
-			unknown, err = addRoles(ctx, node, p, members.Peers)
+			rolesUnknown, err = addRoles(ctx, node, p, members.Peers)
 		}
 		return err
 	})
@@ -44,9 +44,10 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return err
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
-	case len(unknown) > 0 && (peerfilter.UsesRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
+	case len(rolesUnknown) > 0 && (peerfilter.UsesRoles(choice.filters) || slices.ContainsFunc(peers, hasRoles)):
 		return &cli.Failure{
-			Why: fmt.Errorf("cannot verify the roles of %s: no member reported their admissions", cli.ListFirst(unknown)), Code: cli.ExitUnreachable,
+			Why:  fmt.Errorf("cannot verify the roles of %s: no member reported their admissions", cli.ListFirst(rolesUnknown)),
+			Code: cli.ExitUnreachable,
 		}
 	case len(peers) == 0 && choice.mustMatch:
 		return &cli.Failure{
@@ -56,8 +57,9 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 	return nil
 }
 
-// addRoles sets the roles of the peers. Members report no admission chains with their state, so for
-// those beyond the view it asks the network for its admissions. It returns the peers that still lack one.
+// addRoles sets the roles of the peers, and returns the names of those whose roles remain unknown. The snapshot p
+// has the roles of the peers in the node's view. For any other peer, addRoles asks the network for its admissions,
+// because members do not report admission chains with their state.
 func addRoles(ctx context.Context, node *api.Client, p api.Picture, peers []api.PeerView) (unknown []string, err error) {
 	var list api.AdmissionList
 	roles := map[string][]string{p.Self.ID: p.Self.Status.Roles}

@@ -11,6 +11,8 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
+// printEvicted lists the evictions in force. It warns of those that have no effect, and if the list may be out of
+// date.
 func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	var list api.RevocationList
 	var p api.Picture
@@ -40,6 +42,7 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
 }
 
+// signerOf returns the name or short ID of whoever signed a revocation record.
 func signerOf(r api.RevocationView) string {
 	if r.By == "" {
 		return "the founder key"
@@ -73,6 +76,7 @@ var revocationListing = cli.Listing[api.RevocationView]{
 	},
 }
 
+// evictionTarget names the token or node that a record evicts.
 func evictionTarget(r api.RevocationView) string {
 	if r.ID == "" {
 		return "token " + r.TokenID
@@ -84,6 +88,7 @@ func keptBranches(r api.RevocationView) string { return countText(r.Kept) }
 
 func evictionReason(r api.RevocationView) string { return r.Reason }
 
+// alsoEvicts names the first few members that lose access with the target, and counts the rest.
 func alsoEvicts(r api.RevocationView) string {
 	named := r.Members[:min(len(r.Members), cli.MaxNamed)]
 	if more := r.MemberCount - len(named); more > 0 {

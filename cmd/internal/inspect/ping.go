@@ -57,28 +57,28 @@ or 5 if it is not found.`,
 }
 
 // ping prints each round trip as it completes, and then the summary.
-func ping(a *cli.App, c *cobra.Command, peer api.PeerView, times int, f string) error {
-	done := api.PingView{ID: peer.ID, Name: peer.Name, RoundTrips: []api.TripView{}}
+func ping(a *cli.App, c *cobra.Command, peer api.PeerView, count int, format string) error {
+	result := api.PingView{ID: peer.ID, Name: peer.Name, RoundTrips: []api.TripView{}}
 	err := api.Call(c.Context(), a, func(node *api.Client) error {
-		return node.Ping(c.Context(), peer.ID, uint32(times), func(t api.TripView) error { //nolint:gosec // at most maxPings
-			done.RoundTrips = append(done.RoundTrips, t)
-			return printTrip(a, peer, t, f)
+		return node.Ping(c.Context(), peer.ID, uint32(count), func(t api.TripView) error { //nolint:gosec // at most maxPings
+			result.RoundTrips = append(result.RoundTrips, t)
+			return printTrip(a, peer, t, format)
 		})
 	})
-	if err != nil && len(done.RoundTrips) == 0 {
+	if err != nil && len(result.RoundTrips) == 0 {
 		return withPingHint(peer, err, admin.NotMember(err))
 	}
-	summarize(&done)
-	if done.Answered > 0 {
+	summarize(&result)
+	if result.Answered > 0 {
 		peer = refreshPeer(c.Context(), a, peer) // the first ping may have opened the connection
-		done.Via = peer.Via
+		result.Via = peer.Via
 		defer api.WarnThrottled(a, peer)
 	}
-	if printErr := printPingSummary(a, done, f); printErr != nil {
+	if printErr := printPingSummary(a, result, format); printErr != nil {
 		return printErr
 	}
-	if err == nil && done.Answered == 0 {
-		trip := done.RoundTrips[0]
+	if err == nil && result.Answered == 0 {
+		trip := result.RoundTrips[0]
 		err = withPingHint(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)
 	}
 	return cli.MuteInterrupt(c, err)
@@ -93,28 +93,30 @@ func refreshPeer(ctx context.Context, a *cli.App, peer api.PeerView) api.PeerVie
 	return peer
 }
 
-// withPingHint adds a hint to the error for a peer that does not answer.
+// withPingHint adds a hint to the error for a peer that does not answer. notMember means that one of the two nodes
+// rejected the other as a member.
 func withPingHint(peer api.PeerView, err error, notMember bool) error {
-	f := cli.Explain(err)
-	if f.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
-		f.Why, f.Hint = fmt.Errorf("%s is a %s-mode node and does not accept connections", cmp.Or(peer.Name, peer.ID),
-			peer.Mode), "run g2g ping on that node instead"
-	} else if f.Code == cli.ExitUnreachable && notMember {
-		f.Hint = "one of the nodes does not accept the other as a member; check g2g status and g2g peers --evicted"
+	failure := cli.Explain(err)
+	if failure.Code == cli.ExitUnreachable && peer.Mode != api.ModeServer {
+		failure.Why = fmt.Errorf("%s is a %s-mode node and does not accept connections", cmp.Or(peer.Name, peer.ID), peer.Mode)
+		failure.Hint = "run g2g ping on that node instead"
+	} else if failure.Code == cli.ExitUnreachable && notMember {
+		failure.Hint = "one of the nodes does not accept the other as a member; check g2g status and g2g peers --evicted"
 	}
-	if f.Hint == "" && f.Code == cli.ExitUnreachable {
-		f.Hint = fmt.Sprintf("the peer was last seen as %s (%s); check that this machine can connect to it",
+	if failure.Hint == "" && failure.Code == cli.ExitUnreachable {
+		failure.Hint = fmt.Sprintf("the peer was last seen as %s (%s); check that this machine can connect to it",
 			api.Describe(peer), cmp.Or(peer.DialTargets(), "no address"))
 	}
-	return &f
+	return &failure
 }
 
-func printTrip(a *cli.App, peer api.PeerView, t api.TripView, f string) error {
+// printTrip prints the time or the error of one round trip.
+func printTrip(a *cli.App, peer api.PeerView, t api.TripView, format string) error {
 	var err error
 	switch {
-	case f == cli.AsLines:
+	case format == cli.AsLines:
 		return cli.WriteLines(a.Out, []api.TripView{t})
-	case f == cli.AsJSON: // printed at the end
+	case format == cli.AsJSON: // printed at the end
 	case t.RttMS == nil:
 		_, err = fmt.Fprintf(a.Out, "%s seq=%d %s\n", cli.Printable(peer.Name), t.Seq, cli.Printable(t.Error))
 	default:
@@ -151,11 +153,13 @@ func median(sorted []float64) float64 {
 	return (sorted[half-1] + sorted[half]) / 2
 }
 
-func printPingSummary(a *cli.App, p api.PingView, f string) error {
+// printPingSummary prints the whole result as JSON, or a line of statistics. It prints no such line for JSON
+// lines, or if no ping was answered.
+func printPingSummary(a *cli.App, p api.PingView, format string) error {
 	switch {
-	case f == cli.AsJSON:
+	case format == cli.AsJSON:
 		return cli.WriteJSON(a.Out, p)
-	case f == cli.AsLines || p.Answered == 0:
+	case format == cli.AsLines || p.Answered == 0:
 		return nil
 	}
 	via := ""

@@ -13,6 +13,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
+// viaText returns the VIA column for a peer: the relay that carries the connection, "direct", or in parentheses
+// the peer's relays if the path is unknown.
 func viaText(p api.PeerView) string {
 	if p.Direct && len(p.Relays) > 0 {
 		return "direct"
@@ -23,7 +25,7 @@ func viaText(p api.PeerView) string {
 	return p.Via
 }
 
-// relayFields returns a status line for each of the node's relay roles.
+// relayFields returns one status line if the node uses or seeks relays, and one if it relays for others.
 func relayFields(s api.StatusView) (fields []cli.Field) {
 	add := func(text string) { fields = append(fields, cli.Field{Label: "relay", Value: text}) }
 	switch use := s.Relay; {
@@ -68,6 +70,8 @@ type connectionView struct {
 	ViaReason string                `json:"via_reason"` // why the connection through Via is not direct
 }
 
+// connectionOf describes the connection to p. If p has relays but is reached directly, it keeps only the failures
+// through relays.
 func connectionOf(p api.PeerView) connectionView {
 	c := connectionView{Via: p.Via, Throttled: p.Throttled, Relays: p.Relays, Failures: p.DialFailures, Direct: p.Direct, ViaReason: p.ViaReason}
 	if c.Direct && len(c.Relays) > 0 { // the peer has relays because its own addresses fail

@@ -44,7 +44,8 @@ var comparers = map[string]func(a, b api.PeerView) int{
 // abbreviated column heading.
 var sortAliases = map[string]string{"distance": "divergence", "pos": "position"}
 
-// sortKey returns the key in comparers for a word of --sort or a column's title.
+// sortKey returns the key in comparers for a word of --sort or a column's title. It ignores case and a leading
+// minus, and treats hyphens as underscores.
 func sortKey(word string) string {
 	name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(strings.TrimSpace(word), "-")), "-", "_")
 	return cmp.Or(sortAliases[name], name)
@@ -64,7 +65,7 @@ func compareTimes(a, b *time.Time) int {
 // parseSort parses comma-separated sort keys, in either case. A leading minus reverses a key. Ties
 // are broken by name, then by ID.
 func parseSort(text string) (func(a, b api.PeerView) int, error) {
-	order := make([]func(a, b api.PeerView) int, 0, 4)
+	chain := make([]func(a, b api.PeerView) int, 0, 4)
 	for word := range strings.SplitSeq(text, ",") {
 		key, reverse := strings.CutPrefix(strings.TrimSpace(word), "-")
 		compare, known := comparers[sortKey(word)]
@@ -72,14 +73,14 @@ func parseSort(text string) (func(a, b api.PeerView) int, error) {
 			return nil, cli.WrongChoice("sort key", key, cli.KeysOf(comparers))
 		}
 		if reverse {
-			order = append(order, func(a, b api.PeerView) int { return compare(b, a) })
+			chain = append(chain, func(a, b api.PeerView) int { return compare(b, a) })
 			continue
 		}
-		order = append(order, compare)
+		chain = append(chain, compare)
 	}
-	order = append(order, comparers["name"], comparers["id"])
+	chain = append(chain, comparers["name"], comparers["id"])
 	return func(a, b api.PeerView) int {
-		for _, compare := range order {
+		for _, compare := range chain {
 			if c := compare(a, b); c != 0 {
 				return c
 			}

@@ -10,7 +10,11 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
+// --sort orders peers by one or more keys, reverses a key after a minus, and rejects unknown or empty keys.
 func TestSort(t *testing.T) {
+	// In the fixture, node-b is alive with a heartbeat age of 0.3s, node-d is late at 12s, and node-c is dead at
+	// 40s. All have the same depth, and their sequence numbers rise from b to d. Only node-b has a seed address,
+	// and only node-d has no last exchange. Names break ties.
 	for text, want := range map[string][]string{
 		"name":            {"node-b", "node-c", "node-d"},
 		"-name":           {"node-d", "node-c", "node-b"},
@@ -38,6 +42,7 @@ func TestSort(t *testing.T) {
 	}
 }
 
+// The title of every column of g2g peers is a valid sort key, in upper case and also reversed in lower case.
 func TestEveryColumnIsASortKey(t *testing.T) {
 	titles := []string{"VIA", "ROLES"}
 	for _, c := range PeerListing.Columns {

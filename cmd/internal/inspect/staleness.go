@@ -47,6 +47,8 @@ A table then shows the state of each server-mode peer, with these columns:
 	return c
 }
 
+// writeStaleness prints the threshold and its inputs. In a table format, a table of the peers follows; JSON
+// already includes them.
 func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
 	if err := cli.WriteObject(a.Out, f, s, "", stalenessFields(s)); err != nil || !cli.IsTable(f) {
 		return err
@@ -69,7 +71,8 @@ func stalenessFields(s api.StalenessView) []cli.Field {
 		{Label: "threshold", Value: limit},
 		{Label: "mean", Value: fmt.Sprintf("%s (standard deviation %s, from %s)",
 			cli.Milliseconds(int64(s.MeanMS)), cli.Milliseconds(int64(s.SdMS)), cli.Count(int(s.N), "heartbeat age"))},
-		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f%s)", cli.Milliseconds(s.FloorMS), s.Stretch, allowance(s.AllowanceMS))},
+		{Label: "floor", Value: fmt.Sprintf("%s (median heartbeat interval x %.2f%s)",
+			cli.Milliseconds(s.FloorMS), s.Stretch, allowanceText(s.AllowanceMS))},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	}
 }
@@ -94,7 +97,8 @@ var ageListing = cli.Listing[api.AgeView]{
 	Name: func(v api.AgeView) string { return v.Name },
 }
 
-func allowance(ms int64) string {
+// allowanceText returns the clause about the time that is added to the floor, or "" if there is none.
+func allowanceText(ms int64) string {
 	if ms == 0 {
 		return ""
 	}

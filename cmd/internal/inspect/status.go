@@ -54,6 +54,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	for _, warning := range warnings {
 		fields = append(fields, cli.Field{Label: "warning", Value: warning})
 	}
+	// An idle forward produces no finding, so list the forwards that would fail unless a finding covers a forward.
 	if !slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Forward }) {
 		for _, f := range p.Self.Forwards {
 			if c, failing := f.Failure(); failing {
@@ -64,7 +65,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	switch {
 	case !p.Self.Diagnosed:
 		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
-	case len(fields) == 1:
+	case len(fields) == 1: // only the "ready" row, so nothing is wrong
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
 	return fields

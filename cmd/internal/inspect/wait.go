@@ -47,7 +47,7 @@ interpret the operators.`,
 		Args: cli.ExactArgs(0),
 	}
 	texts := c.Flags().StringArray("for", nil, "condition to wait for (repeatable)")
-	any := c.Flags().Bool("any", false, "succeed as soon as any condition is true")
+	anyCondition := c.Flags().Bool("any", false, "succeed as soon as any condition is true")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", 60*time.Second, "maximum time to wait")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
@@ -59,13 +59,13 @@ interpret the operators.`,
 		if timeout <= 0 {
 			return cli.WrongUsage("--timeout must be greater than zero", "try --timeout 30s")
 		}
-		w := api.Waiter{App: a, Any: *any}
+		w := api.Waiter{App: a, Any: *anyCondition}
 		for _, text := range *texts {
-			one, err := api.ParseCondition(text)
+			condition, err := api.ParseCondition(text)
 			if err != nil {
 				return err
 			}
-			w.Conditions = append(w.Conditions, one)
+			w.Conditions = append(w.Conditions, condition)
 		}
 		dir, err := a.Dir()
 		if err != nil {

@@ -132,6 +132,7 @@ this node has no rule for the service.`,
 			return explainService(ctx, a, node, args[0], f.Value, nil)
 		}
 		view, now, err := explain(ctx, node, args[0])
+		// No peer matches, so try the argument as a service.
 		if err != nil && cli.CodeOf(err) == cli.ExitNobody {
 			return explainService(ctx, a, node, args[0], f.Value, err)
 		}
@@ -172,10 +173,10 @@ func (v whyView) reasons() []string {
 			state = "heartbeat: overdue; probing the peer"
 		}
 	}
-	if d := v.Verdict; d != nil {
-		state = "declared dead " + cli.Milliseconds(d.AgeMS) + " after its last heartbeat: " + d.Why
-		if d.LimitMS > 0 && d.AgeMS > d.LimitMS {
-			state += " (" + cli.Milliseconds(d.LimitMS) + ")"
+	if verdict := v.Verdict; verdict != nil {
+		state = "declared dead " + cli.Milliseconds(verdict.AgeMS) + " after its last heartbeat: " + verdict.Why
+		if verdict.LimitMS > 0 && verdict.AgeMS > verdict.LimitMS {
+			state += " (" + cli.Milliseconds(verdict.LimitMS) + ")"
 		}
 	}
 	reasons := []string{state}
@@ -188,6 +189,7 @@ func (v whyView) reasons() []string {
 	return append(reasons, "group: "+v.Group.Why, "order: "+v.Position.Why)
 }
 
+// whyOf builds the explanation of peer from the snapshot p and the node's reply to the Why RPC.
 func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
 	view := whyView{
 		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Roles: peer.Roles, Age: whyAge(p, peer),
@@ -208,6 +210,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 	return view
 }
 
+// verdictOf converts a verdict for output. It returns nil if there is none.
 func verdictOf(v *adminpb.Verdict) *verdictView {
 	if v == nil {
 		return nil
@@ -220,12 +223,13 @@ func verdictOf(v *adminpb.Verdict) *verdictView {
 	}
 }
 
+// whyAge explains the peer's state by its heartbeat age.
 func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 	s := p.Staleness
 	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable,
 		Why: "the state of a client-mode peer depends only on when it last called this node"}
 	i := slices.IndexFunc(s.Peers, func(a api.AgeView) bool { return a.ID == peer.ID })
-	if i < 0 {
+	if i < 0 { // s.Peers lists only server-mode peers
 		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
 		return view
 	}
@@ -253,12 +257,14 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 // group (docs/reference/peers.md).
 const enoughSamples = 3
 
+// whyGroup describes the peer's latency group and the boundaries of the neighboring groups, or explains why the
+// peer has no group.
 func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	view := whyGroupView{Letter: peer.Group, Floor: floor,
 		Why: "RTT has not been measured, so the peer has no latency group and is queried last"}
 	i := slices.IndexFunc(p.Groups, func(g api.GroupView) bool { return g.Letter == peer.Group })
 	if peer.State != api.StateAlive && peer.State != api.StateLate {
-		i = -1 // it keeps its letter until the groups are rebuilt
+		i = -1 // such a peer is in no group, although it keeps its letter until the groups are rebuilt
 	}
 	switch {
 	case i < 0 && peer.Mode == api.ModeClient:
@@ -275,12 +281,13 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 		return view
 	}
 	g := p.Groups[i]
-	first, last := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
+	nearest, farthest := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
 	view.LabelMS = &g.LabelMS
-	view.FromMS = &first
-	view.ToMS = &last
+	view.FromMS = &nearest
+	view.ToMS = &farthest
 	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
-		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(first), cli.Fractional(last))
+		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(nearest), cli.Fractional(farthest))
+	// The groups are ordered from farthest to nearest.
 	if i > 0 {
 		view.FarMS = new(p.Groups[i-1].Members[0].LatencyMS)
 		view.Why += fmt.Sprintf("; group %s starts at %s", p.Groups[i-1].Letter, cli.Fractional(*view.FarMS))
@@ -313,41 +320,44 @@ func whyPlace(peer api.PeerView) string {
 // ordinal formats n as 1st, 2nd, 3rd and so on.
 func ordinal(n uint32) string {
 	suffix := "th"
-	if last := n % 10; last >= 1 && last <= 3 && n%100/10 != 1 {
+	teen := n%100/10 == 1 // 11th, 12th and 13th are exceptions
+	if last := n % 10; last >= 1 && last <= 3 && !teen {
 		suffix = []string{"st", "nd", "rd"}[last-1]
 	}
 	return fmt.Sprint(n) + suffix
 }
 
-// evidenceFields returns the evidence against the peer: the current evidence, or that of the verdict.
+// evidenceFields returns the rows with the evidence that the peer has failed. For a dead peer, that is the
+// evidence at the time of the verdict, and otherwise the current evidence.
 func evidenceFields(v whyView, now time.Time) []cli.Field {
 	calls := func(failures, witnesses uint32) string {
 		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
 	}
-	d := v.Verdict
+	verdict := v.Verdict
 	switch {
-	case d == nil && v.Age.State == api.StateDead:
+	case verdict == nil && v.Age.State == api.StateDead:
 		return []cli.Field{{Label: "evidence", Value: "the running node is too old to keep it; see g2g events"}}
-	case d == nil:
+	case verdict == nil:
 		return []cli.Field{{
 			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
 		}}
 	}
-	age := "no heartbeat for " + cli.Milliseconds(d.AgeMS)
-	if d.LimitMS > 0 {
-		age += ", failure threshold " + cli.Milliseconds(d.LimitMS)
+	age := "no heartbeat for " + cli.Milliseconds(verdict.AgeMS)
+	if verdict.LimitMS > 0 {
+		age += ", failure threshold " + cli.Milliseconds(verdict.LimitMS)
 	}
-	if d.OwnMS > 0 {
-		age += ", heartbeat interval " + cli.Milliseconds(d.OwnMS)
+	if verdict.OwnMS > 0 {
+		age += ", heartbeat interval " + cli.Milliseconds(verdict.OwnMS)
 	}
 	return []cli.Field{
-		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&d.Time), cli.Span(max(0, now.Sub(d.Time))))},
-		{Label: "", Value: d.Why},
-		{Label: "evidence", Value: calls(d.Failures, d.Witnesses)},
+		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&verdict.Time), cli.Span(max(0, now.Sub(verdict.Time))))},
+		{Label: "", Value: verdict.Why},
+		{Label: "evidence", Value: calls(verdict.Failures, verdict.Witnesses)},
 		{Label: "", Value: age},
 	}
 }
 
+// whyFields returns the table of g2g why PEER.
 func whyFields(v whyView, now time.Time) []cli.Field {
 	age := cli.Milliseconds(v.Age.AgeMS)
 	if v.Age.OwnMS > 0 {
@@ -379,7 +389,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "", Value: v.Position.Why},
 	})
 	if len(v.Roles) > 0 {
-		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)})
+		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
 	}
 	if len(v.Distance.Samples) == 0 {
 		return slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "median, p99" || f.Label == "floor" })

@@ -25,22 +25,24 @@ type whyServiceView struct {
 	Balancers []api.BalancerView `json:"balancers"`
 }
 
-// steps names the step of a call at which each cause stops it.
-var steps = map[health.Cause]string{
+// stepOfCause names the step of a call at which each cause stops it.
+var stepOfCause = map[health.Cause]string{
 	health.CauseNoProvider: "finding a provider", health.CauseExcluded: "this node's allow list", health.CauseProtocol: "protocol",
 	health.CauseUnreachable: "connection", health.CauseRelay: "relay", health.CauseDenied: "provider's allow list",
 	health.CauseBackend: "backend",
 }
 
-// explainService tests a service and prints the result. If noPeer is not nil, it returns that error
-// unless the node has a rule for the service or knows a provider.
+// explainService tests a service and prints the result. noPeer is the error from looking up the same name as a
+// peer, or nil if there was no such lookup. explainService returns noPeer if the name does not turn out to be a
+// service either.
 func explainService(ctx context.Context, a *cli.App, node *api.Client, service, format string, noPeer error) error {
 	if _, err := pki.ParseSelector(service); err != nil {
 		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
 	}
 	p, err := node.PictureServing(ctx, service)
 	if why := p.Self.Status.Evicted; err == nil && why != "" {
-		return cmp.Or(noRule(p, service, noPeer), unhealthy("this node is no longer a member: "+why, "on this node, run g2g doctor"))
+		return cmp.Or(errUnlessRule(p, service, noPeer),
+			unhealthy("this node is no longer a member: "+why, "on this node, run g2g doctor"))
 	}
 	if err == nil {
 		p, err = node.CheckService(ctx, service)
@@ -61,12 +63,13 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		if p.Self.Status.Isolated {
 			blameIsolation(f)
 		}
-		c, failed := f.Failure()
+		check, failed := f.Failure()
 		switch {
-		case f.Listen == "" && noPeer != nil && c.Cause == health.CauseNoProvider:
+		// A forward without a listen address is a placeholder for a service that this node has no rule for.
+		case f.Listen == "" && noPeer != nil && check.Cause == health.CauseNoProvider:
 			return noPeer
 		case failed:
-			failures = append(failures, unhealthy(f.Service+": "+c.String(), c.Advice))
+			failures = append(failures, unhealthy(f.Service+": "+check.String(), check.Advice))
 		case f.Listen == "":
 			failures = append(failures, unhealthy("this node has no forward for "+f.Service, fmt.Sprintf(
 				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",
@@ -132,7 +135,8 @@ func writeBalancers(w io.Writer, p api.Picture) error {
 	return nil
 }
 
-// percent formats a fraction. A small one does not look like zero.
+// percent formats a fraction as a percentage. It prints "<1%" for a small positive one, which would look like
+// zero.
 func percent(f float64) string {
 	if f > 0 && f < 0.01 {
 		return "<1%"
@@ -148,8 +152,8 @@ func allowEntry(p api.Picture, id string) string {
 	return id
 }
 
-// noRule returns err unless the node has a route or forward for the service.
-func noRule(p api.Picture, service string, err error) error {
+// errUnlessRule returns nil if the node has a route or forward for the service, and otherwise err.
+func errUnlessRule(p api.Picture, service string, err error) error {
 	if slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == service }) ||
 		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") }) {
 		return nil
@@ -161,8 +165,8 @@ func unhealthy(why, hint string) error {
 	return &cli.Failure{Why: errors.New(why), Hint: hint, Code: cli.ExitUnhealthy}
 }
 
-// pathFields describes the test of each provider of a forward. If the forward is failing, it leaves
-// the advice for the first to the command's error.
+// pathFields describes the test of each provider of a forward. If the forward is failing, it omits the advice for
+// the first provider, because the command's error has that advice.
 func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
 	if f.Listen == "" {
@@ -177,7 +181,7 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 		add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
 		switch {
 		case c.Cause != "":
-			add("  fails at", steps[c.Cause]+": "+c.Message)
+			add("  fails at", stepOfCause[c.Cause]+": "+c.Message)
 		case c.Message != "":
 			add("  untested", c.Message)
 		default:

@@ -146,7 +146,7 @@ func exactTags(texts []string) (map[string]string, error) {
 			return nil, cli.WrongUsage(fmt.Sprintf("filter tag:%s has no value", key),
 				"query filters require an exact value, as in tag:"+key+"=VALUE")
 		}
-		if other, twice := tags[key]; twice && other != value {
+		if other, repeated := tags[key]; repeated && other != value {
 			return nil, cli.WrongUsage(fmt.Sprintf("conflicting filters: a node cannot have both %s=%s and %s=%s", key, other,
 				key, value), "")
 		}
@@ -161,7 +161,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if o.requireAll || o.requireAnswers {
 		p, _ = node.Picture(ctx) // the query reports any error
 	}
-	if o.requireAnswers && p.RequireRoles() != nil { // both came with the same release
+	if o.requireAnswers && p.RequireRoles() != nil { // a node that predates roles also predates this flag
 		return api.TooOld("--require-answers") // before any handler has run
 	}
 	if o.requireAnswers && api.Before(p.Self.Status.Release, "v0.5") {
@@ -173,6 +173,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	}
 	for _, f := range p.Self.Status.Findings {
 		switch {
+		// Warn only of a partition or an outage, because the result may then omit members.
 		case f.Kind != health.Partitioned && f.Kind != health.Outage:
 		case !o.requireAnswers:
 			a.Warn("--require-all covers only live members, and %s", f.Message)
@@ -188,10 +189,12 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 			return err
 		}
 	}
+	// If nodes were busy, or --require-all found the coverage incomplete, the errors below explain the lack of
+	// answers.
 	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
 		failure := noAnswers(v, q)
 		if o.requireAnswers && unansweredCode(v) == cli.ExitUnreachable {
-			failure.Code = cli.ExitUnreachable // an outage is not a misspelling
+			failure.Code = cli.ExitUnreachable // the members are down, so do not report that none matches
 		}
 		return failure
 	}

@@ -12,24 +12,24 @@ import (
 
 // buildGraph fills in the links and connected components from the answers.
 func buildGraph(v *api.QueryView) {
-	at := map[string]int{} // by ID prefix, which is all that a link carries
-	for i, a := range v.Answers {
-		if id, err := pki.ParseID(a.ID); err == nil {
-			at[string(id[:8])] = i
+	indexOf := map[string]int{} // index in v.Answers by ID prefix, which is all that a link carries
+	for i, answer := range v.Answers {
+		if id, err := pki.ParseID(answer.ID); err == nil {
+			indexOf[string(id[:8])] = i
 		}
 	}
 	parts := newParts(len(v.Answers))
-	for i, a := range v.Answers {
-		for _, l := range a.Links {
-			g := api.GraphLink{From: a.ID, FromName: a.Name, ToBegins: hex.EncodeToString(l.GetIdBegins())}
-			if ms := l.GetLatencyMs(); ms > 0 {
-				g.LatencyMS = &ms
+	for i, answer := range v.Answers {
+		for _, link := range answer.Links {
+			edge := api.GraphLink{From: answer.ID, FromName: answer.Name, ToBegins: hex.EncodeToString(link.GetIdBegins())}
+			if ms := link.GetLatencyMs(); ms > 0 {
+				edge.LatencyMS = &ms
 			}
-			if j, ok := at[string(l.GetIdBegins())]; ok {
-				g.To, g.ToName = v.Answers[j].ID, v.Answers[j].Name
+			if j, ok := indexOf[string(link.GetIdBegins())]; ok {
+				edge.To, edge.ToName = v.Answers[j].ID, v.Answers[j].Name
 				parts.join(i, j)
 			}
-			v.Links = append(v.Links, g)
+			v.Links = append(v.Links, edge)
 		}
 	}
 	findComponents(v, parts)
@@ -61,6 +61,7 @@ func findComponents(v *api.QueryView, p parts) {
 // parts is a union-find structure: each element holds its parent, and a root holds itself.
 type parts []int
 
+// newParts returns n sets of one element each.
 func newParts(n int) parts {
 	p := make(parts, n)
 	for i := range p {
@@ -69,6 +70,7 @@ func newParts(n int) parts {
 	return p
 }
 
+// of returns the root of the set that contains i. It shortens the path to the root on the way.
 func (p parts) of(i int) int {
 	for p[i] != i {
 		p[i] = p[p[i]]
@@ -77,4 +79,5 @@ func (p parts) of(i int) int {
 	return i
 }
 
+// join merges the sets that contain i and j.
 func (p parts) join(i, j int) { p[p.of(i)] = p.of(j) }

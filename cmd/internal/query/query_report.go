@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// printQuery prints the answers, and with summary the members that did not answer too.
+// printQuery prints the answers. With --summary, it also prints the members that did not answer.
 func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
 	switch {
 	case o.format == asText:
@@ -24,8 +24,11 @@ func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
 		return cli.WriteObject(a.Out, o.format, v, "", nil)
 	}
 	absent := slices.Concat(v.Unanswered, otherMissed(v))
-	if err := answerListing(o.links).Write(a.Out, o.format, v.Answers); err != nil || !o.summary || len(absent) == 0 {
+	if err := answerListing(o.links).Write(a.Out, o.format, v.Answers); err != nil {
 		return err
+	}
+	if !o.summary || len(absent) == 0 {
+		return nil
 	}
 	fmt.Fprintln(a.Out)
 	return missedListing.Write(a.Out, cli.AsTable, absent)
@@ -81,6 +84,7 @@ func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 	return strings.Join(parts, "; ")
 }
 
+// describeCount returns the clause that counts the answers, out of the matching members if the node counted those.
 func describeCount(v api.QueryView) string {
 	switch failed := len(v.Errors()); {
 	case v.MatchingCount != nil:
@@ -94,7 +98,7 @@ func describeCount(v api.QueryView) string {
 	return cli.Count(v.Answered(), "answer")
 }
 
-// reasonFormats describe one and several members that did not answer for a reason.
+// reasonFormats holds the singular and the plural format for each reason why members did not answer.
 var reasonFormats = map[string][2]string{
 	fanout.NoHandler.String():     {"%s has no handler", "%s have no handler"},
 	fanout.HandlerFailed.String(): {"the handler failed on %s", "the handler failed on %s"},
@@ -123,8 +127,9 @@ func describeUnanswered(v api.QueryView) (clauses []string) {
 
 // unansweredCode returns the exit status for --require-answers.
 func unansweredCode(v api.QueryView) int {
-	reached := []string{fanout.NoHandler.String(), fanout.HandlerFailed.String(), fanout.Refused.String()}
-	missed := func(m api.MemberView) bool { return !slices.Contains(reached, m.Reason) }
+	// With these reasons, the member received the query. Any other reason means that it was not reached.
+	reachedReasons := []string{fanout.NoHandler.String(), fanout.HandlerFailed.String(), fanout.Refused.String()}
+	missed := func(m api.MemberView) bool { return !slices.Contains(reachedReasons, m.Reason) }
 	switch {
 	case v.Busy && v.UnansweredCount > 0:
 		return cli.ExitFailed
@@ -136,6 +141,7 @@ func unansweredCode(v api.QueryView) int {
 	return cli.ExitDone
 }
 
+// describeCoverage returns the clause that says whether the query reached every member.
 func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
 	reached := "reached " + cli.Count(v.ReachedCount, "member")
 	switch {
@@ -190,15 +196,15 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	case v.MatchingCount != nil:
 		cause = ": no server-mode member matches the filter"
 	}
-	some := func(reason fanout.Reason) bool {
+	anyUnanswered := func(reason fanout.Reason) bool {
 		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() })
 	}
 	mayBeMisspelled := !v.Counted && q.GetName() != "" && v.Coverage != api.Partial
 	coverageUnknown := v.Counted && v.Coverage == api.Unknown
 	switch {
-	case some(fanout.Timeout):
+	case anyUnanswered(fanout.Timeout):
 		hint = "if the handler needs more time, increase --timeout"
-	case some(fanout.NoHandler) || mayBeMisspelled:
+	case anyUnanswered(fanout.NoHandler) || mayBeMisspelled:
 		hint = "check the spelling of the query's name; g2g handler lists a node's handlers"
 	case len(otherMissed(v)) > 0 || coverageUnknown:
 		hint = describeCoverage(v, q)
@@ -214,6 +220,7 @@ var missedListing = cli.Listing[api.MemberView]{
 	},
 }
 
+// answerListing returns the table of answers. With links, it adds the columns of --map.
 func answerListing(links bool) cli.Listing[api.AnswerView] {
 	l := cli.Listing[api.AnswerView]{
 		Name: func(v api.AnswerView) string { return v.Name },
@@ -232,6 +239,7 @@ func answerListing(links bool) cli.Listing[api.AnswerView] {
 	return l
 }
 
+// answerText returns a member's answer as text, in base64 if it is binary, or says why there is none.
 func answerText(v api.AnswerView) string {
 	switch {
 	case v.Error != "":
