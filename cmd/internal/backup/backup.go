@@ -95,7 +95,9 @@ func writeBackup(ctx context.Context, a *cli.App, dir string, w io.Writer, skipS
 	return api.OrTooOld(node.Backup(ctx, w, skipSamples), "online backups")
 }
 
+// backUpStopped writes an archive of the stopped node in dir. It fails if dir holds no node.
 func backUpStopped(ctx context.Context, dir string, w io.Writer, skipSamples bool) error {
+	// Check before opening the store, so that a directory without a node stays unchanged.
 	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		return &cli.Failure{Why: fmt.Errorf("there is no node in %s", dir), Hint: "select the data directory with --dir DIR"}
 	}
@@ -106,6 +108,8 @@ func backUpStopped(ctx context.Context, dir string, w io.Writer, skipSamples boo
 	return errors.Join(d.Backup(ctx, w, time.Now(), store.BackupOptions{SkipSamples: skipSamples}), d.Close())
 }
 
+// backUpToFile calls write to create the archive view.File, and verifies the archive before it gets that name. It
+// stores the resolved path, the size and the manifest in view. dir is the node's data directory.
 func backUpToFile(ctx context.Context, a *cli.App, view *backupView, dir string, force bool, write func(io.Writer) error) error {
 	path, err := cli.ResolveDir(view.File, "FILE")
 	if err != nil {
@@ -130,12 +134,14 @@ func backUpToFile(ctx context.Context, a *cli.App, view *backupView, dir string,
 	})
 }
 
+// checkBackupPath returns an error if path is directly in the data directory dir or is not a regular file, or if
+// it exists and force is false.
 func checkBackupPath(path, dir string, force bool) error {
 	parent, err := os.Stat(filepath.Dir(path))
 	if err != nil {
 		return err
 	}
-	if data, err := os.Stat(dir); err == nil && os.SameFile(parent, data) {
+	if dataDir, err := os.Stat(dir); err == nil && os.SameFile(parent, dataDir) {
 		return cli.WrongUsage("cannot write the backup into the data directory", "choose a FILE outside "+dir)
 	}
 	switch info, err := os.Lstat(path); {
@@ -151,6 +157,8 @@ func checkBackupPath(path, dir string, force bool) error {
 	return nil
 }
 
+// backUpToStdout calls write to send the archive to stdout, and verifies the archive as it passes. It stores the
+// manifest in view.
 func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.Writer) error) error {
 	if format == cli.AsJSON {
 		return cli.WrongUsage("-o json and the archive cannot both go to stdout", "write the backup to a file")
@@ -159,8 +167,11 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 		return cli.WrongUsage("cannot write the archive to a terminal", "name a file, or pipe stdout to another program")
 	}
 	// A shell creates the target of a redirection with a mode that usually lets everyone read it.
+	// Restrict the mode, and warn only if that fails.
 	if f, ok := a.Out.(*os.File); ok && runtime.GOOS != "windows" {
-		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0 && f.Chmod(0o600) != nil {
+		info, err := f.Stat()
+		exposed := err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0
+		if exposed && f.Chmod(0o600) != nil {
 			a.Warn("other users can access the output file, which has mode %04o", info.Mode().Perm())
 		}
 	}
@@ -172,11 +183,12 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 	}()
 	var err error
 	view.BackupManifest, err = store.VerifyBackup(io.TeeReader(archive, a.Out))
-	archive.CloseWithError(err)
+	archive.CloseWithError(err) // unblocks the writer if the verification ended early
 	<-written
 	return err
 }
 
+// reportBackup prints where the backup went. It warns if the backup contains the founder key or omits files.
 func reportBackup(a *cli.App, view backupView, noSamples bool) {
 	to := view.File
 	if to == "-" {
@@ -187,6 +199,7 @@ func reportBackup(a *cli.App, view backupView, noSamples bool) {
 		a.Warn("the backup contains %s: anyone who obtains it can admit or evict any node", store.FounderFile)
 	}
 	names, count := view.LeftOut, view.LeftOutCount
+	// The user asked to omit the samples, so their absence needs no warning.
 	if i := slices.Index(names, store.SamplesFile); i >= 0 && noSamples {
 		names, count = slices.Concat(names[:i], names[i+1:]), count-1
 	}

@@ -56,13 +56,13 @@ the restored one.`,
 		if err != nil {
 			return err
 		}
-		before, replaces := settingsIn(dir)
+		before, hadSettings := settingsIn(dir)
 		restored, err := restore(c.Context(), a, dir, args[0], *force)
 		if err != nil {
 			return explainRestore(a, err, dir)
 		}
 		reportRestore(a, restored, dir)
-		reportAccess(a, dir, before, replaces)
+		reportAccess(a, dir, before, hadSettings)
 		a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
 		if format.Value != cli.AsJSON {
 			return nil
@@ -75,6 +75,8 @@ the restored one.`,
 	return c
 }
 
+// restore restores dir from the archive in file, or from stdin if file is "-". With force, it replaces an existing
+// node.
 func restore(ctx context.Context, a *cli.App, dir, file string, force bool) (store.Restored, error) {
 	source := a.In
 	if file != "-" {
@@ -97,6 +99,7 @@ func restore(ctx context.Context, a *cli.App, dir, file string, force bool) (sto
 	return store.Restore(ctx, dir, cli.Interruptible(ctx, source), time.Now(), store.RestoreOptions{Replace: force})
 }
 
+// explainRestore adds a hint to an error from restore if it knows a remedy. It returns other errors unchanged.
 func explainRestore(a *cli.App, err error, dir string) error {
 	var hint string
 	switch {
@@ -113,6 +116,7 @@ func explainRestore(a *cli.App, err error, dir string) error {
 	return &cli.Failure{Why: err, Hint: hint}
 }
 
+// reportRestore prints what was restored, and warns of what the user should check before starting the node.
 func reportRestore(a *cli.App, r store.Restored, dir string) {
 	a.Note("restored node %s in %s from the backup of %s", cli.ShortID(r.ID), dir, cli.Moment(&r.Created))
 	if r.Previous != "" {
@@ -138,7 +142,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
 		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
 	}
-	if file, _ := settingsIn(dir); len(file.On) > 0 {
+	if settings, _ := settingsIn(dir); len(settings.On) > 0 {
 		if _, err := os.Stat(filepath.Join(dir, store.HandlerMembersFile)); err != nil {
 			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
 		}
@@ -155,17 +159,17 @@ func settingsIn(dir string) (config.Config, bool) {
 	return file.Config, err == nil
 }
 
-// reportAccess warns of the restored allow lists. If they replace those in before, it also names the
-// members that regain access.
-func reportAccess(a *cli.App, dir string, before config.Config, replaces bool) {
+// reportAccess warns of the restored allow lists. If dir had valid settings before the restore, it also names the
+// members that regain access compared with those settings.
+func reportAccess(a *cli.App, dir string, before config.Config, hadSettings bool) {
 	after, _ := settingsIn(dir)
 	if lists := api.DescribeAccess(after); len(lists) > 0 {
 		a.Warn("the allow lists are those of the backup; repeat any later removal with g2g route, forward or handler allow --remove:\n%s",
 			strings.Join(lists, "\n"))
 	}
-	for _, c := range api.DiffAccess(before, after) {
-		if replaces {
-			a.Warn("compared with the replaced %s, %s", config.FileName, c)
+	for _, change := range api.DiffAccess(before, after) {
+		if hadSettings {
+			a.Warn("compared with the replaced %s, %s", config.FileName, change)
 		}
 	}
 }

@@ -101,8 +101,8 @@ func pickCert(p api.Picture, args []string) (api.ChainView, error) {
 	if len(args) == 0 {
 		return certs[0], nil
 	}
-	everybody := append([]api.PeerView{{ID: p.Self.ID, Name: p.Self.Name}}, p.Peers...)
-	peer, err := api.Resolve(everybody, args[0])
+	nodes := append([]api.PeerView{{ID: p.Self.ID, Name: p.Self.Name}}, p.Peers...)
+	peer, err := api.Resolve(nodes, args[0])
 	if err != nil {
 		return api.ChainView{}, err
 	}
@@ -124,6 +124,7 @@ func ChainFields(c api.ChainView, p api.Picture) []cli.Field {
 	}
 	for _, l := range c.Chain {
 		nominator := api.NameOf(p, l.Nominator)
+		// NameOf returns the ID itself if it knows no such node. In the first link, that ID is the founder key's.
 		if l.Depth == 1 && nominator == l.Nominator {
 			nominator = "the founder key"
 		}

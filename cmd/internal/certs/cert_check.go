@@ -54,42 +54,46 @@ period. To renew the membership, give the node a newer token.`,
 		}
 		certs := api.CertsOf(p)
 		if !*peers {
-			certs = certs[:1]
+			certs = certs[:1] // the first certificate is this node's
 		}
-		return reportDue(a, append(api.DueOf(certs, p.Taken, within), p.Self.Status.DueMembership(p.Taken)...), f.Value, certs, p.Taken)
+		due := append(api.DueOf(certs, p.Taken, within), p.Self.Status.DueMembership(p.Taken)...)
+		return reportDue(a, due, f.Value, certs, p.Taken)
 	}
 	return c
 }
 
-func reportDue(a *cli.App, due []api.DueView, f string, certs []api.ChainView, now time.Time) error {
-	if !cli.IsTable(f) || len(due) > 0 {
-		if err := DueListing(now).Write(a.Out, f, due); err != nil {
+// reportDue prints due, and returns an error unless it is empty. due lists those of certs that need renewal,
+// followed by this node's membership if that needs renewal too.
+func reportDue(a *cli.App, due []api.DueView, format string, certs []api.ChainView, now time.Time) error {
+	if !cli.IsTable(format) || len(due) > 0 {
+		if err := DueListing(now).Write(a.Out, format, due); err != nil {
 			return err
 		}
 	}
 	unknown := len(api.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
 	if len(due) == 0 {
-		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), unseen(unknown))
+		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), skippedText(unknown))
 		return nil
 	}
-	n := len(due)
-	if due[n-1].What == api.DueMembership {
-		n--
+	dueCerts := len(due)
+	if due[dueCerts-1].What == api.DueMembership {
+		dueCerts--
 	}
 	var why, hints []string
-	if n > 0 {
-		why = append(why, fmt.Sprintf("expired or expiring certificates: %d of %d%s", n, len(certs)-unknown, unseen(unknown)))
+	if dueCerts > 0 {
+		why = append(why, fmt.Sprintf("expired or expiring certificates: %d of %d%s", dueCerts, len(certs)-unknown, skippedText(unknown)))
 		hints = append(hints, "check the affected node's log and g2g events for the cause, "+
 			"or run g2g cert rotate on it to renew now")
 	}
-	if n < len(due) {
+	if dueCerts < len(due) {
 		why = append(why, "this node's membership has expired or expires soon")
 		hints = append(hints, health.RenewAdvice)
 	}
 	return &cli.Failure{Why: errors.New(strings.Join(why, "; ")), Hint: strings.Join(hints, "; "), Code: cli.ExitUnhealthy}
 }
 
-func unseen(n int) string {
+// skippedText returns a clause about n peers whose certificates are unknown, or "" if n is 0.
+func skippedText(n int) string {
 	if n == 0 {
 		return ""
 	}

@@ -35,12 +35,14 @@ node from the network with "g2g evict".`,
 	revoke := c.Flags().Bool("revoke", false, "revoke this node's older certificates on all members (use after a key leak)")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		var made api.RotatedView
+		var rotated api.RotatedView
 		var noPeerReached bool
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			progress := a.Progress("rotating the certificate")
 			defer progress.End()
-			if made, err = node.Rotate(c.Context(), *revoke); err == nil && made.Revoked && made.Shown == 0 {
+			rotated, err = node.Rotate(c.Context(), *revoke)
+			if err == nil && rotated.Revoked && rotated.Shown == 0 {
+				// No peer saw the new certificate, which is a failure only if the node has peers.
 				noPeerReached, err = hasPeers(c.Context(), node)
 			}
 			return err
@@ -48,8 +50,8 @@ node from the network with "g2g evict".`,
 		if err != nil {
 			return err
 		}
-		a.Note("rotated to epoch %d, valid until %s; %s", made.Epoch, cli.Moment(made.NotAfter), rotationSummary(made))
-		err = cli.WriteObject(a.Out, f.Value, made, fmt.Sprint(made.Epoch), RotatedFields(made, time.Now()))
+		a.Note("rotated to epoch %d, valid until %s; %s", rotated.Epoch, cli.Moment(rotated.NotAfter), rotationSummary(rotated))
+		err = cli.WriteObject(a.Out, f.Value, rotated, fmt.Sprint(rotated.Epoch), RotatedFields(rotated, time.Now()))
 		if err != nil || !noPeerReached {
 			return err
 		}

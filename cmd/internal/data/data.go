@@ -71,6 +71,7 @@ type sampleStore interface {
 	Clear(ctx context.Context, received bool) (removed int, err error)
 }
 
+// A dataLoad is a load in progress. Its samples are stored only by Commit.
 type dataLoad interface {
 	Add(sample []float32) error
 	Commit() (loadedView, error)
@@ -153,10 +154,10 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 	received := c.Flags().Bool("received", false, "delete only the local copies of samples received from peers")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		var local []string
+		var whyLocal []string
 		var stopped bool
 		if !*received {
-			local, _, stopped = whyDataStaysLocal(c.Context(), a)
+			whyLocal, _, stopped = whyDataStaysLocal(c.Context(), a)
 		}
 		return withData(c.Context(), a, func(d sampleStore) error {
 			removed, err := d.Clear(c.Context(), *received)
@@ -165,9 +166,9 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 			}
 			a.Note("%s removed", cli.Count(removed, "sample"))
 			switch {
-			case removed == 0:
-			case len(local) > 0:
-				a.Warn("the deletion does not replicate, because %s", strings.Join(local, " and "))
+			case removed == 0: // there is no deletion to replicate
+			case len(whyLocal) > 0:
+				a.Warn("the deletion does not replicate, because %s", strings.Join(whyLocal, " and "))
 			case stopped:
 				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
 			}
@@ -208,8 +209,9 @@ func dataSampleCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func printSamples(a *cli.App, f string, samples [][]float32) error {
-	switch f {
+// printSamples prints the samples as JSON, as JSON lines or, for any other format, as CSV.
+func printSamples(a *cli.App, format string, samples [][]float32) error {
+	switch format {
 	case cli.AsJSON:
 		return cli.WriteJSON(a.Out, cli.NonNil(samples))
 	case cli.AsLines:
@@ -223,7 +225,7 @@ func printSamples(a *cli.App, f string, samples [][]float32) error {
 	return err
 }
 
-// formatValues formats numbers with that many significant digits, or exactly if digits is -1.
+// formatValues formats each value with the given number of significant digits, or exactly if digits is -1.
 func formatValues(values []float32, digits int) []string {
 	return cli.Map(values, func(x float32) string { return strconv.FormatFloat(float64(x), 'g', digits, 32) })
 }

@@ -58,6 +58,7 @@ func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
 	return int(reply.GetRemoved()), err
 }
 
+// Begin opens the stream for a load, or for a preview if opt.DryRun is set.
 func (c nodeData) Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, error) {
 	open := c.RPC.LoadData
 	if opt.DryRun {
@@ -81,8 +82,10 @@ type nodeLoad struct {
 	bytes   int
 }
 
+// Add buffers a sample, and sends the buffer once it holds chunkBytes.
 func (l *nodeLoad) Add(sample []float32) error {
-	l.chunk, l.bytes = append(l.chunk, &adminpb.Sample{Values: sample}), l.bytes+8+4*len(sample)
+	l.chunk = append(l.chunk, &adminpb.Sample{Values: sample})
+	l.bytes += 8 + 4*len(sample) // an allowance for framing, and four bytes per value
 	if l.bytes < chunkBytes {
 		return nil
 	}
@@ -96,9 +99,10 @@ func (l *nodeLoad) send(commit bool) error {
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
 	}
-	return api.OrTooOld(err, "--dry-run")
+	return api.OrTooOld(err, "--dry-run") // the preview is the RPC that an older node lacks
 }
 
+// Commit sends the remaining samples, asks the node to commit, and returns its result.
 func (l *nodeLoad) Commit() (loadedView, error) {
 	defer l.cancel()
 	if err := l.send(true); err != nil {

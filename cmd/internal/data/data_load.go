@@ -48,7 +48,7 @@ type loadOptions struct {
 	dryRun       bool
 	fromStdin    bool
 	output       string
-	local        []string // reasons why the node does not replicate
+	whyLocal     []string // reasons why the node does not replicate
 	rate         uint64   // data.rate, or 0 if it is unknown
 }
 
@@ -94,8 +94,8 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if word, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
-			o.Separator = word
+		if separator, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
+			o.Separator = separator
 		}
 		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
 			return cli.WrongUsage(fmt.Sprintf("--sep must be a single character, got %q", o.Separator),
@@ -116,20 +116,21 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// loadFile loads the file o.Name, or standard input, into the running node or its data directory.
 func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
-	input, done, err := open(ctx, a, o.Name)
+	input, closeInput, err := open(ctx, a, o.Name)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer closeInput()
 	o.fromStdin = o.Name == "-" || o.Name == "/dev/stdin"
-	o.local, o.rate, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
+	o.whyLocal, o.rate, _ = whyDataStaysLocal(ctx, a) // before withData locks the directory
 	return withData(ctx, a, func(d sampleStore) error { return loadData(ctx, a, d, input, o) })
 }
 
-// whyDataStaysLocal returns the reasons why the node does not replicate its samples, its
-// data.rate, and whether it is a member that is not running. It ignores what it cannot read, because
-// that need not prevent a load.
+// whyDataStaysLocal returns the reasons why the node does not replicate its samples, its data.rate, and whether it
+// is a member that is not running. It ignores a membership or configuration that it cannot read, because that need
+// not prevent a load.
 func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, rate uint64, stopped bool) {
 	dir, err := a.Dir()
 	if err != nil {
@@ -170,6 +171,8 @@ func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, r
 	return loaded.Config.Signature.Source, uint64(max(0, loaded.Config.Data.Rate))
 }
 
+// loadData reads the samples in input, loads them into d, and prints the result. It loads nothing if any sample is
+// invalid, or if the user declines a change of dimension.
 func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o loadOptions) error {
 	before, err := d.Stat(ctx)
 	if err != nil {
@@ -179,11 +182,11 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if err != nil {
 		return err
 	}
-	adds := !o.replace && before.Received < before.Count // to the samples loaded on this node
-	if adds {
+	appends := !o.replace && before.Received < before.Count // the node keeps samples that it loaded earlier
+	if appends {
 		o.Dimension = before.Dimension // otherwise the load replaces the stored samples
 	}
-	if adds || before.Received > 0 {
+	if appends || before.Received > 0 {
 		o.Order = storedColumns(ctx, d, dir, before)
 	}
 	load, err := d.Begin(ctx, store.LoadOptions{Replace: o.replace, DryRun: o.dryRun})
@@ -201,13 +204,15 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
 	}
 	names := columnNames(report.Columns)
-	besidePeers := before.Received > 0 && !changesDimension && store.ReadColumns(dir) != nil
-	if (adds || besidePeers) && o.Order == nil && names != nil && o.Columns == "" {
+	joinsPeerSamples := before.Received > 0 && !changesDimension && store.ReadColumns(dir) != nil
+	// Warn if named columns join stored samples, and neither stored names nor --columns decide their order.
+	if (appends || joinsPeerSamples) && o.Order == nil && names != nil && o.Columns == "" {
 		result.Warnings = append(result.Warnings,
 			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
 	}
-	if len(o.local) > 0 {
-		result.Warnings = append(result.Warnings, "the samples stay on this node and do not replicate, because "+strings.Join(o.local, " and "))
+	if len(o.whyLocal) > 0 {
+		result.Warnings = append(result.Warnings,
+			"the samples stay on this node and do not replicate, because "+strings.Join(o.whyLocal, " and "))
 	}
 	for _, warning := range result.Warnings {
 		a.Warn("%s", warning)
@@ -228,26 +233,30 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
-	if !adds || o.Order == nil || slices.Equal(names, o.Order) {
+	// Keep the stored column names only if the load appended to their samples under other names.
+	if !appends || o.Order == nil || slices.Equal(names, o.Order) {
 		saveColumnNames(a, dir, store.Header{Names: names, Sample: varied})
 	}
 	return printLoad(a, result, o)
 }
 
-// noteDuration says how long data.rate makes the added samples take to replicate, if that exceeds a minute.
+// noteDuration prints how long the added samples take to replicate at data.rate, if that exceeds a minute.
 func noteDuration(a *cli.App, loaded loadedView, o loadOptions) {
 	const overhead = 43 // bytes of a sample's kind, version and label in a transfer
-	if len(o.local) > 0 || o.rate == 0 {
+	if len(o.whyLocal) > 0 || o.rate == 0 {
 		return
 	}
-	if seconds := float64(loaded.Added) * float64(4*loaded.Dimension+overhead) / float64(o.rate); seconds > 60 {
+	bytesPerSample := 4*loaded.Dimension + overhead
+	seconds := float64(loaded.Added) * float64(bytesPerSample) / float64(o.rate)
+	if seconds > 60 {
 		a.Note("at this node's data.rate of %s per second, each peer needs at least %s to fetch these samples",
 			config.Bytes(o.rate), cli.Span(time.Duration(min(seconds, 1e9))*time.Second)) //nolint:gosec // at most 64 MiB
 		a.Note(`to speed that up, raise the rate on every node, as in "g2g config set data.rate 64MiB"`)
 	}
 }
 
-// columnNames returns nil unless there are several columns and they have names.
+// columnNames returns the names of the columns that have one. It returns nil for a single column, whose order
+// cannot be wrong.
 func columnNames(columns []dataset.Column) (names []string) {
 	for _, c := range columns {
 		if c.Name != "" && len(columns) > 1 {
@@ -267,6 +276,8 @@ func storedColumns(ctx context.Context, d sampleStore, dir string, stored dataVi
 	if h.Sample == nil || stored.Received == stored.Count { // after g2g data clear, the names describe the peers' samples
 		return h.Names
 	}
+	// The names are valid only while the sample that was saved with them is still stored. A dry run counts that
+	// sample as a duplicate if it is.
 	probe, err := d.Begin(ctx, store.LoadOptions{DryRun: true})
 	if err != nil {
 		return nil
@@ -282,7 +293,7 @@ func storedColumns(ctx context.Context, d sampleStore, dir string, stored dataVi
 func saveColumnNames(a *cli.App, dir string, h store.Header) {
 	if h.Names == nil {
 		h.Sample = nil
-		if store.ReadColumns(dir) == nil {
+		if store.ReadColumns(dir) == nil { // there are no names to save, and none to erase
 			return
 		}
 	}
@@ -291,8 +302,9 @@ func saveColumnNames(a *cli.App, dir string, h store.Header) {
 	}
 }
 
-// readSamples adds the samples of the input to load, and returns the first of them. It also returns
-// the early sample with the most distinct values, which is least likely to recur in another column order.
+// readSamples adds the samples of the input to load, and returns the first of them. It also returns, as varied,
+// the one of the first 100 samples that has the most distinct values. storedColumns later searches for that
+// sample, which is the least likely to recur in another column order.
 func readSamples(
 	ctx context.Context, a *cli.App, input io.Reader, o dataset.Options, load dataLoad,
 ) (report dataset.Report, first, varied []float32, err error) {
@@ -353,6 +365,7 @@ func confirmReplace(ctx context.Context, a *cli.App, fromStdin bool) error {
 	return a.Confirm(ctx, "Replace the stored samples?")
 }
 
+// printLoad prints the result of a load that was committed.
 func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 	removed := ""
 	if o.replace {
@@ -360,7 +373,7 @@ func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 	}
 	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
 		cli.Count(r.Added, "sample"), r.Duplicates, removed, cli.Count(r.Count, "sample"), r.Dimension)
-	if len(o.local) == 0 {
+	if len(o.whyLocal) == 0 {
 		a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
 	}
 	if len(r.LeftOut) > 0 {
@@ -369,6 +382,7 @@ func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
 	return cli.WriteObject(a.Out, o.output, r, "", nil)
 }
 
+// printDryRun prints how the input was parsed, and what loading it would change.
 func printDryRun(a *cli.App, r loadResultView, report dataset.Report, output string) error {
 	var names []string
 	for _, c := range r.Columns {

@@ -87,8 +87,8 @@ status 5 if the peer is not found.`,
 			if err == nil {
 				purged, err = purge(c.Context(), a, node, target, a.CanPrompt() && !*yes)
 			}
-			if left := list.Unknown().Samples; err == nil && !*unknown && left > 0 {
-				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(left, "sample"))
+			if remaining := list.Unknown().Samples; err == nil && !*unknown && remaining > 0 {
+				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(remaining, "sample"))
 			}
 			return api.OrTooOld(err, "data purge")
 		})
@@ -109,7 +109,9 @@ func origins(ctx context.Context, a *cli.App, node *api.Client) (api.OriginList,
 	return list, err
 }
 
-func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginView, asks bool) (purgedView, error) {
+// purge deletes the samples that target loaded, or those of unknown origin if target has no ID, and reports what
+// may keep or restore them. If confirm is true, it first asks the user. It refuses a target that is running.
+func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginView, confirm bool) (purgedView, error) {
 	if target.State == api.StateRunning {
 		return purgedView{}, cli.WrongUsage(fmt.Sprintf("cannot purge the samples of %s: it is running", target.Label()),
 			`run "g2g data clear" there, or evict it first`)
@@ -118,7 +120,7 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 	if target.ID != "" {
 		what = fmt.Sprintf("the samples that %s (%s) loaded", target.Label(), cli.ShortID(target.ID))
 	}
-	if asks {
+	if confirm {
 		if err := a.Confirm(ctx, fmt.Sprintf("Delete %s on all members? This node has %d.", what, target.Samples)); err != nil {
 			return purgedView{}, err
 		}

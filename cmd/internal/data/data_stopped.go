@@ -26,6 +26,7 @@ func withStoppedData(dir string, noNode error, use func(sampleStore) error) erro
 	return errors.Join(use(stoppedData{d.Samples()}), d.Close())
 }
 
+// stoppedData is the sampleStore in the data directory of a stopped node.
 type stoppedData struct{ samples *store.Samples }
 
 func (s stoppedData) Stat(context.Context) (dataView, error) {
@@ -49,6 +50,7 @@ func (s stoppedData) Begin(_ context.Context, opt store.LoadOptions) (dataLoad, 
 	return stoppedLoad{load}, nil
 }
 
+// stoppedLoad is the dataLoad of a stoppedData.
 type stoppedLoad struct{ *store.Load }
 
 func (l stoppedLoad) Commit() (loadedView, error) {

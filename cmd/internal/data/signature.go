@@ -57,7 +57,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
-		id := ""
+		id := "" // the empty ID selects this node
 		if len(args) == 1 {
 			p, err := node.PictureWith(ctx, args[0])
 			if err != nil {
@@ -148,12 +148,12 @@ application hangs.`,
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		text, done, err := open(c.Context(), a, args[0])
+		input, closeInput, err := open(c.Context(), a, args[0])
 		if err != nil {
 			return err
 		}
-		defer done()
-		p, err := readPublication(text)
+		defer closeInput()
+		p, err := readPublication(input)
 		if err != nil {
 			return err
 		}
@@ -179,6 +179,7 @@ application hangs.`,
 	return c
 }
 
+// readPublication reads and decodes a data signature of at most maxSignatureFile bytes.
 func readPublication(from io.Reader) (p publication, err error) {
 	b, err := io.ReadAll(io.LimitReader(text.NewReader(from), maxSignatureFile+1))
 	switch {
@@ -196,40 +197,42 @@ func readPublication(from io.Reader) (p publication, err error) {
 	return p, nil
 }
 
-// strictJSON decodes exactly one object. It rejects unknown fields, and nulls in arrays.
+// strictJSON decodes exactly one JSON object from b into p. It rejects unknown fields, nulls in arrays, and a
+// count that is missing or is not a non-negative integer.
 func strictJSON(b []byte, p *publication) error {
-	var q struct {
+	// Pointers distinguish a null or missing number from zero.
+	var raw struct {
 		Mean      []*float64 `json:"mean"`
 		Histogram []*float64 `json:"histogram"`
 		Count     *float64   `json:"count"`
 		Hash      string     `json:"hash"`
 	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	err := d.Decode(&q)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		if wrong.Field == "hash" {
-			return fmt.Errorf("hash must be a string, got %s", wrong.Value)
+	decoder := json.NewDecoder(bytes.NewReader(b))
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(&raw)
+	if typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if typeErr.Field == "hash" {
+			return fmt.Errorf("hash must be a string, got %s", typeErr.Value)
 		}
-		return fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the top-level object"))
+		return fmt.Errorf("unexpected %s for %s", typeErr.Value, cmp.Or(typeErr.Field, "the top-level object"))
 	} else if err != nil {
 		return err
 	}
-	if d.More() {
+	if decoder.More() {
 		return errors.New("input contains more than one object")
 	}
-	if q.Count == nil {
+	if raw.Count == nil {
 		return errors.New("count is required")
 	}
-	p.Count = uint64(max(0, *q.Count))
-	if float64(p.Count) != *q.Count { // the conversion changes a negative, fractional or huge number
-		return fmt.Errorf("count must be a non-negative integer, got %v", *q.Count)
+	p.Count = uint64(max(0, *raw.Count))
+	if float64(p.Count) != *raw.Count { // the conversion changes a negative, fractional or huge number
+		return fmt.Errorf("count must be a non-negative integer, got %v", *raw.Count)
 	}
-	p.Hash = contentHash(q.Hash)
+	p.Hash = contentHash(raw.Hash)
 	for _, list := range []struct {
 		from []*float64
 		to   *[]float64
-	}{{q.Mean, &p.Mean}, {q.Histogram, &p.Histogram}} {
+	}{{raw.Mean, &p.Mean}, {raw.Histogram, &p.Histogram}} {
 		for _, x := range list.from {
 			if x == nil {
 				return errors.New("mean and histogram must not contain null")
@@ -240,8 +243,8 @@ func strictJSON(b []byte, p *publication) error {
 	return nil
 }
 
-// open opens a file, or standard input for -. Reads fail as soon as ctx is done. A file remains
-// seekable.
+// open opens the named file, or standard input for "-". Reads fail as soon as ctx is done. A file remains
+// seekable. The caller must call done to close the input.
 func open(ctx context.Context, a *cli.App, name string) (input io.Reader, done func(), err error) {
 	input, done = a.In, func() {}
 	if name != "-" {
