@@ -25,7 +25,8 @@ type generator struct {
 // NewCommand returns the generate command. It reads the directory "generate" in templates.
 func NewCommand(a *cli.App, templates fs.FS) *cobra.Command {
 	g := generator{a, templates}
-	plain := func(use, file, short, long, example string) *cobra.Command {
+	// staticCommand returns a command that prints a template unchanged.
+	staticCommand := func(use, file, short, long, example string) *cobra.Command {
 		return &cobra.Command{
 			Use: use, Short: short, Long: long, Example: example, Args: cli.ExactArgs(0),
 			RunE: func(*cobra.Command, []string) error { return g.Print(g.template(file)) },
@@ -38,7 +39,7 @@ func NewCommand(a *cli.App, templates fs.FS) *cobra.Command {
 		g.generateSystemdCommand(),
 		g.generateKubernetesCommand(),
 		g.generateSecretCommand(),
-		plain("container", "Dockerfile", "Generate a Dockerfile",
+		staticCommand("container", "Dockerfile", "Generate a Dockerfile",
 			`Prints a Dockerfile for a minimal g2g image. Build the binary for the image with CGO_ENABLED=0,
 GOOS=linux and the GOARCH of the machines that will run it. The image has no base, so building it
 needs no registry. Use Podman, or Docker with BuildKit.`,
@@ -46,7 +47,7 @@ needs no registry. Use Podman, or Docker with BuildKit.`,
     CGO_ENABLED=0 GOOS=linux GOARCH=amd64 go build -o image/g2g . &&
     docker build --platform linux/amd64 -t g2g image`),
 		g.generateComposeCommand(),
-		plain("alerts", "alerts.yaml", "Generate Prometheus alerting rules",
+		staticCommand("alerts", "alerts.yaml", "Generate Prometheus alerting rules",
 			`Prints Prometheus alerting rules for the metrics that nodes serve at monitor.listen. The rules
 assume that the scrape job is named g2g.`,
 			"  g2g generate alerts > /etc/prometheus/g2g.yml"),

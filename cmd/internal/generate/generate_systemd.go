@@ -94,18 +94,18 @@ func (g generator) dirOfUnit() (string, error) {
 // unitFor returns the unit for a binary and a data directory. It drops a sandbox rule that would
 // hide the data directory, and fails if a remaining rule hides the binary.
 func (g generator) unitFor(binary, dir string) (string, error) {
-	special := func(r rune) bool { return r <= ' ' || strings.ContainsRune("\"'\\$%", r) }
+	needsEscaping := func(r rune) bool { return r <= ' ' || strings.ContainsRune("\"'\\$%", r) }
 	for _, name := range []string{binary, dir} {
-		if !path.IsAbs(name) || strings.ContainsFunc(name, special) {
+		if !path.IsAbs(name) || strings.ContainsFunc(name, needsEscaping) {
 			return "", cli.WrongUsage(fmt.Sprintf("cannot use path %q in a systemd unit", name),
 				"use an absolute path without spaces, quotes, backslashes, $ or %")
 		}
 	}
-	state := "ReadWritePaths=" + dir + "\n"
+	dirSettings := "ReadWritePaths=" + dir + "\n"
 	if name, ok := strings.CutPrefix(dir, "/var/lib/"); ok {
-		state = strings.Replace(unitState, "=g2g", "="+name, 1) // systemd creates the directory
+		dirSettings = strings.Replace(unitState, "=g2g", "="+name, 1) // systemd creates the directory
 	}
-	unit := strings.NewReplacer(unitBinary, binary, unitDir, dir, unitState, state).Replace(g.template("g2g.service"))
+	unit := strings.NewReplacer(unitBinary, binary, unitDir, dir, unitState, dirSettings).Replace(g.template("g2g.service"))
 	for _, rule := range sandboxRules {
 		if rule.hides(dir) {
 			unit = strings.Replace(unit, rule.setting+"\n", "", 1)

@@ -7,15 +7,17 @@ import (
 	"testing"
 )
 
+// unitFor fills in the binary and the data directory, drops a sandbox rule that would hide that directory, and
+// rejects paths that are relative or would need escaping.
 func TestUnit(t *testing.T) {
 	g := generator{templates: os.DirFS("../..")}
-	plain, err := g.unitFor(unitBinary, unitDir)
-	if err != nil || plain != g.template("g2g.service") {
-		t.Errorf("the default unit differs from the template (%v):\n%s", err, plain)
+	defaultUnit, err := g.unitFor(unitBinary, unitDir)
+	if err != nil || defaultUnit != g.template("g2g.service") {
+		t.Errorf("the default unit differs from the template (%v):\n%s", err, defaultUnit)
 	}
 	for _, c := range []struct {
-		dir       string
-		has, lack string
+		dir             string
+		present, absent string
 	}{
 		{"/var/lib/mesh/a", "\nStateDirectory=mesh/a\n", "ReadWritePaths"},
 		{"/srv/g2g", "\nReadWritePaths=/srv/g2g\n", "StateDirectory"},
@@ -25,8 +27,9 @@ func TestUnit(t *testing.T) {
 	} {
 		unit, err := g.unitFor("/opt/g2g", c.dir)
 		commands := "\nExecStart=/opt/g2g serve --dir " + c.dir + "\nExecReload=/opt/g2g reload --dir " + c.dir + "\n"
-		if err != nil || !strings.Contains(unit, commands) || !strings.Contains(unit, c.has) || strings.Contains(unit, c.lack) {
-			t.Errorf("%s: want the commands, %q and no %q (%v):\n%s", c.dir, c.has, c.lack, err, unit)
+		complete := strings.Contains(unit, commands) && strings.Contains(unit, c.present)
+		if err != nil || !complete || strings.Contains(unit, c.absent) {
+			t.Errorf("%s: want the commands, %q and no %q (%v):\n%s", c.dir, c.present, c.absent, err, unit)
 		}
 	}
 	for _, dir := range []string{"/srv/my nodes", "/srv/%h", "/srv/a\nUser=root", "relative"} {
@@ -36,6 +39,7 @@ func TestUnit(t *testing.T) {
 	}
 }
 
+// A symbolic link counts as hidden if its target is, even though the link itself is in a visible directory.
 func TestSandboxRuleFollowsLinks(t *testing.T) {
 	hidden, link := t.TempDir(), filepath.Join(t.TempDir(), "g2g")
 	if err := os.Symlink(hidden, link); err != nil {

@@ -105,6 +105,7 @@ func (o simOptions) plans() ([]sim.Plan, error) {
 	return plans, nil
 }
 
+// read returns the name and text of the built-in scenario o.scenario, or else of the file at that path.
 func (o simOptions) read() (file, scenario string, err error) {
 	for _, s := range sim.Builtin() {
 		if s.Name == o.scenario {
@@ -135,34 +136,36 @@ type simView struct {
 // took more CPU time than 1.5 times. While the network joins, nearly all of the heap is live, so
 // there is nothing to collect until it has reached its full size.
 const (
-	garbage        = 50      // percent
+	gcPercent      = 50      // GOGC once the heap has reached its full size
 	minMemoryLimit = 6 << 30 // the memory limit, unless 3/4 of RAM is more; the GC thrashes near it
-	heapPerNode    = 5 << 17 // the usual heap size per node
+	heapPerNode    = 5 << 17 // the usual heap size per node, 640 KiB
 )
 
-// collectFrom delays garbage collection until the heap reaches size, and uses the usual percentage
+// collectFrom delays garbage collection until the heap reaches size, and uses gcPercent
 // after that. Call it repeatedly, because the live size is updated only by a collection.
 func collectFrom(size int64) {
-	of := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/globals:bytes"}, {Name: "/gc/scan/stack:bytes"}}
-	metrics.Read(of)
-	read := func(i int) int64 { return int64(of[i].Value.Uint64()) } //nolint:gosec // no heap is so large
-	lives := read(0)
-	scanned := lives + read(1) + read(2)
-	part := garbage
-	if lives < size { // GOGC applies to all scanned memory, or to 4 MiB if that is more
-		part = max(garbage, int(min((size-lives)*100/max(4<<20, scanned), math.MaxInt32)))
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/globals:bytes"}, {Name: "/gc/scan/stack:bytes"}}
+	metrics.Read(samples)
+	read := func(i int) int64 { return int64(samples[i].Value.Uint64()) } //nolint:gosec // no heap is so large
+	live := read(0)
+	scanned := live + read(1) + read(2)
+	percent := gcPercent
+	if live < size { // GOGC applies to all scanned memory, or to 4 MiB if that is more
+		percent = max(gcPercent, int(min((size-live)*100/max(4<<20, scanned), math.MaxInt32)))
 	}
-	debug.SetGCPercent(part)
+	debug.SetGCPercent(percent)
 }
 
+// simulate runs the plans and prints their reports. It fails after printing if an invariant check failed.
 func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, format string) error {
 	nodes := 0
 	for _, plan := range plans {
 		nodes = max(nodes, plan.Nodes)
 	}
-	size := min(int64(nodes)*heapPerNode, memory()/3)
-	defer debug.SetGCPercent(debug.SetGCPercent(garbage))
-	collectFrom(size)
+	fullHeap := min(int64(nodes)*heapPerNode, memory()/3)
+	// Tune the collector for the simulation, and restore its settings on return.
+	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	collectFrom(fullHeap)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(max(minMemoryLimit, memory()/4*3)))
 	view := simView{Scenario: o.scenario, Seed: o.seed}
 	p := a.Progress("simulating")
@@ -170,8 +173,9 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 	failed := 0
 	for i, plan := range plans {
 		report, err := sim.Run(ctx, plan, o.seed, func(at time.Duration, running int) {
-			collectFrom(size)
-			if a.Live || at%max(time.Second, (plan.Length/10).Round(time.Second)) == 0 { // without a terminal, each step is a line
+			collectFrom(fullHeap)
+			// Without a terminal, each step prints a line, so report only about ten steps per run.
+			if a.Live || at%max(time.Second, (plan.Length/10).Round(time.Second)) == 0 {
 				p.Step("simulating%s: %s of %s, %s", runOf(i, plans), at, plan.Length, cli.Count(running, "node"))
 			}
 		})
@@ -199,6 +203,7 @@ func runOf(i int, plans []sim.Plan) string {
 	return fmt.Sprintf(" %s, %d of %d", plans[i].Label, i+1, len(plans))
 }
 
+// writeSim prints the reports as JSON, or as one table for each section that has rows.
 func writeSim(a *cli.App, format string, view simView) error {
 	if format == cli.AsJSON {
 		return cli.WriteJSON(a.Out, view)

@@ -50,31 +50,33 @@ func simSections(v simView) []section {
 // narrow splits each section that is wider than a terminal, because a report needs all of its columns.
 // Each part repeats the first column, and the name of the run if there is one.
 func narrow(sections []section, labeled bool) (parts []section) {
-	keys := 1
+	keyColumns := 1
 	if labeled {
-		keys++
+		keyColumns++
 	}
 	for _, s := range sections {
-		for from := keys; from < len(s.header); {
+		for from := keyColumns; from < len(s.header); {
+			// Take as many columns as fit, but at least one.
 			to := len(s.header)
-			for to > from+1 && !s.part(keys, from, to).fits() {
+			for to > from+1 && !s.part(keyColumns, from, to).fits() {
 				to--
 			}
-			parts = append(parts, s.part(keys, from, to))
+			parts = append(parts, s.part(keyColumns, from, to))
 			from = to
 		}
 	}
 	return parts
 }
 
-// part returns the first keys columns of s, followed by those in [from, to).
-func (s section) part(keys, from, to int) section {
-	cut := func(row []string) []string { // the row of a failed check has only the keys
-		return slices.Concat(row[:keys], row[from:min(to, len(row))])
+// part returns the first keyColumns columns of s, followed by those in [from, to).
+func (s section) part(keyColumns, from, to int) section {
+	selectColumns := func(row []string) []string { // the row of a failed check has only the key columns
+		return slices.Concat(row[:keyColumns], row[from:min(to, len(row))])
 	}
-	return section{cut(s.header), cli.Map(s.rows, cut)}
+	return section{selectColumns(s.header), cli.Map(s.rows, selectColumns)}
 }
 
+// fits reports whether no line of the table is wider than cli.TableWidth.
 func (s section) fits() bool {
 	var text strings.Builder
 	_ = cli.Table(&text, s.header, s.rows) // a Builder cannot fail

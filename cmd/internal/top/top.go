@@ -109,12 +109,13 @@ func (f *topFlags) check() error {
 	return nil
 }
 
+// top runs the dashboard or, with --once or --batch, prints its screens as text.
 func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	text := f.once || f.batch
-	if !text && !a.Interactive() {
+	textOutput := f.once || f.batch
+	if !textOutput && !a.Interactive() {
 		return cli.WrongUsage("the dashboard needs a terminal",
 			"use g2g top --once for text output; in scripts, use g2g peers -o json or g2g status -o json")
 	}
@@ -133,7 +134,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		defer file.Close() // each write was checked
 		opt.Record = file
 	}
-	if !text {
+	if !textOutput {
 		return tui.Run(ctx, opt)
 	}
 	size, err := textSize(a, f.size)
@@ -144,6 +145,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		opt.Theme = "none"
 	}
 	err = tui.Batch(ctx, opt, size, f.n)
+	// If ctx is not done, the deadline was that of a call to the node.
 	if ctx.Err() == nil && (status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)) {
 		return api.TimeoutError(opt.Name)
 	}
@@ -189,24 +191,28 @@ func openText(path string) func() (io.ReadCloser, error) {
 	}
 }
 
-// textSize returns the screen size for text output.
-func textSize(a *cli.App, asked string) (tui.Size, error) {
-	const usual, most = "120x36", 1000
-	if asked == "" {
+// textSize returns the screen size for text output: that of --size, or else the terminal's, or else a default.
+func textSize(a *cli.App, sizeFlag string) (tui.Size, error) {
+	const defaultSize, maxSide = "120x36", 1000
+	if sizeFlag == "" {
 		if w, h, ok := screenSize(a.Out); ok && a.Screen {
 			return tui.Size{Width: w, Height: h - 1}, nil // leave a line for the prompt
 		}
-		asked = usual
+		sizeFlag = defaultSize
 	}
-	w, h, ok := strings.Cut(asked, "x")
-	width, err1 := strconv.Atoi(w)
-	height, err2 := strconv.Atoi(h)
-	if !ok || err1 != nil || err2 != nil || width < 1 || height < 1 || width > most || height > most {
-		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("invalid --size %q: expected WIDTHxHEIGHT", asked), "try --size "+usual)
+	w, h, ok := strings.Cut(sizeFlag, "x")
+	width, widthErr := strconv.Atoi(w)
+	height, heightErr := strconv.Atoi(h)
+	malformed := !ok || widthErr != nil || heightErr != nil
+	outOfRange := width < 1 || height < 1 || width > maxSide || height > maxSide
+	if malformed || outOfRange {
+		return tui.Size{}, cli.WrongUsage(fmt.Sprintf("invalid --size %q: expected WIDTHxHEIGHT", sizeFlag), "try --size "+defaultSize)
 	}
 	return tui.Size{Width: width, Height: height}, nil
 }
 
+// screenSize returns the size of the terminal that out writes to. ok is false if there is none, or it has fewer
+// than two lines.
 func screenSize(out io.Writer) (w, h int, ok bool) {
 	file, isFile := out.(*os.File)
 	if !isFile {
