@@ -60,7 +60,7 @@ type handlers struct {
 	tasks      sync.WaitGroup
 	querySlots chan struct{} // one value for each running query handler
 	state      handlerState
-	reloaded   chan struct{} // tells dispatch that the entries have changed
+	reloaded   chan struct{} // notifies dispatch that the entries have changed
 
 	mu          sync.Mutex // guards all queues and backlogs, and the fields below
 	entries     []*handler // replaced by a reload, never modified
@@ -70,10 +70,10 @@ type handlers struct {
 	restoring   bool            // broadcasts wait until the senders of the saved ones have been checked
 
 	// Only the dispatch goroutine uses these.
-	members    []roster.Member // the latest reading
-	observedAt time.Time
-	removed    map[pki.ID]roster.Member // the peers that died, left or were evicted since then
-	restored   map[broadcastID]bool
+	members    []roster.Member          // the result of the latest readMembers
+	observedAt time.Time                // when members was read
+	removed    map[pki.ID]roster.Member // the peers that died, left or were evicted since the last reconcile
+	restored   map[broadcastID]bool     // the broadcasts that were loaded from the queue file
 }
 
 // newHandlers returns the handlers of n, which at once answer queries and accept reloads. Call start
@@ -93,13 +93,16 @@ func newHandlers(n handlerNode, cfg config.Config, dir string, environ []string,
 	return h
 }
 
+// start loads the saved state and starts the goroutines that run the handlers. It does nothing if the node has
+// already stopped.
 func (h *handlers) start() {
 	releaseDir, err := h.node.HoldDir()
 	if err != nil {
 		return // the node has already stopped, and the state files may belong to its successor
 	}
 	h.loadState()
-	// Events are read until the node's last one, because it does not deliver a broadcast again.
+	// Events are read until the node's last one, even during shutdown, because the node delivers a
+	// broadcast only once.
 	events := make(chan node.Event)
 	h.tasks.Go(func() {
 		defer close(events)
@@ -127,6 +130,7 @@ func (h *handlers) start() {
 func (h *handlers) stop() {
 	h.cancel()
 	h.tasks.Wait()
+	// Taking every slot waits for the query handlers, which are not in h.tasks.
 	for range maxQueryHandlers {
 		h.querySlots <- struct{}{}
 	}
@@ -138,10 +142,10 @@ func (h *handlers) stop() {
 func (h *handlers) dispatch(events <-chan node.Event) {
 	poll := time.NewTimer(0)
 	defer poll.Stop()
-	stale := false // there has been a member event since the peers were read
+	membersStale := false // there has been a member event since the peers were read
 	reconcile := func() {
-		stale = false
-		if watchMembers(h.currentEntries()) {
+		membersStale = false
+		if anyWatchesMembers(h.currentEntries()) {
 			h.reconcile()
 			poll.Reset(pollInterval)
 		}
@@ -161,17 +165,17 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 				h.node.HandlerFailed("handlers missed some events: " + e.Detail)
 			case !isMemberEvent(e):
 				if e.Broadcast == "" && e.Roles.IsZero() && slices.ContainsFunc(entries, (*handler).namesRoles) {
-					e.Roles = h.subject(e).Roles // events from outside the gossip protocol lack them
+					e.Roles = h.subject(e).Roles // events from outside the gossip protocol carry no roles
 				}
 				entries = entriesFor(entries, e)
-				if stale && len(entries) > 0 {
-					reconcile() // keeps the order of the two events
+				if membersStale && len(entries) > 0 {
+					reconcile() // queues the earlier member event before e
 				}
 				h.enqueueEvent(e, entries)
-			case watchMembers(entries):
+			case anyWatchesMembers(entries):
 				h.noteRemoval(e)
-				if !stale {
-					stale = true
+				if !membersStale {
+					membersStale = true
 					poll.Reset(eventDelay)
 				}
 			}
@@ -179,11 +183,11 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 	}
 }
 
-// isMemberEvent reports whether e is about the state of a peer. Errors of the kinds evicted and
-// left are about this node, and name at most the peer that rejected it.
+// isMemberEvent reports whether e is about the state of a peer. An evicted or left event with the severity "error"
+// is about this node instead; its peer, if any, is the one that rejected this node.
 func isMemberEvent(e node.Event) bool {
-	own := e.Severity == "error" && (e.Kind == node.EventEvicted || e.Kind == node.EventLeft)
-	return !own && slices.Contains(roster.Kinds(), roster.Kind(e.Kind))
+	aboutSelf := e.Severity == "error" && (e.Kind == node.EventEvicted || e.Kind == node.EventLeft)
+	return !aboutSelf && slices.Contains(roster.Kinds(), roster.Kind(e.Kind))
 }
 
 // entriesFor returns those of the entries that want e.
@@ -205,10 +209,13 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 	}
 	for _, entry := range entries {
 		var err error
-		if e.Broadcast != "" { // the list is also checked here, so that a member that it refuses cannot fill the queue
+		if e.Broadcast != "" {
+			// runBroadcast checks the allow list too. This early check keeps a refused member from filling the queue.
 			err = h.node.AuthorizeBroadcast(e, entry.AllowList())
 		}
-		if errors.Is(err, node.ErrStopped) { // it stopped before it had the grants, so the job must wait for its next start
+		if errors.Is(err, node.ErrStopped) {
+			// The node stopped before it had the grants to check the sender. Queue the job for the next start, and
+			// cancel so that it does not run now.
 			h.cancel()
 			err = nil
 		}

@@ -33,14 +33,14 @@ import (
 type fakeNode struct {
 	events chan node.Event
 
-	mu       sync.Mutex
-	peers    []node.Peer // those without a state are not listed
-	reads    int         // calls of Peers
-	answers  map[string]fanout.Handler
-	answer   func(ctx context.Context, name string, payload []byte) ([]byte, error)
-	failures []string
-	printed  string // output of the last handler that failed
-	sender   error  // the result of checking any sender
+	mu        sync.Mutex
+	peers     []node.Peer // those without a state are not listed
+	reads     int         // calls of Peers
+	answers   map[string]fanout.Handler
+	answer    func(ctx context.Context, name string, payload []byte) ([]byte, error)
+	failures  []string
+	printed   string // output of the last handler that failed
+	senderErr error  // the result of authorizing any sender that is in the allow list
 }
 
 func (n *fakeNode) EventsAfter(ctx context.Context, _ uint64) iter.Seq[node.Event] {
@@ -73,6 +73,8 @@ func (n *fakeNode) Picture(context.Context) (admin.Picture, error) {
 }
 func (n *fakeNode) HoldDir() (func(), error)  { return func() {}, nil }
 func (n *fakeNode) Stopping() <-chan struct{} { return nil }
+
+// Tags returns the role that serfScript requires, and a tag whose key and value are unsafe in a shell.
 func (n *fakeNode) Tags() map[string]string {
 	return map[string]string{"role": "lb", "data-center": "$(id) 1"}
 }
@@ -90,6 +92,7 @@ func (n *fakeNode) SetQueryHandlers(lists map[string]config.AllowList, _ fanout.
 	return nil
 }
 
+// AuthorizeQuery treats every query as coming from node-0.
 func (n *fakeNode) AuthorizeQuery(_ context.Context, list config.AllowList) error {
 	return n.AuthorizeBroadcast(node.Event{Peer: pki.ID{1, 0}}, list)
 }
@@ -100,13 +103,13 @@ func (n *fakeNode) AuthorizeBroadcast(e node.Event, list config.AllowList) error
 	if !list.Matcher()(e.Peer) {
 		return errors.New("not listed")
 	}
-	return n.sender
+	return n.senderErr
 }
 
 func (n *fakeNode) setSenderError(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.sender = err
+	n.senderErr = err
 }
 
 func (n *fakeNode) HandlerFailed(detail string, more ...any) {
@@ -116,6 +119,7 @@ func (n *fakeNode) HandlerFailed(detail string, more ...any) {
 	n.printed = fmt.Sprint(more...)
 }
 
+// failed returns the failures that handlers have reported, one per line.
 func (n *fakeNode) failed() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,12 +136,16 @@ type handlerTest struct {
 	end    func()       // stops all programs
 }
 
-// startHandlers runs handlers for a node whose peers are node-0 to node-99. The scripts can write files in $OUT.
+// startHandlers runs handlers for a fake node named "self". Its peers are node-0 to node-99, each listed only once
+// setState gives it a state. Peer i has the ID {1, i}, the address 192.0.2.i and the tags role=web and n=i. The
+// scripts can write files in $OUT.
 func startHandlers(t *testing.T, list ...config.Handler) *handlerTest {
 	t.Helper()
 	return startHandlersWith(t, config.Config{On: list})
 }
 
+// startHandlersWith is like startHandlers, but takes a whole configuration. The node's environment includes
+// G2G_TOKEN=secret, SERF_EVENT=old, SERF_HOME=old and variables of systemd.
 func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 	t.Helper()
 	list := cfg.On
@@ -168,7 +176,8 @@ func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 
 func script(text string) []string { return []string{"/bin/sh", "-c", text} }
 
-// setState changes the state of peers, and waits until the handlers have read it.
+// setState changes the state of the peers with the given indexes, and waits until the handlers have read the peers
+// again.
 func (h *handlerTest) setState(state string, peers ...int) {
 	n := h.fakeNode
 	n.mu.Lock()
@@ -185,6 +194,7 @@ func (h *handlerTest) setState(state string, peers ...int) {
 	})
 }
 
+// read returns the contents of a file in $OUT, or "" if it does not exist.
 func (h *handlerTest) read(name string) string {
 	text, _ := os.ReadFile(filepath.Join(h.outDir, name))
 	return string(text)
@@ -220,6 +230,8 @@ done
 echo "$SERF_EVENT" >>done
 `
 
+// An unmodified Serf script adds three peers to its backends, and removes the one that dies and the one that
+// leaves.
 func TestSerfScriptMaintainsBackends(t *testing.T) {
 	h := startHandlers(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
 	for i := range 3 {
@@ -239,7 +251,7 @@ func TestSerfScriptMaintainsBackends(t *testing.T) {
 func TestPayloadsAreNotExecuted(t *testing.T) {
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cd "$OUT"; cat >payload; env >env; echo >done`)})
 	payload := "$(touch $OUT/bad); `touch $OUT/bad` '\"; touch $OUT/bad\n& touch $OUT/bad"
-	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}}
+	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}} // not subscribed to
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
 	h.waitFor("the program", func() bool { return h.read("done") != "" })
 	if got := h.read("payload"); got != payload+"\n" {
@@ -257,6 +269,8 @@ func TestPayloadsAreNotExecuted(t *testing.T) {
 			t.Errorf("the environment lacks %s", want)
 		}
 	}
+
+	// startHandlers puts all of these in the node's own environment.
 	for _, unwanted := range []string{"secret", "NOTIFY_", "WATCHDOG_", "=old"} {
 		if strings.Contains(env, unwanted) {
 			t.Errorf("the environment has %s", unwanted)
@@ -271,10 +285,12 @@ func TestRecoveryOfLatePeers(t *testing.T) {
 	for _, kind := range []string{"alive", "late", "alive", "late", "dead", "alive"} {
 		h.setState(kind, 1)
 	}
+	// The first handler gets every state but dead. The second gets only the first and the last alive.
 	h.waitFor("all runs", func() bool {
 		return strings.Count(h.read("both"), "\n") == 5 && strings.Count(h.read("alive"), "\n") >= 2
 	})
-	if h.end(); strings.Count(h.read("alive"), "\n") != 2 {
+	h.end()
+	if strings.Count(h.read("alive"), "\n") != 2 {
 		t.Errorf("the alive handler got %q, want 2 lines", h.read("alive"))
 	}
 }
@@ -294,11 +310,13 @@ func TestMemberEventsAreBatched(t *testing.T) {
 		t.Errorf("100 deaths took %d runs, want at most 20", runs)
 	}
 	lines := strings.Split(h.read("lines"), "\n")
+	// Split returns 100 members, two payloads and an empty string after the last newline.
 	if len(lines) != 103 || !strings.HasPrefix(lines[99], "node-99\t192.0.2.99\tweb\t") || lines[100] != "first" || lines[101] != "second" {
 		t.Errorf("got %d lines that end in %q, want 100 members and then the two payloads", len(lines), lines[max(0, len(lines)-5):])
 	}
 }
 
+// Only sender 7 is in the handler's from list. Each payload is the index of its broadcast.
 func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 	testenv.Medium(t)
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cat >>"$OUT/payloads"`), From: []string{pki.ID{7}.String()}})
@@ -314,6 +332,7 @@ func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 // A handler that times out is killed with all of its children, even those that ignore SIGTERM. It runs again for the next event.
 func TestHandlerTimeoutKillsItsChildren(t *testing.T) {
 	testenv.Long(t)
+	// The first run starts two children and hangs. Any later run only creates the file "again".
 	h := startHandlers(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
 		if [ -e pids ]; then echo >again; exit; fi
 		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
@@ -326,6 +345,7 @@ func TestHandlerTimeoutKillsItsChildren(t *testing.T) {
 	for _, line := range strings.Fields(h.read("pids")) {
 		pid := 0
 		_, _ = fmt.Sscan(line, &pid)
+		// A zombie (state Z) has ended too.
 		h.waitFor("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
 	}
 	if got := h.failed(); got != "handler /bin/sh failed on dead event: timed out after 300ms" {
@@ -363,6 +383,7 @@ func TestFailingHandlersAreReported(t *testing.T) {
 	}
 	h.end()
 	pid := 0
+	// Killing the background process both cleans up and proves that it was still running.
 	if _, err := fmt.Sscan(h.read("left"), &pid); err != nil || syscall.Kill(pid, syscall.SIGKILL) != nil {
 		t.Error("the handler's background process did not survive")
 	}
@@ -371,6 +392,7 @@ func TestFailingHandlersAreReported(t *testing.T) {
 // Up to 256 events wait for a slow handler. Further ones are dropped, which is reported as one failure.
 func TestFullQueue(t *testing.T) {
 	t.Parallel()
+	// The handler blocks until the file "go" exists.
 	h := startHandlers(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
 	for i := range 300 {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
@@ -392,6 +414,7 @@ func TestFullQueue(t *testing.T) {
 	}
 	log := h.log.String()
 	for i := range 300 {
+		// Broadcast 0 was running and 1 to maxQueued were waiting, so exactly the later ones were dropped.
 		dropped := strings.Contains(log, fmt.Sprintf(`number=%d program=/bin/sh reason="the queue is full"`, i))
 		if dropped != (i > maxQueued) {
 			t.Fatalf("broadcast %d logged as dropped: %t\n%s", i, dropped, log)
@@ -409,6 +432,8 @@ func TestQueryHandlers(t *testing.T) {
 		config.Handler{Event: []string{"query:long"}, Run: script("head -c 2000000 /dev/zero")},
 		config.Handler{Event: []string{"query:slow"}, Run: script(`echo >>"$OUT/running"; sleep 1000`)},
 	)
+
+	// The answer is the standard output of a program that succeeds, and only the exit status of one that fails.
 	for name, want := range map[string]string{
 		"load": "load load query: $(id)\n", "bad": "the handler failed: exit status 4", "silent": "",
 	} {
@@ -423,6 +448,8 @@ func TestQueryHandlers(t *testing.T) {
 	if answer, err := h.answers["long"](t.Context(), nil); err != nil || len(answer) != fanout.MaxAnswer+1 {
 		t.Errorf("got %d bytes (%v), want MaxAnswer+1, so that fanout sees that the answer is too long", len(answer), err)
 	}
+
+	// Take every slot. A query without time to wait is then refused as busy.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var all sync.WaitGroup
@@ -433,6 +460,8 @@ func TestQueryHandlers(t *testing.T) {
 	if _, err := h.answers["load"](t.Context(), nil); !errors.Is(err, fanout.ErrBusy) || err.Error() != "busy" {
 		t.Errorf("with all slots taken: got %v, want %v", err, fanout.ErrBusy)
 	}
+
+	// A query with time to wait gets a slot once the slow queries are canceled.
 	longDeadline, stop := context.WithTimeout(t.Context(), time.Hour)
 	defer stop()
 	time.AfterFunc(50*time.Millisecond, cancel)
@@ -480,6 +509,8 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	broadcast("slow", "queued")
 	broadcast("later", "proves that the previous one is queued")
 	h.waitFor("the first run", func() bool { return h.read("slow") != "" && h.read("later") != "" })
+
+	// Evict the sender while the first run blocks, and then let that run finish.
 	h.setSenderError(errors.New("evicted"))
 	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -494,6 +525,8 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 // after the handlers have stopped.
 func TestBackgroundJobSurvives(t *testing.T) {
 	t.Parallel()
+	// The job waits for the file "go", and then prints more than a pipe holds. The handler itself prints 60000
+	// bytes.
 	h := startHandlers(t, config.Handler{Event: []string{"query:start"}, Run: script(`cd "$OUT"
 		(until [ -e go ] || [ ! -d "$OUT" ]; do sleep 0.01; done; head -c 200000 /dev/zero && echo >&2 && echo >done) &
 		head -c 60000 /dev/zero`)})
@@ -507,6 +540,8 @@ func TestBackgroundJobSurvives(t *testing.T) {
 	h.waitFor("the end of the job", func() bool { return h.read("done") != "" })
 }
 
+// With handlers.serf, a program inherits the node's SERF_HOME=old, and its standard error is part of the answer.
+// It never inherits G2G_TOKEN.
 func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
 	for serf, want := range map[bool]string{false: "query \n", true: "query old\naside\n"} {
 		h := startHandlersWith(t, config.Config{Handlers: config.HandlerOptions{Serf: serf}, On: []config.Handler{
@@ -522,26 +557,31 @@ func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
 // repeated after the restart.
 func TestHandlerSignaledWithNode(t *testing.T) {
 	testenv.NeedPrograms(t, "/bin/sh")
+	// A shell exits with 130 after SIGINT and 143 after SIGTERM.
 	for text, want := range map[string]bool{"exit 1": false, "exit 130": true, "exit 143": true} {
 		if got := wasSignaled(exec.Command("/bin/sh", "-c", text).Run()); got != want {
 			t.Errorf("wasSignaled = %t after %q", got, text)
 		}
 	}
-	signaled := exec.Command("/bin/sh", "-c", "kill -TERM $$").Run()
+	signalErr := exec.Command("/bin/sh", "-c", "kill -TERM $$").Run()
 	inWorld(t, func(w *world) {
 		var ran recorder
-		lb, results := w.newHost("lb"), make(chan error)
+		lb := w.newHost("lb")
+		results := make(chan error) // of the runs for left; once it is closed, they succeed
 		lb.cfg.On = []config.Handler{on("list", "alive", "left")}
 		lb.execute = func(_ context.Context, p *program) error {
-			if ran.add(p.getenv("G2G_EVENT")); p.getenv("G2G_EVENT") == "left" {
+			ran.add(p.getenv("G2G_EVENT"))
+			if p.getenv("G2G_EVENT") == "left" {
 				return <-results
 			}
 			return nil
 		}
 		lb.join(pki.Server)
 		w.eventually(ran.equals("alive"))
+
+		// The founder leaves, and a signal ends the handler for that event.
 		w.founder.stop()
-		results <- signaled
+		results <- signalErr
 		close(results)
 		synctest.Wait() // the run is waiting to see whether the node stops too
 		lb.stop()

@@ -30,19 +30,20 @@ func limitHeap() {
 // A gcTuner spends memory to save CPU time while a node starts and while it has routes or forwards.
 // A nil gcTuner does nothing.
 type gcTuner struct {
-	usual int
-	timer *time.Timer
+	original int         // the GC percentage before tuneGC
+	timer    *time.Timer // ends the startup period
 
 	mu                 sync.Mutex
 	starting, proxying bool
 }
 
-// tuneGC returns nil if the environment sets GOGC.
+// tuneGC raises the GC percentage for startupTime, and for as long as the node has routes or forwards. It changes
+// nothing and returns nil if the environment sets GOGC.
 func tuneGC(c config.Config) *gcTuner {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}
-	t := &gcTuner{usual: debug.SetGCPercent(startGCPercent), starting: true}
+	t := &gcTuner{original: debug.SetGCPercent(startGCPercent), starting: true}
 	t.configure(c)
 	t.timer = time.AfterFunc(startupTime, func() { t.change(func() { t.starting = false }) })
 	return t
@@ -60,19 +61,20 @@ func (t *gcTuner) stop() {
 	})
 }
 
-func (t *gcTuner) change(f func()) {
+// change runs update under the lock, and then sets the GC percentage that fits the new state.
+func (t *gcTuner) change(update func()) {
 	if t == nil {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f()
+	update()
 	switch {
 	case t.proxying:
 		debug.SetGCPercent(proxyGCPercent)
 	case t.starting:
 		debug.SetGCPercent(startGCPercent)
 	default:
-		debug.SetGCPercent(t.usual)
+		debug.SetGCPercent(t.original)
 	}
 }

@@ -39,6 +39,8 @@ func TestGCPercentIsRaisedDuringStartup(t *testing.T) {
 			t.Errorf("GC percent after stopping during startup = %d, want %d", p, usual)
 		}
 	})
+
+	// The runtime reads GOGC only at startup, so the percentage stays as it is unless tuneGC changes it.
 	t.Setenv("GOGC", "50")
 	defer tuneGC(config.Config{}).stop()
 	if p := gcPercent(); p != usual {

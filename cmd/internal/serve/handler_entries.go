@@ -16,11 +16,12 @@ import (
 type handler struct {
 	config.Handler
 	*backlog
-	listed func(pki.ID) bool // by an entry other than a role
-	roles  []string
+	listed func(pki.ID) bool // reports whether the allow list accepts an ID regardless of its roles
+	roles  []string          // the roles that the allow list names
 }
 
-// selects reports whether the handler runs for events about a peer. Senders are authorized by the node.
+// selects reports whether the handler runs for events about a peer. It does not apply to the senders of broadcasts
+// and queries, which the node authorizes.
 func (h *handler) selects(id pki.ID, roles pki.Roles) bool {
 	return h.listed(id) || slices.ContainsFunc(h.roles, roles.Has)
 }
@@ -50,16 +51,29 @@ func (h *handler) wants(e node.Event) bool {
 	return h != nil && h.Subscribes(e.Kind) && h.selects(e.Peer, e.Roles)
 }
 
-// wantsChange is like wants for a job that holds a member change.
+// wantsChange reports whether the handler runs for the member change in j. A nil handler wants nothing.
 func (h *handler) wantsChange(j *job) bool {
 	c := j.change
-	return h != nil && (j.only == nil || j.only == h.backlog) && h.receives(c.Kind) && h.selects(c.Member.ID, c.Member.Roles) &&
-		(c.Reason != roster.Recovered || h.receives(roster.Late)) && (c.Reason != roster.Roles || !h.selects(c.Member.ID, c.Other))
+	if h == nil {
+		return false
+	}
+	if j.only != nil && j.only != h.backlog {
+		return false // the change is for another entry
+	}
+	if !h.receives(c.Kind) || !h.selects(c.Member.ID, c.Member.Roles) {
+		return false
+	}
+	if c.Reason == roster.Recovered && !h.receives(roster.Late) {
+		return false // the handler never learned that the member was late
+	}
+	// A change of roles matters only if the handler does not select the member both before and after it.
+	return c.Reason != roster.Roles || !h.selects(c.Member.ID, c.Other)
 }
 
+// watchesMembers reports whether the handler runs for any kind of member event.
 func (h *handler) watchesMembers() bool { return slices.ContainsFunc(roster.Kinds(), h.receives) }
 
-func watchMembers(entries []*handler) bool {
+func anyWatchesMembers(entries []*handler) bool {
 	return slices.ContainsFunc(entries, (*handler).watchesMembers)
 }
 
@@ -89,15 +103,17 @@ func (h *handlers) Reload(ctx context.Context, cfg config.Config) error {
 func (h *handlers) configure(on []config.Handler) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	old, queries := h.entries, map[string]config.AllowList{}
+	old := h.entries
 	h.entries = nextEntries(old, on)
 	for _, entry := range old {
 		h.dropUnwanted(entry)
 	}
-	if !watchMembers(h.entries) { // an entry that is added later continues from the journal
+	if !anyWatchesMembers(h.entries) {
+		// Drop the queued member changes. An entry that is added later continues from the journal.
 		h.tracker = nil
 		h.memberQueue.jobs = slices.DeleteFunc(h.memberQueue.jobs, func(j *job) bool { return j.entry == nil })
 	}
+	queries := map[string]config.AllowList{}
 	for _, entry := range h.entries {
 		for _, name := range entry.Queries() {
 			queries[name] = entry.AllowList()
@@ -111,16 +127,17 @@ func (h *handlers) configure(on []config.Handler) {
 	h.saveSoon()
 }
 
-// nextEntries returns the entries for on. Each continues the backlog of the most similar old entry
-// that runs the same command. The other old entries are marked as removed.
-func nextEntries(old []*handler, on []config.Handler) []*handler {
-	entries := make([]*handler, len(on))
-	for i, c := range on {
+// nextEntries returns a new entry for each of the [[on]] tables. Each continues the backlog of the most similar
+// old entry that runs the same command. The other old entries are marked as removed.
+func nextEntries(old []*handler, tables []config.Handler) []*handler {
+	entries := make([]*handler, len(tables))
+	for i, c := range tables {
 		entries[i] = &handler{Handler: c, listed: c.AllowList().Matcher(), roles: c.AllowList().Roles()}
 	}
 	for _, entry := range old {
 		entry.current = nil
 	}
+	// Pair new entries with old ones in three passes, from the strictest match to the loosest.
 	for _, similar := range []func(a, b config.Handler) bool{
 		func(a, b config.Handler) bool { return reflect.DeepEqual(a, b) },
 		func(a, b config.Handler) bool { return slices.Equal(a.Run, b.Run) && slices.Equal(a.Event, b.Event) },
@@ -130,6 +147,7 @@ func nextEntries(old []*handler, on []config.Handler) []*handler {
 			i := slices.IndexFunc(old, func(o *handler) bool { return o.current == nil && similar(o.Handler, entry.Handler) })
 			if entry.backlog == nil && i >= 0 {
 				entry.backlog, old[i].current = old[i].backlog, entry
+				// An entry whose events or allow list changed must receive the live members again.
 				entry.announced = entry.announced && slices.Equal(entry.Event, old[i].Event) && entry.AllowList() == old[i].AllowList()
 			}
 		}
@@ -142,8 +160,8 @@ func nextEntries(old []*handler, on []config.Handler) []*handler {
 	return entries
 }
 
-// dropUnwanted removes and logs the waiting jobs of an entry from before a reload, unless its
-// current version wants them. The caller holds h.mu.
+// dropUnwanted removes and logs the waiting jobs of an entry from before a reload, unless its current version
+// wants them. The caller holds h.mu.
 func (h *handlers) dropUnwanted(old *handler) {
 	dropped := 0
 	old.queue.jobs = slices.DeleteFunc(old.queue.jobs, func(j *job) bool {
@@ -155,7 +173,8 @@ func (h *handlers) dropUnwanted(old *handler) {
 		}
 		return drop
 	})
-	for _, j := range h.memberQueue.jobs { // these stay for the other entries
+	// Member changes are only counted, because the other entries still need them.
+	for _, j := range h.memberQueue.jobs {
 		if j.entry == nil && !j.taken && old.wantsChange(j) && !old.current.wantsChange(j) {
 			dropped++
 		}

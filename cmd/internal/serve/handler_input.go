@@ -41,7 +41,8 @@ func (h *handlers) newProgram(entry *handler, kind, input string, variables ...s
 	if name := serfEvents[kind]; name != "" {
 		environ = append(environ, "SERF_EVENT="+name)
 	} else if kind == string(roster.Forgotten) && (h.serf != nil || !slices.Contains(entry.Event, kind)) {
-		environ = append(environ, "SERF_EVENT=member-reap") // the entry or the setting asks for Serf's names
+		// Either handlers.serf is set, or the entry subscribes without using g2g's name "forgotten".
+		environ = append(environ, "SERF_EVENT=member-reap")
 	}
 	for _, tag := range pki.TagList(tags) {
 		key, value, _ := strings.Cut(tag, "=")
@@ -57,11 +58,13 @@ func (h *handlers) memberProgram(entry *handler, kind string, members []roster.M
 	ids, roles := make([]string, len(members)), make([]string, len(members))
 	for i, m := range members {
 		fmt.Fprintf(&lines, "%s\t%s\t%s\t%s\n", m.Name, m.Address, pki.TagMap(m.Tags)["role"], strings.Join(m.Tags, ","))
-		ids[i], roles[i] = m.ID.String(), cmp.Or(m.Roles.String(), "-")
+		ids[i] = m.ID.String()
+		roles[i] = cmp.Or(m.Roles.String(), "-")
 	}
 	return h.newProgram(entry, kind, lines.String(), "G2G_EVENT_IDS="+strings.Join(ids, " "), "G2G_EVENT_ROLES="+strings.Join(roles, " "))
 }
 
+// broadcastProgram returns a run of the entry's program that reads the payload of a broadcast.
 func (h *handlers) broadcastProgram(entry *handler, e node.Event) *program {
 	return h.newProgram(entry, e.Kind, withNewline(e.Payload), "SERF_USER_EVENT="+e.Broadcast,
 		fmt.Sprintf("SERF_USER_LTIME=%d", e.Number), "G2G_EVENT_NAME="+e.Broadcast, "G2G_EVENT_FROM="+e.Peer.String(),

@@ -21,16 +21,17 @@ const noAddress = "-"
 func (h *handlers) reconcile() {
 	q := h.memberQueue
 	h.mu.Lock()
-	waiting := 0
+	queuedChanges := 0
 	for _, j := range q.jobs {
 		if j.entry == nil {
-			waiting++
+			queuedChanges++
 		}
 	}
 	h.mu.Unlock()
-	if waiting >= maxQueued || h.awaitsRoles() || !h.readMembers() {
+	if queuedChanges >= maxQueued || h.awaitsRoles() || !h.readMembers() {
 		return
 	}
+	// The node's own listing of a peer overrides what noteRemoval remembered about it.
 	for _, m := range h.members {
 		delete(h.removed, m.ID)
 	}
@@ -52,8 +53,8 @@ func (h *handlers) awaitsRoles() bool {
 func (h *handlers) queueChanges(current []roster.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !watchMembers(h.entries) {
-		return // a reload has just removed the last one
+	if !anyWatchesMembers(h.entries) {
+		return // a reload has just removed the last entry for member events
 	}
 	if h.tracker == nil {
 		h.tracker = roster.NewTracker(h.journal, func(kind roster.Kind) bool {
@@ -76,19 +77,22 @@ func (h *handlers) queueChanges(current []roster.Member) {
 	add(h.tracker.Reconcile(time.Now(), current), nil)
 }
 
-// noteRemoval remembers how a peer went away. With a short dead.keep or after g2g forget, it may be
-// unlisted by the next reading, and handlers would otherwise learn only that it is missing.
+// noteRemoval remembers whether a peer died, left or was evicted. With a short dead.keep or after g2g forget, the
+// node may no longer list the peer at the next readMembers, and handlers would otherwise learn only that it is
+// missing.
 func (h *handlers) noteRemoval(e node.Event) {
 	i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer })
-	if i >= 0 && (e.Kind == node.EventDead || e.Kind == node.EventLeft || e.Kind == node.EventEvicted) &&
-		len(h.removed) < len(h.members) {
+	isRemoval := e.Kind == node.EventDead || e.Kind == node.EventLeft || e.Kind == node.EventEvicted
+	hasCapacity := len(h.removed) < len(h.members)
+	if i >= 0 && isRemoval && hasCapacity {
 		m := h.members[i]
 		m.State = roster.Kind(e.Kind)
 		h.removed[m.ID] = m
 	}
 }
 
-// readMembers updates h.members. It fails if the node has no network, is busy or is stopping.
+// readMembers updates h.members and reports whether it succeeded. It fails if the node has no network, is busy or
+// is stopping.
 func (h *handlers) readMembers() bool {
 	peers, err := h.node.Peers(h.ctx)
 	if err == nil && h.serf != nil {
@@ -113,7 +117,7 @@ func (h *handlers) readMembers() bool {
 // subject returns the current details of the peer that an event is about, as far as they are known.
 func (h *handlers) subject(e node.Event) roster.Member {
 	if !e.Peer.IsZero() && !h.observedAt.After(e.Time) {
-		h.readMembers()
+		h.readMembers() // h.members predates the event; on failure, the old details have to do
 	}
 	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID == e.Peer }); i >= 0 {
 		return h.members[i]
@@ -121,7 +125,8 @@ func (h *handlers) subject(e node.Event) roster.Member {
 	return roster.Member{ID: e.Peer, Name: e.Name, Address: noAddress, Roles: e.Roles}
 }
 
-// runChanges runs the handlers for a batch of member changes, and keeps the journal.
+// runChanges runs the handlers for a batch of member changes, and records the changes in the journal before and
+// after.
 func (h *handlers) runChanges(batch []*job) {
 	h.mu.Lock()
 	for _, j := range batch {
@@ -129,8 +134,8 @@ func (h *handlers) runChanges(batch []*job) {
 	}
 	h.mu.Unlock()
 	h.saveJournal()
-	if h.deliver(h.ctx, batch) {
-		return // the next start repeats it
+	if interrupted := h.deliver(h.ctx, batch); interrupted {
+		return // the next start repeats the batch
 	}
 	h.mu.Lock()
 	for _, j := range batch {
@@ -140,8 +145,8 @@ func (h *handlers) runChanges(batch []*job) {
 	h.saveSoon()
 }
 
-// deliver runs each entry that wants some of the changes, which have the same kind and reason. It
-// reports whether ctx cut that short.
+// deliver runs each entry that wants some of the changes in batch, which all have the same kind and reason. It
+// reports whether ctx ended before the entries had finished.
 func (h *handlers) deliver(ctx context.Context, batch []*job) (interrupted bool) {
 	kind, reason := batch[0].change.Kind, batch[0].change.Reason
 	for _, entry := range h.currentEntries() {
@@ -152,7 +157,11 @@ func (h *handlers) deliver(ctx context.Context, batch []*job) (interrupted bool)
 				members = append(members, j.change.Member)
 			}
 		}
-		if len(members) > 0 && h.runForMembers(ctx, entry, kind, reason, members) != nil && ctx.Err() != nil {
+		if len(members) == 0 {
+			continue
+		}
+		err := h.runForMembers(ctx, entry, kind, reason, members)
+		if err != nil && ctx.Err() != nil {
 			return true
 		}
 	}
@@ -166,7 +175,7 @@ func (h *handlers) runForMembers(
 ) error {
 	run := func(members ...roster.Member) error {
 		if err := ctx.Err(); err != nil || h.latest(entry) == nil {
-			return err
+			return err // nil if a reload has removed the entry
 		}
 		p := h.memberProgram(entry, string(kind), members)
 		if kind == roster.Evicted {
@@ -189,8 +198,8 @@ func (h *handlers) runForMembers(
 	return err
 }
 
-// reportOwnLeave runs the handlers for left with this node as the member, if it is one of the
-// members that they receive. All other programs must have ended.
+// reportOwnLeave runs the handlers for left with this node as the member. That happens only with handlers.serf,
+// which lists this node among the members. All other programs must have ended.
 func (h *handlers) reportOwnLeave() {
 	self := h.node.Info().ID
 	if i := slices.IndexFunc(h.members, func(m roster.Member) bool { return m.ID.String() == self }); i >= 0 {

@@ -28,6 +28,8 @@ type balancer struct {
 	byName map[string]string // address; an existing entry is never overwritten
 }
 
+// execute runs a script for each member in the input, with a delay before and after each. The script "leave"
+// removes the member, and any other adds or updates it.
 func (b *balancer) execute(ctx context.Context, p *program) error {
 	script, ids := p.run[1], strings.Fields(p.getenv("G2G_EVENT_IDS"))
 	delay := map[string]time.Duration{"join": 300 * time.Millisecond, "leave": 1700 * time.Millisecond}[script]
@@ -35,7 +37,7 @@ func (b *balancer) execute(ctx context.Context, p *program) error {
 		if err := pause(ctx, delay); err != nil {
 			return err
 		}
-		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
+		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t") // name, address, role, tags
 		b.mu.Lock()
 		if script == "leave" {
 			delete(b.byID, ids[i])
@@ -98,7 +100,7 @@ func churn(w *world, random *rand.Rand, steps int) {
 	observer.cfg.On = []config.Handler{on("join", "alive"), on("leave", "dead", "left"), on("update", "tags")}
 	observer.execute = b.execute
 	observer.join(pki.Server)
-	end := func(h *host) {
+	stopOrKill := func(h *host) {
 		if h.Node != nil && random.IntN(2) == 0 {
 			h.kill()
 		}
@@ -109,30 +111,30 @@ func churn(w *world, random *rand.Rand, steps int) {
 		i := random.IntN(len(servers))
 		switch h := servers[i]; {
 		case random.IntN(5) == 0 && observer.Node != nil:
-			end(observer)
+			stopOrKill(observer)
 		case random.IntN(3) == 0 && observer.Node == nil:
 			observer.start()
 		case h == nil || random.IntN(5) == 0: // a replacement joins before the old machine stops
 			servers[i] = w.newHost(fmt.Sprint("web-", i)).join(pki.Server)
 			if h != nil {
-				end(h)
+				stopOrKill(h)
 			}
-		case h.Node == nil:
+		case h.Node == nil: // a stopped server
 			h.start()
 		default:
 			switch random.IntN(7) {
 			case 0:
 				w.must(w.founder.Evict(context.Background(), h.ID(), "test"))
-				end(h)
+				stopOrKill(h)
 				servers[i] = nil
 			case 1:
 				w.must(h.SetTags(context.Background(), map[string]string{"step": fmt.Sprint(step)}))
-			case 2, 3:
-				end(h)
+			case 2, 3: // restart at another address
+				stopOrKill(h)
 				h.newAddress()
 				h.start()
 			default:
-				end(h)
+				stopOrKill(h)
 			}
 		}
 		time.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
@@ -142,14 +144,14 @@ func churn(w *world, random *rand.Rand, steps int) {
 		if observer.Node == nil {
 			observer.start()
 		}
-		running := 1
+		running := 1 // the founder
 		for _, h := range servers {
 			if h != nil && h.Node != nil {
 				running++
 			}
 		}
 		w.eventually(func() error { return b.check(observer, running) })
-		time.Sleep(20 * time.Second) // a queued run must not undo it
+		time.Sleep(20 * time.Second) // a queued run must not undo the agreement
 		w.eventually(func() error { return b.check(observer, running) })
 	}
 }
@@ -171,10 +173,11 @@ func (n *churningNode) Peers(context.Context) ([]node.Peer, error) {
 // bounded, and no change is lost.
 func TestSlowHandlerMissesNoChange(t *testing.T) {
 	inWorld(t, func(w *world) {
-		const view = 300
-		n, listed := &churningNode{Node: w.founder.Node}, map[string]bool{}
+		const viewSize = 300
+		n := &churningNode{Node: w.founder.Node}
+		listed := map[string]bool{} // the list that the handler keeps, guarded by n.mu
 		cfg := config.Config{On: []config.Handler{on("list", "alive", "left")}}
-		cfg.On[0].Timeout = 3 * time.Second
+		cfg.On[0].Timeout = 3 * time.Second // at 40 ms per member, too short for a full batch
 		h := newHandlers(n, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
 		h.execute = func(ctx context.Context, p *program) error {
 			for id := range strings.FieldsSeq(p.getenv("G2G_EVENT_IDS")) {
@@ -182,22 +185,26 @@ func TestSlowHandlerMissesNoChange(t *testing.T) {
 					return err
 				}
 				n.mu.Lock()
-				if listed[id] = true; p.getenv("G2G_EVENT") == "left" {
+				listed[id] = true
+				if p.getenv("G2G_EVENT") == "left" {
 					delete(listed, id)
 				}
 				n.mu.Unlock()
 			}
 			return nil
 		}
-		w.founder.handlers = h
+		w.founder.handlers = h // so that stopping the founder stops h
 		h.start()
+
+		// Replace every peer ten times.
 		want := map[string]bool{}
 		for round := range 10 {
 			clear(want)
 			var peers []node.Peer
-			for i := range view {
+			for i := range viewSize {
 				id := pki.ID{byte(round), byte(i), byte(i >> 8)}
-				peers, want[id.String()] = append(peers, node.Peer{ID: id, Name: id.Short(), State: node.StateAlive}), true
+				peers = append(peers, node.Peer{ID: id, Name: id.Short(), State: node.StateAlive})
+				want[id.String()] = true
 			}
 			n.mu.Lock()
 			n.peers = peers
@@ -206,8 +213,9 @@ func TestSlowHandlerMissesNoChange(t *testing.T) {
 		}
 		synctest.Wait()
 		h.mu.Lock()
-		if queued := len(h.memberQueue.jobs); queued > maxQueued+3*view {
-			w.Errorf("%d changes are queued, want at most %d", queued, maxQueued+3*view)
+		// The last reconcile below maxQueued can add one view each of alive, left and forgotten changes.
+		if queued := len(h.memberQueue.jobs); queued > maxQueued+3*viewSize {
+			w.Errorf("%d changes are queued, want at most %d", queued, maxQueued+3*viewSize)
 		}
 		h.mu.Unlock()
 		w.eventually(func() error {
@@ -221,6 +229,9 @@ func TestSlowHandlerMissesNoChange(t *testing.T) {
 	})
 }
 
+// With handlers.serf, the handlers of lb see lb itself, no client-mode member, IP addresses in place of DNS names,
+// and no broadcast from before lb joined. Hosts get the addresses 10.0.0.1, 10.0.0.2 and so on, in order of
+// creation.
 func TestSerfMode(t *testing.T) {
 	testenv.Medium(t)
 	for serf, want := range map[bool][]string{
@@ -263,6 +274,7 @@ func TestSerfMode(t *testing.T) {
 			w.must(w.founder.Broadcast(context.Background(), "app:deploy", []byte("new")))
 			time.Sleep(5 * time.Second)
 			lb.stop()
+			// The order of the events does not matter here.
 			slices.Sort(got.lines)
 			slices.Sort(want)
 			w.must(got.equals(strings.Join(want, "; "))())
@@ -275,7 +287,8 @@ func TestDeathWithoutRetention(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var got recorder
 		web, lb := w.newHost("web").join(pki.Server), w.newHost("lb")
-		lb.cfg.On, lb.cfg.Dead.Keep = []config.Handler{on("record", "dead", "left", "forgotten")}, 0
+		lb.cfg.On = []config.Handler{on("record", "dead", "left", "forgotten")}
+		lb.cfg.Dead.Keep = 0
 		lb.execute = func(_ context.Context, p *program) error {
 			got.add(p.getenv("G2G_EVENT") + "/" + p.getenv("G2G_EVENT_REASON") + " " + strings.Fields(p.input)[0])
 			return nil

@@ -32,7 +32,8 @@ func (h *handlers) queryEntry(name string) (found *handler) {
 // authorizedEntry returns the current entry for a query, if it allows the sender.
 func (h *handlers) authorizedEntry(ctx context.Context, name string) (*handler, error) {
 	for entry := h.queryEntry(name); entry != nil; entry = h.queryEntry(name) {
-		// The check can wait for evictions or the disk, so a reload may overtake it.
+		// The check can wait for evictions or the disk, so a reload may replace the entry meanwhile.
+		// The loop then checks the new entry.
 		if err := h.node.AuthorizeQuery(ctx, entry.AllowList()); err != nil || h.queryEntry(name) == entry {
 			return entry, err
 		}
@@ -59,7 +60,8 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 	}
 	p := h.newProgram(entry, "query", withNewline(payload), "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
 		fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
-	p.answer, p.answerStderr = &headBuffer{limit: fanout.MaxAnswer + 1}, h.serf != nil
+	p.answer = &headBuffer{limit: fanout.MaxAnswer + 1} // the extra byte lets fanout detect an answer that is too long
+	p.answerStderr = h.serf != nil
 	if sender, ok := node.SenderFrom(ctx); ok {
 		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String(), "G2G_EVENT_ROLES="+sender.Roles.String())
 	}
@@ -86,9 +88,9 @@ func failureOutput(p *program, limit int) (text string) {
 			text += "\n" + strings.ToValidUTF8(strings.TrimSuffix(string(stream.data), "\n"), "\uFFFD")
 		}
 	}
-	const cut = "\n[earlier output omitted]\n"
+	const omitted = "\n[earlier output omitted]\n"
 	if len(text) > limit {
-		return cut + strings.ToValidUTF8(text[len(text)-limit+len(cut):], "")
+		return omitted + strings.ToValidUTF8(text[len(text)-limit+len(omitted):], "")
 	}
 	return text
 }
@@ -99,8 +101,8 @@ type busyError struct{}
 func (busyError) Error() string { return "busy" }
 func (busyError) Unwrap() error { return fanout.ErrBusy }
 
-// awaitSlot takes a slot for a query handler. It waits for at most half of the query's remaining
-// time, so that the program can still run or the caller can learn that the node is busy.
+// awaitSlot takes a slot for a query handler, and reports whether it got one. It waits for at most half of the
+// query's remaining time, so that the program can still run or the caller can learn that the node is busy.
 func (h *handlers) awaitSlot(ctx context.Context) bool {
 	select {
 	case h.querySlots <- struct{}{}:

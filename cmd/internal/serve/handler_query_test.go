@@ -26,6 +26,7 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 		h.join(pki.Server)
 		time.Sleep(15 * time.Second)
 		synctest.Wait()
+		// The handler answers with the name of the query, and only the founder is in its from list.
 		for sender, want := range map[*host]string{w.founder: "disk_free", other: "refused:"} {
 			r, err := sender.Query(context.Background(), fanout.Query{Name: "disk_free"})
 			if err != nil || len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
@@ -35,14 +36,16 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 	})
 }
 
+// The output of a failed program is valid UTF-8, and is cut at its start to fit the limit.
 func TestFailureOutput(t *testing.T) {
+	const limit = 36 // the last case is cut in the middle of an "é"
 	for _, c := range []struct{ stdout, stderr, want string }{
 		{"", "", ""},
 		{"out", "bad \xff\n", "\nout\nbad \uFFFD"},
 		{strings.Repeat("é", 100), "why?\n", "\n[earlier output omitted]\néé\nwhy?"},
 	} {
 		p := &program{stdout: tailBuffer{[]byte(c.stdout)}, output: tailBuffer{[]byte(c.stderr)}}
-		if got := failureOutput(p, 36); got != c.want {
+		if got := failureOutput(p, limit); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

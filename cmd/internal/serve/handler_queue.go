@@ -27,7 +27,7 @@ type queue struct {
 // errEntryChanged is why a job or a query that has waited no longer has a handler.
 var errEntryChanged = errors.New("the handler was changed or removed")
 
-// notify signals a channel that has room for one value, without blocking.
+// notify signals a channel that has a capacity of one, without blocking.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -52,6 +52,7 @@ type job struct {
 
 func (j *job) isBroadcast() bool { return j.event.Broadcast != "" }
 
+// isFor reports whether j is an event for any version of entry. It is false for a member change.
 func (j *job) isFor(entry *handler) bool { return j.entry != nil && j.entry.backlog == entry.backlog }
 
 // batchesWith reports whether one run of a program can handle both jobs.
@@ -60,8 +61,8 @@ func (j *job) batchesWith(next *job) bool {
 		j.change.Kind == next.change.Kind && j.change.Reason == next.change.Reason
 }
 
-// push queues an event for its entry. If it cannot, it logs each broadcast, and reports the first of
-// several events in a row that do not fit.
+// push queues an event for its entry, unless the entry no longer wants the event or its queue is full. It logs
+// every broadcast that it drops. A full queue is reported as a failure once per overflow.
 func (h *handlers) push(j *job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -77,7 +78,7 @@ func (h *handlers) push(j *job) {
 			waiting++
 		}
 	}
-	reason := errEntryChanged.Error()
+	dropReason := errEntryChanged.Error()
 	switch {
 	case !entry.wants(j.event):
 	case waiting >= maxQueued:
@@ -86,7 +87,7 @@ func (h *handlers) push(j *job) {
 				entry.Run[0], maxQueued))
 		}
 		entry.full = true
-		reason = "the queue is full"
+		dropReason = "the queue is full"
 	default:
 		if !queued { // to keep its jobs in order, an entry changes its queue only while it has none
 			if entry.watchesMembers() {
@@ -101,7 +102,7 @@ func (h *handlers) push(j *job) {
 		return
 	}
 	if j.isBroadcast() {
-		h.logLost(j.entry.Run, j.event, reason)
+		h.logLost(j.entry.Run, j.event, dropReason)
 	}
 }
 
@@ -129,12 +130,12 @@ func (h *handlers) wake(q *queue) {
 func (h *handlers) nextBatch(q *queue) (batch []*job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	roles := 0
+	roleBytes := 0
 	for _, j := range q.jobs {
 		if h.restoring && j.isBroadcast() {
 			continue
 		}
-		full := len(batch) == maxQueued || roles > maxBatchRoles
+		full := len(batch) == maxQueued || roleBytes > maxBatchRoles
 		if h.ctx.Err() != nil || full {
 			break
 		}
@@ -143,7 +144,7 @@ func (h *handlers) nextBatch(q *queue) (batch []*job) {
 		}
 		batch = append(batch, j)
 		j.taken = true
-		roles += len(j.change.Member.Roles.String()) + len(j.subject.Roles.String())
+		roleBytes += len(j.change.Member.Roles.String()) + len(j.subject.Roles.String())
 	}
 	q.working = batch != nil
 	return batch
@@ -159,7 +160,7 @@ func (h *handlers) remove(q *queue, batch ...*job) {
 func (h *handlers) work(q *queue) {
 	for batch := h.nextBatch(q); batch != nil; batch = h.nextBatch(q) {
 		switch {
-		case batch[0].entry == nil:
+		case batch[0].entry == nil: // member changes
 			h.runChanges(batch)
 			h.remove(q, batch...)
 		case batch[0].isBroadcast():
@@ -172,7 +173,7 @@ func (h *handlers) work(q *queue) {
 				}
 			}
 			if entry, kind := h.latest(batch[0].entry), batch[0].event.Kind; entry != nil {
-				_ = h.run(h.ctx, entry, kind, h.memberProgram(entry, kind, subjects)) // logged
+				_ = h.run(h.ctx, entry, kind, h.memberProgram(entry, kind, subjects)) // run logs any failure
 			}
 			h.remove(q, batch...)
 		}
@@ -193,6 +194,7 @@ func (h *handlers) runBroadcast(q *queue, j *job) {
 		h.logLost(j.entry.Run, e, errEntryChanged.Error())
 		return
 	}
+	// The sender may have lost its authorization while the job was waiting.
 	if err == nil {
 		err = h.node.AuthorizeBroadcast(e, entry.AllowList())
 	}
@@ -243,10 +245,12 @@ func (h *handlers) logResult(p *program, event string, err error) {
 	}
 }
 
+// logLost logs that the command run was not started for the broadcast e.
 func (h *handlers) logLost(run []string, e node.Event, reason string) {
 	h.log.Warn("handler did not run for a broadcast", append(broadcastAttrs(e), "program", run[0], "reason", reason)...)
 }
 
+// logInterrupted logs that the node stopped while the command run was handling the broadcast e.
 func (h *handlers) logInterrupted(run []string, e node.Event) {
 	h.log.Warn("the node stopped while a broadcast handler was running; it will not run again",
 		append(broadcastAttrs(e), "program", run[0])...)

@@ -26,7 +26,7 @@ func (h *host) reload(entries ...config.Handler) {
 	h.w.must(h.handlers.Reload(context.Background(), h.cfg))
 }
 
-// only returns the entry with a list of the given hosts.
+// only returns the entry with an allow list of the given hosts. Without hosts, the list allows no one.
 func only(entry config.Handler, hosts ...*host) config.Handler {
 	var ids []string
 	for _, h := range hosts {
@@ -50,6 +50,7 @@ type queueModel struct {
 	want    map[string][]string
 }
 
+// A sent is a broadcast in a queueModel.
 type sent struct {
 	from    pki.ID
 	payload string
@@ -60,12 +61,14 @@ func (m *queueModel) allows(program string, b sent) bool {
 	return ok && entry.AllowList().Matcher()(b.from)
 }
 
-// advance starts the next broadcast that the list allows now, unless the program is running.
+// advance starts the next waiting broadcast whose sender the program allows now, unless the program is running.
 func (m *queueModel) advance(program string) {
 	for !m.running[program] && len(m.waiting[program]) > 0 {
 		b := m.waiting[program][0]
-		if m.waiting[program] = m.waiting[program][1:]; m.allows(program, b) {
-			m.running[program], m.want[program] = true, append(m.want[program], b.payload)
+		m.waiting[program] = m.waiting[program][1:]
+		if m.allows(program, b) {
+			m.running[program] = true
+			m.want[program] = append(m.want[program], b.payload)
 		}
 	}
 }
@@ -85,9 +88,11 @@ func TestBroadcastsUnderRandomReloads(t *testing.T) {
 	}
 }
 
+// reloadAtRandom broadcasts, ends runs, changes and removes entries, and restarts the node at random. After each
+// step, it compares the broadcasts that each program has run for with a queueModel.
 func reloadAtRandom(w *world, random *rand.Rand) {
 	programs := []string{"a", "b", "c"}
-	m := &queueModel{map[string]config.Handler{}, map[string][]sent{}, map[string]bool{}, map[string][]string{}}
+	model := &queueModel{map[string]config.Handler{}, map[string][]sent{}, map[string]bool{}, map[string][]string{}}
 	ran, finish := map[string]*recorder{}, map[string]chan struct{}{}
 	for _, program := range programs {
 		ran[program], finish[program] = &recorder{}, make(chan struct{})
@@ -102,55 +107,59 @@ func reloadAtRandom(w *world, random *rand.Rand) {
 		return ctx.Err()
 	}
 	senders := []*host{w.founder, other, h.join(pki.Server)}
-	end := func(program string) {
-		if m.running[program] {
+	endRun := func(program string) {
+		if model.running[program] {
 			finish[program] <- struct{}{}
-			m.running[program] = false
+			model.running[program] = false
 		}
 	}
 	settle(15 * time.Second)
 	for step := range 120 {
-		program, some := programs[random.IntN(3)], slices.DeleteFunc(slices.Clone(senders), func(*host) bool { return random.IntN(3) == 0 })
+		program := programs[random.IntN(3)]
+		allowed := slices.DeleteFunc(slices.Clone(senders), func(*host) bool { return random.IntN(3) == 0 })
 		switch n := random.IntN(40); {
 		case n < 15:
 			sender := senders[random.IntN(3)]
 			w.must(sender.Broadcast(context.Background(), "deploy", fmt.Append(nil, step)))
 			for _, program := range programs {
-				if b := (sent{sender.ID(), fmt.Sprint(step)}); m.allows(program, b) {
-					m.waiting[program] = append(m.waiting[program], b)
+				if b := (sent{sender.ID(), fmt.Sprint(step)}); model.allows(program, b) {
+					model.waiting[program] = append(model.waiting[program], b)
 				}
 			}
 		case n < 26:
-			end(program)
-		case n < 37: // member-reap never occurs here, but moves an entry to the member queue
+			endRun(program)
+		case n < 37:
+			// Add or change an entry. Only program "a" can get member-reap, which never occurs here but moves
+			// the entry to the member queue. Most entries also get an allow list and another timeout.
 			events := [][]string{{"broadcast:deploy"}, {"user", "query:" + program}, {"user", "member-reap"}}
-			m.entries[program] = on(program, events[random.IntN(2+strings.Count(program, "a"))]...)
-			if entry := only(m.entries[program], some...); n%4 != 0 {
+			model.entries[program] = on(program, events[random.IntN(2+strings.Count(program, "a"))]...)
+			if entry := only(model.entries[program], allowed...); n%4 != 0 {
 				entry.Timeout = time.Hour - time.Duration(n)*time.Second
-				m.entries[program] = entry
+				model.entries[program] = entry
 			}
-			h.reload(shuffled(random, programs, m.entries)...)
+			h.reload(shuffled(random, programs, model.entries)...)
 		case n < 39:
-			delete(m.entries, program)
-			h.reload(shuffled(random, programs, m.entries)...)
-			m.waiting[program] = nil
-			end(program)
+			delete(model.entries, program)
+			h.reload(shuffled(random, programs, model.entries)...)
+			model.waiting[program] = nil
+			endRun(program)
 		default:
 			h.stop()
 			h.start()
-			clear(m.running)
+			clear(model.running)
 			settle(15 * time.Second)
 		}
 		settle(2 * time.Second)
 		for _, program := range programs {
-			m.advance(program)
-			if err := ran[program].equals(strings.Join(m.want[program], "; "))(); err != nil {
+			model.advance(program)
+			if err := ran[program].equals(strings.Join(model.want[program], "; "))(); err != nil {
 				w.Fatalf("step %d, program %s: %v", step, program, err)
 			}
 		}
 	}
 }
 
+// shuffled returns the entries of the programs in random order.
 func shuffled(random *rand.Rand, programs []string, entries map[string]config.Handler) (list []config.Handler) {
 	for _, i := range random.Perm(len(programs)) {
 		if entry, ok := entries[programs[i]]; ok {
@@ -160,8 +169,8 @@ func shuffled(random *rand.Rand, programs []string, entries map[string]config.Ha
 	return list
 }
 
-// Only the entry that is new, or that has a new list, learns the current members. The waiting jobs
-// of a removed entry are logged.
+// Only an entry that is new, or that has a new allow list, receives the current members. The waiting jobs of a
+// removed entry are logged.
 func TestReloadOfMemberHandlers(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var ran recorder
@@ -176,10 +185,11 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 			return nil
 		}
 		h.join(pki.Server)
-		first, second, want := on("first", "alive"), on("second", "member-join"), ""
+		first, second := on("first", "alive"), on("second", "member-join")
+		want := ""
 		for _, step := range []struct {
 			entries []config.Handler
-			ran     string
+			ran     string // the runs that the reload adds, each as program and member
 		}{
 			{[]config.Handler{first}, "first founder; first other"},
 			{[]config.Handler{first, only(second, other)}, "; second other"},
@@ -197,6 +207,8 @@ func TestReloadOfMemberHandlers(t *testing.T) {
 				other.stop()
 			}
 		}
+
+		// A broadcast and a new member now wait behind the slow program. Removing its entry drops both.
 		w.must(w.founder.Broadcast(context.Background(), "deploy", nil))
 		w.newHost("third").join(pki.Server)
 		settle(5 * time.Second)
@@ -219,10 +231,14 @@ func (h *host) ask(name string) string {
 	return string(r.Answers[0].Body) + r.Answers[0].Error
 }
 
+// A reload changes at once which program answers a query, and who may send the query. Each program answers with
+// its own name.
 func TestReloadOfQueryHandlers(t *testing.T) {
 	inWorld(t, func(w *world) {
 		const refused, none = "refused: this handler does not accept", "<nil>"
-		other, h, release := w.newHost("other").join(pki.Server), w.newHost("app"), make(chan struct{})
+		other := w.newHost("other").join(pki.Server)
+		h := w.newHost("app")
+		release := make(chan struct{}) // lets the slow program finish
 		h.execute = func(_ context.Context, p *program) error {
 			if p.run[1] == "slow" {
 				<-release
@@ -235,7 +251,7 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 		load, all := on("load", "query:load"), on("all", "query")
 		for i, step := range []struct {
 			entries        []config.Handler
-			founder, other string
+			founder, other string // the start of the answer that each sender gets to the query "load"
 		}{
 			{[]config.Handler{load}, "load", "load"},
 			{[]config.Handler{all, only(load, w.founder)}, "load", refused},
@@ -250,7 +266,8 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 			}
 		}
 
-		// The list applies to the queries that wait for a slot. Those that it refuses do not wait.
+		// A new allow list also applies to the queries that are waiting for a slot. A later query that it
+		// refuses does not wait for one.
 		slow := on("slow", "query:slow")
 		h.reload(slow, load)
 		var queries sync.WaitGroup
@@ -276,24 +293,29 @@ func TestReloadOfQueryHandlers(t *testing.T) {
 	})
 }
 
-// A refusal emits one event, even if its handler causes the same refusal again. An evicted ID that
-// has joined again is refused only by a list.
+// A refusal emits one denied event, even if the handler for that event causes the same refusal again. An evicted
+// ID that has joined again is refused only by handlers that have an allow list.
 func TestDeniedSenders(t *testing.T) {
 	testenv.Medium(t)
 	inWorld(t, func(w *world) {
 		var ran recorder
 		other, h := w.newHost("other"), w.newHost("app")
 		h.execute = func(ctx context.Context, p *program) error {
-			if ran.add(p.run[1] + " " + p.getenv("G2G_EVENT_NAME")); p.run[1] == "alert" {
+			ran.add(p.run[1] + " " + p.getenv("G2G_EVENT_NAME"))
+			if p.run[1] == "alert" {
 				return other.Broadcast(ctx, "deploy", nil)
 			}
 			return nil
 		}
+		// The deploy handler allows no one. The alert handler makes other repeat the refused broadcast.
 		h.cfg.On = []config.Handler{only(on("deploy", "user:deploy", "query:deploy")), on("alert", "denied")}
+		// h admits other, so that it has the authority to evict other below.
 		token, _, err := h.join(pki.Server).Nominate(context.Background(), node.NominateRequest{Mode: pki.Server})
 		w.must(err)
 		other.startWith(node.Options{Token: token.Reveal()})
 		settle(15 * time.Second)
+
+		// A refused broadcast and a refused query cause one alert each.
 		w.must(other.Broadcast(context.Background(), "deploy", nil))
 		settle(10 * time.Second)
 		w.must(ran.equals("alert ")())
@@ -301,6 +323,7 @@ func TestDeniedSenders(t *testing.T) {
 		settle(10 * time.Second)
 		w.must(ran.equals("alert ; alert ")())
 
+		// After other is evicted and joins again, only the handler without an allow list runs for it.
 		h.reload(only(on("listed", "user", "query:listed"), other), on("open", "user", "query:open"))
 		w.must(h.Evict(context.Background(), other.ID(), "test"))
 		other.stop()

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// grant has the founder replace the roles of a member. Without names, it removes all roles.
 func (w *world) grant(id pki.ID, names ...string) {
 	w.Helper()
 	roles, err := pki.NewRoles(names...)
@@ -20,13 +21,14 @@ func (w *world) grant(id pki.ID, names ...string) {
 	w.must(w.founder.SetRoles(context.Background(), node.Grant{Peer: id, Roles: roles}))
 }
 
+// onRole is like on, but the entry allows only the members that hold role.
 func onRole(role, program string, events ...string) config.Handler {
 	h := on(program, events...)
 	h.Allow = config.Allow("role:" + role)
 	return h
 }
 
-// An entry that names a role sees a peer come and go with that role. Other entries see nothing of it.
+// An entry that names a role sees a peer come and go with that role. Other entries see no change of roles.
 func TestMemberEventsFollowRoles(t *testing.T) {
 	testenv.Medium(t)
 	inWorld(t, func(w *world) {
@@ -34,12 +36,13 @@ func TestMemberEventsFollowRoles(t *testing.T) {
 		web, lb := w.newHost("web").join(pki.Server), w.newHost("lb")
 		lb.cfg.On = []config.Handler{onRole("web", "web", "alive", "dead", "left"), on("all", "left")}
 		lb.execute = func(_ context.Context, p *program) error {
-			map[string]*recorder{"web": &got, "all": &others}[p.run[1]].add(
-				p.getenv("G2G_EVENT") + "/" + p.getenv("G2G_EVENT_REASON") + " " + p.getenv("G2G_EVENT_ROLES"))
+			runs := map[string]*recorder{"web": &got, "all": &others}[p.run[1]]
+			runs.add(p.getenv("G2G_EVENT") + "/" + p.getenv("G2G_EVENT_REASON") + " " + p.getenv("G2G_EVENT_ROLES"))
 			return nil
 		}
 		lb.join(pki.Server)
 		id := web.ID()
+		// expect checks the runs of the web entry since the previous call, each as "event/reason roles".
 		expect := func(want string) {
 			t.Helper()
 			w.eventually(got.equals(want))
@@ -58,7 +61,7 @@ func TestMemberEventsFollowRoles(t *testing.T) {
 		w.grant(id, "web")
 		expect("alive/roles web")
 
-		// After a restart, the stored grant does not count.
+		// The role is removed while lb is stopped. After the restart, lb must not act on the grant that it had stored.
 		lb.stop()
 		w.grant(id)
 		lb.start()
@@ -76,13 +79,14 @@ func TestMemberEventsFollowRoles(t *testing.T) {
 	})
 }
 
-// v1 blocks the queue while v2 waits in it.
+// A queued broadcast runs only if its sender still holds the role. The sender's roles change while the run for v1
+// blocks the queue and v2 waits in it.
 func TestQueuedBroadcastNeedsItsRole(t *testing.T) {
 	testenv.Medium(t)
 	for name, c := range map[string]struct {
-		restart bool
-		roles   []string
-		want    string
+		restart bool     // whether the node is stopped during the change
+		roles   []string // the sender's new roles
+		want    string   // each run, as payload and sender's roles
 	}{
 		"changed":               {false, []string{"ops", "web"}, "v1 ops; v2 ops,web"},
 		"removed":               {false, nil, "v1 ops"},
@@ -95,7 +99,8 @@ func TestQueuedBroadcastNeedsItsRole(t *testing.T) {
 				h := w.newHost("app")
 				h.cfg.On = []config.Handler{onRole("ops", "deploy", "broadcast:deploy")}
 				h.execute = func(ctx context.Context, p *program) error {
-					if ran.add(strings.TrimSpace(p.input) + " " + p.getenv("G2G_EVENT_ROLES")); p.input == "v1\n" {
+					ran.add(strings.TrimSpace(p.input) + " " + p.getenv("G2G_EVENT_ROLES"))
+					if p.input == "v1\n" {
 						return pause(ctx, 8*time.Second)
 					}
 					return nil
@@ -111,7 +116,8 @@ func TestQueuedBroadcastNeedsItsRole(t *testing.T) {
 				if c.restart {
 					h.stop()
 				}
-				if w.grant(sender.ID(), c.roles...); c.restart {
+				w.grant(sender.ID(), c.roles...)
+				if c.restart {
 					h.start()
 				}
 				time.Sleep(15 * time.Second)
@@ -121,8 +127,8 @@ func TestQueuedBroadcastNeedsItsRole(t *testing.T) {
 	}
 }
 
-// A node that cannot reach its only peer waits for grants. A broadcast that arrives meanwhile runs
-// later, even if the node stops before it knows.
+// A node that cannot reach its only peer waits for grants. A broadcast that arrives meanwhile runs later, even if
+// the node stops before that wait is over.
 func TestBroadcastBeforeGrantsIsKept(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var ran recorder
@@ -137,6 +143,8 @@ func TestBroadcastBeforeGrantsIsKept(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		h.stop()
 		w.founder.stop()
+
+		// Each of these runs of the node is too short for the wait to end.
 		for _, version := range []string{"v1", "v2"} {
 			h.start()
 			w.must(h.Broadcast(context.Background(), "deploy", []byte(version)))

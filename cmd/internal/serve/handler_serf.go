@@ -41,27 +41,28 @@ func newSerfMode(n handlerNode) *serfMode {
 // members returns the peers as Serf would list them: with the local node, without client-mode
 // members, and with an IP address first wherever there is one.
 func (s *serfMode) members(ctx context.Context, peers []node.Peer) ([]node.Peer, error) {
-	p, err := s.node.Picture(ctx)
-	if err != nil || p.Gossip == nil {
+	snapshot, err := s.node.Picture(ctx)
+	if err != nil || snapshot.Gossip == nil {
 		return nil, err
 	}
-	c := p.Gossip.Contact
+	self := snapshot.Gossip.Contact
 	peers = append(peers, node.Peer{
-		ID: c.ID, Name: c.Name, Mode: c.Mode, State: node.StateAlive, Addresses: c.Addresses, Tags: pki.TagMap(c.Tags), Roles: p.Gossip.Roles,
+		ID: self.ID, Name: self.Name, Mode: self.Mode, State: node.StateAlive, Addresses: self.Addresses, Tags: pki.TagMap(self.Tags),
+		Roles: snapshot.Gossip.Roles,
 	})
 	peers = slices.DeleteFunc(peers, func(p node.Peer) bool { return p.Mode == pki.Client })
 	var names []string
-	named := map[int]string{} // by index in peers
+	nameOf := map[int]string{} // the DNS name of each peer that has no IP address, by index in peers
 	for i, p := range peers {
 		if first := slices.IndexFunc(p.Addresses, isIPAddress); first >= 0 {
 			peers[i].Addresses = p.Addresses[first:]
 		} else if len(p.Addresses) > 0 {
-			named[i], _, _ = net.SplitHostPort(p.Addresses[0])
-			names = append(names, named[i])
+			nameOf[i], _, _ = net.SplitHostPort(p.Addresses[0])
+			names = append(names, nameOf[i])
 		}
 	}
 	s.resolve(ctx, names)
-	for i, name := range named {
+	for i, name := range nameOf {
 		if ip := s.hosts[name].ip; ip.IsValid() {
 			peers[i].Addresses = []string{netip.AddrPortFrom(ip, 0).String()}
 		}
@@ -91,14 +92,14 @@ func (s *serfMode) resolve(ctx context.Context, names []string) {
 		host := cmp.Or(previous[name], new(resolvedHost))
 		s.hosts[name] = host
 		if time.Now().Before(host.expires) || ctx.Err() != nil {
-			continue // after a timeout, the next reading continues with the remaining names
+			continue // after a timeout, the next call continues with the remaining names
 		}
 		// A failed lookup counts too, so that it is not repeated on every call.
 		host.expires = time.Now().Add(resolveInterval)
 		slots <- struct{}{}
 		lookups.Go(func() {
 			defer func() { <-slots }()
-			ips, _ := s.lookup(ctx, "ip", name)
+			ips, _ := s.lookup(ctx, "ip", name) // on failure, the name keeps its address
 			for i := range ips {
 				ips[i] = ips[i].Unmap()
 			}
@@ -116,5 +117,6 @@ func (s *serfMode) predatesJoin(ctx context.Context, e node.Event) bool {
 			s.joinedAt = p.Gossip.MemberFrom
 		}
 	}
-	return e.Peer.String() != s.node.Info().ID && e.Number/1000 < uint64(max(0, s.joinedAt))
+	sentAt := e.Number / 1000 // a broadcast's number is its sender's Unix time in milliseconds
+	return e.Peer.String() != s.node.Info().ID && sentAt < uint64(max(0, s.joinedAt))
 }

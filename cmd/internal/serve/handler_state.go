@@ -23,6 +23,9 @@ import (
 // stateVersion is the format of both state files.
 const stateVersion = 1
 
+// emptyList is the JSON encoding of a nil slice.
+const emptyList = "null"
+
 // refreshInterval is how often the queue file is rewritten while it exists. After a crash, the time
 // in the file is the only record of when the node stopped.
 const refreshInterval = time.Minute
@@ -61,7 +64,7 @@ type savedMember struct {
 
 type savedBroadcast struct {
 	Run     []string `json:"run"`
-	Ordinal int      `json:"ordinal,omitempty"` // among the entries that run this for the broadcast
+	Ordinal int      `json:"ordinal,omitempty"` // index among the entries that run this command for the broadcast
 	Started bool     `json:"started,omitempty"`
 	Name    string   `json:"name"`
 	Sender  string   `json:"sender"`
@@ -79,7 +82,7 @@ type broadcastID struct {
 func (f *stateFile) load(entries any) (time.Time, error) {
 	savedAt, err := f.read(entries)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.saved = []byte("null")
+		f.saved = []byte(emptyList)
 		return time.Time{}, nil
 	}
 	return savedAt, err
@@ -101,28 +104,30 @@ func (f *stateFile) read(entries any) (time.Time, error) {
 	return contents.Saved, err
 }
 
-// save writes a list, which is nil if it is empty, unless it is already on disk. The caller holds
-// f.mu.
+// save writes the list entries, unless the same list is already on disk or the file is closed. Pass nil for an
+// empty list. The caller holds f.mu.
 func (f *stateFile) save(entries any) error {
 	list, err := json.Marshal(entries)
 	if err != nil || f.closed || bytes.Equal(list, f.saved) {
 		return err
 	}
-	f.saved = nil
+	f.saved = nil // if the write fails, the contents of the file are unknown
 	return f.write(list)
 }
 
-// refresh updates the time in the file. If that fails, the file still holds the same list. The
-// caller holds f.mu.
+// refresh updates the time in the file, at most once a second. If that fails, the file still holds the same list.
+// The caller holds f.mu.
 func (f *stateFile) refresh() {
-	if !f.closed && f.saved != nil && string(f.saved) != "null" && time.Since(f.savedAt) > time.Second {
+	exists := f.saved != nil && string(f.saved) != emptyList
+	if !f.closed && exists && time.Since(f.savedAt) > time.Second {
 		_ = f.write(f.saved)
 	}
 }
 
+// write replaces the file with one that holds list, or removes the file if list is empty.
 func (f *stateFile) write(list []byte) (err error) {
 	var data []byte
-	if string(list) != "null" {
+	if string(list) != emptyList {
 		if data, err = json.Marshal(stateContents{stateVersion, time.Now(), list}); err != nil {
 			return err
 		}
@@ -169,7 +174,8 @@ func (h *handlers) loadState() {
 		h.log.Warn("failed to load the queued broadcasts; their handlers will not run", "file", s.queue.name, "error", err)
 		queued = nil
 	}
-	h.restored, h.restoring = map[broadcastID]bool{}, len(queued) > 0
+	h.restored = map[broadcastID]bool{}
+	h.restoring = len(queued) > 0
 	for _, b := range queued {
 		if sender, err := pki.ParseID(b.Sender); err == nil && len(b.Run) > 0 && b.Name != "" {
 			h.requeue(b, sender, time.Since(savedAt))
@@ -236,29 +242,32 @@ func (h *handlers) restoreBroadcasts() {
 	}
 }
 
+// saveSoon asks saveInBackground to save. It does not block.
 func (h *handlers) saveSoon() { notify(h.state.dirty) }
 
+// saveInBackground saves both state files on request and every refreshInterval, until the handlers are canceled.
 func (h *handlers) saveInBackground() {
 	refresh := time.NewTicker(refreshInterval)
 	defer refresh.Stop()
 	for h.ctx.Err() == nil {
-		due := false
+		refreshDue := false
 		select {
 		case <-h.state.dirty:
 		case <-refresh.C:
-			due = true
+			refreshDue = true
 		case <-h.ctx.Done():
 		}
 		h.saveJournal()
 		h.state.queue.mu.Lock()
-		_ = h.saveQueue() // logged
-		if due {
+		_ = h.saveQueue() // h.save logs a failure
+		if refreshDue {
 			h.state.queue.refresh()
 		}
 		h.state.queue.mu.Unlock()
 	}
 }
 
+// saveJournal writes the journal of members to its file. The caller holds no lock.
 func (h *handlers) saveJournal() {
 	f := &h.state.members
 	f.mu.Lock()
@@ -276,8 +285,8 @@ func (h *handlers) saveJournal() {
 // errStaleQueue means that the queue file is out of date and could not be removed.
 var errStaleQueue = errors.New("cannot record the run in the data directory")
 
-// saveQueue writes the queued broadcasts. If that fails, it removes the file, which could make a
-// broadcast run twice. The caller holds the file's lock.
+// saveQueue writes the queued broadcasts. If that fails, it removes the file, because an outdated file could make
+// a broadcast run twice. It returns errStaleQueue if the removal fails too. The caller holds the file's lock.
 func (h *handlers) saveQueue() error {
 	var list []savedBroadcast
 	h.mu.Lock()
@@ -303,8 +312,9 @@ func (h *handlers) saveQueue() error {
 	return err
 }
 
-// wouldRunAgain reports whether a restart could find j in the queue file as not started. It also
-// reads the file, because a save can fail after it has replaced it. The caller holds the file's lock.
+// wouldRunAgain reports whether a restart could find j in the queue file as not started. Besides checking j.saved,
+// it reads the file, because a save can report an error after it has replaced the file. The caller holds the
+// file's lock.
 func (h *handlers) wouldRunAgain(j *job) bool {
 	var list []savedBroadcast
 	_, _ = h.state.queue.read(&list) // j.saved covers a file that is unreadable at the moment
@@ -330,7 +340,8 @@ func (h *handlers) markStarted(j *job) error {
 	return nil
 }
 
-// closeState saves for the last time. Another process may use the data directory afterward.
+// closeState saves both state files for the last time, and logs the broadcasts that are lost if that fails.
+// Another process may use the data directory afterward.
 func (h *handlers) closeState() {
 	h.cancel()
 	h.saveJournal()

@@ -37,8 +37,8 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 		h.w.must(os.WriteFile(path, []byte(change(string(data))), 0o600))
 	}
 	for name, c := range map[string]struct {
-		down     func(h, sender *host)
-		ran, log string
+		down     func(h, sender *host) // takes h down; v4 is then sent before h restarts
+		ran, log string                // the payloads that ran, and a part of the log
 	}{
 		"orderly": {stop, all, interrupted},
 		"killed":  {func(h, _ *host) { h.kill(); h.log.Reset() }, all, interrupted},
@@ -79,7 +79,8 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 				}
 				h.cfg.On = []config.Handler{on("deploy", "broadcast:deploy")}
 				h.execute = func(ctx context.Context, p *program) error {
-					if ran.add(strings.TrimSpace(p.input)); p.input == "v1\n" {
+					ran.add(strings.TrimSpace(p.input))
+					if p.input == "v1\n" {
 						return pause(ctx, time.Hour)
 					}
 					return nil
@@ -98,7 +99,7 @@ func TestQueuedBroadcastsAcrossRestart(t *testing.T) {
 				w.must(w.founder.Broadcast(context.Background(), "deploy", []byte("v4")))
 				h.start()
 				w.eventually(ran.equals(c.ran))
-				time.Sleep(5 * time.Second)
+				time.Sleep(5 * time.Second) // time for any unwanted run
 				h.stop()
 				w.must(ran.equals(c.ran)())
 				if !strings.Contains(h.log.String(), c.log) || h.hasQueueFile() {
@@ -114,12 +115,14 @@ func TestHandlersWithoutDisk(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var ran recorder
 		h := w.newHost("app")
+		// A nonempty directory in the place of each state file makes every save fail.
 		for _, name := range []string{store.HandlerQueueFile, store.HandlerMembersFile} {
 			w.must(os.MkdirAll(filepath.Join(h.dir, name, "in-the-way"), 0o700))
 		}
 		h.cfg.On = []config.Handler{on("record", "alive", "broadcast")}
 		h.execute = func(ctx context.Context, p *program) error {
-			if ran.add(strings.Fields(p.input)[0]); p.input == "slow\n" {
+			ran.add(strings.Fields(p.input)[0])
+			if p.input == "slow\n" {
 				return pause(ctx, time.Hour)
 			}
 			return nil
@@ -136,8 +139,8 @@ func TestHandlersWithoutDisk(t *testing.T) {
 	})
 }
 
-// queueBehindSlowRun starts a node without peers whose handler runs for another event until
-// finish is called, while broadcast v1 waits.
+// queueBehindSlowRun restarts the founder with a handler that blocks on an alive event until finish is called, and
+// queues broadcast v1 behind that run. The handler records the payloads of broadcasts in ran.
 func queueBehindSlowRun(w *world, ran *recorder) (h *host, finish func()) {
 	h = w.founder
 	finished := make(chan struct{})
@@ -171,7 +174,7 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 			const readOnly = "copy" // the store refuses to write or remove this name
 			h.w.must(os.Link(filepath.Join(h.dir, store.HandlerQueueFile), filepath.Join(h.dir, readOnly)))
 			h.handlers.state.queue.name = readOnly
-			h.handlers.memberQueue.jobs[1].saved = false
+			h.handlers.memberQueue.jobs[1].saved = false // the job for v1, as a save that reports an error leaves it
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -184,6 +187,8 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 				finish()
 				time.Sleep(5 * time.Second)
 				w.must(ran.equals("")())
+
+				// A restart undoes the fault, and v1 runs once.
 				h.stop()
 				h.start()
 				w.eventually(ran.equals("v1"))
@@ -194,6 +199,7 @@ func TestDiskFailsAfterBroadcastIsSaved(t *testing.T) {
 
 // Downtime counts from when the node stopped, not from when the queue last changed.
 func TestLongWaitIsNotDowntime(t *testing.T) {
+	// In both cases, v1 was queued more than broadcasts.Life ago, but the node was down for less than that.
 	for name, down := range map[string]func(*host){
 		"crash": func(h *host) {
 			time.Sleep(broadcasts.Life + time.Second)
@@ -221,9 +227,10 @@ func TestLongWaitIsNotDowntime(t *testing.T) {
 // The node keeps its data directory until handlers have saved for the last time.
 func TestLastSavePrecedesUnlock(t *testing.T) {
 	inWorld(t, func(w *world) {
-		n, slow := w.founder.Node, make(chan struct{})
+		n := w.founder.Node
+		allowSave := make(chan struct{}) // closing it lets the handlers save for the last time
 		cfg := config.Config{On: []config.Handler{on("deploy", "broadcast")}}
-		h := newHandlers(lateNode{n, slow}, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
+		h := newHandlers(lateNode{n, allowSave}, cfg, w.founder.dir, nil, slog.New(slog.DiscardHandler))
 		w.founder.handlers = h
 		h.start()
 		w.must(n.Leave(context.Background()))
@@ -232,7 +239,7 @@ func TestLastSavePrecedesUnlock(t *testing.T) {
 			w.Error("the node released its data directory before the last save")
 		case <-time.After(time.Minute):
 		}
-		close(slow)
+		close(allowSave)
 		w.founder.stop()
 		if _, err := n.HoldDir(); !errors.Is(err, node.ErrStopped) {
 			w.Errorf("HoldDir returned %v after the node stopped", err)

@@ -45,6 +45,7 @@ type host struct {
 	log      bytes.Buffer // read it only while the node is stopped
 }
 
+// inWorld runs f in a new world whose founder is running, and stops all hosts afterward.
 func inWorld(t *testing.T, f func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, net: memnet.New(func(_, _ netip.Addr) time.Duration { return time.Millisecond })}
@@ -60,6 +61,7 @@ func inWorld(t *testing.T, f func(*world)) {
 	})
 }
 
+// newHost returns a host with the next IP address, whose node is not started.
 func (w *world) newHost(name string) *host {
 	h := &host{w: w, dir: w.TempDir(), cfg: config.Default()}
 	h.cfg.Name = name
@@ -68,11 +70,13 @@ func (w *world) newHost(name string) *host {
 	return h
 }
 
+// newAddress gives the host the next unused IP address, which applies from its next start.
 func (h *host) newAddress() {
 	h.w.lastHost++
 	h.ip = fmt.Sprint("10.0.0.", h.w.lastHost)
 }
 
+// join starts the node with a token from the founder, and returns h.
 func (h *host) join(mode pki.Mode) *host {
 	token, _, err := h.w.founder.Nominate(context.Background(), node.NominateRequest{Mode: mode})
 	h.w.must(err)
@@ -82,6 +86,8 @@ func (h *host) join(mode pki.Mode) *host {
 
 func (h *host) start() { h.startWith(node.Options{}) }
 
+// startWith starts the node on the in-memory network, and its handlers if h.execute is set. The node resolves the
+// name web.example to 10.0.0.4.
 func (h *host) startWith(o node.Options) {
 	network, cut := h.w.net.Host(h.ip), new(atomic.Bool)
 	o.NoAdmin = true
@@ -152,6 +158,7 @@ func (w *world) eventually(check func() error) {
 	w.must(check())
 }
 
+// A cuttableConn closes on the first write after cut is set, so that a killed node cannot announce its leave.
 type cuttableConn struct {
 	net.Conn
 	cut *atomic.Bool
@@ -175,7 +182,8 @@ func (l cuttableListener) Accept() (net.Conn, error) {
 	return cuttableConn{c, l.cut}, err
 }
 
-// on returns an entry whose program is only a name for the test's execute function.
+// on returns an entry that runs program for events. The program need not exist: the test's execute function finds
+// its name in p.run[1].
 func on(program string, events ...string) config.Handler {
 	path, _ := filepath.Abs(program)
 	return config.Handler{Event: events, Run: []string{path, program}, Timeout: time.Hour}
@@ -191,6 +199,7 @@ func (p *program) getenv(name string) (value string) {
 	return value
 }
 
+// pause sleeps for d, or until ctx is done, whose cause it then returns.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

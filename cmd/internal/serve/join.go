@@ -16,32 +16,33 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// startToken returns the token to join with at startup, or "". A member needs none, so it ignores a
-// missing token. If there is one, the member remembers its addresses.
+// startToken returns the token to join with at startup, or "". It returns errNoTokenYet if the node is not a
+// member and the token file does not exist. A member needs no token, so an unreadable one is ignored. A token for
+// the member's own network is still returned, so that the node remembers the addresses in it.
 func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logger) (string, error) {
 	if !o.join && a.Getenv("G2G_TOKEN") == "" {
 		return "", nil
 	}
-	held, err := local.MembershipIn(o.dir)
+	membership, err := local.MembershipIn(o.dir)
 	if err != nil {
 		return "", local.BusyHint(err)
 	}
 	text, err := local.JoinToken(ctx, a, o.given)
 	switch {
-	case held.ID == "" && errors.Is(err, fs.ErrNotExist):
+	case membership.ID == "" && errors.Is(err, fs.ErrNotExist):
 		log.Warn("waiting for the token file to be created", "error", cli.Reason(err))
 		return "", errNoTokenYet
-	case held.ID == "" || ctx.Err() != nil:
+	case membership.ID == "" || ctx.Err() != nil:
 		return text, err
 	case err != nil:
 		log.Info("ignoring unreadable token because the node is already a member", "token", cli.Reason(err))
 		return "", nil
 	}
-	if token, err := local.ParseToken(text); err == nil && !token.Fits(held.ID) {
+	if token, err := local.ParseToken(text); err == nil && !token.Fits(membership.ID) {
 		if o.join {
-			return "", local.OtherNetwork(held)
+			return "", local.OtherNetwork(membership)
 		}
-		log.Warn("ignoring G2G_TOKEN because it is for a different network", "network", held.Network())
+		log.Warn("ignoring G2G_TOKEN because it is for a different network", "network", membership.Network())
 		return "", nil
 	}
 	return text, nil
@@ -53,10 +54,11 @@ var errNoTokenYet = errors.New("the token file does not exist yet")
 // tokenPollInterval is the interval at which joinLater polls for the token file.
 const tokenPollInterval = time.Second
 
-// joinLater joins in the background once the token file exists, since Kubernetes can add it to a
-// running pod. The node already serves its admin socket, so g2g init or g2g join may come first.
+// joinLater joins in the background once the token file exists, since Kubernetes can add it to a running pod. The
+// node already serves its admin socket, so g2g init or g2g join may come first. The returned channel receives a
+// value only if the join fails.
 func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions, cfg config.Config) <-chan error {
-	joined := make(chan error, 1)
+	failed := make(chan error, 1)
 	go func() {
 		text, err := local.JoinToken(ctx, a, o.given)
 		for errors.Is(err, fs.ErrNotExist) && !r.Entered() {
@@ -69,28 +71,30 @@ func joinLater(ctx context.Context, a *cli.App, r *local.Running, o serveOptions
 		if err == nil {
 			err = r.JoinUntil(ctx, text, o.at)
 		}
+		// An error does not matter if the node is stopping, or has become a member in another way.
 		if err != nil && ctx.Err() == nil && !r.Entered() && !errors.Is(err, node.ErrStopped) {
-			joined <- local.StartFailure(local.PortHint(err, o.dir, cfg))
+			failed <- local.StartFailure(local.PortHint(err, o.dir, cfg))
 		}
 	}()
-	return joined
+	return failed
 }
 
 // newestToken returns a function that rereads the token file, so that a node can switch to a new
 // standing token. It returns nil if the token does not come from a file.
 func newestToken(a *cli.App, given string) func() (string, error) {
-	if !strings.HasPrefix(given, "@") && (given != "" || !strings.HasPrefix(a.Getenv("G2G_TOKEN"), "@")) {
+	fromFile := strings.HasPrefix(given, "@") || (given == "" && strings.HasPrefix(a.Getenv("G2G_TOKEN"), "@"))
+	if !fromFile {
 		return nil
 	}
 	return func() (string, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), readTime)
+		ctx, cancel := context.WithTimeout(context.Background(), tokenReadTimeout)
 		defer cancel()
 		return a.TokenText(ctx, given)
 	}
 }
 
-// readTime is the timeout for reading the token file.
-const readTime = 10 * time.Second
+// tokenReadTimeout is the timeout for reading the token file.
+const tokenReadTimeout = 10 * time.Second
 
 // standBy supervises a node that is still trying to join with its token, until end is called. The
 // service manager considers the node started as soon as its admin socket is open, because a unit

@@ -9,8 +9,9 @@ import (
 	"syscall"
 )
 
-// withPriorities returns w, or a journalWriter if w is connected to the systemd journal. The argument
-// stream is JOURNAL_STREAM, which a process also inherits if its output is redirected.
+// withPriorities returns w, or a journalWriter if w is connected to the systemd journal. The argument stream is
+// JOURNAL_STREAM, the device and inode of the journal's socket. They are compared with those of w, because a
+// process inherits the variable even if its output is redirected.
 func withPriorities(w io.Writer, stream string) io.Writer {
 	var stat syscall.Stat_t
 	if f, ok := w.(*os.File); ok && stream != "" && syscall.Fstat(int(f.Fd()), &stat) == nil &&

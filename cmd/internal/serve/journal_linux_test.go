@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
+// Each line for the journal starts with the priority of its message, except for the default priority info.
 func TestJournalPriorities(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		var out strings.Builder
@@ -23,13 +24,14 @@ func TestJournalPriorities(t *testing.T) {
 			t.Fatal(err)
 		}
 		log.Debug("one")
-		log.Info("two", "level", "ERROR", "peer", "\n<0>")
+		log.Info("two", "level", "ERROR", "peer", "\n<0>") // attributes must not change the priority
 		log.Warn("three")
 		log.With("key", 1).Error("four")
 		a.Warn("five")
-		a.Failed(cli.Failure{Why: errors.New("six"), Hint: "seven"}, "", false)
+		a.Failed(cli.Failure{Why: errors.New("six"), Hint: "seven"}, "", false) // two lines
 		var got []string
 		for line := range strings.Lines(out.String()) {
+			// The text after the prefix starts with "time=", "{" or "g2g:".
 			got = append(got, line[:strings.IndexAny(line, "t{g")])
 		}
 		if want := "<7>,,<4>,<3>,<4>,<3>,<3>"; strings.Join(got, ",") != want {
@@ -38,6 +40,7 @@ func TestJournalPriorities(t *testing.T) {
 	}
 }
 
+// Output gets priorities only if JOURNAL_STREAM has the device and inode of its file.
 func TestPrioritiesOnlyForTheJournal(t *testing.T) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "stream"))
 	if err != nil {

@@ -62,6 +62,7 @@ func (m *monitored) open(address string, log *slog.Logger) (end func(), err erro
 	return func() { _ = server.Close() }, nil
 }
 
+// server returns the HTTP server of the monitoring port.
 func (m *monitored) server(log *slog.Logger) *http.Server {
 	server := &http.Server{
 		Handler: monitor.Handler(m), Protocols: new(http.Protocols), MaxHeaderBytes: monitorHeaders, ReadHeaderTimeout: monitorRead, IdleTimeout: monitorIdle,
@@ -79,20 +80,21 @@ type connLimiter struct {
 	conns map[net.Conn]bool
 }
 
-func (v *connLimiter) changed(conn net.Conn, state http.ConnState) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+// changed is the ConnState hook of an [http.Server].
+func (l *connLimiter) changed(conn net.Conn, state http.ConnState) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		for other := range v.conns {
-			if len(v.conns) < monitorConns {
+		for other := range l.conns {
+			if len(l.conns) < monitorConns {
 				break
 			}
 			_ = other.Close()
-			delete(v.conns, other)
+			delete(l.conns, other)
 		}
-		v.conns[conn] = true
+		l.conns[conn] = true
 	case http.StateClosed, http.StateHijacked:
-		delete(v.conns, conn)
+		delete(l.conns, conn)
 	}
 }

@@ -19,8 +19,9 @@ func TestIdleConnectionsDoNotBlockHealthChecks(t *testing.T) {
 	server := new(monitored).server(slog.New(slog.DiscardHandler))
 	go func() { _ = server.Serve(l) }()
 	defer func() { _ = server.Close() }()
-	closed := make(chan bool, 3*monitorConns)
-	for range cap(closed) {
+	const clients = 3 * monitorConns
+	closed := make(chan bool, clients) // a value for each connection that the server closes
+	for range clients {
 		conn, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +41,7 @@ func TestIdleConnectionsDoNotBlockHealthChecks(t *testing.T) {
 		t.Fatalf("health check: got %v, %v; want status 200", resp, err)
 	}
 	_ = resp.Body.Close()
-	for range cap(closed) - monitorConns {
+	for range clients - monitorConns {
 		select {
 		case <-closed:
 		case <-time.After(10 * time.Second):

@@ -24,8 +24,8 @@ type program struct {
 	input        string
 	answer       *headBuffer // receives standard output; nil if that is only logged
 	answerStderr bool        // whether answer also receives standard error
-	output       tailBuffer  // for the log
-	stdout       tailBuffer  // the standard output that output lacks
+	output       tailBuffer  // for the log: both streams, or only standard error if stdout is in use
+	stdout       tailBuffer  // standard output, if only that stream goes to answer
 }
 
 // executeProgram runs p until it exits. Processes that it leaves behind keep running. If ctx is
@@ -43,12 +43,12 @@ func executeProgram(ctx context.Context, p *program) error {
 	case p.answer != nil:
 		c.Stdout = io.MultiWriter(p.answer, &p.stdout)
 	}
-	var signaled time.Time
+	var terminatedAt time.Time
 	c.WaitDelay = programGrace
 	c.Cancel = func() error {
 		err := terminateGroup(c.Process)
 		if err == nil {
-			signaled = time.Now()
+			terminatedAt = time.Now()
 		}
 		return err
 	}
@@ -58,8 +58,8 @@ func executeProgram(ctx context.Context, p *program) error {
 	}
 	defer finish()
 	err = runChild(c)
-	if !signaled.IsZero() {
-		killGroup(c.Process, signaled.Add(programGrace))
+	if !terminatedAt.IsZero() {
+		killGroup(c.Process, terminatedAt.Add(programGrace))
 		return context.Cause(ctx)
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {
@@ -71,6 +71,7 @@ func executeProgram(ctx context.Context, p *program) error {
 // wasSignaled reports whether err means that a signal or Ctrl-C ended a program.
 func wasSignaled(err error) bool {
 	const (
+		killedBySignal            = -1 // see [os.ProcessState.ExitCode]
 		shellSIGINT, shellSIGTERM = 128 + 2, 128 + 15
 		windowsCtrlC              = 0xC000013A // STATUS_CONTROL_C_EXIT
 	)
@@ -79,7 +80,7 @@ func wasSignaled(err error) bool {
 		return false
 	}
 	code := exit.ExitCode()
-	return code == -1 || code == shellSIGINT || code == shellSIGTERM || int64(code)&math.MaxUint32 == windowsCtrlC
+	return code == killedBySignal || code == shellSIGINT || code == shellSIGTERM || int64(code)&math.MaxUint32 == windowsCtrlC
 }
 
 // A headBuffer keeps the first bytes that are written to it.

@@ -65,7 +65,7 @@ func newOutputPipe(to io.Writer) (*outputPipe, error) {
 func (p *outputPipe) finish() {
 	_ = p.w.Close()
 	_ = p.r.SetReadDeadline(time.Now().Add(outputLinger))
-	if <-p.copied == nil {
+	if <-p.copied == nil { // the copy reached the end, so no process has the pipe
 		_ = p.r.Close()
 		return
 	}
@@ -82,8 +82,8 @@ func (p *outputPipe) finish() {
 	go discard(p.r)
 }
 
-// discard reads r to its end and closes it. A job would die of SIGPIPE without a reader, so the
-// reader is a process that can outlive the node, if cat is available.
+// discard reads r to its end and closes it. A background job that writes to a pipe without a reader dies of
+// SIGPIPE, so discard uses a cat process, which can outlive the node. If cat fails, it reads r itself.
 func discard(r *os.File) {
 	defer r.Close()
 	c := exec.Command("/bin/cat")
@@ -109,7 +109,7 @@ func killGroup(p *os.Process, deadline time.Time) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for time.Now().Before(deadline) {
-		if syscall.Kill(-p.Pid, 0) != nil {
+		if syscall.Kill(-p.Pid, 0) != nil { // signal 0 only tests whether the group exists
 			return
 		}
 		<-tick.C

@@ -37,14 +37,14 @@ func runChild(c *exec.Cmd) error {
 	err = c.Wait()
 	children.CompareAndDelete(c.Process.Pid, c)
 	select {
-	case childExited <- syscall.SIGCHLD: // orphans may have been waiting behind this child
+	case childExited <- syscall.SIGCHLD: // reapOrphan stops at a child of runChild, so it must try again now
 	default:
 	}
 	return err
 }
 
-// startReaper does the job of init until stop is called, if this process is PID 1 as in a container.
-// Without it, every orphan that exits would remain a zombie.
+// startReaper reaps orphaned processes until stop is called, if this process is PID 1 as in a container.
+// Otherwise, every orphan that exits there would remain a zombie.
 func startReaper() (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	if os.Getpid() == 1 {
@@ -53,6 +53,7 @@ func startReaper() (stop func()) {
 	return stop
 }
 
+// reapOrphans reaps orphans as they exit, until ctx is done.
 func reapOrphans(ctx context.Context) {
 	signal.Notify(childExited, syscall.SIGCHLD)
 	defer signal.Stop(childExited)
@@ -74,12 +75,14 @@ type childInfo struct {
 	_   [unsafe.Sizeof(unix.Siginfo{})]byte
 }
 
-// reapOrphan reaps the next child that has exited, unless there is none or runChild started it.
+// reapOrphan reaps the next child that has exited, unless there is none or runChild started it. It reports whether
+// it reaped one.
 func reapOrphan() bool {
 	starting.Lock()
 	defer starting.Unlock()
 	var info childInfo
 	siginfo := (*unix.Siginfo)(unsafe.Pointer(&info)) //nolint:gosec // childInfo has its layout and is larger
+	// WNOWAIT leaves the exit status in place, because runChild may need it.
 	if err := unix.Waitid(unix.P_ALL, 0, siginfo, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil); err != nil {
 		return false
 	}

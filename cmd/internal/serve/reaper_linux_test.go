@@ -18,6 +18,7 @@ import (
 func TestReapsOrphansAsInit(t *testing.T) {
 	if os.Getpid() != 1 {
 		testenv.NeedRoot(t, "create a PID namespace")
+		// Run this test again as PID 1 of a new namespace.
 		c := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
 		c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 		if output, err := c.CombinedOutput(); errors.Is(err, syscall.EPERM) {

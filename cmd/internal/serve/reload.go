@@ -77,21 +77,22 @@ func (r *reloader) Reload(ctx context.Context) ([]admin.Setting, error) {
 		return nil, err
 	}
 	cli.RememberConfig(r.dir)
-	before := r.compare(next)
+	differences := r.compare(next)
 	r.current = r.current.WithLive(next.Config)
-	for _, s := range before {
+	// A setting that waits for a restart keeps the origin of its running value.
+	for _, s := range differences {
 		if s.Live || s.Pending == nil {
 			r.origins[s.Key] = next.Origin(s.Key)
 		}
 	}
 	logWarnings(r.log, next.Config)
-	r.logChanges(before)
-	return before, nil
+	r.logChanges(differences)
+	return differences, nil
 }
 
-// load reads the configuration. It fails if the file that supplies current settings is missing
-// or cut off, or has emptied a from list, because that is more likely an accident than a request for
-// the defaults. The caller holds mu.
+// load reads the configuration. It fails if the file that supplies current settings is missing or cut off, or if a
+// handler's from list has become empty, because that is more likely an accident than a request for the defaults.
+// The caller holds mu.
 func (r *reloader) load() (config.Loaded, error) {
 	path := filepath.Join(r.dir, config.FileName)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
@@ -102,8 +103,10 @@ func (r *reloader) load() (config.Loaded, error) {
 		}
 	}
 	loaded, err := config.Load(r.dir, r.a.Getenv, r.flags)
-	if info, missing := os.Stat(path); err == nil && missing == nil && info.Size() > 0 {
-		loss, lost := cli.FindEmptiedFrom(r.current, loaded.Config) // the copy of the file may be missing
+	if info, statErr := os.Stat(path); err == nil && statErr == nil && info.Size() > 0 {
+		// Compare with the running settings first, because FindConfigLoss needs a saved copy of the file,
+		// which may be missing.
+		loss, lost := cli.FindEmptiedFrom(r.current, loaded.Config)
 		if !lost {
 			loss, lost = cli.FindConfigLoss(r.dir, loaded)
 		}
@@ -129,7 +132,9 @@ func (r *reloader) apply(ctx context.Context, next config.Config) error {
 
 // compare returns the settings in effect, with their differences from next. The caller holds mu.
 func (r *reloader) compare(next config.Loaded) []admin.Setting {
-	keys, running := config.Keys(), config.Loaded{Config: r.current}.Entries()
+	// Keys and Entries list the settings in the same order.
+	keys := config.Keys()
+	running := config.Loaded{Config: r.current}.Entries()
 	settings := make([]admin.Setting, len(keys))
 	for i, e := range next.Entries() {
 		s := admin.Setting{Key: e.Key, Value: running[i].Value, Origin: r.origins[e.Key], Live: keys[i].Live}
@@ -144,6 +149,8 @@ func (r *reloader) compare(next config.Loaded) []admin.Setting {
 	return settings
 }
 
+// logChanges logs the settings that a reload has changed, and those that wait for a restart. The argument is the
+// result of compare from before the reload took effect.
 func (r *reloader) logChanges(before []admin.Setting) {
 	var changed, waiting []string
 	for _, s := range before {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -34,6 +35,7 @@ func TestReload(t *testing.T) {
 	node := &reloadRecorder{}
 	r := newReloader(a, serveOptions{dir: dir, flags: config.Values{"name": {"flagged"}}}, logger, loaded)
 	r.node = node
+	// reloadWith writes g2g.toml, handles SIGHUP, checks the notifications to systemd and returns the log.
 	reloadWith := func(text string) string {
 		t.Helper()
 		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {
@@ -42,11 +44,13 @@ func TestReload(t *testing.T) {
 		log.Reset()
 		r.onHangup(t.Context())
 		reloading, ready := clitest.ReadNotification(t, socket), clitest.ReadNotification(t, socket)
-		if runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=") || ready != "READY=1" {
+		if (runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=")) || ready != "READY=1" {
 			t.Errorf("got notifications %q and %q, want RELOADING=1 and READY=1", reloading, ready)
 		}
 		return log.String()
 	}
+
+	// The seeds and the log level change at once, two settings need a restart, and the flag keeps the name.
 	clitest.WantContains(t, reloadWith("name = \"other\"\nservices = [\"mesh:1\"]\n[register]\nlisten = \":1\"\n[leaf]\nlife = \"2h\"\n[log]\nlevel = \"debug\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="register.listen, leaf.life"`,
 		`level=INFO msg="setting takes effect on restart" key=leaf.life running=24h wanted=2h origin="file `,
@@ -60,17 +64,19 @@ func TestReload(t *testing.T) {
 		t.Errorf("the file changed the name, although a flag overrides it: %s", log.String())
 	}
 	log.Reset()
-	if logger.Debug("fine"); !strings.Contains(log.String(), "fine") {
+	logger.Debug("fine")
+	if !strings.Contains(log.String(), "fine") {
 		t.Error("the new log level debug is not in effect")
 	}
 	// An invalid file changes nothing, not even its valid settings.
-	if got := reloadWith("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "keeping the current settings") || !logger.Enabled(t.Context(), -4) {
+	if got := reloadWith("[log]\nlevel = \"error\"\nlevl = 1\n"); !strings.Contains(got, "level=ERROR") ||
+		!strings.Contains(got, "keeping the current settings") || !logger.Enabled(t.Context(), slog.LevelDebug) {
 		t.Errorf("an invalid file must be logged as an error and leave the log level alone; got %s", got)
 	}
 	// The same holds for a configuration that the node rejects.
 	node.reloadErr = errors.New("it does not fit")
 	clitest.WantContains(t, reloadWith("[log]\nlevel = \"error\"\n"), `level=ERROR msg="failed to reload configuration, keeping the current settings" error="it does not fit"`)
-	if !logger.Enabled(t.Context(), -4) || r.current.Services == nil {
+	if !logger.Enabled(t.Context(), slog.LevelDebug) || r.current.Services == nil {
 		t.Error("a rejected configuration changed the log level or the seeds")
 	}
 	node.reloadErr = nil
@@ -82,18 +88,23 @@ func TestReload(t *testing.T) {
 	if got := log.String(); !strings.Contains(got, `"node":"a","g":{"k":1}`) {
 		t.Errorf("the derived logger wrote %q, want JSON with its attributes and group", got)
 	}
-	// The restart warning stops once the setting is back at its running value.
+	// The restart warning stops once leaf.life is back at its running value.
 	if got := reloadWith(""); strings.Contains(got, "restart") || !strings.Contains(got, "key=log.format was=json is=text") {
 		t.Errorf("want the log format change and no restart warning, got %s", got)
 	}
+
+	// The proxy limits need a restart too.
 	clitest.WantContains(t, reloadWith("[proxy]\nmax_message = \"8MiB\"\nwindow = \"1MiB\"\n"),
 		`level=WARN msg="some changed settings require a restart" keys="proxy.max_message, proxy.window"`,
 		`level=INFO msg="setting takes effect on restart" key=proxy.window running=8MiB wanted=1MiB origin="file `)
 }
 
-// Even without the copy of the last file, a reload does not open a handler by emptying its from list.
+// An empty from list allows every member, so a reload refuses to empty one, even if there is no saved copy of the
+// previous g2g.toml to compare with. An empty allow list allows no one, and is accepted.
 func TestReloadRefusesEmptiedFrom(t *testing.T) {
-	dir, a, node := t.TempDir(), cli.NewApp(nil, nil, nil, nil), &reloadRecorder{}
+	dir := t.TempDir()
+	a := cli.NewApp(nil, nil, nil, nil)
+	node := &reloadRecorder{}
 	write := func(list string) {
 		text := fmt.Sprintf("[[on]]\nevent = ['user']\nrun = ['%s']\n%s\n", filepath.Join(dir, "run"), list)
 		if err := clitest.WriteFile(dir, config.FileName, text); err != nil {

@@ -136,60 +136,62 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	if lost {
 		log.Warn("check the configuration", "detail", loss.What+"; "+loss.Remedy)
 	}
-	var shown monitored
-	endMonitor, err := shown.open(loaded.Config.Monitor.Listen, log.Logger)
+	var monitoring monitored
+	endMonitor, err := monitoring.open(loaded.Config.Monitor.Listen, log.Logger)
 	if err != nil {
 		return err
 	}
 	defer endMonitor()
 	token, err := startToken(ctx, a, o, log.Logger)
-	later := errors.Is(err, errNoTokenYet)
-	if err != nil && !later {
+	awaitsTokenFile := errors.Is(err, errNoTokenYet)
+	if err != nil && !awaitsTokenFile {
 		return cli.IgnoreInterrupt(ctx, err)
 	}
 	reload := newReloader(a, o, log, loaded)
 	limitHeap()
 	reload.gc = tuneGC(loaded.Config)
 	defer reload.gc.stop()
-	var on *handlers
+	var eventHandlers *handlers
 	endStandBy := func() {}
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
 		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
 		Setup: func(n *node.Node) error {
-			if !lost {
+			if !lost { // keep the saved copy of a lost file, so that the next start warns again
 				cli.RememberConfig(o.dir)
 			}
-			on = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
-			reload.node = on
+			eventHandlers = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
+			reload.node = eventHandlers
 			if token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
-			shown.node.Store(n)
+			monitoring.node.Store(n)
 			return nil
 		},
 	})
 	endStandBy()
-	if on != nil { // Setup has run, even if the start failed afterwards
-		defer on.stop()
+	if eventHandlers != nil { // Setup has run, even if the start failed afterwards
+		defer eventHandlers.stop()
 	}
 	if errors.Is(err, node.ErrStopped) {
-		return nil // by g2g leave, before it was a member
+		return nil // g2g leave stopped the node before it was a member
 	}
 	if err != nil {
 		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
 	}
-	on.start()
-	defer context.AfterFunc(ctx, on.cancel)()
-	var joined <-chan error
-	if later {
-		joined = joinLater(ctx, a, r, o, loaded.Config)
+	eventHandlers.start()
+	defer context.AfterFunc(ctx, eventHandlers.cancel)()
+	var joinFailed <-chan error
+	if awaitsTokenFile {
+		joinFailed = joinLater(ctx, a, r, o, loaded.Config)
 	}
-	return attend(ctx, a, r, reload, hangups, joined)
+	return supervise(ctx, a, r, reload, hangups, joinFailed)
 }
 
-// attend supervises a running node until it stops or ctx is done. The joined channel delivers the
-// result of a join that continues in the background.
-func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal, joined <-chan error) error {
+// supervise announces that a running node is ready and handles SIGHUP, until the node stops or ctx is done. An
+// error on joinFailed, from a join that continues in the background, stops the node.
+func supervise(
+	ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal, joinFailed <-chan error,
+) error {
 	defer watchdog(a, r)()
 	if !r.Info().Member {
 		reload.log.Info("waiting to join or create a network", "for",
@@ -204,8 +206,8 @@ func attend(ctx context.Context, a *cli.App, r *local.Running, reload *reloader,
 			if r.Node.AwaitRoles(ctx) == nil { // otherwise, the node is stopping
 				announceReady(a, r, reload.log)
 			}
-		case err := <-joined:
-			joined = nil
+		case err := <-joinFailed:
+			joinFailed = nil
 			if err != nil {
 				return errors.Join(err, r.Stop())
 			}
@@ -227,7 +229,8 @@ const outputTimeout = time.Second
 // announceReady notifies scripts and the service manager that the node is up. If standard output is
 // blocked, the ready line follows once it accepts writes again.
 func announceReady(a *cli.App, r *local.Running, log cli.NodeLog) {
-	line, written := readyLine(r.Info()), make(chan struct{})
+	line := readyLine(r.Info())
+	written := make(chan struct{})
 	go func() {
 		defer close(written)
 		if _, err := fmt.Fprintln(a.Out, line); err != nil {

@@ -38,9 +38,11 @@ func notifySystemd(a *cli.App, state string) {
 // mounted later.
 func preventRestart(a *cli.App, dir string, err error) error {
 	_, unreadable := errors.AsType[*fs.PathError](err)
-	if _, missing := os.Stat(filepath.Join(dir, config.FileName)); missing != nil {
-		_, dangling := config.Load(dir, func(string) string { return "" }, nil)
-		unreadable = dangling != nil
+	if _, statErr := os.Stat(filepath.Join(dir, config.FileName)); statErr != nil {
+		// Without a file, environment or flags, loading fails only if the path itself is the problem, as with a
+		// dangling symbolic link.
+		_, loadErr := config.Load(dir, func(string) string { return "" }, nil)
+		unreadable = loadErr != nil
 	}
 	f := cli.Explain(err)
 	if !unreadable && a.Getenv("NOTIFY_SOCKET") != "" {
@@ -73,22 +75,22 @@ type livenessChecker interface{ Alive(context.Context) error }
 // watchdog sends the service manager two keep-alives per period while the node's event loop
 // responds, so that a hung node is restarted. It runs until stop is called.
 func watchdog(a *cli.App, node livenessChecker) (stop func()) {
-	period := watchdogPeriod(a) / 2
-	if period == 0 {
+	interval := watchdogPeriod(a) / 2
+	if interval == 0 {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	gone := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
-		defer close(gone)
+		defer close(stopped)
 		for ctx.Err() == nil {
-			call, done := context.WithTimeout(ctx, period)
-			if node.Alive(call) == nil {
+			checkCtx, cancelCheck := context.WithTimeout(ctx, interval)
+			if node.Alive(checkCtx) == nil {
 				notifySystemd(a, "WATCHDOG=1")
 			}
-			done()
-			cli.Pause(ctx, period)
+			cancelCheck()
+			cli.Pause(ctx, interval)
 		}
 	}()
-	return func() { cancel(); <-gone }
+	return func() { cancel(); <-stopped }
 }

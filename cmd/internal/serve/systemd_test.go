@@ -35,6 +35,7 @@ func (s *hangingNode) Alive(context.Context) error {
 	return nil
 }
 
+// The watchdog sends keep-alives while the node responds, and none while it hangs.
 func TestWatchdog(t *testing.T) {
 	socket, path := clitest.ListenNotify(t)
 	node := &hangingNode{}
@@ -52,6 +53,8 @@ func TestWatchdog(t *testing.T) {
 			break
 		}
 	}
+
+	// With a period of 2 ms, a keep-alive would arrive well within 50 ms.
 	stop = watchdog(cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path, "WATCHDOG_USEC=2000"}), node)
 	_ = socket.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if n, err := socket.Read(make([]byte, 64)); err == nil {
@@ -61,16 +64,16 @@ func TestWatchdog(t *testing.T) {
 }
 
 func TestWatchdogPeriod(t *testing.T) {
-	own := strconv.Itoa(os.Getpid())
+	ownPID := strconv.Itoa(os.Getpid())
 	for environ, want := range map[string]time.Duration{
-		"":                                         0,
-		"WATCHDOG_USEC=0":                          0,
-		"WATCHDOG_USEC=-5":                         0,
-		"WATCHDOG_USEC=soon":                       0,
-		"WATCHDOG_USEC=9223372036854775807":        0,
-		"WATCHDOG_USEC=30000000":                   30 * time.Second,
-		"WATCHDOG_USEC=30000000 WATCHDOG_PID=1":    0,
-		"WATCHDOG_USEC=500000 WATCHDOG_PID=" + own: 500 * time.Millisecond,
+		"":                                      0,
+		"WATCHDOG_USEC=0":                       0,
+		"WATCHDOG_USEC=-5":                      0,
+		"WATCHDOG_USEC=soon":                    0,
+		"WATCHDOG_USEC=9223372036854775807":     0,
+		"WATCHDOG_USEC=30000000":                30 * time.Second,
+		"WATCHDOG_USEC=30000000 WATCHDOG_PID=1": 0,
+		"WATCHDOG_USEC=500000 WATCHDOG_PID=" + ownPID: 500 * time.Millisecond,
 	} {
 		if got := watchdogPeriod(cli.NewApp(nil, nil, nil, strings.Fields(environ))); got != want {
 			t.Errorf("%q: %s, want %s", environ, got, want)

@@ -30,6 +30,7 @@ const (
 // first, so that they cannot undo the addition of a member with the same name.
 func Kinds() []Kind { return []Kind{Dead, Left, Evicted, Forgotten, Alive, Tags, Late} }
 
+// live reports whether a member in this state belongs in a handler's list.
 func (k Kind) live() bool { return k == Alive || k == Late }
 
 // A Reason explains a change that is not simply a member entering the state of that name. The
@@ -78,6 +79,7 @@ type Tracker struct {
 	handled  func(Kind) bool
 }
 
+// A record is what was last reported about one member.
 type record struct {
 	Member
 	restored  bool      // reported before the restart, and not seen since
@@ -111,7 +113,7 @@ func (t *Tracker) Reconcile(now time.Time, current []Member) []Change {
 	return sorted(t.protectNamesakes(changes))
 }
 
-// Live returns the changes that tell a new handler of the members that were reported as live.
+// Live returns the changes that announce to a new handler the members that were reported as live.
 func (t *Tracker) Live() (changes []Change) {
 	for _, r := range t.reported {
 		if r.State.live() && !r.restored {
@@ -124,6 +126,8 @@ func (t *Tracker) Live() (changes []Change) {
 	return sorted(changes)
 }
 
+// sorted sorts changes in place into the order of delivery, and returns them. Changes of the same kind and reason
+// end up adjacent, so that one run of a handler can take them all.
 func sorted(changes []Change) []Change {
 	slices.SortFunc(changes, func(a, b Change) int {
 		return cmp.Or(cmp.Compare(a.phase(), b.phase()), cmp.Compare(a.Reason, b.Reason),
@@ -132,6 +136,7 @@ func sorted(changes []Change) []Change {
 	return changes
 }
 
+// phase returns the rank of a change in the order of delivery.
 func (c Change) phase() int {
 	if c.Reason == Recovered {
 		return len(Kinds()) // after Late, which some handlers treat as a removal
@@ -139,12 +144,12 @@ func (c Change) phase() int {
 	return slices.Index(Kinds(), c.Kind)
 }
 
-// update returns the changes for a member that the node lists.
+// update returns the changes for a member that the node lists, and records them as reported.
 func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 	r, known := t.reported[m.ID]
 	if !known {
 		r = &record{Member: m}
-		r.State = ""
+		r.State = "" // nothing was reported yet, so any state is a change
 		t.reported[m.ID] = r
 	}
 	old, restored := r.Member, r.restored
@@ -157,20 +162,22 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 		return changes
 	}
 	r.Member = m
-	state := old.State // as the handlers know it
+	reportedState := old.State // what the handlers know after the changes so far
 	switch {
-	case state.live() && (old.Name != m.Name || old.Address != m.Address):
-		old.State, state = Left, Alive
+	case reportedState.live() && (old.Name != m.Name || old.Address != m.Address):
+		// The handlers must remove the entry with the old name and address, and add a new one.
+		old.State, reportedState = Left, Alive
 		changes = append(changes, Change{Kind: Left, Reason: Moved, Member: old}, Change{Kind: Alive, Reason: Moved, Member: m})
-	case !state.live() || restored:
-		if state.live() && old.Roles != m.Roles {
+	case !reportedState.live() || restored:
+		// The roles may have changed while the node was stopped.
+		if reportedState.live() && old.Roles != m.Roles {
 			changes = append(changes, Change{Left, Roles, old, m.Roles})
 		}
-		state = Alive
+		reportedState = Alive
 		changes = append(changes, Change{Kind: Alive, Member: m})
 	case old.Roles != m.Roles:
 		changes = append(changes, Change{Left, Roles, old, m.Roles}, Change{Alive, Roles, m, old.Roles})
-		if state == Late && m.State == Late {
+		if reportedState == Late && m.State == Late {
 			changes = append(changes, Change{Late, Roles, m, old.Roles})
 		}
 	}
@@ -178,7 +185,7 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 		changes = append(changes, Change{Kind: Tags, Member: m})
 	}
 	switch {
-	case state == m.State:
+	case reportedState == m.State:
 	case m.State == Late:
 		changes = append(changes, Change{Kind: Late, Member: m})
 	default:
@@ -187,7 +194,8 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 	return changes
 }
 
-// absent returns the changes for a reported member that the node does not list.
+// absent returns the changes for a reported member that the node does not list. A live member is first reported as
+// Left, and as Forgotten only after forgetDelay.
 func (t *Tracker) absent(now time.Time, r *record) []Change {
 	if r.restored && r.keepUntil.IsZero() {
 		r.keepUntil = now.Add(RestartGrace)
@@ -210,38 +218,38 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 		id   pki.ID
 		kind Kind
 	}
-	removed := map[string][]pki.ID{}
-	late := map[string]bool{}
+	removedByName := map[string][]pki.ID{}
+	lateNames := map[string]bool{}
 	sent := map[event]Reason{}
 	for _, c := range changes {
-		if c.Reason != Roles { // which only some handlers receive
+		if c.Reason != Roles { // only some handlers receive a change of roles
 			sent[event{c.Member.ID, c.Kind}] = c.Reason
 		}
 		switch {
 		case c.Kind == Alive || c.Kind == Tags || !t.handled(c.Kind):
 		case c.Kind == Late:
-			late[c.Member.Name] = true
+			lateNames[c.Member.Name] = true
 		default:
-			removed[c.Member.Name] = append(removed[c.Member.Name], c.Member.ID)
+			removedByName[c.Member.Name] = append(removedByName[c.Member.Name], c.Member.ID)
 		}
 	}
-	announce := func(r *record) bool { return r.State.live() && !r.restored }
+	knownLive := func(r *record) bool { return r.State.live() && !r.restored }
 	for _, r := range t.reported {
-		namesakeRemoved := slices.ContainsFunc(removed[r.Name], func(id pki.ID) bool { return id != r.ID })
+		namesakeRemoved := slices.ContainsFunc(removedByName[r.Name], func(id pki.ID) bool { return id != r.ID })
 		reason, ok := sent[event{r.ID, Alive}]
 		alreadyAnnounced := ok && reason != Recovered
-		if !announce(r) || !namesakeRemoved || alreadyAnnounced {
+		if !knownLive(r) || !namesakeRemoved || alreadyAnnounced {
 			continue
 		}
 		changes = append(changes, Change{Kind: Alive, Reason: Namesake, Member: r.Member})
 		if _, ok := sent[event{r.ID, Late}]; !ok && r.State == Late {
 			changes = append(changes, Change{Kind: Late, Member: r.Member})
-			late[r.Name] = true
+			lateNames[r.Name] = true
 		}
 	}
 	// A handler that tracks members by name would also mark the namesakes of a late member as late.
 	for _, r := range t.reported {
-		if announce(r) && r.State == Alive && late[r.Name] && sent[event{r.ID, Alive}] != Recovered {
+		if knownLive(r) && r.State == Alive && lateNames[r.Name] && sent[event{r.ID, Alive}] != Recovered {
 			changes = append(changes, Change{Kind: Alive, Reason: Recovered, Member: r.Member})
 		}
 	}

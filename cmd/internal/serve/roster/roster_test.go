@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// describe formats each change as "kind ID name address reason".
 func describe(changes []Change) string {
 	var lines []string
 	for _, c := range changes {
@@ -22,6 +23,8 @@ func describe(changes []Change) string {
 	return strings.Join(lines, "; ")
 }
 
+// One tracker goes through a sequence of steps. It restarts with member 9 in its journal, which never returns.
+// Members 1 and 2 share the name "w".
 func TestReconcile(t *testing.T) {
 	member := func(id byte, address string, state Kind, tags ...string) Member {
 		return Member{ID: pki.ID{id}, Name: "w", Address: address, State: state, Tags: tags}
@@ -30,19 +33,19 @@ func TestReconcile(t *testing.T) {
 	now := time.Unix(0, 0)
 	tracker := NewTracker(Journal{other.ID: other}, func(k Kind) bool { return k != Late && k != Forgotten })
 	for i, step := range []struct {
-		after   time.Duration
+		after   time.Duration // since the previous step
 		current []Member
 		want    string
 	}{
-		{time.Hour, []Member{member(1, "a", Alive)}, "alive 1 w a"}, // the grace period starts here
+		{time.Hour, []Member{member(1, "a", Alive)}, "alive 1 w a"}, // RestartGrace for member 9 starts here
 		{RestartGrace - 1, []Member{member(1, "a", Alive)}, ""},
 		{1, []Member{member(1, "a", Alive)}, "left 9 db z missing"},
 		{forgetDelay, []Member{member(1, "a", Late)}, "forgotten 9 db z left; late 1 w a"},
 		{0, []Member{member(1, "a", Alive)}, "alive 1 w a recovered"},
 		{0, []Member{member(1, "b", Alive)}, "left 1 w a moved; alive 1 w b moved"},
 		{0, []Member{member(1, "b", Alive, "v=2")}, "tags 1 w b"},
-		{0, []Member{member(1, "c", Left)}, "left 1 w b"},
-		{forgetDelay - 1, nil, ""},
+		{0, []Member{member(1, "c", Left)}, "left 1 w b"}, // a removal carries the address that was last reported
+		{forgetDelay - 1, nil, ""},                        // too early to forget member 1
 		{0, []Member{member(1, "c", Alive)}, "alive 1 w c; tags 1 w c"},
 		{0, []Member{member(1, "c", Alive), member(2, "d", Alive)}, "alive 2 w d"},
 		{0, []Member{member(1, "c", Dead), member(2, "d", Alive)}, "dead 1 w c; alive 2 w d namesake"},
@@ -64,8 +67,10 @@ type lists struct {
 	web       map[string]bool   // like byName, but only of the members with that role
 }
 
+// apply updates each list as its script would.
 func (l lists) apply(c Change) {
 	m := c.Member
+	// The script for the role web skips a change of roles that has web on both sides.
 	if m.Roles.Has("web") && !c.Other.Has("web") {
 		switch c.Kind {
 		case Alive:
@@ -76,6 +81,7 @@ func (l lists) apply(c Change) {
 			delete(l.web, m.Name)
 		}
 	}
+	// The other scripts select no role, so they ignore roles.
 	if c.Reason == Roles {
 		return
 	}
@@ -92,14 +98,17 @@ func (l lists) apply(c Change) {
 	case Late:
 		delete(l.responses, m.Name)
 	}
-	if m.State = c.Kind; c.Kind == Tags {
+	m.State = c.Kind
+	if c.Kind == Tags {
 		m.State = l.byID[m.ID].State
 	}
-	if l.byID[m.ID] = m; c.Kind == Forgotten {
+	l.byID[m.ID] = m
+	if c.Kind == Forgotten {
 		delete(l.byID, m.ID)
 	}
 }
 
+// check returns an error unless every list agrees with the peers.
 func (l lists) check(peers map[pki.ID]Member) error {
 	addresses, responses := map[string][]string{}, map[string]bool{}
 	web := map[string]bool{}
@@ -109,7 +118,7 @@ func (l lists) check(peers map[pki.ID]Member) error {
 		}
 		m.Roles = pki.Roles{}
 		got := l.byID[id]
-		if got.State != m.State || m.State.live() && fmt.Sprint(got) != fmt.Sprint(m) {
+		if got.State != m.State || (m.State.live() && fmt.Sprint(got) != fmt.Sprint(m)) {
 			return fmt.Errorf("the list by ID has %v, want %v", got, m)
 		}
 		if m.State.live() {
@@ -140,6 +149,7 @@ func TestListsConverge(t *testing.T) {
 		handled := func(Kind) bool { return true }
 		tracker := NewTracker(journal, handled)
 		reconcile := func(mayCrash bool) {
+			// If mayCrash is set, one call in 20 simulates a crash: the tracker restarts from the journal on disk.
 			crashes := func() bool {
 				if !mayCrash || random.IntN(20) > 0 {
 					return false
@@ -150,15 +160,19 @@ func TestListsConverge(t *testing.T) {
 			}
 			for _, c := range tracker.Reconcile(now, slices.Collect(maps.Values(peers))) {
 				journal.Begin(c)
-				if disk = maps.Clone(journal); crashes() {
+				disk = maps.Clone(journal)
+				if crashes() {
 					return
 				}
 				l.apply(c)
-				if journal.Finish(c); crashes() {
+				journal.Finish(c)
+				if crashes() {
 					return
 				}
 			}
 		}
+
+		// Change or remove one of six peers at random, and reconcile after about half of the steps.
 		for range 40 {
 			id := pki.ID{byte(random.IntN(6))}
 			pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
@@ -178,13 +192,17 @@ func TestListsConverge(t *testing.T) {
 			case 3, 4, 5:
 				m.State = Kind(pick("alive", "alive", "late", "dead", "left", "evicted"))
 			}
-			if peers[id] = m; random.IntN(8) == 0 {
+			peers[id] = m
+			if random.IntN(8) == 0 {
 				delete(peers, id)
 			}
-			if now = now.Add(time.Duration(random.IntN(3)) * time.Second); random.IntN(2) == 0 {
+			now = now.Add(time.Duration(random.IntN(3)) * time.Second)
+			if random.IntN(2) == 0 {
 				reconcile(true)
 			}
 		}
+
+		// A missing member needs up to three more rounds: its grace period starts, it leaves, and it is forgotten.
 		for range 3 {
 			now = now.Add(RestartGrace)
 			reconcile(false)
