@@ -20,7 +20,8 @@ type membershipChange func(context.Context, *cli.App, *api.Client, changeOptions
 
 var errPreviewOutdated = errors.New("the affected members changed after the preview, so nothing was changed; try again")
 
-// plan previews a change with a dry run. The plan refuses to affect a member that the preview did not list.
+// plan previews a change with a dry run. Applying the plan fails with errPreviewOutdated if the change would by
+// then affect a member in a way that the preview did not list.
 func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan, preview api.MembershipChangeView, err error) {
 	table := &cli.Format{Value: cli.AsTable}
 	plan.Preview, err = c.Capture(ctx, func(a *cli.App, node *api.Client) error {
@@ -32,8 +33,8 @@ func (c Actions) plan(ctx context.Context, run membershipChange) (plan tui.Plan,
 	})
 	plan.Apply = func(ctx context.Context) (string, error) {
 		return c.Capture(ctx, func(a *cli.App, node *api.Client) error {
-			return run(ctx, a, node, changeOptions{format: table, review: func(now api.MembershipChangeView) error {
-				if len(unlistedEffects(preview, now)) > 0 || now.MemberCount > preview.MemberCount {
+			return run(ctx, a, node, changeOptions{format: table, review: func(current api.MembershipChangeView) error {
+				if len(unlistedEffects(preview, current)) > 0 || current.MemberCount > preview.MemberCount {
 					return errPreviewOutdated
 				}
 				return nil
@@ -48,9 +49,9 @@ func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 	if len(r.Members) == 0 {
 		return nil
 	}
-	membership := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action != "roles" })
+	changesMembership := slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action != "roles" })
 	fmt.Fprintf(a.Out, "This affects %s:\n\n", cli.Count(r.MemberCount, "known member"))
-	return writePreview(a.Out, cli.AsTable, r, membership)
+	return writePreview(a.Out, cli.AsTable, r, changesMembership)
 }
 
 // Evict implements tui.Console.
@@ -80,6 +81,7 @@ func (c Actions) Vouch(ctx context.Context, peer string) (tui.Plan, error) {
 	plan, preview, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
 		result, err := vouch(ctx, a, node, peer, &o, nil, false)
 		if o.dryRun {
+			// From here on, use the ID, so that the plan applies to the member in the preview.
 			peer, name = result.ID, result.Name
 		} else if err == nil {
 			reportVouched(a, result)
@@ -121,6 +123,7 @@ func (c Actions) Forget(ctx context.Context, id string) (tui.Plan, error) {
 	}, err)
 }
 
+// orNoPlan returns plan, or an empty plan if err is not nil.
 func orNoPlan(plan tui.Plan, err error) (tui.Plan, error) {
 	if err != nil {
 		return tui.Plan{}, err

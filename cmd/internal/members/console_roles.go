@@ -26,10 +26,12 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 		}
 		return err
 	})
-	roles, subject := cmp.Or(cli.List(r.roles), "no roles"), r.peer
+	roles := cmp.Or(cli.List(r.roles), "no roles")
+	subject := r.peer
 	plan.Question = "Change the roles of " + cli.Count(preview.MemberCount, "member") + "?"
 	if r.token != "" {
-		subject, plan.Question = "--token "+r.token, "Change the roles of the token and all its members?"
+		subject = "--token " + r.token
+		plan.Question = "Change the roles of the token and all its members?"
 		plan.Preview = fmt.Sprintf("The token will give %s to its members, and to those that join later.\n\n%s", roles, plan.Preview)
 	} else if preview.MemberCount == 0 {
 		plan.Question = "Sign the grant?"

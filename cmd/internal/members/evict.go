@@ -66,12 +66,12 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	}
 	var e eviction
 	c.Args = func(c *cobra.Command, args []string) error {
-		want := 1
+		wantArgs := 1
 		// In --token "" --yes NAME, NAME is a confirmation and must not become the target.
 		if c.Flags().Changed("token") && (e.token != "" || len(args) < 2) {
-			want = 0
+			wantArgs = 0
 		}
-		args = e.yes.takeName(args, want)
+		args = e.yes.takeName(args, wantArgs)
 		e.peer = cli.FirstArg(args)
 		return cli.ExactArgs(0, "PEER")(c, args)
 	}
@@ -81,19 +81,20 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
 	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
-	parsed := e.addKeepFlags(c, "proceed even if no member knows the peer, the members to keep cannot all be listed, or the table is nearly full")
-	key := founderFlag(c)
+	finishKeepFlags := e.addKeepFlags(c,
+		"proceed even if no member knows the peer, the members to keep cannot all be listed, or the table is nearly full")
+	keyFile := founderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := parsed(); err != nil {
+		if err := finishKeepFlags(); err != nil {
 			return err
 		}
 		if err := e.check(a.CanPrompt()); err != nil {
 			return err
 		}
 		var result api.MembershipChangeView
-		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = evict(c.Context(), a, node, e, founder)
 			return err
 		})
@@ -123,6 +124,8 @@ func (e eviction) check(canPrompt bool) error {
 	return nil
 }
 
+// evict looks up the peer or token in e, previews its eviction, asks for confirmation and applies it. It signs
+// with the founder key if that is not nil.
 func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founder *pki.Identity) (result api.MembershipChangeView, err error) {
 	req := e.request(e.keepOthers)
 	req.Reason = e.reason
@@ -141,9 +144,9 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	if err == nil && e.yes.confirmed {
 		err = e.checkYes(names)
 	}
-	// A script that is repeated after a rebuild must not evict the replacement.
-	repeated := e.yes.confirmed && e.yes.name != peer.ID && !e.dryRun && peer.State != "absent"
-	if err == nil && peer.NameReused && (repeated || e.reinstate) {
+	// A script that is repeated after a rebuild must not evict the new member that has taken over the name.
+	confirmedByName := e.yes.confirmed && e.yes.name != peer.ID && !e.dryRun && peer.State != "absent"
+	if err == nil && peer.NameReused && (confirmedByName || e.reinstate) {
 		err = cli.WrongUsage(fmt.Sprintf("%q was the name of a former member, and now selects its replacement; nothing was evicted", e.peer),
 			"to evict the replacement, pass "+peer.ID)
 	}
@@ -164,8 +167,8 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	return result, err
 }
 
-// checkYes returns an error unless the command line has one of the target's names in full. A prefix
-// is not enough, because a truncated variable in a script could select another target.
+// checkYes returns an error unless the command line has one of the target's names in full. A prefix is not enough,
+// because a truncated variable in a script could select another target. The last of names is the target's ID.
 func (e eviction) checkYes(names []string) error {
 	if e.yes.name != "" {
 		return checkConfirmation(e.yes.name, names)
@@ -189,6 +192,7 @@ func confirmEviction(ctx context.Context, a *cli.App, yes bool, names []string) 
 	return checkConfirmation(typed, names)
 }
 
+// checkConfirmation returns an error unless the user has typed one of the names exactly.
 func checkConfirmation(typed string, names []string) error {
 	if typed != "" && slices.Contains(names, typed) {
 		return nil
@@ -196,28 +200,29 @@ func checkConfirmation(typed string, names []string) error {
 	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
 }
 
+// reportEvicted prints the outcome of an eviction, and hints at the ways in which evicted nodes could return.
 func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 	if r.DryRun {
 		reportDryRun(a, r)
 		return
 	}
-	what := r.Name
-	below := "that joined through it"
+	target := r.Name
+	relation := "that joined through it"
 	names := ": " + cli.ListFirst(r.Below)
-	if r.ID == "" {
-		what = "token " + r.TokenID
-		below = "that joined with it"
+	if r.ID == "" { // the target is a token
+		target = "token " + r.TokenID
+		relation = "that joined with it"
 		names = ""
 	}
 	switch n := len(r.Below); {
-	case r.ID != "" && r.MemberCount == 0 && e.force:
-		a.Note("recorded the eviction of %s", what)
+	case r.ID != "" && r.MemberCount == 0 && e.force: // no member knows the peer
+		a.Note("recorded the eviction of %s", target)
 	case n == 0:
-		a.Note("evicted %s", what)
+		a.Note("evicted %s", target)
 	case e.keepOthers:
-		a.Note("evicted %s; kept %s %s%s", what, cli.Count(n, "member"), below, names)
+		a.Note("evicted %s; kept %s %s%s", target, cli.Count(n, "member"), relation, names)
 	default:
-		a.Note("evicted %s and %s %s%s", what, cli.Count(n, "member"), below, names)
+		a.Note("evicted %s and %s %s%s", target, cli.Count(n, "member"), relation, names)
 	}
 	if e.keepOthers {
 		reportNotKept(a, r)
@@ -227,7 +232,9 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
 			"then replace this one and evict it with g2g evict --token", r.TokenID)
 	}
-	if slices.ContainsFunc(r.Members, func(m api.AdmissionView) bool { return m.Action == "evict" && m.ID != r.ID && m.Ends != nil }) {
+	// Only a membership from a standing token has an end.
+	evictedWithStandingToken := func(m api.AdmissionView) bool { return m.Action == "evict" && m.ID != r.ID && m.Ends != nil }
+	if slices.ContainsFunc(r.Members, evictedWithStandingToken) {
 		a.Hint("the members of a standing token regain access, also in allow lists, when they load a valid token; " +
 			"to keep one out, evict it by its ID")
 	}

@@ -27,6 +27,7 @@ type yesUse struct {
 // bareYes is the value that pflag passes for --yes without "=".
 const bareYes = "true"
 
+// addTo registers y as the flag --yes.
 func (y *yesFlag) addTo(flags *pflag.FlagSet) {
 	y.flags = flags
 	flags.VarPF(y, "yes", "", "do not ask for confirmation").NoOptDefVal = bareYes
@@ -44,23 +45,25 @@ func (y *yesFlag) String() string { return strconv.FormatBool(len(y.uses) > 0) }
 // Type implements pflag.Value.
 func (y *yesFlag) Type() string { return "bool" }
 
-// takeName returns args without the NAME of --yes NAME, which pflag parses as a positional argument.
-// An argument counts as NAME only if the command has more than the want arguments that it needs.
-// The last --yes decides, and an empty name confirms nothing.
-func (y *yesFlag) takeName(args []string, want int) []string {
+// takeName returns args without the NAME of --yes NAME, which pflag parses as a positional argument, and sets
+// y.confirmed and y.name. The command needs wantArgs arguments, and only a surplus one counts as NAME. The last
+// --yes decides, and an empty name confirms nothing.
+func (y *yesFlag) takeName(args []string, wantArgs int) []string {
 	args = slices.Clone(args)
+	// Go backward, so that deleting an argument does not shift those of the earlier uses.
 	for i, use := range slices.Backward(y.uses) {
 		name, named := use.value, true
 		switch {
-		case use.value != bareYes:
-		case len(args) > want && use.next < len(args):
+		case use.value != bareYes: // --yes=NAME
+		case len(args) > wantArgs && use.next < len(args): // --yes NAME
 			name = args[use.next]
 			args = slices.Delete(args, use.next, use.next+1)
 		default:
 			name, named = "", false
 		}
 		if i == len(y.uses)-1 {
-			y.name, y.confirmed = name, !named || name != ""
+			y.name = name
+			y.confirmed = !named || name != ""
 		}
 	}
 	return args

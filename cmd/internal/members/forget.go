@@ -48,27 +48,29 @@ the command changes only its own list.`,
 	return c
 }
 
+// forget asks the members to stop listing a peer, and prints the result.
 func forget(ctx context.Context, a *cli.App, node *api.Client, peer, format string) error {
-	v, err := node.Forget(ctx, peer)
+	result, err := node.Forget(ctx, peer)
 	if err != nil {
 		return api.OrTooOld(err, "g2g forget")
 	}
-	err = cli.WriteObject(a.Out, format, v, strings.Join(v.Peers, ","), []cli.Field{
-		{Label: "peer", Value: cli.List(v.Peers)},
-		{Label: "forgotten by", Value: cli.Count(v.Forgot, "node")},
-		{Label: "not listed by", Value: cli.Count(v.Unlisted, "node")},
+	err = cli.WriteObject(a.Out, format, result, strings.Join(result.Peers, ","), []cli.Field{
+		{Label: "peer", Value: cli.List(result.Peers)},
+		{Label: "forgotten by", Value: cli.Count(result.Forgot, "node")},
+		{Label: "not listed by", Value: cli.Count(result.Unlisted, "node")},
 	})
 	if err != nil {
 		return err
 	}
-	if v.Clients {
+	if result.Clients {
 		a.Warn("client-mode members were not asked; run g2g forget on each one, or wait for dead.keep to pass")
 	}
-	return forgetGap(v)
+	return checkForgotten(result)
 }
 
-// forgetGap returns an error if some server-mode members may still list the peer, or if none did.
-func forgetGap(v api.ForgottenView) error {
+// checkForgotten returns an error if some server-mode members may still list the peer, or if no member listed it
+// in the first place.
+func checkForgotten(v api.ForgottenView) error {
 	f := &cli.Failure{
 		Hint: "try again later with the ID above, or wait for dead.keep to pass on those members", Code: cli.ExitUnreachable,
 	}
@@ -89,6 +91,7 @@ func forgetGap(v api.ForgottenView) error {
 	return f
 }
 
+// completeForgettable completes the names of the peers that are dead or have left.
 func completeForgettable(a *cli.App) cobra.CompletionFunc {
 	return func(
 		c *cobra.Command, args []string, _ string,

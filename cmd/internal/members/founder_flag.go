@@ -34,6 +34,7 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 			return err
 		}
 		for _, link := range p.Self.Chain {
+			// The founder key is the nominator of the first link in every admission chain.
 			if link.Depth == 1 && link.Nominator != key.ID().String() {
 				if keyFile == "-" {
 					keyFile = "the key on standard input"
@@ -47,7 +48,8 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 		if err := call(node, key); err != nil {
 			return err
 		}
-		if p.Self.Status.Evicted != "" { // not an error: if all are evicted, recovery must start on one of them
+		// An evicted node is not an error: if every member is evicted, recovery must start on one of them.
+		if p.Self.Status.Evicted != "" {
 			a.Hint("this node was evicted, so members that still reject it will not receive this change; " +
 				"run the command on one of those members")
 		}

@@ -80,6 +80,8 @@ func exportFounderKey(a *cli.App) error {
 	return a.Print(string(text))
 }
 
+// removeFounderKey deletes the founder key from the data directory if copyFile holds the same key. If the key is
+// already gone, it only verifies the copy.
 func removeFounderKey(ctx context.Context, a *cli.App, copyFile string) error {
 	key, path, err := storedFounderKey(a)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -119,6 +121,8 @@ func verifyFounderKey(ctx context.Context, a *cli.App, file string) error {
 	if file == "" { // callWithKey would skip the check
 		return cli.WrongUsage("COPY must not be empty", "")
 	}
+	// callWithKey compares the key with the node's admission chain, so it only remains to check that there is a
+	// chain.
 	return callWithKey(ctx, a, file, func(node *api.Client, _ *pki.Identity) error {
 		p, err := node.Picture(ctx)
 		if err != nil {
@@ -138,7 +142,7 @@ func isSameFile(a *cli.App, argument, path string) bool {
 	if stdin, ok := a.In.(*os.File); ok && argument == "-" {
 		given, _ = stdin.Stat()
 	} else if name, err := cli.ExpandHome(argument); err == nil {
-		given, _ = os.Stat(name) // reading the file reports the error
+		given, _ = os.Stat(name) // the caller reports any error when it reads the file
 	}
 	info, err := os.Stat(path)
 	return err == nil && os.SameFile(given, info)

@@ -65,18 +65,18 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&n.MayGrant, "may-grant", nil, "role that the nodes that join may grant (repeatable; '*' for all)")
 	cli.MustComplete(c, "role", complete.Roles(a))
 	cli.MustComplete(c, "may-grant", complete.Roles(a))
-	key := founderFlag(c)
+	keyFile := founderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := checkStandingFlags(&n, c.Flags().Changed, *key); err != nil {
+		if err := checkStandingFlags(&n, c.Flags().Changed, *keyFile); err != nil {
 			return err
 		}
 		if err := cmp.Or(checkRoleFlags(&n, c.Flags().Changed), checkNomination(n)); err != nil {
 			return err
 		}
 		var issued api.IssuedTokenView
-		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			issued, err = nominate(c.Context(), a, node, n, founder)
 			return err
 		})
@@ -96,6 +96,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 // nominate issues a token, with the founder key if it is not nil.
 func nominate(ctx context.Context, a *cli.App, node *api.Client, n api.Nomination, founder *pki.Identity) (issued api.IssuedTokenView, err error) {
 	if len(n.Roles)+len(n.MayGrant) > 0 {
+		// A node that is too old for roles would ignore them and issue the token anyway.
 		if _, err := node.PictureForRoles(ctx); err != nil {
 			return issued, err
 		}
@@ -123,6 +124,7 @@ func checkRoleFlags(n *api.Nomination, given func(flag string) bool) error {
 	return normalizeRoles(&n.Roles, &n.MayGrant)
 }
 
+// reportIssued prints a note on the limits and roles of a new token.
 func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 	var roles string
 	if issued.HasGranted(false) {
@@ -133,12 +135,12 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 			cli.InDays(n.TTL), roles)
 		return
 	}
-	members := n.TTL
+	membershipTTL := n.TTL
 	if issued.Ends != nil && issued.NotAfter != nil {
-		members += issued.Ends.Sub(*issued.NotAfter)
+		membershipTTL += issued.Ends.Sub(*issued.NotAfter)
 	}
 	a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s%s", issued.TokenID,
-		cli.InDays(n.TTL), cli.InDays(members), roles)
+		cli.InDays(n.TTL), cli.InDays(membershipTTL), roles)
 	if len(issued.Old) > 0 {
 		a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
 			cli.ListFirst(issued.Old))
@@ -146,11 +148,11 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 }
 
 // printToken prints only the token, unless the format is JSON.
-func printToken(a *cli.App, f string, m api.IssuedTokenView) error {
-	if cli.IsTable(f) {
-		f = cli.AsName
+func printToken(a *cli.App, format string, issued api.IssuedTokenView) error {
+	if cli.IsTable(format) {
+		format = cli.AsName
 	}
-	return cli.WriteObject(a.Out, f, m, m.Token, nil)
+	return cli.WriteObject(a.Out, format, issued, issued.Token, nil)
 }
 
 // checkNomination applies the node's own checks before the node is called.

@@ -33,8 +33,10 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 	if len(r.Relays) == 0 || len(n.At) > 0 {
 		return
 	}
-	shared := func(r api.RelayView) bool { return slices.Contains(r.Addresses, r.RegisterAddress) } // the node's link uses it
-	if addresses := r.RegisterAddresses(); len(addresses) > 0 && !slices.ContainsFunc(r.Relays, shared) && !anyAccepts(ctx, addresses) {
+	// A relay that registers on its gossip port needs no probe, because the node is connected to that port.
+	sharesPort := func(relay api.RelayView) bool { return slices.Contains(relay.Addresses, relay.RegisterAddress) }
+	addresses := r.RegisterAddresses()
+	if len(addresses) > 0 && !slices.ContainsFunc(r.Relays, sharesPort) && !anyAccepts(ctx, addresses) {
 		a.Warn("cannot connect to the registration port of any of this node's relays (%s), so joining with this token "+
 			"may fail; open that port, or pass another member's registration address with --at", strings.Join(addresses, ", "))
 	}

@@ -62,7 +62,8 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(err)
 	}
 	if len(n.At) == 0 {
-		running, _ := c.Config(ctx) // without it, a port that has a host of its own is named by that host alone
+		// If the settings are unavailable, registerAddresses assumes that gossip.advertise is not set.
+		running, _ := c.Config(ctx)
 		n.At = registerAddresses(p.Self.Status, running.Settings)
 	}
 	if len(n.At) == 0 {
@@ -89,6 +90,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 			return fail(err)
 		}
 	}
+	// The Evict call publishes any signed revocation record, including this one, which only announces the token.
 	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
@@ -100,9 +102,9 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}}, nil
 }
 
-// warnOfOtherRoles warns if a standing token gives other roles than the one that it probably replaces:
-// the latest with the same label, preferably one that is not revoked. Tokens without a label may be
-// unrelated, so there it warns only if the new one has no roles.
+// warnOfOtherRoles warns if a new standing token gives other roles than the token that it probably replaces: the
+// latest with the same label, preferably one that is not revoked. Tokens without a label may be unrelated, so an
+// unlabeled token causes a warning only if it gives no roles.
 func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued api.NominationView) {
 	all, err := node.Nominations(ctx)
 	if err != nil {
@@ -115,7 +117,8 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	if len(earlier) == 0 || mayBeUnrelated {
 		return
 	}
-	previous := earlier[max(0, slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil }))]
+	unrevoked := slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil })
+	previous := earlier[max(0, unrevoked)] // the first one if all are revoked
 	if !slices.Equal(previous.Roles, issued.Roles) {
 		a.Warn("this token gives %s, but the previous one with the same label, %s, gives %s; if it replaces that one, "+
 			"run g2g roles set --token %s %s", cmp.Or(cli.List(issued.Roles), "no roles"), previous.TokenID,

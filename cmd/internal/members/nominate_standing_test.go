@@ -24,20 +24,26 @@ func TestRegisterAddressesIncludeRelays(t *testing.T) {
 	}
 }
 
+// A registration port that is bound to a host of its own is named by that host. The advertised host appears as
+// well only if gossip.advertise sets it.
 func TestRegisterAddressesNameTheBoundHost(t *testing.T) {
 	for _, c := range []struct {
-		gossip, register, advertised string
-		configured                   bool
+		gossip, register, advertised string // the two listen addresses, and the advertised one
+		configured                   bool   // whether gossip.advertise is set
 		want                         string
 	}{
+		// The registration port has its own host.
 		{"10.0.0.1:1", "10.0.0.2:2", "10.0.0.1:1", false, "[10.0.0.2:2]"},
 		{"[::]:1", "[fd00::2]:2", "10.0.0.1:1", false, "[[fd00::2]:2]"},
 		{"[::]:1", "[fe80::2%eth0]:2", "10.0.0.1:1", false, "[[fe80::2]:2]"},
+		// It listens on all hosts, or on the host of the gossip port.
 		{"10.0.0.1:1", "[::]:2", "10.0.0.1:1", false, "[10.0.0.1:2]"},
 		{"10.0.0.1:1", ":2", "10.0.0.1:1", false, "[10.0.0.1:2]"},
 		{"10.0.0.1:1", "10.0.0.1:2", "nat.example:9", true, "[nat.example:2]"},
+		// It has its own host, and the advertised address is configured.
 		{"[::]:1", "10.0.0.2:2", "nat.example:9", true, "[nat.example:2 10.0.0.2:2]"},
 		{"[::]:1", "10.0.0.2:2", "10.0.0.2:1", true, "[10.0.0.2:2]"},
+		// It is the gossip port, so the advertised port applies too.
 		{"10.0.0.1:1", "10.0.0.1:1", "nat.example:9", true, "[nat.example:9]"},
 	} {
 		s := api.StatusView{GossipAddress: c.gossip, RegisterAddress: c.register, Advertised: []string{c.advertised}}

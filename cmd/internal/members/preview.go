@@ -31,8 +31,9 @@ func (o *changeOptions) addFlags(c *cobra.Command, formats ...string) {
 	o.format = cli.Output(c, formats...)
 }
 
-// addKeepFlags adds the flags of a command that can keep members. Call the result once they are parsed.
-func (o *changeOptions) addKeepFlags(c *cobra.Command, forceUsage string) (parsed func() error) {
+// addKeepFlags adds --seen-within and --force to a command that can keep members. Call finish after the flags are
+// parsed; it validates --seen-within and stores it in o.
+func (o *changeOptions) addKeepFlags(c *cobra.Command, forceUsage string) (finish func() error) {
 	var within time.Duration
 	cli.DurationFlag(c, &within, "seen-within", 0, "keep only the members that are running or were seen within this time")
 	c.Flags().BoolVar(&o.force, "force", false, forceUsage)
@@ -68,9 +69,10 @@ type change struct {
 // applyChange lists the members that a change affects, asks for confirmation and applies it.
 func applyChange(ctx context.Context, a *cli.App, node *api.Client, c change) (api.MembershipChangeView, error) {
 	preview, err := node.Preview(ctx, c.preview)
-	needed := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
+	// An old node has no previews. The change can go ahead without one, unless a flag depends on it.
+	requiresPreview := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
 	switch {
-	case status.Code(err) == codes.Unimplemented && needed:
+	case status.Code(err) == codes.Unimplemented && requiresPreview:
 		return preview, api.TooOld("these flags")
 	case status.Code(err) == codes.Unimplemented:
 		preview.Warnings = []string{"the running node is too old to list or check absent members; restart it with this version of g2g"}
@@ -128,8 +130,10 @@ func (c change) printsPreview(quiet bool) bool {
 	return c.asks || !quiet
 }
 
-// showPreview prints the affected members. They are the result of a dry run, and otherwise a message.
+// showPreview prints the affected members and any warnings. The list goes to standard output in a dry run, whose
+// result it is, and otherwise to standard error.
 func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
+	changesMembership := c.preview != nil
 	to := a.Err
 	if c.dryRun {
 		to = a.Out
@@ -143,28 +147,28 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 		if !cli.IsTable(format) {
 			format = cli.AsTable
 		}
-		if err := writePreview(to, format, preview, c.preview != nil); err != nil {
+		if err := writePreview(to, format, preview, changesMembership); err != nil {
 			return err
 		}
 	}
-	if more := preview.MemberCount - len(preview.Members); more > 0 {
-		a.Warn("the list omits %s because of its size limit", cli.Count(more, "member"))
+	if omitted := preview.MemberCount - len(preview.Members); omitted > 0 {
+		a.Warn("the list omits %s because of its size limit", cli.Count(omitted, "member"))
 	}
 	for _, warning := range preview.Warnings {
 		a.Warn("%s", warning)
 	}
-	if len(preview.Old) > 0 && c.dryRun && c.preview != nil {
+	if len(preview.Old) > 0 && c.dryRun && changesMembership {
 		api.WarnOldPeers(a, preview.Old)
 	}
 	return nil
 }
 
 // writePreview prints the affected members and, for a change of membership, the grants that it signs again.
-func writePreview(w io.Writer, format string, preview api.MembershipChangeView, membership bool) (err error) {
+func writePreview(w io.Writer, format string, preview api.MembershipChangeView, changesMembership bool) (err error) {
 	if len(preview.Members) > 0 {
-		err = api.AdmissionListing(time.Now(), membership).Write(w, format, preview.Members)
+		err = api.AdmissionListing(time.Now(), changesMembership).Write(w, format, preview.Members)
 	}
-	if err != nil || !membership || len(preview.Grants) == 0 {
+	if err != nil || !changesMembership || len(preview.Grants) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -224,7 +228,8 @@ func askToProceed(ctx context.Context, a *cli.App, asks bool, question string) f
 	}
 }
 
-// withAction returns the names of the members that a change treats in the given way.
+// withAction returns the names of the members that a change treats in the given way, except for the target of the
+// change.
 func withAction(r api.MembershipChangeView, action string) (names []string) {
 	for _, m := range r.Members {
 		if m.Action == action && m.ID != r.ID {

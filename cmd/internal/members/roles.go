@@ -52,6 +52,7 @@ func NewRolesCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// showRoles prints the grants about the peer in args, or all holders of roles if args is empty.
 func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string, format string) error {
 	p, err := node.PictureForRoles(ctx)
 	var peer api.AdmissionView
@@ -88,18 +89,19 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 	}
 	members = api.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
 	now := time.Now()
-	shared := map[string][]api.AdmissionView{}
+	byToken := map[string][]api.AdmissionView{}
 	for _, m := range members {
-		shared[m.TokenID] = append(shared[m.TokenID], m)
+		byToken[m.TokenID] = append(byToken[m.TokenID], m)
 	}
 	tokens = api.Matching(tokens, func(t api.NominationView) bool {
-		hasMembers := t.Standing && len(shared[t.TokenID]) > 0
+		hasMembers := t.Standing && len(byToken[t.TokenID]) > 0
 		return t.HasGranted(false) && (t.State(now).Usable() || hasMembers)
 	})
 	if !cli.IsTable(format) {
 		return cli.WriteObject(a.Out, format, roleHoldersView{cli.NonNil(members), cli.NonNil(tokens)}, "", nil)
 	}
 	var rows []holder
+	// The members of a standing token get no rows of their own, because they share the token's row.
 	for _, m := range members {
 		if !slices.ContainsFunc(tokens, func(t api.NominationView) bool { return t.Standing && t.TokenID == m.TokenID }) {
 			rows = append(rows, holder{m.Name, cli.ShortID(m.ID), m.State, cli.List(m.Roles), cli.List(m.MayGrant), grantedBy(m)})
@@ -108,7 +110,7 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 	for _, t := range tokens {
 		name := strings.TrimSpace("token " + t.Label)
 		by := nominatorName(t)
-		if joined := shared[t.TokenID]; t.Standing && len(joined) > 0 {
+		if joined := byToken[t.TokenID]; t.Standing && len(joined) > 0 {
 			name = fmt.Sprintf("%s (%s)", name, cli.Count(len(joined), "member"))
 			by = grantedBy(joined[0])
 		}
@@ -129,7 +131,8 @@ var holderListing = cli.Listing[holder]{Columns: []cli.Column[holder]{
 	{Title: "GRANTED BY", Spare: 1, Cell: func(h holder) string { return h.grantedBy }},
 }}
 
-// grantedBy names the signers of the grants that have their full effect on a member.
+// grantedBy names the signers of the grants that have their full effect on a member. If there are none, it says
+// why.
 func grantedBy(m api.AdmissionView) string {
 	var signers []string
 	for _, g := range m.Grants {
@@ -137,7 +140,8 @@ func grantedBy(m api.AdmissionView) string {
 			signers = append(signers, g.Signer())
 		}
 	}
-	if len(signers) == 0 && !m.HasGranted(m.TokenID == "") {
+	isRoot := m.TokenID == ""
+	if len(signers) == 0 && !m.HasGranted(isRoot) {
 		return "default for a root"
 	}
 	return cmp.Or(strings.Join(signers, ", "), "limited; see g2g roles "+m.Label())

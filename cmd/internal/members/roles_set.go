@@ -60,7 +60,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringSliceVar(&r.mayGrant, "may-grant", nil, "replace the roles that it may grant (repeatable; '*' for all, '' for none)")
 	none := c.Flags().Bool("none", false, "remove all roles, and the right to grant any unless --may-grant is given")
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
-	key := founderFlag(c)
+	keyFile := founderFlag(c)
 	r.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
 	cli.MustComplete(c, "may-grant", complete.Roles(a))
@@ -82,7 +82,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		var result api.MembershipChangeView
-		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = setRoles(c.Context(), a, node, &r, founder)
 			return err
 		})
@@ -128,6 +128,8 @@ func normalizeRoles(held, mayGrant *[]string) error {
 	return nil
 }
 
+// setRoles looks up the peer or token in r, previews the change of roles, asks for confirmation and applies it. It
+// signs with the founder key if that is not nil.
 func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, founder *pki.Identity) (result api.MembershipChangeView, err error) {
 	p, err := node.PictureForRoles(ctx)
 	if err != nil {
@@ -152,8 +154,10 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 		return result, err
 	}
 	req.Peer = peer.ID
-	if peer.ID == p.Self.ID && founder == nil && !r.keepRoles && len(r.mayGrant) == 0 {
-		req.KeepMayGrant = true // only an ancestor can change that, and --none must work on the first member
+	changesOwnRoles := peer.ID == p.Self.ID && founder == nil
+	if changesOwnRoles && !r.keepRoles && len(r.mayGrant) == 0 {
+		// A node cannot change what it may grant itself, but --none must still remove the roles that it holds.
+		req.KeepMayGrant = true
 	}
 	preview, err := node.PreviewRoles(ctx, req)
 	if err != nil {
@@ -173,8 +177,9 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	return result, err
 }
 
+// reportRolesSet prints a note on the roles that the peer or token has after the change r.
 func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
-	var now []string
+	var clauses []string
 	subject := result.Name
 	holds := "holds "
 	mayGrant := "may grant "
@@ -184,19 +189,20 @@ func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 		mayGrant = "lets its members grant "
 	}
 	if !r.keepRoles {
-		now = append(now, holds+cmp.Or(cli.List(r.roles), "no roles"))
+		clauses = append(clauses, holds+cmp.Or(cli.List(r.roles), "no roles"))
 	}
 	if !r.keepMayGrant && (r.keepRoles || len(r.mayGrant) > 0) {
-		now = append(now, mayGrant+cmp.Or(cli.List(r.mayGrant), "no roles"))
+		clauses = append(clauses, mayGrant+cmp.Or(cli.List(r.mayGrant), "no roles"))
 	}
 	switch {
 	case result.DryRun:
 		reportDryRun(a, result)
 	case result.Unchanged && !r.signsAgain:
-		a.Note("%s already %s; nothing was changed", subject, strings.Join(now, " and "))
+		a.Note("%s already %s; nothing was changed", subject, strings.Join(clauses, " and "))
 	case result.Unchanged:
-		a.Note("%s already %s; signed the grant again, in case other members hold a different one", subject, strings.Join(now, " and "))
+		a.Note("%s already %s; signed the grant again, in case other members hold a different one",
+			subject, strings.Join(clauses, " and "))
 	default:
-		a.Note("%s now %s", subject, strings.Join(now, " and "))
+		a.Note("%s now %s", subject, strings.Join(clauses, " and "))
 	}
 }

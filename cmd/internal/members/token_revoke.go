@@ -46,23 +46,23 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		ValidArgsFunction: completeTokens(a),
 	}
 	var o changeOptions
-	key := founderFlag(c)
+	keyFile := founderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
-	parsed := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed, or the table is nearly full")
+	finishKeepFlags := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed, or the table is nearly full")
 	o.addFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if cli.IsToken(args[0]) {
 			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
 		}
-		if err := parsed(); err != nil {
+		if err := finishKeepFlags(); err != nil {
 			return err
 		}
 		var revoked revokedView
-		err := callWithKey(c.Context(), a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
 			return err
 		})
-		if *key == "" {
+		if *keyFile == "" {
 			err = withIssuerHint(err)
 		}
 		if err != nil {
@@ -73,10 +73,13 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// revoke revokes the token whose ID starts with idPrefix, keeps the members that joined with it, and reports the
+// outcome. It signs with the founder key if that is not nil. If asks is set, it prompts before it affects any
+// member.
 func revoke(
-	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
+	ctx context.Context, a *cli.App, node *api.Client, idPrefix string, o *changeOptions, founder *pki.Identity, asks bool,
 ) (revokedView, error) {
-	id, err := node.TokenID(ctx, text)
+	id, err := node.TokenID(ctx, idPrefix)
 	if err != nil {
 		return revokedView{}, err
 	}
@@ -85,7 +88,8 @@ func revoke(
 		return revokedView{}, err
 	}
 	result := api.MembershipChangeView{EffectView: api.EffectView{Members: []api.AdmissionView{}, Warnings: []string{}, DryRun: o.dryRun}}
-	if token.Standing || founder != nil { // a revocation record that keeps the members
+	if token.Standing || founder != nil {
+		// Other nodes must learn of this revocation, so it takes the form of an eviction that keeps the members.
 		req := o.request(true)
 		req.Token, req.Founder = id, founder != nil
 		result, err = applyChange(ctx, a, node, change{
@@ -99,7 +103,7 @@ func revoke(
 		err = revokeAtIssuer(ctx, node, token, o)
 	}
 	if err == nil {
-		token, err = node.Nomination(ctx, id)
+		token, err = node.Nomination(ctx, id) // its state after the revocation
 	}
 	if err != nil {
 		return revokedView{}, err
@@ -116,6 +120,7 @@ func revokeAtIssuer(ctx context.Context, node *api.Client, token api.NominationV
 	if !o.dryRun {
 		return node.Revoke(ctx, token.TokenID)
 	}
+	// A dry run only checks that this node is the issuer.
 	p, err := node.Picture(ctx)
 	if err == nil && token.Nominator != p.Self.ID {
 		return &cli.Failure{Why: fmt.Errorf("token %s was not issued by this node", token.TokenID), Code: cli.ExitNobody}

@@ -36,14 +36,15 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: completeEvicted(a),
 	}
-	key := founderFlag(c)
+	keyFile := founderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	var o changeOptions
 	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var result api.MembershipChangeView
-		ctx, asks := c.Context(), a.CanPrompt() && !*yes
-		err := callWithKey(ctx, a, *key, func(node *api.Client, founder *pki.Identity) (err error) {
+		ctx := c.Context()
+		asks := a.CanPrompt() && !*yes
+		err := callWithKey(ctx, a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = vouch(ctx, a, node, args[0], &o, founder, asks)
 			return err
 		})
@@ -56,10 +57,12 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 	return c
 }
 
+// vouch looks up a peer, previews its reinstatement and applies it. It signs with the founder key if that is not
+// nil. If asks is set, it prompts before it affects any member.
 func vouch(
-	ctx context.Context, a *cli.App, node *api.Client, text string, o *changeOptions, founder *pki.Identity, asks bool,
+	ctx context.Context, a *cli.App, node *api.Client, nameOrID string, o *changeOptions, founder *pki.Identity, asks bool,
 ) (api.MembershipChangeView, error) {
-	peer, err := node.Member(ctx, text, api.ToReinstate)
+	peer, err := node.Member(ctx, nameOrID, api.ToReinstate)
 	if err != nil {
 		return api.MembershipChangeView{}, err
 	}

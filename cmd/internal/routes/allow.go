@@ -27,7 +27,8 @@ func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 	selectRules := ruleSelector(c, kind)
 	return allowCommand(a, c, kind, func(file config.Config, service string, change func(...*config.AllowList) error) (config.Edit, error) {
 		rules, err := selectRules(file, service)
-		changed, lists := slices.Clone(rules), []*config.AllowList{}
+		changed := slices.Clone(rules)
+		lists := []*config.AllowList{}
 		for i := range changed {
 			lists = append(lists, &changed[i].Allow)
 		}
@@ -41,7 +42,8 @@ func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 	})
 }
 
-// allowCommand completes the allow command of routes, forwards or handlers.
+// allowCommand adds the help, flags and action to c, the allow command of routes, forwards or handlers, and
+// returns c.
 func allowCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, editLists listEditor) *cobra.Command {
 	c.Short = "Add members to a " + string(kind) + "'s allow list, or remove them"
 	c.Long = fmt.Sprintf(`Adds each MEMBER to the allow list of a %s, or removes it with --remove.
@@ -55,11 +57,13 @@ the rule would still allow every member. It warns if a member keeps access throu
 	remove := c.Flags().Bool("remove", false, "remove the members from the list")
 	f := cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) error {
-		return cli.ExactArgs(2, strings.Fields(c.Use)[1], "MEMBER")(c, args[:min(len(args), 2)])
+		subject := strings.Fields(c.Use)[1] // SERVICE or EVENT
+		return cli.ExactArgs(2, subject, "MEMBER")(c, args[:min(len(args), 2)])
 	}
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = func(c *cobra.Command, args []string) error {
-		change, members := addMembers, strings.Split(strings.Join(args[1:], ","), ",")
+		members := strings.Split(strings.Join(args[1:], ","), ",") // each argument may be a list
+		change := addMembers
 		if *remove {
 			change = removeMembers
 		}
@@ -86,7 +90,8 @@ the rule would still allow every member. It warns if a member keeps access throu
 	return c
 }
 
-// addMembers adds members to each list. Messages refer to the allow command as command.
+// addMembers adds members to each list, and returns a warning if a list still allows every member. The argument
+// command is the start of the user's command line, for use in messages.
 func addMembers(ctx context.Context, a *cli.App, command string, lists []*config.AllowList, members []string) (warning string, err error) {
 	added, err := resolveAllow(ctx, a, members, true)
 	for _, list := range lists {
@@ -98,8 +103,8 @@ func addMembers(ctx context.Context, a *cli.App, command string, lists []*config
 	return warning, err
 }
 
-// removeMembers is like addMembers, but removes them. It fails unless each one was in some list, and
-// no list still allows it.
+// removeMembers is like addMembers, but removes the members. It fails if a member is in none of the lists, or if a
+// list would still allow every member.
 func removeMembers(ctx context.Context, a *cli.App, command string, lists []*config.AllowList, members []string) (warning string, err error) {
 	var listed, ids []string
 	for _, list := range lists {
@@ -140,17 +145,20 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 	return warning, nil
 }
 
+// hasIDPrefix reports whether an entry of an allow list is a node ID that starts with prefix.
 func hasIDPrefix(entry, prefix string) bool {
 	id, err := pki.ParseID(api.EntryID(entry))
 	return err == nil && id.HasPrefix(prefix)
 }
 
+// indexOfMember returns the index in entries of the same member or role as entry, or -1. It ignores @TIME
+// suffixes.
 func indexOfMember(entries []string, entry string) int {
 	return slices.IndexFunc(entries, func(other string) bool { return api.EntryID(other) == api.EntryID(entry) })
 }
 
-// withEntries adds to entries. A member that is there keeps its place, and its @TIME suffix unless the
-// added entry has one.
+// withEntries returns entries with the added ones appended. A member that is already listed keeps its place, and
+// its @TIME suffix unless the added entry has one. It may modify entries.
 func withEntries(entries []string, added ...string) []string {
 	for _, entry := range added {
 		if i := indexOfMember(entries, entry); i < 0 {

@@ -54,6 +54,8 @@ Exits with status 3 if some members could not be queried.`,
 	return c
 }
 
+// printCatalog prints the services that match want, with their providers. After printing, it fails if the list may
+// be incomplete, or if want names a service that has no available provider.
 func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Selector, format string) error {
 	p, err := snapshotWithRules(ctx, node, "g2g catalog")
 	if err != nil {
@@ -149,6 +151,7 @@ var offerListing = cli.Listing[offer]{
 	Notes: []cli.Column[offer]{{Title: "last error", Cell: offer.lastError}},
 }
 
+// latency returns the LATENCY cell.
 func (o offer) latency() (text string) {
 	if o.Self {
 		text = "this node"
@@ -161,6 +164,7 @@ func (o offer) latency() (text string) {
 	return cli.Cell(text)
 }
 
+// roles returns the ROLES cell. It is empty if roles are not in use, which hides the column.
 func (o offer) roles() string {
 	switch {
 	case !o.usesRoles:
@@ -180,7 +184,8 @@ func (o offer) lastError() string {
 	return string(o.LastError.Cause) + ": " + o.LastError.Message
 }
 
-// snapshotWithRules returns the state of a node that is recent enough for the given command.
+// snapshotWithRules returns a snapshot of the node. If the node is too old to report its routes and forwards, it
+// fails with an error that names command.
 func snapshotWithRules(ctx context.Context, node *api.Client, command string) (api.Picture, error) {
 	p, err := node.Picture(ctx)
 	if err == nil && !p.Self.HasRules {

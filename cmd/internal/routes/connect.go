@@ -22,9 +22,9 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// closeTime is how long the command runs after SIGHUP, which ssh sends without waiting for its last
+// hangupGrace is how long the command runs after SIGHUP, which ssh sends without waiting for its last
 // bytes to be delivered.
-const closeTime = 500 * time.Millisecond
+const hangupGrace = 500 * time.Millisecond
 
 // NewConnectCommand returns the connect command.
 func NewConnectCommand(a *cli.App) *cobra.Command {
@@ -52,14 +52,16 @@ it uses the nearest provider, which can be any member.`,
 			defer stop()
 			ctx, cancel := context.WithCancel(c.Context())
 			defer cancel()
-			defer context.AfterFunc(hangup, func() { time.AfterFunc(closeTime, cancel) })()
+			defer context.AfterFunc(hangup, func() { time.AfterFunc(hangupGrace, cancel) })()
+			// MuteInterrupt checks the command's context, so this also silences an error that follows SIGHUP.
 			c.SetContext(hangup)
 			return cli.MuteInterrupt(c, api.Call(ctx, a, func(node *api.Client) error { return connect(ctx, a, node, args[0], args[1:]) }))
 		},
 	}
 }
 
-// connect runs a connection to a service of one peer, or of any if peer is empty.
+// connect connects the standard streams to a service until the connection ends. The slice peer holds the PEER
+// argument, or is empty if any provider will do.
 func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
 	p, err := node.Picture(ctx)
 	if evicted := p.Self.Status.Evicted; evicted != "" {
@@ -84,20 +86,23 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	if err != nil {
 		return api.OrTooOld(err, "g2g connect")
 	}
-	c := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
-	isolated := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
-	if isolated >= 0 && slices.Contains([]health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}, c.Cause) {
-		f := p.Self.Status.Findings[isolated]
+	// The first reply says which provider the node has reached, or why it reached none.
+	check := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
+	// If this node is isolated, that is the real reason why it finds or reaches no provider.
+	isolation := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
+	isolationSymptoms := []health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}
+	if isolation >= 0 && slices.Contains(isolationSymptoms, check.Cause) {
+		f := p.Self.Status.Findings[isolation]
 		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, strings.TrimPrefix(f.Message, "the node is isolated: ")), Hint: f.Advice, Code: cli.ExitUnreachable}
 	}
-	if c.Cause != "" {
-		return connectFailure(c, service, peer)
+	if check.Cause != "" {
+		return connectFailure(check, service, peer)
 	}
 	if len(peer) == 0 {
-		a.Note("connected to %s (%s)", c.Name, c.Provider)
+		a.Note("connected to %s (%s)", check.Name, check.Provider)
 	}
 	if err = copyStreams(ctx, a, stream); status.Code(err) == codes.Unavailable {
-		return fmt.Errorf("lost the connection to %s, to its relay or to the local node: %w", c.Name, err)
+		return fmt.Errorf("lost the connection to %s, to its relay or to the local node: %w", check.Name, err)
 	}
 	return err
 }
@@ -126,8 +131,8 @@ func connectFailure(c health.Check, service string, peer []string) error {
 	return f
 }
 
-// copyStreams copies between the standard streams and a connection until it ends. It does not wait for
-// a read or write that is blocked then.
+// copyStreams copies between the standard streams and a connection until the connection ends. It then returns
+// without waiting for a read or write that is still blocked.
 func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectClient) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -139,6 +144,7 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			_ = feed.Close()
 		}
 	}()
+	// Send the input to the service, and half-close the connection at its end.
 	go func() {
 		buffer := make([]byte, 32<<10)
 		n, err := input.Read(buffer)
@@ -147,13 +153,17 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 		}
 		_ = stream.CloseSend() // Recv reports why a send has failed
 	}()
+	// Copy what the service sends to standard output.
 	go func() {
 		for ctx.Err() == nil {
 			r, err := stream.Recv()
-			if r.GetEof() && cli.IsTerminal(a.In) { // other input may be for a service that still reads
+			// When the service closes, stop reading a terminal. Piped input continues, because the service
+			// may still be reading.
+			if r.GetEof() && cli.IsTerminal(a.In) {
 				_ = feed.Close()
 			}
-			if out, ok := a.Out.(io.Closer); ok && r.GetEof() { // its reader may end the input only then
+			// Close standard output too, because the program that reads it may wait for that before it ends the input.
+			if out, ok := a.Out.(io.Closer); ok && r.GetEof() {
 				err = out.Close()
 			} else if err == nil {
 				_, err = a.Out.Write(r.GetData())

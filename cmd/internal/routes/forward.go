@@ -73,14 +73,16 @@ func checkNewPorts(existing, added []config.Passage, sharesPort func(address str
 
 // reportForwards prints the forwards that were added, and warns of those that fail a test.
 func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
-	testing, cancel := context.WithTimeout(ctx, api.CallTimeout)
+	checkCtx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 	for _, rule := range added {
 		if _, err := node.PictureServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
 			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
 			continue
 		}
-		_, _ = node.CheckService(testing, rule.Service) // the node remembers a failure, unless it is too old or in no network
+		// The node remembers a failed test, so the snapshot below has the result. A node that is too old or in no
+		// network cannot test, which is not worth an error.
+		_, _ = node.CheckService(checkCtx, rule.Service)
 	}
 	p, err := node.Picture(ctx)
 	if err != nil {
@@ -88,6 +90,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	}
 	forwards := api.Matching(p.Self.Forwards, func(f api.ForwardView) bool {
 		return slices.ContainsFunc(added, func(rule config.Passage) bool {
+			// A forward on port 0 is listed with the port that the system chose.
 			return rule.Service == f.Service && (rule.Address == f.Listen || strings.HasSuffix(rule.Address, ":0"))
 		})
 	})
@@ -128,8 +131,8 @@ ALLOW shows members by name, or by ID with -o wide.`,
 	return c
 }
 
-// blameEviction warns if the node is not a member. It then makes that the last error of the forwards
-// in p, because their providers are not at fault.
+// blameEviction warns if the node is no longer a member. It then replaces the error messages of the forwards in p
+// with that cause, because their providers are not at fault.
 func blameEviction(a *cli.App, p api.Picture) {
 	if p.Self.Status.Evicted == "" {
 		return

@@ -8,6 +8,7 @@ import (
 
 func TestNewForwardMustNotShareAPort(t *testing.T) {
 	existing := []config.Passage{{Service: "redis", Address: "0.0.0.0:16379"}}
+	// Some program accepts connections at every address except one.
 	sharesPort := func(address string) bool { return address != "127.0.0.1:15432" }
 	for address, wantRefused := range map[string]bool{
 		"127.0.0.1:5432":  true,

@@ -51,7 +51,8 @@ Without --allow, those of every member do. --replace changes the handler that ha
 	c.Flags().BoolVar(&given.FailureOutput, "failure-output", false, "if the program fails on a query, return the end of its output to the sender")
 	allow := c.Flags().StringSlice("allow", nil, allowUsage)
 	replace := c.Flags().Bool("replace", false, "change the existing handler for these events")
-	choose, f := handlerChooser(c), cli.Output(c)
+	choose := handlerChooser(c)
+	f := cli.Output(c)
 	c.Args = func(c *cobra.Command, args []string) (err error) {
 		given.Event, given.Run, err = eventsAndProgram(c, args)
 		return err
@@ -64,13 +65,15 @@ Without --allow, those of every member do. --replace changes the handler that ha
 		}
 		h := given
 		_, applied, err := editRules(c.Context(), a, handlerKind, func(file config.Config) (edit config.Edit, err error) {
-			same := func(old config.Handler) bool {
+			sameEvents := func(old config.Handler) bool {
 				return slices.Equal(slices.Sorted(slices.Values(old.Event)), slices.Sorted(slices.Values(given.Event)))
 			}
-			i := slices.IndexFunc(file.On, func(old config.Handler) bool { return same(old) && isRepeat(old, given) })
-			switch exists := slices.ContainsFunc(file.On, same); {
+			// i is the index of the handler to change, or -1 to append one. Repeating the command finds its own
+			// handler.
+			i := slices.IndexFunc(file.On, func(old config.Handler) bool { return sameEvents(old) && isRepeat(old, given) })
+			switch exists := slices.ContainsFunc(file.On, sameEvents); {
 			case exists && *replace:
-				if i, err = choose(file.On, cli.List(given.Event), same); err != nil {
+				if i, err = choose(file.On, cli.List(given.Event), sameEvents); err != nil {
 					return edit, err
 				}
 			case given.Run == nil:
@@ -113,16 +116,17 @@ func eventsAndProgram(c *cobra.Command, args []string) (events, run []string, er
 		}
 		run[0], err = filepath.Abs(run[0])
 	}
+	// Each argument may be a comma-separated list of events.
 	return strings.Split(strings.Join(args, ","), ","), run, err
 }
 
-// isRepeat reports whether old has the program, options and members of given.
+// isRepeat reports whether old already has the program, options and allowed members of given.
 func isRepeat(old, given config.Handler) bool {
 	return slices.Equal(old.Run, given.Run) && old.Timeout == given.Timeout && old.FailureOutput == given.FailureOutput &&
 		replaceList(old.AllowList(), given.Allow) == old.AllowList()
 }
 
-// mergeHandler returns h with the settings that were given.
+// mergeHandler returns h with the settings of given that the user passed on the command line.
 func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) config.Handler {
 	if given.Run != nil {
 		h.Run = given.Run
@@ -141,10 +145,10 @@ func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) confi
 
 // reportHandler prints a handler that was added, and warns if any member can make it run at will.
 func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bool, f *cli.Format) error {
-	onRequest := len(h.Queries()) > 0 || slices.ContainsFunc(h.Event, func(event string) bool {
+	runsOnRequest := len(h.Queries()) > 0 || slices.ContainsFunc(h.Event, func(event string) bool {
 		return strings.HasPrefix(event, "broadcast") || strings.HasPrefix(event, "user")
 	})
-	if _, everyone := h.AllowList().IDs(); everyone && onRequest {
+	if _, everyone := h.AllowList().IDs(); everyone && runsOnRequest {
 		a.Warn("every member can run this handler; to restrict it, run g2g handler allow %s MEMBER", cli.ShellWord(h.Event[0]))
 	}
 	if h.FailureOutput {
@@ -161,8 +165,8 @@ func reportHandler(ctx context.Context, a *cli.App, h config.Handler, applied bo
 	})
 }
 
-// handlerChooser adds --number to c, and returns a function that returns the index of the one handler
-// that the user means by event.
+// handlerChooser adds --number to c, and returns a function that picks one of the handlers that match. That
+// function returns the handler's index, or an error that names event if none matches or --number must decide.
 func handlerChooser(c *cobra.Command) func(handlers []config.Handler, event string, matches func(config.Handler) bool) (int, error) {
 	number := c.Flags().Int("number", 0, "if several handlers match, which of them to change, starting at 1")
 	return func(handlers []config.Handler, event string, matches func(config.Handler) bool) (int, error) {
@@ -192,6 +196,7 @@ func handlerChooser(c *cobra.Command) func(handlers []config.Handler, event stri
 	}
 }
 
+// listsEvent returns a test for handlers that list event, or whose whole comma-separated list of events is event.
 func listsEvent(event string) func(config.Handler) bool {
 	return func(h config.Handler) bool { return slices.Contains(h.Event, event) || cli.List(h.Event) == event }
 }
@@ -208,7 +213,7 @@ func handlerAllowCommand(a *cli.App) *cobra.Command {
 			return config.Edit{}, err
 		}
 		h := file.On[i]
-		h.Allow, h.From = h.AllowList(), nil
+		h.Allow, h.From = h.AllowList(), nil // a from list becomes the equivalent allow list
 		if err := change(&h.Allow); err != nil {
 			return config.Edit{}, err
 		}
@@ -226,7 +231,8 @@ the running node. Exits with status 5 if the file has no such handler.`,
 		Args:              cli.ExactArgs(1, "EVENT"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	choose, f := handlerChooser(c), cli.Output(c)
+	choose := handlerChooser(c)
+	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var removed handlerView
 		_, applied, err := editRules(c.Context(), a, handlerKind, func(file config.Config) (config.Edit, error) {
@@ -262,6 +268,7 @@ func handlerListCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// listHandlers prints the handlers in the running node's settings, and warns if g2g.toml has different ones.
 func listHandlers(ctx context.Context, a *cli.App, node *api.Client, format string) error {
 	running, err := node.Config(ctx)
 	if err != nil {

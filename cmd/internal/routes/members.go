@@ -12,11 +12,11 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// resolveAllow returns the entries that give access to the members that the user has named. Every
-// command that adds to an allow list gets its entries here. If again is set, the entries also
-// allow the IDs that were evicted and have joined again. Only the allow commands set it, so that a
-// script that repeats an add command does not let a stolen machine back in.
-func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) (config.AllowList, error) {
+// resolveAllow returns the entries that give access to the members that the user has named. Every command that
+// adds to an allow list gets its entries here. If allowRejoined is set, the entries also allow the IDs that were
+// evicted and have joined again. Only the allow commands set it, so that a script that repeats an add command does
+// not let a stolen machine back in.
+func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoined bool) (config.AllowList, error) {
 	var entries []string
 	for _, value := range values {
 		entry, err := identify(ctx, a, value, api.ToGrant)
@@ -30,7 +30,8 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 	}
 	var evicted []api.AdmissionView
 	var tooOld error
-	_ = api.Call(ctx, a, func(node *api.Client) error { // without an answer, the lists go on refusing them
+	// An error is safe to ignore: no entry then gets an @TIME suffix, so evicted members stay refused.
+	_ = api.Call(ctx, a, func(node *api.Client) error {
 		p, err := node.Picture(ctx)
 		evicted, tooOld = node.EvictedMembers(ctx), p.RequireRoles()
 		return err
@@ -41,9 +42,9 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
 		case i < 0:
-		case m.Evicted == nil:
+		case m.Evicted == nil: // it has not joined again
 			a.Warn("%s is evicted, so it has no access until you run g2g vouch %s", m.Label(), m.ID)
-		case again:
+		case allowRejoined:
 			entries[i] += "@" + m.Evicted.UTC().Format(time.RFC3339Nano)
 			a.Warn("%s was evicted at %s and has joined again; allowing it in spite of that", m.Label(), cli.Moment(m.Evicted))
 		default:
@@ -52,14 +53,15 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, again bool) 
 		}
 	}
 	list := config.Allow(entries...)
+	// Refuse an @TIME suffix in the future. Config.Warnings finds those, so wrap the list in a configuration.
 	if warnings := (config.Config{Routes: []config.Passage{{Allow: list}}}).Warnings(); len(warnings) > 0 {
 		return config.AllowList{}, cli.WrongUsage(warnings[0], "pass the ID alone; if its eviction is dated in the future, use g2g vouch")
 	}
 	return list, nil
 }
 
-// identify returns value if it is a valid entry, and otherwise the ID of the member that it names.
-// For a grant, it prints which member that is, because any member can take a name that is free.
+// identify returns value if it is a valid entry of an allow list, and otherwise the ID of the member that it
+// names. For a grant, it prints which member that is, because any member can take a name that is free.
 func identify(ctx context.Context, a *cli.App, value string, purpose api.Purpose) (string, error) {
 	switch err := config.Allow(value).Validate(); {
 	case err == nil:

@@ -61,6 +61,7 @@ call a gRPC route.` + ruleAddHelp,
 // reportRoutes prints the routes that were added, and warns if a backend fails its first check or a test.
 func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
 	var routes []api.RouteView
+	// Wait for the first health check, if these routes have one. All added rules have the same options.
 	for deadline := time.Now().Add(firstCheckTime); ; cli.Pause(ctx, cli.RetryInterval) {
 		p, err := node.Picture(ctx)
 		if err != nil {
@@ -82,7 +83,8 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			if p, err := node.CheckService(ctx, r.Service); err != nil {
 				a.Note("the backend of %s was not tested: %s", r.Service, cli.Reason(err))
 			} else if len(p.Self.Routes) > 0 {
-				r, routes[i] = p.Self.Routes[0], p.Self.Routes[0]
+				r = p.Self.Routes[0] // the result lists only the tested route
+				routes[i] = r
 			}
 		}
 		switch {
@@ -112,6 +114,7 @@ func reflectedServices(ctx context.Context, address string) (names []string) {
 	if err != nil {
 		return nil
 	}
+	// After any error, reply is nil and lists no services.
 	_ = stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
 	reply, _ := stream.Recv()
 	for _, s := range reply.GetListServicesResponse().GetService() {
@@ -158,6 +161,8 @@ func routeListing(ctx context.Context, node *api.Client) cli.Listing[api.RouteVi
 	}
 }
 
+// protocolCell returns the PROTOCOL cell of a route or forward, with a suffix if it balances connections or has
+// fallen back from doing so.
 func protocolCell(protocol, balance, fallback string) string {
 	if fallback != "" {
 		return protocol + "/fallback"

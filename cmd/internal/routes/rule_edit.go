@@ -37,7 +37,8 @@ const allowUsage = "members to allow, by role:NAME, node ID or name, or '*' for 
 // A ruleReport prints the rules that a running node has just accepted.
 type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
 
-// ruleAddCommand completes route add or forward add. The command's own flags fill in rule.
+// ruleAddCommand adds the shared flags and the action to c, which is route add or forward add, and returns c. The
+// command's own flags fill in rule.
 func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *config.Passage, report ruleReport) *cobra.Command {
 	c.Flags().StringVar(&rule.Protocol, "protocol", "", "grpc (default) or tcp")
 	c.Flags().StringVar(&rule.Balance, "balance", "", "for gRPC: call (default), or connection, which is faster if both rules set it")
@@ -58,7 +59,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
 		}
 		added, err := r.rules(nil, services)
-		if err != nil && !r.replace { // otherwise the file may supply what is missing
+		if err != nil && !r.replace { // with --replace, the existing rule may supply what is missing
 			return err
 		}
 		if r.isGiven("allow") {
@@ -108,7 +109,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *co
 
 // inClientMode reports whether the node is running as a client-mode member.
 func inClientMode(ctx context.Context, a *cli.App) bool {
-	p, _ := api.Fetch(ctx, a) // the edit reports any error
+	p, _ := api.Fetch(ctx, a) // editRules reports any error later
 	return p.Self.Mode == api.ModeClient
 }
 
@@ -168,7 +169,8 @@ func editStatus(applied bool) string {
 	return api.ChangeSaved
 }
 
-// writeForScripts prints rows unless the format is a table, whose reader has seen the notes.
+// writeForScripts prints rows in the formats for scripts. For a table it prints nothing, because the command's
+// notes already say the same.
 func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) string) error {
 	if cli.IsTable(f.Value) {
 		return nil
@@ -176,7 +178,8 @@ func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) st
 	return cli.Listing[T]{Name: name}.Write(a.Out, f.Value, rows)
 }
 
-// ruleSelector adds --listen to a command for forwards, and returns a function that selects its rules.
+// ruleSelector returns a function that selects the rules of a kind for some services. For forwards, it adds
+// --listen to c, which narrows the selection to one address.
 func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Config, services ...string) ([]config.Passage, error) {
 	var listen string
 	if kind == config.Forward {
@@ -187,12 +190,15 @@ func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Confi
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
 		}
-		return named(kind, file.Rules(kind), services, at.Address)
+		return rulesFor(kind, file.Rules(kind), services, at.Address)
 	}
 }
 
-// named returns the rules for the given services, each of which must have one.
-func named(kind config.RuleKind, existing []config.Passage, services []string, address string) (rules []config.Passage, err error) {
+// rulesFor returns the existing rules for the given services, only at address unless that is empty. It fails if a
+// service has no such rule.
+func rulesFor(
+	kind config.RuleKind, existing []config.Passage, services []string, address string,
+) (rules []config.Passage, err error) {
 	for _, service := range services {
 		found := api.Matching(existing, func(p config.Passage) bool {
 			return (p.Service == service || p.Name() == service) && (address == "" || p.Address == address)
@@ -222,11 +228,12 @@ func editRules(
 		return nil, false, err
 	}
 	defer file.Close()
-	unchanged, _ := config.EditRules(kind, func(config.Passage) bool { return false })
+	// Parse the current file by applying an edit that changes nothing. Creating such an edit cannot fail.
+	noEdit, _ := config.EditRules(kind, func(config.Passage) bool { return false })
 	if kind == handlerKind {
-		unchanged, _ = config.EditHandler(-1, nil)
+		noEdit, _ = config.EditHandler(-1, nil)
 	}
-	_, before, err := unchanged.Apply(file.Original, file.Path)
+	_, before, err := noEdit.Apply(file.Original, file.Path)
 	if err != nil {
 		return nil, false, local.Unchanged(err)
 	}
@@ -235,7 +242,9 @@ func editRules(
 		return nil, false, err
 	}
 	data, after, err := edit.Apply(file.Original, file.Path)
-	if err != nil { // a conflict with another rule; the position is in a file that was never written
+	if err != nil {
+		// The edit conflicts with another rule. Keep only the reason, because the position in the error refers to
+		// a file that was never written.
 		text, _, _ := strings.Cut(err.Error(), "; valid values:")
 		if _, rule, ok := strings.Cut(text, "] = "); ok {
 			err = errors.New(rule)
@@ -259,6 +268,8 @@ func editRules(
 	if !errors.Is(err, api.ErrNoNode) {
 		return access, err == nil, err
 	}
+
+	// No node is running, so only the file changes.
 	if err := file.Write(data); err != nil {
 		return nil, false, err
 	}

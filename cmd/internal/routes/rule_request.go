@@ -38,24 +38,29 @@ func cleanAddress(kind config.RuleKind, address string) (config.Passage, error) 
 	if clean, err := kind.Check(p); err == nil || p.Socket() != "" {
 		return clean, err
 	}
+	// An address other than loopback is valid only with sources, so try again with a placeholder.
 	p.Sources = "::1"
 	return kind.Check(p)
 }
 
-// rules returns a valid rule for each service.
+// rules returns a valid rule for each service, merged with the existing rule that it replaces.
 func (r ruleRequest) rules(existing []config.Passage, services []string) (rules []config.Passage, err error) {
-	at, err := cleanAddress(r.kind, r.given.Address) // the whole rule is checked below
-	if err != nil && r.given.Socket() != "" {        // the error is about the absolute path
+	// An invalid address is reported below with the whole rule. A socket is the exception, because only its
+	// absolute path may be invalid.
+	at, err := cleanAddress(r.kind, r.given.Address)
+	if err != nil && r.given.Socket() != "" {
 		return nil, cli.WrongUsage(fmt.Sprintf("invalid address %.80q: %v", r.given.Address, err), "")
 	}
 	r.given.Address = cmp.Or(at.Address, r.given.Address)
 	for _, r.given.Service = range services {
-		olds := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
-		if same := api.Matching(olds, func(old config.Passage) bool { return old.Address == r.given.Address }); len(same) > 0 {
-			olds = same
+		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
+		sameAddress := api.Matching(replaced, func(old config.Passage) bool { return old.Address == r.given.Address })
+		if len(sameAddress) > 0 {
+			replaced = sameAddress
 		}
 		rule := r.given
-		for i, old := range olds {
+		// Several forwards can be replaced at once only if all of them lead to the same new rule.
+		for i, old := range replaced {
 			if i > 0 && r.merge(old) != rule {
 				return nil, cli.WrongUsage(fmt.Sprintf("%s has several forwards with different settings", rule.Name()),
 					"pass the --listen address of the one to keep, or remove the others first")
@@ -81,6 +86,7 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	p := r.given
 	p.Address = cmp.Or(p.Address, old.Address)
 	p.Allow = replaceList(old.Allow, p.Allow)
+	// Drop the old options that do not fit the new address or protocol. The caller validates the result.
 	from, _ := cleanAddress(r.kind, old.Address)
 	to, _ := cleanAddress(r.kind, p.Address)
 	movesToLoopback := from.Sources != "" && to.Sources == ""
@@ -111,8 +117,8 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	return p
 }
 
-// addition returns the edit that adds rules. An identical rule is no conflict, so scripts can repeat
-// the command.
+// addition returns the edit that adds rules, and with --replace removes the existing rules that they replace. An
+// identical rule is no conflict, so scripts can repeat the command.
 func (r ruleRequest) addition(existing, added []config.Passage) (config.Edit, error) {
 	conflicts := func(old config.Passage) bool {
 		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })

@@ -63,6 +63,8 @@ node.`,
 				return err
 			}
 		}
+		// The file is loaded even if the node is running, so that an invalid file fails the command after the
+		// listing.
 		settings, loadErr := startupSettings(a, flags.Values())
 		if running.Settings != nil {
 			settings = running.Settings
@@ -112,7 +114,8 @@ func startupSettings(a *cli.App, flags config.Values) (settings []api.SettingVie
 	return settings, nil
 }
 
-func settingListing(origin bool) cli.Listing[api.SettingView] {
+// settingListing returns the output of g2g config view.
+func settingListing(withOrigin bool) cli.Listing[api.SettingView] {
 	type column = cli.Column[api.SettingView]
 	l := cli.Listing[api.SettingView]{
 		Columns: []column{
@@ -126,7 +129,7 @@ func settingListing(origin bool) cli.Listing[api.SettingView] {
 		Notes: []column{{Title: "note", Cell: settingNote}},
 		Name:  func(s api.SettingView) string { return s.Key },
 	}
-	if origin {
+	if withOrigin {
 		l.Columns = slices.Insert(l.Columns, 2, column{Title: "ORIGIN", Brief: briefOrigin, Cell: func(s api.SettingView) string { return s.Origin }})
 	}
 	return l
@@ -187,6 +190,7 @@ programs use. "g2g doctor" checks those.`,
 		if err != nil {
 			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}
+		// Check the file for the node in the data directory if --dir names that node or the file is its own.
 		var member local.Membership
 		if dir, err := a.Dir(); err == nil && (a.DirFlag != "" || sameFile(file, filepath.Join(dir, config.FileName))) {
 			member = local.StartingMembership(c.Context(), dir)
@@ -196,12 +200,12 @@ programs use. "g2g doctor" checks those.`,
 				return err
 			}
 		}
-		limit, err := member.CheckConfig(loaded.Config)
+		memberWarning, err := member.CheckConfig(loaded.Config)
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 		a.Note("%s is valid", file)
-		for _, warning := range append(loaded.Config.Warnings(), limit) {
+		for _, warning := range append(loaded.Config.Warnings(), memberWarning) {
 			if warning != "" {
 				a.Warn("%s", warning)
 			}
@@ -217,6 +221,7 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
+// configFile returns the file in args, or else the g2g.toml in the data directory.
 func configFile(a *cli.App, args []string) (string, error) {
 	if len(args) == 1 {
 		return args[0], nil

@@ -59,7 +59,8 @@ type editView struct {
 	File   string `json:"file"`
 }
 
-// configEditCommand completes a command whose first argument is the key that it edits.
+// configEditCommand adds the flags and the action to c, whose first argument is the key that it edits, and returns
+// c.
 func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (config.Edit, error)) *cobra.Command {
 	noReload := c.Flags().Bool("no-reload", false, "change only the file")
 	f := cli.Output(c)
@@ -80,6 +81,8 @@ func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (
 	return c
 }
 
+// editConfig applies an edit of the setting key to g2g.toml and, if reload is set, to the running node. The result
+// says how far the change has taken effect.
 func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, reload bool) (editView, error) {
 	file, err := local.EditConfig(ctx, a)
 	if err != nil {
@@ -120,7 +123,7 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	case err != nil:
 		return v, file.NotInEffect(err)
 	}
-	if before, _ := file.Settings(); len(loaded.Config.Tags) > 0 { // an empty list asks for their removal
+	if before, _ := file.Settings(); len(loaded.Config.Tags) > 0 { // with an empty list, the user wants no tags
 		warnOfDroppedTags(a, before.Tags, loaded.Config.Tags)
 	}
 	return v, nil
@@ -148,6 +151,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 	}
 	changes, err := file.Reload(ctx, a, node, v.Key)
 	if err == nil {
+		// The user asked for no change of access, so any that the reload applied is a warning.
 		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
 		running, err = node.Config(ctx)
 	}
@@ -168,7 +172,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 	}
 	switch v.Key {
 	case tagsKey:
-		tags, _ := node.ChangeTags(ctx, nil, nil) // the setting is in effect regardless
+		tags, _ := node.ChangeTags(ctx, nil, nil) // only lists the tags, and an error only costs the hints
 		for _, t := range api.Matching(tags, func(t api.TagView) bool { return t.Origin == originSet }) {
 			a.Hint("%s=%s from g2g tags set stays in effect until the node restarts", t.Key, t.Value)
 		}
@@ -181,6 +185,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 // completeSettings offers the keys that g2g config set accepts.
 func completeSettings(_ *cobra.Command, args []string, _ string) (keys []cobra.Completion, _ cobra.ShellCompDirective) {
 	for _, k := range config.Keys() {
+		// Unset serves as a test of whether the key can be edited.
 		if _, err := config.Unset(k.Path); err == nil && len(args) == 0 {
 			keys = append(keys, cli.SettingName(k.Path))
 		}

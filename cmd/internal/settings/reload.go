@@ -87,7 +87,9 @@ func changeListing() cli.Listing[api.ChangeView] {
 	}
 }
 
-// itemsOnlyIn returns the items of a changed list that the other list lacks, since the table may shorten both.
+// itemsOnlyIn returns the items of list that other lacks, where the two are the old and new value of c in either
+// order. The table may shorten both values, and so hide the difference. It returns "" if list is a single value or
+// holds rules.
 func itemsOnlyIn(c api.ChangeView, list, other string) string {
 	if !strings.Contains(list, ",") || briefValue(c.Key, list) != list {
 		return ""

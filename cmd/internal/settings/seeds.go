@@ -58,16 +58,17 @@ func seedsListCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func listSeeds(a *cli.App, c *cobra.Command, f string) error {
+// listSeeds prints the seed addresses of the running node.
+func listSeeds(a *cli.App, c *cobra.Command, format string) error {
 	return api.Call(c.Context(), a, func(node *api.Client) error {
 		services, err := node.Services(c.Context())
 		if err != nil {
 			return err
 		}
-		if cli.IsTable(f) && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want the other kind
+		if cli.IsTable(format) && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want gRPC or TCP services
 			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
 		}
-		return SeedListing(time.Now()).Write(a.Out, f, services)
+		return SeedListing(time.Now()).Write(a.Out, format, services)
 	})
 }
 

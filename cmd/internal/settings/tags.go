@@ -134,11 +134,14 @@ func oneOrMore(name string) cobra.PositionalArgs {
 	}
 }
 
-// editTags changes tags and reports the changes. Except in table format, it then prints all tags.
-func editTags(ctx context.Context, a *cli.App, f string, set map[string]string, remove []string, save bool) error {
-	change, where := changeTags, ""
+// editTags changes tags, also in g2g.toml if save is set, and reports the changes. Except in table format, it then
+// prints all tags.
+func editTags(ctx context.Context, a *cli.App, format string, set map[string]string, remove []string, save bool) error {
+	change := changeTags
+	where := ""
 	if save {
-		change, where = saveTags, " in "+config.FileName
+		change = saveTags
+		where = " in " + config.FileName
 	}
 	tags, err := change(ctx, a, set, remove)
 	if err != nil {
@@ -153,10 +156,10 @@ func editTags(ctx context.Context, a *cli.App, f string, set map[string]string, 
 	if !save && len(set) > 0 {
 		a.Note("not saved: the change is lost when the node restarts; to keep it, use g2g tags set --save")
 	}
-	if cli.IsTable(f) {
+	if cli.IsTable(format) {
 		return nil
 	}
-	return tagListing.Write(a.Out, f, tags)
+	return tagListing.Write(a.Out, format, tags)
 }
 
 // revertedText describes the configured value that a removed tag has reverted to, if any.
@@ -169,6 +172,8 @@ func revertedText(tags []api.TagView, key string) string {
 	return ""
 }
 
+// changeTags sets and removes tags on the running node, and returns all of its tags. With nothing to set or
+// remove, it only lists them. It adds hints to the node's errors.
 func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) ([]api.TagView, error) {
 	tags, err := api.Ask(ctx, a, func(c *api.Client) ([]api.TagView, error) { return c.ChangeTags(ctx, set, remove) })
 	if errors.Is(err, api.ErrNoNode) && len(set)+len(remove) > 0 {
@@ -180,7 +185,7 @@ func changeTags(ctx context.Context, a *cli.App, set map[string]string, remove [
 	case codes.NotFound:
 		return nil, &cli.Failure{Why: err, Hint: "run g2g tags to list this node's tags", Code: cli.ExitNobody}
 	case codes.Unknown:
-		if _, answered := status.FromError(err); answered && len(remove) > 0 { // the tag is configured
+		if _, answered := status.FromError(err); answered && len(remove) > 0 { // the node cannot remove a configured tag
 			return nil, &cli.Failure{Why: err, Hint: "to remove a tag from " + config.FileName + ", add --save", Code: cli.ExitFailed}
 		}
 	}
@@ -210,7 +215,8 @@ func completeTags(a *cli.App) cobra.CompletionFunc {
 // TagEditor implements the part of tui.Console that corresponds to g2g tags.
 type TagEditor struct{ api.Console }
 
-// EditTags implements tui.Console.
+// EditTags implements tui.Console. The argument edits is a comma-separated list of KEY=VALUE to set a tag and -KEY
+// to remove one.
 func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 	var tags, remove []string
 	for edit := range strings.SplitSeq(edits, ",") {
@@ -243,7 +249,8 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 		}
 		command := "g2g tags " + verb
 		for _, item := range items {
-			preview, command = append(preview, verb+" "+item), command+" "+cli.ShellWord(item)
+			preview = append(preview, verb+" "+item)
+			command += " " + cli.ShellWord(item)
 		}
 		commands = append(commands, command+c.DirFlag)
 	}

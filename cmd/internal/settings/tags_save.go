@@ -31,13 +31,13 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 		return nil, err
 	}
 	defer file.Close()
-	temporary, err := changeTags(ctx, a, nil, nil)
+	current, err := changeTags(ctx, a, nil, nil) // only lists the tags
 	running := !errors.Is(err, api.ErrNoNode)
 	if err != nil && running {
 		return nil, err
 	}
 	var replaced []string // the temporary tags that would hide the change
-	for _, t := range temporary {
+	for _, t := range current {
 		if _, changed := set[t.Key]; t.Origin == originSet && (changed || slices.Contains(remove, t.Key)) {
 			replaced = append(replaced, t.Key)
 		}
@@ -58,6 +58,7 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 		if err != nil {
 			return err
 		}
+		// The user asked for no change of access, so any that the reload applied is a warning.
 		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
 		if tags, err = node.ChangeTags(ctx, nil, replaced); err != nil {
 			return file.NotInEffect(err)
@@ -67,8 +68,9 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 	return tags, err
 }
 
-// withTags returns the contents of the file after a change, and the tags in them. Each tag to remove
-// must be in the file or among the temporary ones.
+// withTags returns the contents that the file would have after setting and removing tags, and the tags in those
+// contents. Each key in remove must be in the file or in temporary, which holds keys from g2g tags set without
+// --save.
 func withTags(
 	ctx context.Context, a *cli.App, file *local.ConfigFile, set map[string]string, remove, temporary []string,
 ) (data []byte, tags map[string]string, err error) {

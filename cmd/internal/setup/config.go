@@ -16,6 +16,7 @@ import (
 
 const advertiseKey = "gossip.advertise"
 
+// fromEnvironment reports whether the origin of a setting is an environment variable.
 func fromEnvironment(origin string) bool { return strings.HasPrefix(origin, "environment ") }
 
 // interfaceAddrs is a variable so that tests can replace it.
@@ -23,7 +24,7 @@ var interfaceAddrs = net.InterfaceAddrs
 
 // isOwnAddress reports whether a host:port has the IP address of a network interface other than loopback.
 func isOwnAddress(address string) bool {
-	host, _, _ := net.SplitHostPort(address)
+	host, _, _ := net.SplitHostPort(address) // on failure, ParseAddr rejects the empty host
 	ip, err := netip.ParseAddr(host)
 	own, _ := interfaceAddrs()
 	return err == nil && !ip.IsLoopback() && slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip.String()+"/") })

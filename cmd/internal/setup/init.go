@@ -56,12 +56,12 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&o.Force, "force", false, "abandon the node's current network and create a new one (requires --yes)")
 	c.Flags().StringVar(&o.KeyOut, "founder-key-out", "",
 		"save the founder key to this new file instead of the data directory (- for stdout)")
-	sure := c.Flags().Bool("yes", false, "confirm --force")
+	yes := c.Flags().Bool("yes", false, "confirm --force")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "network", cobra.NoFileCompletions)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if o.Force && !*sure && !o.DryRun {
+		if o.Force && !*yes && !o.DryRun {
 			return cli.WrongUsage("--force abandons the node's current network, including its founder key and tokens",
 				"to confirm, add --yes")
 		}
@@ -73,26 +73,27 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		_, missing := os.Lstat(filepath.Join(dir, config.FileName))
-		written := missing != nil || o.Force
-		if err := local.CheckNew(loaded.Config, api.ModeServer, 1, written); err != nil {
+		_, statErr := os.Lstat(filepath.Join(dir, config.FileName))
+		writesConfig := statErr != nil || o.Force
+		const rootDepth = 1
+		if err := local.CheckNew(loaded.Config, api.ModeServer, rootDepth, writesConfig); err != nil {
 			return err
 		}
-		keep, err := prepareKeyOut(a, o)
+		finishKeyOut, err := prepareKeyOut(a, o)
 		if err != nil {
 			return err
 		}
-		made, err := foundAt(c.Context(), dir, loaded, o, flags.Values())
-		if err = keep(&made, err); err != nil {
+		founded, err := foundAt(c.Context(), dir, loaded, o, flags.Values())
+		if err = finishKeyOut(&founded, err); err != nil {
 			return foundFailure(err, dir)
 		}
 		warnOfFileSystem(a, dir)
-		made.Dir, made.DryRun = dir, o.DryRun
-		if !o.DryRun && written {
+		founded.Dir, founded.DryRun = dir, o.DryRun
+		if !o.DryRun && writesConfig {
 			finishConfig(c.Context(), a, dir, loaded)
 		}
-		hintUnsavedFlags(a, !written, flags.Values())
-		return reportFounded(a, made, f.Value, loaded.Config)
+		hintUnsavedFlags(a, !writesConfig, flags.Values())
+		return reportFounded(a, founded, f.Value, loaded.Config)
 	}
 	return c
 }
@@ -136,12 +137,12 @@ func foundFailure(err error, dir string) error {
 	if !cli.HasNetwork(err) {
 		return err
 	}
-	there := existingFiles(dir)
-	if there == "" {
+	files := existingFiles(dir)
+	if files == "" {
 		return err
 	}
 	return &cli.Failure{
-		Why: fmt.Errorf("%w; %s contains %s", err, dir, there),
+		Why: fmt.Errorf("%w; %s contains %s", err, dir, files),
 		Hint: "start the existing node with " + cli.ServeCommand(dir, " --dir "+cli.ShellWord(dir)) +
 			", or choose another data directory with --dir", Code: cli.ExitFailed,
 	}
@@ -149,57 +150,59 @@ func foundFailure(err error, dir string) error {
 
 // existingFiles lists the node's files that exist in dir.
 func existingFiles(dir string) string {
-	var there []string
+	var names []string
 	for _, name := range []string{store.IdentityFile, store.FounderFile, config.FileName, store.StateFile} {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			there = append(there, name)
+			names = append(names, name)
 		}
 	}
-	return cli.List(there)
+	return cli.List(names)
 }
 
-func reportFounded(a *cli.App, m api.FoundedView, f string, c config.Config) error {
+// reportFounded prints the network that g2g init has created, or would create in a dry run, and what to do next.
+func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg config.Config) error {
 	fields := []cli.Field{
-		{Label: "name", Value: m.Name}, {Label: "id", Value: m.ID},
-		{Label: "network", Value: m.Network}, {Label: "network name", Value: m.NetworkName},
+		{Label: "name", Value: founded.Name}, {Label: "id", Value: founded.ID},
+		{Label: "network", Value: founded.Network}, {Label: "network name", Value: founded.NetworkName},
 	}
-	for _, file := range m.Files {
+	for _, file := range founded.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
-	withTokens := f != cli.AsTable || a.Quiet || !cli.IsTerminal(a.Out) // keep secrets off a screen, but not from a script
-	if m.ServerToken != "" && withTokens {
-		fields = append(fields, cli.Field{Label: "server token", Value: m.ServerToken}, cli.Field{Label: "client token", Value: m.ClientToken})
+	withTokens := format != cli.AsTable || a.Quiet || !cli.IsTerminal(a.Out) // keep secrets off a screen, but not from a script
+	if founded.ServerToken != "" && withTokens {
+		fields = append(fields,
+			cli.Field{Label: "server token", Value: founded.ServerToken}, cli.Field{Label: "client token", Value: founded.ClientToken})
 	}
-	if m.DryRun {
-		fields = fields[4:] // keys are random, so a dry run has no IDs
+	if founded.DryRun {
+		fields = fields[4:] // keys are random, so a dry run omits the four fields that identify node and network
 	}
 	out := a.Out
-	if m.KeyOut == "-" {
+	if founded.KeyOut == "-" {
 		out = a.Err
 	}
-	if err := cli.WriteObject(out, f, m, m.Name, fields); err != nil {
+	if err := cli.WriteObject(out, format, founded, founded.Name, fields); err != nil {
 		return err
 	}
-	if m.DryRun {
+	if founded.DryRun {
 		a.Note("dry run: nothing was created")
 		return nil
 	}
-	if m.ServerToken == "" {
+	if founded.ServerToken == "" {
 		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
 			"start the node, then run g2g nominate%s",
-			c.Register.Listen, a.AtDir(m.Dir))
+			cfg.Register.Listen, a.AtDir(founded.Dir))
 	} else if withTokens {
 		a.Note("each token admits one node, expires in %s and will not be shown again",
-			cli.Span(time.Duration(m.TokenTTLS)*time.Second))
+			cli.Span(time.Duration(founded.TokenTTLS)*time.Second))
 	}
-	next := cli.ServeCommand(m.Dir, a.AtDir(m.Dir))
-	if m.Running {
-		next = "g2g nominate" + a.AtDir(m.Dir)
+	next := cli.ServeCommand(founded.Dir, a.AtDir(founded.Dir))
+	if founded.Running {
+		next = "g2g nominate" + a.AtDir(founded.Dir)
 	}
-	key := "move founder.key to a safe place"
-	if m.KeyOut != "" {
-		key = "keep the founder key safe, because the node has no copy"
+	keyAdvice := "move founder.key to a safe place"
+	if founded.KeyOut != "" {
+		keyAdvice = "keep the founder key safe, because the node has no copy"
 	}
-	a.Note("created a network; %s; next: %s", key, next)
+	a.Note("created a network; %s; next: %s", keyAdvice, next)
 	return nil
 }

@@ -127,7 +127,7 @@ func joinWith(
 	switch f.Code {
 	case cli.ExitRefused:
 		f.Hint = "check that --at names a server of your network, and that the key is the founder.key that g2g init created for it"
-	case cli.ExitUsage: // it asks for a token
+	case cli.ExitUsage: // a node without --founder-key asks for a token
 		f.Hint = "the running node may be too old for --founder-key; restart it with this version of g2g"
 	}
 	return joined, &f
@@ -164,13 +164,15 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 // joinedBefore returns the result of an earlier join that makes this one unnecessary, as when the
 // command is repeated or was killed just before it finished.
 func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
-	if o.founder != nil { // a member is refused; starting it would change its data directory
-		held, _, err := local.CurrentMembership(ctx, o.dir)
-		if held.ID != "" {
-			err = fmt.Errorf("this node has already joined %s; a root needs a new data directory", held.Network())
+	if o.founder != nil {
+		// A member cannot join as a root. Refuse it here, because starting its node would change the data directory.
+		membership, _, err := local.CurrentMembership(ctx, o.dir)
+		if membership.ID != "" {
+			err = fmt.Errorf("this node has already joined %s; a root needs a new data directory", membership.Network())
 		}
-		if held.Joined().Depth == 1 {
-			err = fmt.Errorf("this node has already joined %s as a root; only another root needs a new data directory", held.Network())
+		if membership.Joined().Depth == 1 {
+			err = fmt.Errorf("this node has already joined %s as a root; only another root needs a new data directory",
+				membership.Network())
 		}
 		return api.JoinedView{}, local.BusyHint(err)
 	}
@@ -178,31 +180,33 @@ func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedVie
 	if err != nil {
 		return api.JoinedView{}, err
 	}
-	held, running, err := local.CurrentMembership(ctx, o.dir)
-	if err != nil || !held.Holds(token) {
+	membership, running, err := local.CurrentMembership(ctx, o.dir)
+	if err != nil || !membership.Holds(token) {
 		return api.JoinedView{}, local.BusyHint(err)
 	}
-	joined := held.Joined()
+	joined := membership.Joined()
 	joined.Running = running
-	if held.Ignores(token) {
+	if membership.Ignores(token) {
 		a.Warn("the token was not used; to switch a member to another standing token, start it with g2g serve --join @FILE")
 	}
-	return joined, held.CheckValid()
+	return joined, membership.CheckValid()
 }
 
-// tokenGone returns the result of an earlier join if the token has been removed since. Scripts
-// often run g2g join before every start.
+// tokenGone reports whether tokenErr can be ignored because the node is a valid member whose token has been
+// removed since it joined, and returns the result of that join. Scripts often run g2g join before every start.
 func tokenGone(ctx context.Context, a *cli.App, o joinOptions, args []string, tokenErr error) (api.JoinedView, bool) {
-	gone := (len(args) > 0 || a.Getenv("G2G_TOKEN") != "") && (errors.Is(tokenErr, fs.ErrNotExist) || cli.CodeOf(tokenErr) == cli.ExitUsage)
+	tokenGiven := len(args) > 0 || a.Getenv("G2G_TOKEN") != ""
+	gone := tokenGiven && (errors.Is(tokenErr, fs.ErrNotExist) || cli.CodeOf(tokenErr) == cli.ExitUsage)
 	if !gone || o.leaveNetwork {
 		return api.JoinedView{}, false
 	}
-	held, running, err := local.CurrentMembership(ctx, o.dir)
-	joined := held.Joined()
+	membership, running, err := local.CurrentMembership(ctx, o.dir)
+	joined := membership.Joined()
 	joined.Running = running
-	return joined, err == nil && held.ID != "" && held.CheckValid() == nil
+	return joined, err == nil && membership.ID != "" && membership.CheckValid() == nil
 }
 
+// joinRunning has the running node join. It refuses the options that need a stopped node.
 func joinRunning(
 	ctx context.Context, a *cli.App, running *api.Client, o joinOptions, progress *cli.Progress,
 ) (api.JoinedView, error) {
@@ -264,6 +268,7 @@ func flagsWhileRunning(dir string) error {
 // removes what the node has created.
 func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded config.Loaded, progress *cli.Progress) (api.JoinedView, error) {
 	progress.Step("starting a node in %s", o.dir)
+	// Note which files the node is about to create. "." stands for the data directory itself.
 	created := slices.DeleteFunc([]string{store.IdentityFile, store.StateFile, "."}, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(o.dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
@@ -278,7 +283,8 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 		return saveAndJoin(ctx, a, r, o, loaded)
 	})
 	err = local.PortHint(err, o.dir, loaded.Config)
-	if o.founder != nil && !r.Entered() { // a token may have admitted the identity, which a retry then needs
+	// After a failed join with a token, the files stay: a member may have admitted the identity, which a retry needs.
+	if o.founder != nil && !r.Entered() {
 		for _, name := range created {
 			_ = os.Remove(filepath.Join(o.dir, name)) // while the node holds the lock
 		}
@@ -296,23 +302,23 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 // node. It saves them first, so that they survive if the process is killed. If the join fails, it
 // removes the file that it created.
 func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOptions, loaded config.Loaded) (api.JoinedView, error) {
-	made, err := keepConfig(o.dir, loaded)
+	created, err := keepConfig(o.dir, loaded)
 	if err != nil {
 		return api.JoinedView{}, err
 	}
 	joined, err := joinWith(ctx, a, o, r.Join)
 	switch {
-	case made && err != nil && !r.Info().Member:
+	case created && err != nil && !r.Info().Member:
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
-	case !made && err == nil && len(o.flags) > 0:
+	case !created && err == nil && len(o.flags) > 0:
 		a.Hint("%s already exists and was not changed; your flags applied only to this join, "+
 			"so add them to the file with g2g config set to keep them", config.FileName)
 	}
 	return joined, err
 }
 
-// keepConfig writes g2g.toml atomically, unless it exists.
-func keepConfig(dir string, loaded config.Loaded) (made bool, err error) {
+// keepConfig writes g2g.toml atomically, unless it exists. It reports whether it created the file.
+func keepConfig(dir string, loaded config.Loaded) (created bool, err error) {
 	path := filepath.Join(dir, config.FileName)
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return false, err
@@ -353,7 +359,7 @@ func usesRelays(ctx context.Context, a *cli.App, j api.JoinedView, o joinOptions
 	return err == nil && len(use) > 0 && use[0] != config.RelayNone
 }
 
-func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
+func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, format string) error {
 	next := "next: " + cli.ServeCommand(o.dir, a.AtDir(o.dir))
 	if j.Running {
 		next = "next: g2g peers" + a.AtDir(o.dir)
@@ -366,7 +372,7 @@ func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, f string) error {
 	} else {
 		a.Note("joined as %s; %s", j.Mode, next)
 	}
-	return cli.WriteObject(a.Out, f, j, j.Network, []cli.Field{
+	return cli.WriteObject(a.Out, format, j, j.Network, []cli.Field{
 		{Label: "network", Value: j.Network},
 		{Label: "mode", Value: j.Mode},
 		{Label: "depth", Value: fmt.Sprint(j.Depth)},

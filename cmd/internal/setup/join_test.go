@@ -36,17 +36,18 @@ func TestKeepConfigDoesNotOverwrite(t *testing.T) {
 	}
 }
 
+// If the accepting member cannot connect back, the hint mentions relays only if the node may use them.
 func TestDialBackHint(t *testing.T) {
-	const old = "check the gossip port and --advertise"
+	const withoutRelays = "check the gossip port and --advertise"
 	for name, c := range map[string]struct {
 		environ []string
-		running *adminpb.RelayStatus
+		running *adminpb.RelayStatus // what the running node reports; nil if the node is stopped
 		want    string
 	}{
 		"default":           {nil, nil, "g2g serve will look for a relay"},
-		"disabled":          {[]string{"G2G_RELAY_USE=none"}, nil, old},
+		"disabled":          {[]string{"G2G_RELAY_USE=none"}, nil, withoutRelays},
 		"running":           {nil, &adminpb.RelayStatus{Use: []string{"auto"}}, "the node will look for a relay"},
-		"running, disabled": {nil, &adminpb.RelayStatus{}, old},
+		"running, disabled": {nil, &adminpb.RelayStatus{}, withoutRelays},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := clitest.FakePicture()

@@ -27,6 +27,7 @@ func awaitExit(ctx context.Context, a *cli.App, node *api.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for ctx.Err() == nil {
+		// The connection stays ready until the node closes its admin socket.
 		if node.Conn.GetState() == connectivity.Ready {
 			node.Conn.WaitForStateChange(ctx, connectivity.Ready)
 		} else if released(ctx, node.Dir) {
@@ -36,8 +37,8 @@ func awaitExit(ctx context.Context, a *cli.App, node *api.Client) error {
 	return fmt.Errorf("the node in %s began shutting down but did not stop within %s", node.Dir, limit)
 }
 
-// released reports whether a node that has closed its admin socket has also unlocked dir. It blocks
-// for a moment if dir is locked.
+// released reports whether a node that has closed its admin socket has also unlocked dir. It blocks for a moment
+// if dir is locked.
 func released(ctx context.Context, dir string) bool {
 	free, err := store.Open(dir)
 	if err == nil {
@@ -46,6 +47,7 @@ func released(ctx context.Context, dir string) bool {
 	if !errors.Is(err, store.ErrBusy) {
 		return true
 	}
+	// If a node answers, the lock belongs to a restarted node, so the old one has released it.
 	restarted, err := api.Dial(ctx, dir)
 	if err == nil {
 		restarted.Close()
@@ -73,10 +75,10 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
-		start := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
+		restartHint := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
 		err = api.Call(c.Context(), a, func(node *api.Client) error {
 			if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
-				start = "to start it again, restart the program that embeds it"
+				restartHint = "to start it again, restart the program that embeds it"
 			}
 			if err := node.Leave(c.Context()); err != nil {
 				return err
@@ -86,7 +88,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
-		a.Note("the node in %s has left; %s", dir, start)
+		a.Note("the node in %s has left; %s", dir, restartHint)
 		return nil
 	}
 	return c

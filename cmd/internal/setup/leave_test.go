@@ -30,6 +30,7 @@ func lock(t *testing.T, dir string) *store.Dir {
 	return held
 }
 
+// After the node has closed its admin socket, awaitExit still waits until the data directory is unlocked.
 func TestLeaveWaitsForTheDataDirectory(t *testing.T) {
 	dir := t.TempDir()
 	held := lock(t, dir)
@@ -54,6 +55,7 @@ func TestLeaveWaitsForTheDataDirectory(t *testing.T) {
 	}
 }
 
+// A locked directory whose admin socket answers belongs to a restarted node, so the old node has released it.
 func TestLeaveDoesNotWaitForARestartedNode(t *testing.T) {
 	restarted := clitest.ServeFake(t, &clitest.FakeNode{})
 	lock(t, restarted.Dir)
