@@ -9,16 +9,18 @@ import (
 
 // act applies one action of the plan.
 func (w *world) act(a Action) {
-	if a.Verb != "measure" && a.Verb != "broadcast" && a.Verb != "skew" { // a skew must have no visible effect
+	// A skew does not count as a fault or repair, because wrong clocks must have no visible effect.
+	disturbs := a.Verb != "measure" && a.Verb != "broadcast" && a.Verb != "skew"
+	if disturbs {
 		w.disturbed(a)
 	}
 	switch a.Verb {
 	case "kill":
-		w.lose(a, w.choose(a.Who, (*node).up), (*node).kill)
+		w.applyFailure(a, w.choose(a.Who, (*node).up), (*node).kill)
 	case "leave":
-		w.lose(a, w.choose(a.Who, (*node).up), (*node).leave)
+		w.applyFailure(a, w.choose(a.Who, (*node).up), (*node).leave)
 	case "stall":
-		w.lose(a, w.choose(a.Who, func(n *node) bool { return n.up() && !n.stalled }), func(n *node) { n.stalled = true })
+		w.applyFailure(a, w.choose(a.Who, func(n *node) bool { return n.up() && !n.stalled }), func(n *node) { n.stalled = true })
 	case "stop":
 		w.halt(a, (*node).stop)
 	case "block":
@@ -31,6 +33,7 @@ func (w *world) act(a Action) {
 	case "continue":
 		w.each(w.choose(a.Who, func(n *node) bool { return n.stopped || n.blocked || n.flapping || n.stalled }), (*node).resume)
 	case "restart":
+		// A node without a machine is not running. If its life is 0, it has never started.
 		w.each(w.choose(a.Who, func(n *node) bool { return n.machine == nil && n.life > 0 }), w.restart)
 	case "join":
 		w.grow(a.Count)
@@ -41,7 +44,7 @@ func (w *world) act(a Action) {
 	case "heal":
 		w.heal()
 	case "loss":
-		w.lossy(a)
+		w.applyLoss(a)
 	case "skew":
 		w.drifts = w.drifts || a.Amount != 0
 		w.each(w.choose(a.Who, always), func(n *node) { n.skew = skew{int64(a.Offset), a.Amount} })
@@ -62,63 +65,68 @@ func (w *world) each(nodes []*node, f func(*node)) {
 
 // choose applies a selection to the nodes that qualify, and returns the result in start order.
 func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
-	all := lists.Filter(w.nodes, func(n *node) bool { return qualifies(n) && (s.Region < 0 || s.All || n.region == s.Region) })
-	count := len(all)
+	eligible := lists.Filter(w.nodes, func(n *node) bool { return qualifies(n) && (s.Region < 0 || s.All || n.region == s.Region) })
+	count := len(eligible)
 	switch {
 	case s.Share > 0:
-		count = max(1, int(math.Round(s.Share*float64(len(all)))))
+		count = max(1, int(math.Round(s.Share*float64(len(eligible)))))
 	case s.Count > 0:
 		count = s.Count
 	case s.Region < 0 && !s.All:
 		count = 0 // a share of 0%
 	}
-	if count >= len(all) {
-		return all
+	if count >= len(eligible) {
+		return eligible
 	}
-	w.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	all = all[:count]
-	slices.SortFunc(all, func(a, b *node) int { return a.index - b.index })
-	return all
+	w.r.Shuffle(len(eligible), func(i, j int) { eligible[i], eligible[j] = eligible[j], eligible[i] })
+	eligible = eligible[:count]
+	slices.SortFunc(eligible, func(a, b *node) int { return a.index - b.index })
+	return eligible
 }
 
-// lose applies a failure to the nodes, and starts measuring its detection.
-func (w *world) lose(a Action, nodes []*node, how func(*node)) {
+// applyFailure calls fail on each of the nodes, and starts measuring how their peers detect the
+// failure.
+func (w *world) applyFailure(a Action, nodes []*node, fail func(*node)) {
 	w.episode(a, nodes)
 	for _, n := range nodes {
 		n.healthy = never
-		how(n)
+		fail(n)
 	}
 }
 
-// halt stops or blocks nodes, temporarily or repeatedly if the action says so.
-func (w *world) halt(a Action, how func(*node)) {
+// halt stops or blocks the nodes that an action selects, by calling pause on each. The action says
+// whether the pause ends by itself, and whether it repeats.
+func (w *world) halt(a Action, pause func(*node)) {
 	nodes := w.choose(a.Who, (*node).up)
-	w.lose(a, nodes, how)
+	w.applyFailure(a, nodes, pause)
 	for _, n := range nodes {
 		n.flapping = a.Every > 0
 		if a.For > 0 {
-			w.at(w.now+int64(a.For), func() { w.on(n, a, how) })
+			w.at(w.now+int64(a.For), func() { w.endPause(n, a, pause) })
 		}
 	}
 }
 
-// on resumes a temporarily stopped node, and schedules its next stop if it is flapping.
-func (w *world) on(n *node, a Action, how func(*node)) {
+// endPause resumes a node that was stopped or blocked for a limited time. If the node is flapping,
+// endPause also schedules the next call of pause.
+func (w *world) endPause(n *node, a Action, pause func(*node)) {
 	switch {
-	case !n.stopped && !n.blocked:
+	case !n.stopped && !n.blocked: // another action has already resumed or killed it
 	case a.Every == 0:
 		n.resume()
 	case n.flapping:
 		n.proceed()
 		n.unblock()
-		w.at(w.now+int64(a.Every-a.For), func() { w.off(n, a, how) })
+		w.at(w.now+int64(a.Every-a.For), func() { w.repeatPause(n, a, pause) })
 	}
 }
 
-func (w *world) off(n *node, a Action, how func(*node)) {
+// repeatPause stops or blocks a flapping node again, and schedules the end of that pause. It does
+// nothing if the node has been resumed for good or is no longer running.
+func (w *world) repeatPause(n *node, a Action, pause func(*node)) {
 	if n.flapping && n.machine != nil {
-		how(n)
-		w.at(w.now+int64(a.For), func() { w.on(n, a, how) })
+		pause(n)
+		w.at(w.now+int64(a.For), func() { w.endPause(n, a, pause) })
 	}
 }
 
@@ -126,7 +134,7 @@ func (w *world) off(n *node, a Action, how func(*node)) {
 // healthy, so any verdict against it is a false positive.
 func (n *node) close(a Action) {
 	if !n.closes {
-		return
+		return // the network has healed since this repetition was scheduled
 	}
 	n.closed = true
 	if a.For == 0 {
@@ -145,13 +153,13 @@ func (n *node) resume() {
 	n.flapping = false
 	n.stalled = false
 	n.healthy = n.w.now
-	n.w.returned(n)
+	n.w.closeDetectionsOf(n)
 	n.proceed()
 	n.unblock()
 }
 
 func (w *world) restart(n *node) {
-	w.returned(n)
+	w.closeDetectionsOf(n)
 	w.start(n)
 }
 
@@ -184,7 +192,9 @@ func (w *world) heal() {
 	}
 }
 
-func (w *world) lossy(a Action) {
+// applyLoss sets the loss rate of the whole network, or of the nodes that the action selects. A node
+// with its own loss rate counts as unhealthy until the network heals.
+func (w *world) applyLoss(a Action) {
 	if a.Who.All {
 		w.loss = a.Amount
 		return

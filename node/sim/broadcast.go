@@ -35,19 +35,23 @@ func (w *world) delivered(n *node, id broadcasts.ID) {
 			return
 		}
 	}
+	// This is the first delivery of the broadcast.
 	w.deliveries = append(w.deliveries, &delivery{id, w.now, map[*node]bool{n: true}})
 }
 
 // checkDeliveries verifies at the end of a run that each broadcast reached every working node
 // without a recent fault. It skips a broadcast that never left its sender.
 func (w *world) checkDeliveries() {
-	since := w.now - int64(grace)
+	graceStart := w.now - int64(grace)
 	for _, b := range w.deliveries {
-		if b.at > since || w.healed > since || w.now-b.at >= int64(broadcasts.Life) || len(b.nodes) == 1 {
+		mayStillSpread := b.at > graceStart || w.healed > graceStart
+		expired := w.now-b.at >= int64(broadcasts.Life)
+		onlyAtSender := len(b.nodes) == 1
+		if mayStillSpread || expired || onlyAtSender {
 			continue
 		}
 		for _, n := range w.nodes {
-			if n.working() && n.healthy <= since && !w.checks.ok(b.nodes[n]) {
+			if n.working() && n.healthy <= graceStart && !w.checks.ok(b.nodes[n]) {
 				w.checks.fail(n, "never received a broadcast sent %s ago", time.Duration(w.now-b.at))
 			}
 		}

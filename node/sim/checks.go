@@ -29,6 +29,8 @@ type checks struct {
 // A version holds the counters of a peer that must never decrease.
 type version struct{ contact, incarnation, beat uint64 }
 
+// fail counts a failed check of node n, and keeps its description if it is one of the first
+// maxFailures.
 func (c *checks) fail(n *node, format string, args ...any) {
 	c.failed++
 	if len(c.failures) < maxFailures {
@@ -38,15 +40,16 @@ func (c *checks) fail(n *node, format string, args ...any) {
 
 // ok counts a check and returns its result. There are millions of checks, so the caller formats a
 // message only on failure.
-func (c *checks) ok(is bool) bool {
+func (c *checks) ok(passed bool) bool {
 	c.done++
-	return is
+	return passed
 }
 
-// own checks that saved counters never decrease.
-func (c *checks) own(n *node, was, is gossip.Own) {
-	if !c.ok(is.Sequence >= was.Sequence && is.Incarnation >= was.Incarnation && is.Epoch >= was.Epoch && is.MinEpoch >= was.MinEpoch) {
-		c.fail(n, "saved counters %+v, a rollback from %+v", is, was)
+// own checks that none of the counters that a node is saving is lower than the value on its disk.
+func (c *checks) own(n *node, saved, next gossip.Own) {
+	if !c.ok(next.Sequence >= saved.Sequence && next.Incarnation >= saved.Incarnation &&
+		next.Epoch >= saved.Epoch && next.MinEpoch >= saved.MinEpoch) {
+		c.fail(n, "saved counters %+v, a rollback from %+v", next, saved)
 	}
 }
 
@@ -76,9 +79,11 @@ func (c *checks) message(n *node, m gossip.Message) {
 	}
 }
 
-func (c *checks) contacts(n *node, contacts []*view.Contact, bound int) {
-	if !c.ok(len(contacts) <= bound) {
-		c.fail(n, "sent %d member records; the limit is %d", len(contacts), bound)
+// contacts checks that a node sends at most limit member records, and that it has saved the sequence
+// number of its own record before it sends that record.
+func (c *checks) contacts(n *node, contacts []*view.Contact, limit int) {
+	if !c.ok(len(contacts) <= limit) {
+		c.fail(n, "sent %d member records; the limit is %d", len(contacts), limit)
 	}
 	for _, record := range contacts {
 		if !c.ok(record.ID != n.id || record.Sequence <= n.disk.Own.Sequence) {
@@ -88,13 +93,15 @@ func (c *checks) contacts(n *node, contacts []*view.Contact, bound int) {
 	}
 }
 
-func (c *checks) beats(n *node, beats []gossip.IndexedBeat, places int) {
+// beats checks the number of heartbeats that a node sends, and the range of their fields. A heartbeat
+// identifies its member by an index, which must be less than indexLimit.
+func (c *checks) beats(n *node, beats []gossip.IndexedBeat, indexLimit int) {
 	if !c.ok(len(beats) <= gossip.MaxBeats) {
 		c.fail(n, "sent too many heartbeats in one message: %d", len(beats))
 	}
 	for _, b := range beats {
-		if !c.ok(b.Index >= 0 && b.Index < places && b.Sequence > 0 && b.Sequence <= view.LadderLength) {
-			c.fail(n, "sent an invalid heartbeat: sequence number %d, index %d of %d", b.Sequence, b.Index, places)
+		if !c.ok(b.Index >= 0 && b.Index < indexLimit && b.Sequence > 0 && b.Sequence <= view.LadderLength) {
+			c.fail(n, "sent an invalid heartbeat: sequence number %d, index %d of %d", b.Sequence, b.Index, indexLimit)
 		}
 	}
 }
@@ -132,62 +139,69 @@ type checkedEntry struct {
 	checks  int  // number of checks that it passed; 0 if one failed
 }
 
-// view checks each entry of a node's view. The view and the previous results are both sorted by ID.
+// view checks each entry of a node's view, and keeps the results for the next inspection.
 func (c *checks) view(n *node) {
-	before, k := n.checked, 0
-	now := n.checkedSpare[:0]
+	previous, k := n.checked, 0
+	current := n.checkedSpare[:0]
 	for _, e := range n.machine.Entries() {
-		for k < len(before) && before[k].entry != e && before[k].contact.ID.Compare(e.ID) < 0 {
+		// The view and the previous results are both sorted by ID, so one pass pairs them up.
+		for k < len(previous) && previous[k].entry != e && previous[k].contact.ID.Compare(e.ID) < 0 {
 			k++
 		}
-		s := checkedEntry{entry: e}
-		if k < len(before) && before[k].entry == e {
-			s = before[k]
+		result := checkedEntry{entry: e}
+		if k < len(previous) && previous[k].entry == e {
+			result = previous[k]
 			k++
 		}
-		c.entry(n, &s)
-		now = append(now, s)
+		c.entry(n, &result)
+		current = append(current, result)
 	}
-	n.checked, n.checkedSpare = now, before
+	n.checked, n.checkedSpare = current, previous
 }
 
-// entry checks one entry, unless it is unchanged since it last passed.
-func (c *checks) entry(n *node, was *checkedEntry) {
-	e := was.entry
-	is := checkedEntry{e, e.Contact, was.subject, e.BeatSequence, e.Born().Sub(epoch), 0, e.State, n.w.drifts, was.checks}
-	if is.contact != was.contact {
-		is.subject = n.w.byID[e.ID]
+// entry checks one entry of n's view, unless the entry is unchanged since it last passed. It updates
+// previous, which holds the result of the entry's last check.
+func (c *checks) entry(n *node, previous *checkedEntry) {
+	e := previous.entry
+	current := checkedEntry{
+		entry: e, contact: e.Contact, subject: previous.subject, beat: e.BeatSequence,
+		born: e.Born().Sub(epoch), state: e.State, drifts: n.w.drifts, checks: previous.checks,
 	}
-	is.madeOf = is.subject.madeOf
-	if is == *was && is.checks > 0 {
-		c.done += is.checks
+	if current.contact != previous.contact {
+		current.subject = n.w.byID[e.ID]
+	}
+	current.madeOf = current.subject.madeOf
+	if current == *previous && current.checks > 0 {
+		c.done += current.checks // the report counts the skipped checks as passed
 		return
 	}
-	done, failed := c.done, c.failed
-	c.version(n, is.subject, e)
-	c.age(n, is.subject, e)
-	is.checks = c.done - done
-	if c.failed > failed {
-		is.checks = 0 // a failed entry is checked again even if it does not change
+	doneBefore, failedBefore := c.done, c.failed
+	c.version(n, current.subject, e)
+	c.age(n, current.subject, e)
+	current.checks = c.done - doneBefore
+	if c.failed > failedBefore {
+		current.checks = 0 // a failed entry is checked again even if it does not change
 	}
-	*was = is
+	*previous = current
 }
 
+// version checks that n's entry for subject is no older than the one seen at n's previous check.
 func (c *checks) version(n, subject *node, e *view.Entry) {
-	was := n.seen[subject.index]
-	is := version{e.Sequence, e.Incarnation, e.BeatSequence}
-	olderHeartbeat := is.incarnation == was.incarnation && is.beat < was.beat
-	rolledBack := is.contact < was.contact || is.incarnation < was.incarnation || olderHeartbeat
+	previous := n.seen[subject.index]
+	current := version{e.Sequence, e.Incarnation, e.BeatSequence}
+	olderHeartbeat := current.incarnation == previous.incarnation && current.beat < previous.beat
+	rolledBack := current.contact < previous.contact || current.incarnation < previous.incarnation || olderHeartbeat
 	if !c.ok(!rolledBack) {
-		c.fail(n, "rolled back its record of %s from %+v to %+v", subject.name, was, is)
+		c.fail(n, "rolled back its record of %s from %+v to %+v", subject.name, previous, current)
 	}
-	n.seen[subject.index] = is
+	n.seen[subject.index] = current
 }
 
 // age checks that a heartbeat's reported age is at most its actual age, and no more than
 // ageTolerance below it. It checks nothing if any clock drifts.
 func (c *checks) age(n, subject *node, e *view.Entry) {
 	w := n.w
+	// The actual age is known only for a heartbeat of the subject's latest incarnation.
 	if e.BeatSequence == 0 || e.State == view.Unheard || e.Incarnation != subject.madeOf || w.drifts {
 		return
 	}
@@ -198,8 +212,8 @@ func (c *checks) age(n, subject *node, e *view.Entry) {
 		}
 		return
 	}
-	age, truth := e.Age(n.clock()), time.Duration(w.now-subject.made[e.BeatSequence-1])
-	if !c.ok(age <= truth && age >= truth-ageTolerance) {
-		c.fail(n, "reports the heartbeat age of %s as %s, but the actual age is %s", subject.name, age, truth)
+	reported, actual := e.Age(n.clock()), time.Duration(w.now-subject.made[e.BeatSequence-1])
+	if !c.ok(reported <= actual && reported >= actual-ageTolerance) {
+		c.fail(n, "reports the heartbeat age of %s as %s, but the actual age is %s", subject.name, reported, actual)
 	}
 }

@@ -20,13 +20,19 @@ func measureIdle(t testing.TB, nodes int, settle, period time.Duration) idleCost
 		t.Fatal(err)
 	}
 	w.run(settle)
-	w.phase("measured")
+	w.beginPhase("measured")
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	w.run(settle + period)
 	runtime.ReadMemStats(&after)
-	per, c := 1/(float64(nodes)*period.Seconds()), w.count()
-	return idleCost{per * float64(c.turns), per * float64(c.messages), per * float64(c.bytes), per * float64(after.TotalAlloc-before.TotalAlloc)}
+	perNodeSecond := 1 / (float64(nodes) * period.Seconds())
+	measured := w.currentPhase()
+	return idleCost{
+		turns:     perNodeSecond * float64(measured.turns),
+		messages:  perNodeSecond * float64(measured.messages),
+		bytes:     perNodeSecond * float64(measured.bytes),
+		allocated: perNodeSecond * float64(after.TotalAlloc-before.TotalAlloc),
+	}
 }
 
 // With four times as many nodes, which all fit in a view, each node does about as many steps and sends about as many
@@ -40,15 +46,15 @@ func TestCostGrowsNoFasterThanTheView(t *testing.T) {
 	for _, c := range []struct {
 		what         string
 		small, large float64
-		most         float64
+		maxGrowth    float64
 	}{
 		{"turns", small.turns, large.turns, 1.5},
 		{"messages", small.messages, large.messages, 1.5},
 		{"bytes", small.bytes, large.bytes, 4},
 		{"allocated bytes", small.allocated, large.allocated, 4},
 	} {
-		if c.large > c.most*c.small {
-			t.Errorf("%s: %.1f with 40 nodes, %.1f with 160: more than %g times", c.what, c.small, c.large, c.most)
+		if c.large > c.maxGrowth*c.small {
+			t.Errorf("%s: %.1f with 40 nodes, %.1f with 160: more than %g times", c.what, c.small, c.large, c.maxGrowth)
 		}
 	}
 }

@@ -33,10 +33,12 @@ type episode struct {
 // A holding tracks how one node detects the failure of a peer in its view.
 type holding struct {
 	pair
-	life    int  // of the holder
-	active  bool // the subject was an active peer
-	void    bool // the holder failed too
-	closed  bool // the subject has recovered
+	life   int  // of the holder
+	active bool // the subject was an active peer
+	void   bool // the holder failed too
+	closed bool // the subject has recovered
+
+	// When the holder first dropped the subject, marked it late and marked it dead; never until then.
 	dropped int64
 	late    int64
 	dead    int64
@@ -49,24 +51,25 @@ func (w *world) episode(a Action, nodes []*node) {
 	if w.open == nil {
 		w.open = map[pair]*holding{}
 	}
-	going := make(map[*node]bool, len(nodes))
+	failing := make(map[*node]bool, len(nodes))
 	for _, n := range nodes {
-		going[n] = true
-		w.voided(n)
+		failing[n] = true
+		w.voidDetectionsBy(n)
 	}
 	for _, holder := range w.nodes {
-		if !holder.up() || going[holder] {
+		if !holder.up() || failing[holder] {
 			continue
 		}
 		for _, held := range holder.machine.Entries() {
 			subject := w.byID[held.ID]
-			if going[subject] && !held.State.Fallen() {
+			if failing[subject] && !held.State.Fallen() {
 				e.hold(w, holder, subject)
 			}
 		}
 	}
 }
 
+// hold starts tracking how holder detects the failure of subject.
 func (e *episode) hold(w *world, holder, subject *node) {
 	h := &holding{
 		pair: pair{holder.index, subject.index}, life: holder.life, active: holder.machine.Active(subject.id),
@@ -76,8 +79,8 @@ func (e *episode) hold(w *world, holder, subject *node) {
 	w.open[h.pair] = h
 }
 
-// voided cancels the pending detections of a node that is itself failing.
-func (w *world) voided(n *node) {
+// voidDetectionsBy cancels the pending detections of a node that is itself failing.
+func (w *world) voidDetectionsBy(n *node) {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
 			if h.holder == n.index && !h.closed && h.dead == never {
@@ -87,8 +90,8 @@ func (w *world) voided(n *node) {
 	}
 }
 
-// returned stops tracking the detection of a node that has recovered.
-func (w *world) returned(n *node) {
+// closeDetectionsOf stops tracking the detection of a node that has recovered.
+func (w *world) closeDetectionsOf(n *node) {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
 			if h.subject == n.index && !h.closed {
@@ -119,6 +122,8 @@ func (w *world) onEvent(n *node, ev gossip.Notice) {
 	}
 }
 
+// record notes the time of a verdict of kind k, unless an earlier time is already noted. A verdict
+// implies the weaker ones: a dead peer also counts as late, and a late peer as dropped.
 func (h *holding) record(now int64, k gossip.Kind) {
 	h.dropped = min(h.dropped, now)
 	if k != gossip.KindUnreached {
@@ -131,19 +136,19 @@ func (h *holding) record(now int64, k gossip.Kind) {
 
 // countFalsePositive counts a verdict if its subject is healthy and reachable.
 func (w *world) countFalsePositive(observer, subject *node, k gossip.Kind) {
-	if !subject.working() || !w.well(subject) || w.wasPartitioned(observer, subject) {
+	if !subject.working() || !w.faultFree(subject) || w.wasPartitioned(observer, subject) {
 		return
 	}
-	healthy := w.well(observer)
+	observerHealthy := w.faultFree(observer)
 	switch k {
 	case gossip.KindDead:
 		w.mistakes.Dead++
-		if healthy {
+		if observerHealthy {
 			w.mistakes.DeadHealthy++
 		}
 	case gossip.KindLate:
 		w.mistakes.Late++
-		if healthy {
+		if observerHealthy {
 			w.mistakes.LateHealthy++
 		}
 	case gossip.KindLeft:
@@ -151,8 +156,8 @@ func (w *world) countFalsePositive(observer, subject *node, k gossip.Kind) {
 	}
 }
 
-// well reports whether a node has been free of faults for the grace period.
-func (w *world) well(n *node) bool { return n.healthy != never && w.now-n.healthy >= int64(grace) }
+// faultFree reports whether a node has been free of faults for the grace period.
+func (w *world) faultFree(n *node) bool { return n.healthy != never && w.now-n.healthy >= int64(grace) }
 
 // wasPartitioned reports whether two nodes were partitioned within the grace period.
 func (w *world) wasPartitioned(a, b *node) bool {
@@ -169,6 +174,8 @@ func (w *world) pollHoldings() {
 	for _, e := range w.episodes {
 		for _, h := range e.holdings {
 			holder := w.nodes[h.holder]
+			// Skip a detection that is over, and one whose holder is down or has restarted since the
+			// failure.
 			if h.closed || h.void || h.dead != never || !holder.up() || holder.life != h.life {
 				continue
 			}
@@ -177,6 +184,8 @@ func (w *world) pollHoldings() {
 	}
 }
 
+// poll records the verdict that the holder's machine m currently shows for the subject, if any. A
+// subject that is no longer in the view counts as dead.
 func (h *holding) poll(now int64, m *gossip.Machine, subject pki.ID) {
 	held := m.Held(subject)
 	switch {

@@ -33,6 +33,7 @@ type fleet struct {
 	inbound map[pki.ID]int           // gossip calls received
 }
 
+// A member is a simulated node with its query engine. It is the engine's fanout.Carrier.
 type member struct {
 	*node
 	*overlay.Cache
@@ -43,12 +44,14 @@ type member struct {
 	used   map[pki.ID]time.Time // connections for queries
 }
 
+// newFleet creates a world for the plan, and advances it in step with the bubble's clock until the test ends. It then
+// fails the test if any of the simulator's checks failed.
 func newFleet(t *testing.T, p Plan, seed uint64) *fleet {
 	w, err := newWorld(p, seed)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.keeps = true
+	w.savesAddresses = true
 	f := &fleet{w: w, members: map[pki.ID]*member{}, records: map[string]*view.Contact{}, inbound: map[pki.ID]int{}}
 	w.observe = f.observe
 	var clock sync.WaitGroup
@@ -75,6 +78,8 @@ func (f *fleet) locked(do func()) {
 	do()
 }
 
+// observe receives the effects of every step of a node. It creates the node's member at the first step, and keeps the
+// member records and call counts up to date.
 func (f *fleet) observe(n *node, e gossip.Effects) {
 	m := f.members[n.id]
 	if m == nil {
@@ -89,15 +94,18 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 	}
 	m.Observe(e)
 	if c := n.machine.Contact(); c != m.record {
-		m.record, f.records[string(c.Sealed.Payload)] = c, c
+		m.record = c
+		f.records[string(c.Sealed.Payload)] = c
 	}
 	for _, s := range e.Sends {
 		f.inbound[s.To]++
 	}
 }
 
+// verify stands in for a signature check: it accepts the member records that some node has published.
 func (f *fleet) verify(e pki.Envelope) (c *view.Contact, err error) {
-	if f.locked(func() { c = f.records[string(e.Payload)] }); c == nil {
+	f.locked(func() { c = f.records[string(e.Payload)] })
+	if c == nil {
 		return nil, errors.New("no node published this record")
 	}
 	return c, nil
@@ -129,6 +137,8 @@ func (f *fleet) count(holds func(*gossip.Machine) bool) (count int) {
 
 var errDown = errors.New("the node is down")
 
+// loop calls do with the node's clock and machine, as a real node's event loop would. It returns errDown if the node is
+// not up.
 func (m *member) loop(_ context.Context, do func(time.Time, *gossip.Machine)) (err error) {
 	m.f.locked(func() {
 		if !m.up() {
@@ -154,9 +164,12 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	m.f.locked(func() {
 		w := m.f.w
 		peer = m.f.members[to]
-		delay, silent, down = time.Duration(w.travel(m.node, peer.node)), peer.stopped || w.partitioned(m.node, peer.node), peer.machine == nil
+		delay = time.Duration(w.travel(m.node, peer.node))
+		silent = peer.stopped || w.partitioned(m.node, peer.node)
+		down = peer.machine == nil
 		if !r.IsFind() {
-			cold, m.used[to] = time.Since(m.used[to]) > time.Minute, time.Now()
+			cold = time.Since(m.used[to]) > time.Minute
+			m.used[to] = time.Now()
 		}
 	})
 	switch {
@@ -166,13 +179,14 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	case down:
 		sleep(ctx, 2*delay)
 		return fanout.Response{}, errDown
-	case cold && !sleep(ctx, 4*delay):
+	case cold && !sleep(ctx, 4*delay): // a new connection takes two round trips
 		return fanout.Response{}, ctx.Err()
 	}
 	received, err := wire.Query(wire.EncodeQuery(r.Remaining()))
 	if err != nil || !sleep(ctx, delay) {
 		return fanout.Response{}, errors.Join(err, ctx.Err())
 	}
+	// The peer learns of a cancellation only after the one-way delay.
 	remote, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(delay, cancel) })()
@@ -191,6 +205,7 @@ func (m *member) Ask(ctx context.Context, to pki.ID, r fanout.Request, accepted 
 	return gathered.Response()
 }
 
+// sleep waits for d, and reports false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

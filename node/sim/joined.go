@@ -21,19 +21,20 @@ const (
 // acquaint gives each running node a random view and some active peers. It uses the real messages,
 // but bypasses the network model.
 func (w *world) acquaint() {
-	others := lists.Filter(w.nodes, (*node).up)
-	for _, n := range append([]*node(nil), others...) {
-		n.learns(w.some(others, min(w.plan.viewSize(), view.MaxServers)-freeAtFirst))
+	running := lists.Filter(w.nodes, (*node).up)
+	// The loop runs over a copy, because pickRandom reorders the slice.
+	for _, n := range append([]*node(nil), running...) {
+		n.learn(w.pickRandom(running, min(w.plan.viewSize(), view.MaxServers)-freeAtFirst))
 	}
 	w.at(w.now+int64(linksAfter), func() {
-		for _, n := range others {
+		for _, n := range running {
 			n.link()
 		}
 	})
 }
 
-// some moves count random nodes to the front of the slice and returns them.
-func (w *world) some(nodes []*node, count int) []*node {
+// pickRandom moves count random nodes to the front of the slice and returns them.
+func (w *world) pickRandom(nodes []*node, count int) []*node {
 	count = min(count, len(nodes))
 	for i := range count {
 		j := i + w.r.IntN(len(nodes)-i)
@@ -42,17 +43,18 @@ func (w *world) some(nodes []*node, count int) []*node {
 	return nodes[:count]
 }
 
-// learns pushes the member records and latest heartbeats of others to the node.
-func (n *node) learns(others []*node) {
+// learn pushes the member records and latest heartbeats of others to the node.
+func (n *node) learn(others []*node) {
 	var push gossip.PushRequest
 	for _, o := range others {
 		if o == n {
 			continue
 		}
-		c, beat := o.machine.Contact(), o.machine.Greeting(o.clock()).Beat
-		low := uint16(c.Sequence) //nolint:gosec // low bits are meant
-		push.Beats = append(push.Beats, gossip.IndexedBeat{Index: len(push.Contacts), Contact: low, Beat: beat})
-		push.Contacts = append(push.Contacts, c)
+		contact := o.machine.Contact()
+		beat := o.machine.Greeting(o.clock()).Beat
+		sequenceBits := uint16(contact.Sequence) //nolint:gosec // low bits are meant
+		push.Beats = append(push.Beats, gossip.IndexedBeat{Index: len(push.Contacts), Contact: sequenceBits, Beat: beat})
+		push.Contacts = append(push.Contacts, contact)
 	}
 	if len(push.Contacts) > 0 {
 		n.do(func(now time.Time) { n.machine.Receive(now, push.Contacts[0].ID, push) })

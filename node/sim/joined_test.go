@@ -33,10 +33,11 @@ func TestJoinedNetworkGrows(t *testing.T) {
 func TestNewNetworkSendsFewProbes(t *testing.T) {
 	testenv.Long(t)
 	r := play(t, plan("nodes 130\nlength 21s\njoined\nat 16s kill 4"), 1)
-	const ring = 2 * 12.0 / 16 // one probe and its answer a second, except in the first four seconds
+	const routineProbes = 2 * 12.0 / 16 // one probe and its answer a second, except in the first four seconds
+	// The first phase covers the 16 s before the kill. It may have 0.5 messages per second beyond the routine probes.
 	for _, k := range r.Cost[0].Kinds {
-		if k.Kind == "probe" && k.MessagesS > 0.5+ring {
-			t.Errorf("got %.1f probe messages per node and second, want at most %.1f", k.MessagesS, 0.5+ring)
+		if k.Kind == "probe" && k.MessagesS > 0.5+routineProbes {
+			t.Errorf("got %.1f probe messages per node and second, want at most %.1f", k.MessagesS, 0.5+routineProbes)
 		}
 	}
 	if d := r.Detection[0]; d.Dead.Never > 0 || *d.Dead.P99 > 2 {

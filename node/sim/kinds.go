@@ -8,6 +8,7 @@ import (
 // kindNames lists the message types. A request and its response have the same type.
 var kindNames = [...]string{"exchange", "push", "probe", "hint", "ping", "join", "other"}
 
+// pings is the index of "ping" in kindNames.
 const pings = 4
 
 // A tally counts the messages of each kind.
@@ -20,6 +21,7 @@ type Kind struct {
 	BytesS    float64 `json:"bytes_s"`
 }
 
+// kindOf returns the index of a message's type in kindNames.
 func kindOf(m gossip.Message) int {
 	switch m.(type) {
 	case gossip.ExchangeRequest, gossip.ExchangeResponse:
@@ -45,7 +47,7 @@ func (p *phase) sent(m gossip.Message) {
 	switch m := m.(type) {
 	case gossip.PingRequest: // carries nothing
 	case gossip.PingResponse:
-		count = 2*len(m.RTTs) - 1
+		count = 2*len(m.RTTs) - 1 // a request and a response per sample, less the first request
 	default:
 		size = wire.Size(m)
 	}

@@ -12,18 +12,18 @@ import (
 func TestMostAreKilled(t *testing.T) {
 	testenv.Long(t)
 	const runs = 8
-	sum := 0.0
+	reachSum := 0.0
 	for seed := range uint64(runs) {
 		r := play(t, plan("nodes 40\nlength 40s\njoined\nat 15s kill 80%\nat 15s measure"), 1+seed)
 		expectSettled(t, r)
-		before, after := r.Overlay[0], r.Overlay[len(r.Overlay)-1]
-		if before.Nodes != 8 || after.Nodes != 8 || after.Reach != 1 {
-			t.Errorf("seed %d: want 8 survivors, with full reach at the end; got\n%+v\n%+v", 1+seed, before, after)
+		afterKill, atEnd := r.Overlay[0], r.Overlay[len(r.Overlay)-1]
+		if afterKill.Nodes != 8 || atEnd.Nodes != 8 || atEnd.Reach != 1 {
+			t.Errorf("seed %d: want 8 survivors, with full reach at the end; got\n%+v\n%+v", 1+seed, afterKill, atEnd)
 		}
-		sum += before.Reach
+		reachSum += afterKill.Reach
 	}
-	if sum/runs < 0.75 {
-		t.Errorf("mean reach right after the kill is %.2f, want at least 0.75", sum/runs)
+	if reachSum/runs < 0.75 {
+		t.Errorf("mean reach right after the kill is %.2f, want at least 0.75", reachSum/runs)
 	}
 }
 

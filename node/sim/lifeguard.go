@@ -46,13 +46,13 @@ type Verdict struct{ Observer, Subject int }
 // argument is the number of healthy members. The before argument is a cutoff time: later verdicts
 // are ignored.
 func (o *Outcome) Found(dead map[Verdict]time.Duration, observers int, before time.Duration) {
-	by := map[int][]time.Duration{}
+	bySubject := map[int][]time.Duration{}
 	for v, at := range dead {
 		if at <= before {
-			by[v.Subject] = append(by[v.Subject], at)
+			bySubject[v.Subject] = append(bySubject[v.Subject], at)
 		}
 	}
-	for _, times := range by { // sorted below
+	for _, times := range bySubject { // the order does not matter, because the results are sorted below
 		o.First = append(o.First, slices.Min(times))
 		if len(times) == observers {
 			o.Full = append(o.Full, slices.Max(times))
@@ -65,17 +65,17 @@ func (o *Outcome) Found(dead map[Verdict]time.Duration, observers int, before ti
 // scenario returns the experiment in the scenario language.
 func (e Experiment) scenario() string {
 	end := e.Quiet + e.Lasts
-	what := fmt.Sprintf("at %s block %d for %s", e.Quiet, e.Anomalous, e.Blocked)
+	actions := fmt.Sprintf("at %s block %d for %s", e.Quiet, e.Anomalous, e.Blocked)
 	if e.Between > 0 {
-		what += fmt.Sprintf(" every %s", e.Blocked+e.Between)
+		actions += fmt.Sprintf(" every %s", e.Blocked+e.Between)
 	}
 	if e.Stall {
-		what = fmt.Sprintf("at %s stall %d", e.Quiet, e.Anomalous)
+		actions = fmt.Sprintf("at %s stall %d", e.Quiet, e.Anomalous)
 	}
 	if e.Between > 0 || e.Stall {
-		what += fmt.Sprintf("\nat %s continue all", end)
+		actions += fmt.Sprintf("\nat %s continue all", end)
 	}
-	return fmt.Sprintf("nodes %d\njoined\ninterval %s\nlength %s\n%s\n", e.Nodes, e.Interval, end+aftermath, what)
+	return fmt.Sprintf("nodes %d\njoined\ninterval %s\nlength %s\n%s\n", e.Nodes, e.Interval, end+aftermath, actions)
 }
 
 // Play runs the experiment on a simulated g2g network. It returns an error if the parameters are
@@ -89,12 +89,15 @@ func (e Experiment) Play(seed uint64) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, fmt.Errorf("simulate: %w", err)
 	}
-	w.at(int64(e.Quiet)/2, func() { w.phase("quiet") })
+	// Traffic before the fault is measured in the second half of the quiet time.
+	w.at(int64(e.Quiet)/2, func() { w.beginPhase("quiet") })
 	end := e.Quiet + e.Lasts
 	w.watch(checkInterval, end-1)
 	w.run(end - 1) // just before the blocked nodes resume
 	o := Outcome{Subjects: e.Anomalous}
-	o.spent(e, &w.counts[len(w.counts)-2], w.count())
+	quietPhase, faultPhase := &w.phases[len(w.phases)-2], w.currentPhase()
+	o.setRates(e, quietPhase, faultPhase)
+	// Keep counting false positives during the aftermath.
 	w.watch(end, w.plan.Length)
 	r := w.report(seed)
 	if r.Checks.Failed > 0 {
@@ -124,12 +127,13 @@ func (e *episode) verdicts() map[Verdict]time.Duration {
 	return dead
 }
 
-// spent fills in the traffic before and during the fault.
-func (o *Outcome) spent(e Experiment, calm, trouble *phase) {
-	before, during := float64(e.Nodes)*(e.Quiet/2).Seconds(), float64(e.Nodes)*e.Lasts.Seconds()
-	o.Calm, o.CalmKinds = float64(calm.messages)/before, calm.kinds.rates(before)
-	o.Messages, o.Kinds = float64(trouble.messages)/during, trouble.kinds.rates(during)
-	o.Bytes = float64(trouble.bytes) / during
+// setRates fills in the traffic rates from the phases before and during the fault.
+func (o *Outcome) setRates(e Experiment, quiet, fault *phase) {
+	quietNodeSeconds := float64(e.Nodes) * (e.Quiet / 2).Seconds()
+	faultNodeSeconds := float64(e.Nodes) * e.Lasts.Seconds()
+	o.Calm, o.CalmKinds = float64(quiet.messages)/quietNodeSeconds, quiet.kinds.rates(quietNodeSeconds)
+	o.Messages, o.Kinds = float64(fault.messages)/faultNodeSeconds, fault.kinds.rates(faultNodeSeconds)
+	o.Bytes = float64(fault.bytes) / faultNodeSeconds
 }
 
 // rates returns the messages of each type per node and second.

@@ -30,15 +30,20 @@ func expectDetection(t *testing.T, e Experiment, within time.Duration) {
 	}
 }
 
-// The bound is for the last observer, and so is looser than that of TestOutcomes. A peer that merely cannot be called
-// gets time to show that it is alive.
+// Four of 16 nodes are blocked, and all the others declare them dead within 6.5 s. The bound is for the last observer,
+// and so is looser than that of TestOutcomes. A peer that merely cannot be called gets time to show that it is alive.
 func TestBlockedNodesAreDetected(t *testing.T) {
-	expectDetection(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s"}, 6500*time.Millisecond)
+	e := Experiment{
+		Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Blocked: 20 * time.Second, Lasts: 20 * time.Second, Interval: "1s",
+	}
+	expectDetection(t, e, 6500*time.Millisecond)
 }
 
-// A zombie answers every call but makes no progress.
+// A zombie answers every call but makes no progress. Four of 16 nodes become zombies, and all the others declare them
+// dead within 9 s.
 func TestZombiesAreDetected(t *testing.T) {
-	expectDetection(t, Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Lasts: 15 * time.Second, Interval: "1s", Stall: true}, 9*time.Second)
+	e := Experiment{Nodes: 16, Quiet: 16 * time.Second, Anomalous: 4, Lasts: 15 * time.Second, Interval: "1s", Stall: true}
+	expectDetection(t, e, 9*time.Second)
 }
 
 // Some members are blocked in a network whose heartbeat ages do not fit in one response. When they resume, each of the

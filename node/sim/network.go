@@ -32,8 +32,9 @@ func (w *world) lost(a, b *node) bool {
 	if w.partitioned(a, b) {
 		return true
 	}
-	through := (1 - w.loss) * (1 - a.loss) * (1 - b.loss)
-	return through < 1 && w.r.Float64() >= through
+	deliveryRate := (1 - w.loss) * (1 - a.loss) * (1 - b.loss)
+	// Without any loss, no random number is drawn.
+	return deliveryRate < 1 && w.r.Float64() >= deliveryRate
 }
 
 // send starts a call. A blocked node holds the request until it is unblocked.
@@ -43,7 +44,7 @@ func (n *node) send(s gossip.Send) {
 	f := &flight{from: n, to: w.byID[s.To], life: n.life, send: s, deadline: w.now + int64(s.Timeout)}
 	if n.blocked {
 		n.held = append(n.held, f)
-		f.outcome(f.deadline, timeout)
+		f.scheduleOutcome(f.deadline, timeout)
 		return
 	}
 	f.transmit()
@@ -55,26 +56,27 @@ func (f *flight) transmit() {
 	n := f.from
 	s := f.send
 	w := f.from.w
-	w.count().sent(s.Request)
+	w.currentPhase().sent(s.Request)
 	switch {
 	case f.to == nil, len(s.Addresses) == 0:
-		f.outcome(w.now+int64(time.Millisecond), refused)
+		f.scheduleOutcome(w.now+int64(time.Millisecond), refused)
 	case w.lost(n, f.to), f.to.closed && !f.to.rejects:
-		f.outcome(f.deadline, timeout)
+		f.scheduleOutcome(f.deadline, timeout)
 	case f.to.closed:
-		f.outcome(w.now+w.travel(n, f.to)+w.travel(f.to, n), refused)
+		f.scheduleOutcome(w.now+w.travel(n, f.to)+w.travel(f.to, n), refused)
 	default:
 		legs := int64(1)
 		if !n.machine.Connected(s.To) {
-			legs = 5
+			legs = 5 // two round trips for the handshakes, and one way for the request
 		}
 		w.queue.put(event{at: w.now + legs*w.travel(n, f.to), kind: request, call: f})
 	}
 }
 
-// outcome schedules the result of the call, or a timeout if it would miss the deadline. It never
-// schedules in the past, although a stopped node may process a request after its deadline.
-func (f *flight) outcome(at int64, k kind) {
+// scheduleOutcome schedules the result k of the call at the given time, or a timeout if that time is
+// past the deadline. It never schedules in the past, although a stopped node may process a request
+// after its deadline.
+func (f *flight) scheduleOutcome(at int64, k kind) {
 	if at > f.deadline {
 		at, k = max(f.deadline, f.from.w.now), timeout
 	}
@@ -87,14 +89,14 @@ func (f *flight) arrive() {
 	w, to := f.from.w, f.to
 	switch {
 	case to.machine == nil:
-		f.outcome(w.now+w.travel(to, f.from), refused)
+		f.scheduleOutcome(w.now+w.travel(to, f.from), refused)
 		return
 	case w.now >= f.deadline:
-		f.outcome(w.now, timeout)
+		f.scheduleOutcome(w.now, timeout)
 		return
 	case to.stopped, to.blocked:
 		to.keep(event{kind: request, call: f})
-		f.outcome(f.deadline, timeout)
+		f.scheduleOutcome(f.deadline, timeout)
 		return
 	}
 	req := f.send.Request
@@ -103,35 +105,37 @@ func (f *flight) arrive() {
 		req = r
 	}
 	if ping, ok := req.(gossip.PingRequest); ok {
-		f.outcome(w.now+w.timed(f, ping.Count), answer)
+		f.scheduleOutcome(w.now+w.answerPing(f, ping.Count), answer)
 		return
 	}
-	w.count().turns++
+	w.currentPhase().turns++
 	f.answer = to.machine.Receive(to.clock(), f.from.id, req)
 	to.flush()
 	w.checks.message(to, f.answer)
-	w.count().sent(f.answer)
+	w.currentPhase().sent(f.answer)
 	if w.lost(to, f.from) {
-		f.outcome(f.deadline, timeout)
+		f.scheduleOutcome(f.deadline, timeout)
 		return
 	}
-	f.outcome(w.now+w.travel(to, f.from), answer)
+	f.scheduleOutcome(w.now+w.travel(to, f.from), answer)
 }
 
-// timed answers an RTT probe as a driver would, and also reports the samples to the peer. It
-// returns the time from the arrival of the first call to the last response.
-func (w *world) timed(f *flight, count int) (took int64) {
+// answerPing answers an RTT probe of count calls as a driver would. If there are enough samples, it
+// also reports them to the probed node. It returns the time from the arrival of the first call to the
+// last response.
+func (w *world) answerPing(f *flight, count int) (took int64) {
 	var resp gossip.PingResponse
 	for range count {
 		rtt := w.travel(f.from, f.to) + w.travel(f.to, f.from)
-		resp.RTTs, took = append(resp.RTTs, time.Duration(rtt)), took+rtt
+		resp.RTTs = append(resp.RTTs, time.Duration(rtt))
+		took += rtt
 	}
 	if len(resp.RTTs) >= latency.Enough {
 		f.to.machine.Timed(f.to.clock(), f.from.id, resp.RTTs[:latency.Enough])
 		f.to.flush()
 	}
 	f.answer = resp
-	w.count().sent(resp)
+	w.currentPhase().sent(resp)
 	return took
 }
 
@@ -146,23 +150,25 @@ func (f *flight) end(k kind) {
 		n.keep(event{kind: k, call: f})
 		return
 	case n.blocked && k != timeout:
+		// A blocked caller's timers keep running, so the call times out unless it is unblocked first.
 		n.keep(event{kind: k, call: f})
 		n.w.queue.put(event{at: max(f.deadline, n.w.now), kind: timeout, call: f})
 		return
 	}
 	f.ended = true
-	n.w.count().turns++
+	n.w.currentPhase().turns++
 	if k == answer && n.w.now <= f.deadline {
 		n.do(func(now time.Time) { n.machine.Reply(now, f.send.Call, f.answer) })
 		if req, ok := f.send.Request.(gossip.ExchangeRequest); ok {
+			// The exchange is over, so later ones may reuse its buffers.
 			n.w.spare.Take(req, f.answer.(gossip.ExchangeResponse))
 			f.send.Request, f.answer = nil, nil
 		}
 		return
 	}
-	how := gossip.Unanswered
+	failure := gossip.Unanswered
 	if k == refused {
-		how = gossip.Absent
+		failure = gossip.Absent
 	}
-	n.do(func(now time.Time) { n.machine.Fail(now, f.send.Call, how) })
+	n.do(func(now time.Time) { n.machine.Fail(now, f.send.Call, failure) })
 }

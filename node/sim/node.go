@@ -56,8 +56,8 @@ type node struct {
 	sides                    // its current partition
 	old      sides           // its partition before the last heal
 
-	healthy      int64 // when its last fault ended; never during a fault
-	made         []int64
+	healthy      int64          // when its last fault ended; never during a fault
+	made         []int64        // when it made each heartbeat, by sequence number minus 1
 	madeOf       uint64         // the incarnation that made belongs to
 	seen         []version      // latest version of each peer seen since it started, by node index
 	checked      []checkedEntry // its view at the last check, in view order
@@ -90,6 +90,7 @@ func (n *node) due(t time.Time) int64 {
 	return int64(float64(own)/(1+n.inUse.drift)) + 1
 }
 
+// found creates the founder key and the network.
 func (w *world) found() (err error) {
 	if w.founder, err = identity("founder"); err != nil {
 		return err
@@ -101,6 +102,7 @@ func (w *world) found() (err error) {
 	return nil
 }
 
+// identity derives an identity from a name, so that the name has the same key in every run.
 func identity(name string) (*pki.Identity, error) {
 	seed := sha256.Sum256([]byte("g2g/sim/" + name))
 	return pki.IdentityFrom(ed25519.NewKeyFromSeed(seed[:]))
@@ -111,7 +113,7 @@ func identity(name string) (*pki.Identity, error) {
 func (w *world) admit() (n *node, err error) {
 	i := len(w.nodes)
 	n = &node{w: w, index: i, name: fmt.Sprintf("n%d", i), host: fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255), armed: never, healthy: never}
-	n.region = w.plan.draw(w.r)
+	n.region = w.plan.drawRegion(w.r)
 	if n.identity, err = identity(n.name); err != nil {
 		return nil, err
 	}
@@ -124,10 +126,13 @@ func (w *world) admit() (n *node, err error) {
 	default:
 		err = n.admitBelow()
 	}
-	w.nodes, w.byID[n.id] = append(w.nodes, n), n
+	w.nodes = append(w.nodes, n)
+	w.byID[n.id] = n
 	return n, err
 }
 
+// admitBelow admits the node through a random earlier member that may nominate, which becomes its
+// parent.
 func (n *node) admitBelow() (err error) {
 	for n.parent == nil || !n.parent.chain.MayNominate() {
 		n.parent = n.w.nodes[n.w.r.IntN(n.index)]
@@ -140,7 +145,7 @@ func (n *node) admitBelow() (err error) {
 // admitByToken admits the node with the first node's standing token, through a random member.
 func (n *node) admitByToken() (err error) {
 	w, root := n.w, n.w.nodes[0]
-	if n.index == 1 {
+	if n.index == 1 { // the first node to need the token
 		w.token, _, err = pki.NewStanding(secrets{w.r}, root.identity, root.chain, w.network, pki.Server,
 			epoch, 2*MaxLength, "", []string{root.host + ":7402"})
 		if err != nil {
@@ -148,7 +153,8 @@ func (n *node) admitByToken() (err error) {
 		}
 	}
 	n.parent = w.nodes[w.r.IntN(n.index)]
-	for range n.index { // prefer one that runs
+	// Prefer a parent that is up, within a limited number of draws. At time 0, no node is up yet.
+	for range n.index {
 		if w.now == 0 || n.parent.up() {
 			break
 		}
@@ -199,24 +205,28 @@ func (w *world) start(n *node) {
 	n.seen, n.checked = nil, nil
 	w.running++
 	n.flush()
-	n.work(n.life)
-	if n.disk.Reserve == nil && (!w.plan.Joined || w.now > w.joined) {
+	n.publishPeriodically(n.life)
+	// A node needs no join if it has saved the addresses of peers, or if acquaint will fill its view.
+	awaitsAcquaint := w.plan.Joined && w.now <= w.joined
+	if n.disk.Reserve == nil && !awaitsAcquaint {
 		n.register()
 	}
 }
 
-// work publishes the node's data signature once per period until the node is killed. The data never
-// changes, so each peer receives the signature only once.
-func (n *node) work(life int) {
+// publishPeriodically publishes the node's data signature once per period, for as long as n.life equals
+// life. The data never changes, so each peer receives the signature only once.
+func (n *node) publishPeriodically(life int) {
 	if n.life != life || n.machine == nil {
 		return
 	}
 	if n.up() && !n.stalled {
 		n.publish()
 	}
-	n.w.at(n.w.now+int64(n.w.plan.Period), func() { n.work(life) })
+	n.w.at(n.w.now+int64(n.w.plan.Period), func() { n.publishPeriodically(life) })
 }
 
+// publish publishes an empty data signature. It is not a failure if the machine refuses because the
+// previous one is too recent.
 func (n *node) publish() {
 	n.do(func(now time.Time) {
 		if _, err := n.machine.Publish(now, signature.Signature{}); err != nil && !errors.Is(err, gossip.ErrHasty) {
@@ -225,8 +235,9 @@ func (n *node) publish() {
 	})
 }
 
-// broken notifies the peers that are connected to the node that their connections closed.
-func (n *node) broken() {
+// breakConnections notifies the peers that are connected to the node that their connections closed.
+// Each peer learns of it after the network delay, and not at all across a partition.
+func (n *node) breakConnections() {
 	for _, peer := range n.w.nodes {
 		if peer == n || peer.machine == nil || n.w.partitioned(n, peer) || !peer.machine.Connected(n.id) {
 			continue
@@ -242,22 +253,26 @@ func (n *node) broken() {
 
 // register models a join: the acceptor introduces the new member to some peers and dials back.
 func (n *node) register() {
-	by := n.acceptor()
-	if by == nil {
+	acceptor := n.acceptor()
+	if acceptor == nil {
 		return
 	}
-	n.do(func(now time.Time) { n.machine.Introduce(now, by.id, by.machine.Introduction(n.id)) })
-	life, byLife := n.life, by.life
-	n.w.at(n.w.now+n.w.travel(by, n), func() {
-		if n.life != life || by.life != byLife || by.machine == nil || n.machine == nil {
+	n.do(func(now time.Time) { n.machine.Introduce(now, acceptor.id, acceptor.machine.Introduction(n.id)) })
+	life, acceptorLife := n.life, acceptor.life
+	n.w.at(n.w.now+n.w.travel(acceptor, n), func() {
+		// The acceptor's call arrives, unless either node has been killed in the meantime.
+		if n.life != life || acceptor.life != acceptorLife || acceptor.machine == nil || n.machine == nil {
 			return
 		}
 		var answer gossip.Message
-		n.do(func(now time.Time) { answer = n.machine.Receive(now, by.id, by.machine.Greeting(by.clock())) })
+		n.do(func(now time.Time) {
+			answer = n.machine.Receive(now, acceptor.id, acceptor.machine.Greeting(acceptor.clock()))
+		})
 		contact := n.machine.Contact()
-		n.w.at(n.w.now+n.w.travel(n, by), func() {
-			if by.life == byLife && by.machine != nil {
-				by.do(func(now time.Time) { by.machine.Meet(now, contact, answer.(gossip.JoinResponse)) })
+		n.w.at(n.w.now+n.w.travel(n, acceptor), func() {
+			// The new member's answer arrives at the acceptor.
+			if acceptor.life == acceptorLife && acceptor.machine != nil {
+				acceptor.do(func(now time.Time) { acceptor.machine.Meet(now, contact, answer.(gossip.JoinResponse)) })
 			}
 		})
 	})
@@ -274,9 +289,10 @@ func (n *node) acceptor() *node {
 	return nil
 }
 
-// up reports whether the node is running and not suspended. A working node also answers calls and
-// makes progress.
-func (n *node) up() bool      { return n.machine != nil && !n.stopped }
+// up reports whether the node is running and not suspended.
+func (n *node) up() bool { return n.machine != nil && !n.stopped }
+
+// working reports whether the node is up, answers calls and makes progress.
 func (n *node) working() bool { return n.up() && !n.stalled && !n.blocked }
 
 func (n *node) signSummary(s signature.Statement) (*view.Summary, error) {
@@ -292,7 +308,7 @@ func (n *node) kill() {
 	if n.machine == nil {
 		return
 	}
-	n.broken()
+	n.breakConnections()
 	n.machine = nil
 	n.stopped = false
 	n.blocked = false
@@ -319,7 +335,7 @@ func (n *node) timer() {
 		return
 	}
 	if now := n.clock(); !now.Before(n.machine.Deadline()) {
-		n.w.count().turns++
+		n.w.currentPhase().turns++
 		n.machine.Advance(now)
 		if !n.machine.Deadline().After(now) {
 			n.w.checks.fail(n, "is in a busy loop: work is still due after Advance")
@@ -349,10 +365,12 @@ func (n *node) flush() {
 	n.arm()
 }
 
+// arm schedules a timer event for the machine's next deadline, unless one is already due by then.
 func (n *node) arm() {
 	due := max(n.due(n.machine.Deadline()), n.w.now)
 	if due == n.w.now && n.clock().Before(n.machine.Deadline()) {
-		due += int64(time.Microsecond) // a drifting clock was rounded
+		// Rounding left a drifting clock just short of the deadline, so a timer for now would loop.
+		due += int64(time.Microsecond)
 	}
 	if due < n.armed {
 		n.armed = due
@@ -360,13 +378,15 @@ func (n *node) arm() {
 	}
 }
 
+// save applies the machine's changes to the node's simulated disk. It skips the address cache unless
+// the plan restarts a node.
 func (n *node) save(s gossip.Save) {
 	if s.Own != nil {
 		n.w.checks.own(n, n.disk.Own, *s.Own)
 		n.disk.Own = *s.Own
 	}
 	n.disk.Update(s)
-	if s.ReserveChanged && n.w.keeps {
+	if s.ReserveChanged && n.w.savesAddresses {
 		n.disk.Reserve = append(n.disk.Reserve[:0], s.Reserve...)
 	}
 }
@@ -382,10 +402,11 @@ func (n *node) recordHeartbeats() {
 	}
 }
 
-// stop suspends the process like SIGSTOP, and proceed resumes it like SIGCONT. On resuming, the
-// overdue timer fires before the inbox is processed.
+// stop suspends the process like SIGSTOP.
 func (n *node) stop() { n.stopped = true }
 
+// proceed resumes a stopped process like SIGCONT. The overdue timer fires before the inbox is
+// processed.
 func (n *node) proceed() {
 	if n.machine == nil || !n.stopped {
 		return
@@ -412,6 +433,8 @@ func (n *node) drainInbox() {
 // still works and its calls time out.
 func (n *node) block() { n.blocked = true }
 
+// unblock ends a block. It transmits the held requests that have not timed out, and processes the
+// inbox.
 func (n *node) unblock() {
 	if n.machine == nil || !n.blocked {
 		return

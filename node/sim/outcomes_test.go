@@ -41,6 +41,8 @@ func sizes() []size {
 	return testenv.ByTier(nil, long, soak)
 }
 
+// Each row has the bounds for 32, 128, 400 and 100 nodes, in that order. Each bound is {known, healthy, harmed,
+// messages}.
 var faultCases = []faultCase{
 	{"nothing", "", 0, [4]bounds{{0, 0, 0, 7}, {0, 0, 0, 7}, {0, 0, 0, 6}, {0, 0, 0, 6}}},
 	{"1 % of messages lost", "loss 1%", 0, [4]bounds{{0, 1, 0, 8}, {0, 1, 0, 9}, {0, 4, 0, 9}, {0, 1, 0, 7}}},
@@ -78,10 +80,16 @@ func (f faultCase) play(t *testing.T, s size, b bounds) {
 	p.View = s.view
 	for seed := range envInt("OUTCOMES_SEEDS", s.seeds) {
 		got := outcomeOf(play(t, p, uint64(seed)+1))
-		if b.known > 0 && got.known > b.known || got.healthy > b.healthy || got.harmed > b.harmed || got.messages > b.messages {
+		tooSlow := b.known > 0 && got.known > b.known
+		if tooSlow || got.healthy > b.healthy || got.harmed > b.harmed || got.messages > b.messages {
 			t.Errorf("seed %d: got %+v, want at most %+v", seed+1, got, b)
 		}
-		worst = bounds{max(worst.known, got.known), max(worst.healthy, got.healthy), max(worst.harmed, got.harmed), max(worst.messages, got.messages)}
+		worst = bounds{
+			known:    max(worst.known, got.known),
+			healthy:  max(worst.healthy, got.healthy),
+			harmed:   max(worst.harmed, got.harmed),
+			messages: max(worst.messages, got.messages),
+		}
 	}
 	t.Logf("\n| %s | %d | %.1f | %g | %d | %d | %.1f |", f.what, s.nodes, worst.known, f.wanted, worst.healthy, worst.harmed, worst.messages)
 }

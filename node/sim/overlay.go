@@ -35,13 +35,14 @@ type Overlay struct {
 // A graph is an adjacency list of the running nodes, which are identified by their index in up.
 type graph [][]int32
 
+// overlay measures the current gossip graph.
 func (w *world) overlay() Overlay {
-	up, place := w.upNodes()
+	up, indexOf := w.upNodes()
 	o := Overlay{AtS: time.Duration(w.now).Seconds(), Nodes: len(up)}
 	if len(up) == 0 {
 		return o
 	}
-	active, held, known := w.graphs(up, place)
+	active, held, known := w.graphs(up, indexOf)
 	o.ActiveComponents, o.ActiveLargest = active.components()
 	o.ViewComponents, o.ViewLargest = held.components()
 	o.KnownComponents, _ = known.components()
@@ -53,13 +54,13 @@ func (w *world) overlay() Overlay {
 
 // graphs returns the graphs of active links, of alive and late view entries, and of those entries
 // plus the address caches. Links across a partition are left out.
-func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known graph) {
+func (w *world) graphs(up []*node, indexOf map[pki.ID]int32) (active, held, known graph) {
 	active = make(graph, len(up))
 	held = make(graph, len(up))
 	known = make(graph, len(up))
 	for i, n := range up {
 		link := func(g graph, id pki.ID) {
-			if j, ok := place[id]; ok && !w.partitioned(n, up[j]) {
+			if j, ok := indexOf[id]; ok && !w.partitioned(n, up[j]) {
 				g[i] = append(g[i], j)
 			}
 		}
@@ -82,6 +83,7 @@ func (w *world) graphs(up []*node, place map[pki.ID]int32) (active, held, known 
 // components returns the number of weakly connected components, and the fraction of nodes in the
 // largest.
 func (g graph) components() (count int, largest float64) {
+	// This is union-find: each component is a tree, and find returns its root.
 	parent := make([]int32, len(g))
 	for i := range parent {
 		parent[i] = int32(i)
@@ -99,16 +101,16 @@ func (g graph) components() (count int, largest float64) {
 		}
 	}
 	sizes := make([]int, len(g))
-	most := 0
+	largestSize := 0
 	for i := range g {
 		root := find(int32(i))
 		sizes[root]++
 		if sizes[root] == 1 {
 			count++
 		}
-		most = max(most, sizes[root])
+		largestSize = max(largestSize, sizes[root])
 	}
-	return count, float64(most) / float64(len(g))
+	return count, float64(largestSize) / float64(len(g))
 }
 
 // oneSided counts the links that have no reverse link.
@@ -123,23 +125,25 @@ func (g graph) oneSided() (count int) {
 	return count
 }
 
+// degrees fills in the number of active peers per node, and the number of views that contain a node.
+// The active graph has the active links, and the held graph has the alive and late view entries.
 func (o *Overlay) degrees(active, held graph) {
-	in := make([]int, len(held))
+	inDegrees := make([]int, len(held))
 	links, entries := 0, 0
 	o.ActiveMin = len(active)
 	for i := range held {
 		for _, j := range held[i] {
-			in[j]++
+			inDegrees[j]++
 		}
 		links += len(active[i])
 		entries += len(held[i])
 		o.ActiveMin = min(o.ActiveMin, len(active[i]))
 	}
 	o.ActiveMean = float64(links) / float64(len(active))
-	slices.Sort(in)
-	o.InMean = float64(entries) / float64(len(in))
-	o.InP99 = in[(len(in)-1)*99/100]
-	o.InMax = in[len(in)-1]
+	slices.Sort(inDegrees)
+	o.InMean = float64(entries) / float64(len(inDegrees))
+	o.InP99 = inDegrees[(len(inDegrees)-1)*99/100]
+	o.InMax = inDegrees[len(inDegrees)-1]
 }
 
 // reach floods the active links from evenly spaced origins, and records coverage and path lengths.
@@ -153,7 +157,7 @@ func (o *Overlay) reach(active graph) {
 		o.MaxHops = max(o.MaxHops, deepest)
 	}
 	o.Reach = float64(reached) / float64(origins*len(active))
-	o.Hops = float64(hops) / float64(max(1, reached-origins))
+	o.Hops = float64(hops) / float64(max(1, reached-origins)) // an origin has no path to itself
 }
 
 // flood returns how many nodes are reachable from origin, including itself, and the sum and maximum
@@ -177,10 +181,10 @@ func (g graph) flood(origin int) (reached, hops, deepest int) {
 }
 
 // upNodes returns the nodes that are up, and the index of each among them.
-func (w *world) upNodes() (up []*node, place map[pki.ID]int32) {
-	up, place = lists.Filter(w.nodes, (*node).up), map[pki.ID]int32{}
+func (w *world) upNodes() (up []*node, indexOf map[pki.ID]int32) {
+	up, indexOf = lists.Filter(w.nodes, (*node).up), map[pki.ID]int32{}
 	for i, n := range up {
-		place[n.id] = int32(i)
+		indexOf[n.id] = int32(i)
 	}
-	return up, place
+	return up, indexOf
 }

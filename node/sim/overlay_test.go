@@ -2,6 +2,7 @@ package sim
 
 import "testing"
 
+// The measurements of the overlay are correct for a small graph: a chain of three nodes, a pair and a single node.
 func TestGraph(t *testing.T) {
 	g := graph{{1}, {2}, {}, {4}, {3}, {}} // 0 -> 1 -> 2, 3 <-> 4, 5
 	if count, largest := g.components(); count != 3 || largest != 0.5 {
@@ -12,6 +13,7 @@ func TestGraph(t *testing.T) {
 	}
 	var o Overlay
 	o.reach(g)
+	// Each term is the number of nodes that one origin reaches, including itself. All 6 reaching all 6 would be 36.
 	if want := float64(3+2+1+2+2+1) / 36; o.Reach != want || o.MaxHops != 2 {
 		t.Errorf("got %+v, want reach %v and 2 hops", o, want)
 	}
@@ -26,7 +28,7 @@ func TestGraph(t *testing.T) {
 
 // Cases that never happened sort last, and a percentile that falls among them is nil.
 func TestSpread(t *testing.T) {
-	e := &episode{at: 1e9}
+	e := &episode{at: 1e9} // in nanoseconds, so the two detections below take 2 s and 1 s
 	s := e.spread([]int64{3e9, never, 2e9})
 	if s.Cases != 3 || s.Never != 1 || *s.Median != 2 || s.P99 != nil || s.Max != nil {
 		t.Errorf("got %+v, want 3 cases, 1 never, median 2 and no P99 or Max", s)

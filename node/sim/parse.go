@@ -158,6 +158,8 @@ type parser struct {
 // broken is the panic value that aborts a line with a syntax error.
 type broken struct{ err error }
 
+// read parses the lines into p.plan, and returns the errors of up to ten invalid lines. It checks the
+// plan as a whole only if every line is valid.
 func (p *parser) read(lines [][]word) error {
 	var errs []error
 	for _, line := range lines {
@@ -171,6 +173,8 @@ func (p *parser) read(lines [][]word) error {
 	return errors.Join(errs...)
 }
 
+// readLine parses one line, after substituting the variable of the "each" line. It converts the panic
+// of p.fail into an error.
 func (p *parser) readLine(line []word) (err error) {
 	defer func() {
 		if b, ok := recover().(broken); ok {
@@ -190,11 +194,12 @@ func (p *parser) readLine(line []word) (err error) {
 	return nil
 }
 
+// fail aborts the current line with a syntax error at the given word. It does not return.
 func (p *parser) fail(at word, format string, args ...any) {
 	panic(broken{syntaxError(p.file, at, format, args...)})
 }
 
-// take consumes the next word, which is required.
+// take consumes the next word. If the line has ended, it fails with "expected" followed by what.
 func (p *parser) take(what string) word {
 	if len(p.line) == 0 {
 		end := p.last
@@ -215,6 +220,7 @@ func (p *parser) has(text string) bool {
 	return true
 }
 
+// statement parses the current line as a setting or an action.
 func (p *parser) statement() {
 	w := p.take("a keyword")
 	if w.text != "at" && len(p.plan.Actions) > 0 {
@@ -247,10 +253,10 @@ func (p *parser) settings() map[string]func() {
 	s := &p.plan
 	return map[string]func(){
 		"nodes":    func() { s.Nodes = p.number(1, MaxNodes) },
-		"length":   func() { s.Length = p.span(time.Second, MaxLength) },
-		"start":    func() { s.Join = p.span(0, MaxLength) },
-		"interval": func() { s.Interval = p.span(10*time.Millisecond, time.Hour) },
-		"period":   func() { s.Period = p.span(10*time.Millisecond, time.Hour) },
+		"length":   func() { s.Length = p.duration(time.Second, MaxLength) },
+		"start":    func() { s.Join = p.duration(0, MaxLength) },
+		"interval": func() { s.Interval = p.duration(10*time.Millisecond, time.Hour) },
+		"period":   func() { s.Period = p.duration(10*time.Millisecond, time.Hour) },
 		"strict":   func() { s.Strict = true },
 		"view":     func() { s.View = p.number(view.MaxServers, view.MostServers) },
 		"joined":   p.joined,
@@ -260,6 +266,8 @@ func (p *parser) settings() map[string]func() {
 	}
 }
 
+// joined applies the "joined" setting. It shortens the start period to 1 s, unless the scenario sets
+// one.
 func (p *parser) joined() {
 	p.plan.Joined = true
 	if !p.seen["start"] {
@@ -267,6 +275,7 @@ func (p *parser) joined() {
 	}
 }
 
+// number consumes an integer between least and most, inclusive.
 func (p *parser) number(least, most int) int {
 	w := p.take("a number")
 	n, err := strconv.Atoi(w.text)
@@ -276,7 +285,8 @@ func (p *parser) number(least, most int) int {
 	return n
 }
 
-func (p *parser) span(least, most time.Duration) time.Duration {
+// duration consumes a duration between least and most, inclusive.
+func (p *parser) duration(least, most time.Duration) time.Duration {
 	w := p.take("a duration")
 	d, err := time.ParseDuration(w.text)
 	if err != nil || d < least || d > most {
@@ -285,13 +295,15 @@ func (p *parser) span(least, most time.Duration) time.Duration {
 	return d
 }
 
-// percent parses a word as a percentage, if it is one.
+// percent converts a percentage such as "10%" to a fraction. It reports false unless the text is a
+// percentage from 0% to 100%.
 func percent(text string) (float64, bool) {
 	digits, ok := strings.CutSuffix(text, "%")
 	f, err := strconv.ParseFloat(digits, 64)
 	return f / 100, ok && err == nil && f >= 0 && f <= 100
 }
 
+// share consumes a percentage, and returns it as a fraction.
 func (p *parser) share() float64 {
 	w := p.take("a percentage")
 	f, ok := percent(w.text)
@@ -301,6 +313,7 @@ func (p *parser) share() float64 {
 	return f
 }
 
+// region parses the name and weight of a "region" line, and adds the region to the plan.
 func (p *parser) region() {
 	if !p.regions {
 		// The first region of a scenario replaces the default ones.
@@ -308,28 +321,30 @@ func (p *parser) region() {
 		p.plan.Regions = nil
 		p.plan.RTT = nil
 	}
-	s := &p.plan
-	w := p.take("a name")
-	if slices.ContainsFunc(s.Regions, func(r Region) bool { return r.Name == w.text }) {
-		p.fail(w, "duplicate region %q", w.text)
+	plan := &p.plan
+	name := p.take("a name")
+	if slices.ContainsFunc(plan.Regions, func(r Region) bool { return r.Name == name.text }) {
+		p.fail(name, "duplicate region %q", name.text)
 	}
-	if len(s.Regions) == maxRegions {
-		p.fail(w, "cannot add region %q: the limit is %d regions", w.text, maxRegions)
+	if len(plan.Regions) == maxRegions {
+		p.fail(name, "cannot add region %q: the limit is %d regions", name.text, maxRegions)
 	}
-	share := p.take("a weight")
-	weight, err := strconv.ParseFloat(share.text, 64)
+	weightWord := p.take("a weight")
+	weight, err := strconv.ParseFloat(weightWord.text, 64)
 	if err != nil || !(weight > 0 && weight <= 1e6) {
-		p.fail(share, "invalid weight %q: must be greater than 0 and at most 1000000", share.text)
+		p.fail(weightWord, "invalid weight %q: must be greater than 0 and at most 1000000", weightWord.text)
 	}
-	s.Regions = append(s.Regions, Region{w.text, weight})
-	for i := range s.RTT {
-		s.RTT[i] = append(s.RTT[i], 0)
+	plan.Regions = append(plan.Regions, Region{name.text, weight})
+	// Add a column and a row to the RTT matrix. The zeros in them mark RTTs that are not set yet.
+	for i := range plan.RTT {
+		plan.RTT[i] = append(plan.RTT[i], 0)
 	}
-	s.RTT = append(s.RTT, make([]time.Duration, len(s.Regions)))
-	s.RTT[len(s.RTT)-1][len(s.RTT)-1] = time.Millisecond
+	plan.RTT = append(plan.RTT, make([]time.Duration, len(plan.Regions)))
+	plan.RTT[len(plan.RTT)-1][len(plan.RTT)-1] = time.Millisecond
 }
 
-func (p *parser) place() int {
+// regionIndex consumes the name of a region, and returns its index in the plan.
+func (p *parser) regionIndex() int {
 	w := p.take("a region")
 	i := slices.IndexFunc(p.plan.Regions, func(r Region) bool { return r.Name == w.text })
 	if i < 0 {
@@ -338,9 +353,10 @@ func (p *parser) place() int {
 	return i
 }
 
+// rtt parses the two regions and the duration of an "rtt" line.
 func (p *parser) rtt() {
-	a, b := p.place(), p.place()
-	d := p.span(time.Microsecond, time.Minute)
+	a, b := p.regionIndex(), p.regionIndex()
+	d := p.duration(time.Microsecond, time.Minute)
 	p.plan.RTT[a][b], p.plan.RTT[b][a] = d, d
 }
 

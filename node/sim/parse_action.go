@@ -10,8 +10,9 @@ import (
 
 // action parses the rest of an "at" line.
 func (p *parser) action() {
+	// Keep the word with the time for the error below. If there is none, p.duration fails first.
 	when := p.line[:min(1, len(p.line))]
-	a := Action{At: p.span(0, MaxLength)}
+	a := Action{At: p.duration(0, MaxLength)}
 	if n := len(p.plan.Actions); n > 0 && a.At < p.plan.Actions[n-1].At {
 		p.fail(when[0], "actions must be in chronological order: %s is listed after %s", when[0].text, p.plan.Actions[n-1].At)
 	}
@@ -47,7 +48,7 @@ func (p *parser) verbs(a *Action) map[string]func() {
 		},
 		"skew": func() {
 			who()
-			a.Offset = p.span(-MaxLength, MaxLength)
+			a.Offset = p.duration(-MaxLength, MaxLength)
 			if len(p.line) > 0 {
 				a.Amount = p.share()
 			}
@@ -58,10 +59,10 @@ func (p *parser) verbs(a *Action) map[string]func() {
 // timing parses an action's duration and repeat interval.
 func (p *parser) timing(a *Action) {
 	if p.has("for") {
-		a.For = p.span(time.Millisecond, time.Hour)
+		a.For = p.duration(time.Millisecond, time.Hour)
 	}
 	if p.has("every") {
-		a.Every = p.span(time.Millisecond, time.Hour)
+		a.Every = p.duration(time.Millisecond, time.Hour)
 		if a.For == 0 || a.Every <= a.For {
 			p.fail(p.last, "\"every\" must follow a \"for\" with a shorter duration")
 		}
@@ -78,7 +79,7 @@ func (p *parser) who() Selection {
 	case w.text == "all":
 		s.All = true
 	case w.text == "region":
-		s.Region = p.place()
+		s.Region = p.regionIndex()
 	case isShare:
 		s.Share = share
 	case err == nil && count > 0:

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
+// An invalid scenario yields no plans, and an error with the file name, the position if there is one, and the cause.
 func TestScenarioErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"nodes":                            "f:1:7: expected a number",
@@ -47,6 +48,8 @@ func TestScenarioErrors(t *testing.T) {
 	}
 }
 
+// A scenario yields one plan for each value of its "each" line, with its settings and actions. The RTT within a region
+// is 1 ms unless the scenario sets it.
 func TestScenarioIsRead(t *testing.T) {
 	plans := testutil.Must(Parse("f", `
 # one run for each
@@ -84,6 +87,7 @@ func TestBuiltinScenariosAreValid(t *testing.T) {
 	}
 }
 
+// Parse returns either plans or an error for any text, and never both or neither.
 func FuzzScenario(f *testing.F) {
 	for _, s := range Builtin() {
 		f.Add(s.Text)

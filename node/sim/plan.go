@@ -76,15 +76,16 @@ func quietPlan() Plan {
 	return p
 }
 
-// draw chooses the region of a node.
-func (p *Plan) draw(r *rand.Rand) int {
+// drawRegion returns the index of a random region, chosen in proportion to the weights.
+func (p *Plan) drawRegion(r *rand.Rand) int {
 	sum := 0.0
 	for _, region := range p.Regions {
 		sum += region.Weight
 	}
 	at := r.Float64() * sum
 	for i, region := range p.Regions {
-		if at -= region.Weight; at < 0 {
+		at -= region.Weight
+		if at < 0 {
 			return i
 		}
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// shownAlive runs a plan, and returns the fraction of polls, from the given time on, in which an unaffected node lists a
-// flapping node as alive.
+// shownAlive runs a plan, and returns the fraction of polls, from the given time on, in which an unaffected node lists
+// a flapping node as alive. It fails the test if a check of the simulator fails or a healthy node is marked dead or
+// late.
 func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 	t.Helper()
 	w := testutil.Must(newWorld(p, seed))
@@ -20,13 +21,13 @@ func shownAlive(t *testing.T, p Plan, seed uint64, from time.Duration) float64 {
 		if at < from {
 			continue
 		}
-		for _, n := range w.nodes {
-			for _, harmed := range w.nodes {
-				if n.flapping || !harmed.flapping {
+		for _, observer := range w.nodes {
+			for _, subject := range w.nodes {
+				if observer.flapping || !subject.flapping {
 					continue
 				}
 				polls++
-				if e := n.machine.Held(harmed.id); e != nil && e.State == view.Alive {
+				if e := observer.machine.Held(subject.id); e != nil && e.State == view.Alive {
 					alive++
 				}
 			}

@@ -36,6 +36,7 @@ func (e *event) before(other *event) bool {
 	return e.order < other.order
 }
 
+// put adds an event, which runs after those already queued for the same time.
 func (q *queue) put(e event) {
 	q.count++
 	e.order = q.count
@@ -60,6 +61,7 @@ func (q *queue) next() *event {
 	return &q.events[0]
 }
 
+// take removes and returns the earliest event. The queue must not be empty.
 func (q *queue) take() event {
 	first := q.events[0]
 	n := len(q.events) - 1
@@ -77,20 +79,21 @@ func (q *queue) sink(e event) {
 	n := len(q.events)
 	i := 0
 	for {
-		least := 4*i + 1
-		if least >= n {
+		// Find the earliest of the children of i, which are at 4i+1 to 4i+4.
+		earliest := 4*i + 1
+		if earliest >= n {
 			break
 		}
-		for c := least + 1; c < min(4*i+5, n); c++ {
-			if q.events[c].before(&q.events[least]) {
-				least = c
+		for child := earliest + 1; child < min(4*i+5, n); child++ {
+			if q.events[child].before(&q.events[earliest]) {
+				earliest = child
 			}
 		}
-		if !q.events[least].before(&e) {
+		if !q.events[earliest].before(&e) {
 			break
 		}
-		q.events[i] = q.events[least]
-		i = least
+		q.events[i] = q.events[earliest]
+		i = earliest
 	}
 	q.events[i] = e
 }

@@ -10,24 +10,26 @@ import (
 func TestQueueKeepsTheOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var q queue
-	var put, got []event
+	var want, got []event
+	// Add about two thirds of 5,000 events. They have only 50 different times, so many are simultaneous.
 	for i := range 5000 {
-		if e := (event{at: int64(r.IntN(50))}); r.IntN(3) > 0 || q.next() == nil {
+		e := event{at: int64(r.IntN(50))}
+		if r.IntN(3) > 0 || q.next() == nil {
 			q.put(e)
-			put = append(put, event{at: e.at, order: uint64(i)})
+			want = append(want, event{at: e.at, order: uint64(i)})
 		}
 		q.events[0].node = nil
 	}
 	for q.next() != nil {
 		got = append(got, q.take())
 	}
-	slices.SortStableFunc(put, func(a, b event) int { return int(a.at - b.at) })
-	for i := range put {
-		if got[i].at != put[i].at || i > 0 && !got[i-1].before(&got[i]) {
-			t.Fatalf("event %d of %d is at %d, want %d", i, len(put), got[i].at, put[i].at)
+	slices.SortStableFunc(want, func(a, b event) int { return int(a.at - b.at) })
+	for i := range want {
+		if got[i].at != want[i].at || (i > 0 && !got[i-1].before(&got[i])) {
+			t.Fatalf("event %d of %d is at %d, want %d", i, len(want), got[i].at, want[i].at)
 		}
 	}
-	if len(got) != len(put) {
-		t.Errorf("took %d events, want %d", len(got), len(put))
+	if len(got) != len(want) {
+		t.Errorf("took %d events, want %d", len(got), len(want))
 	}
 }

@@ -19,14 +19,15 @@ type phase struct {
 	kinds       tally
 }
 
-func (w *world) count() *phase { return &w.counts[len(w.counts)-1] }
+func (w *world) currentPhase() *phase { return &w.phases[len(w.phases)-1] }
 
-func (w *world) phase(name string) { w.counts = append(w.counts, phase{name: name, from: w.now}) }
+func (w *world) beginPhase(name string) { w.phases = append(w.phases, phase{name: name, from: w.now}) }
 
-// quiet ends the first phase, unless an action has already ended it.
-func (w *world) quiet() {
-	if w.count().name == "joining" {
-		w.phase("quiet")
+// endJoining ends the "joining" phase and begins the "quiet" one, unless an action has already begun
+// another.
+func (w *world) endJoining() {
+	if w.currentPhase().name == "joining" {
+		w.beginPhase("quiet")
 	}
 }
 
@@ -95,6 +96,7 @@ type Checks struct {
 	Failures []string `json:"failures"` // descriptions of the first ten failures
 }
 
+// report returns the results of the run so far. It first adds a final measurement of the overlay.
 func (w *world) report(seed uint64) *Report {
 	w.overlays = append(w.overlays, w.overlay())
 	r := &Report{
@@ -103,10 +105,10 @@ func (w *world) report(seed uint64) *Report {
 		Overlay: w.overlays, Checks: Checks{w.checks.done, w.checks.failed, append([]string{}, w.checks.failures...)},
 		Detection: []Detection{},
 	}
-	for i, p := range w.counts {
+	for i, p := range w.phases {
 		to := w.now
-		if i+1 < len(w.counts) {
-			to = w.counts[i+1].from
+		if i+1 < len(w.phases) {
+			to = w.phases[i+1].from
 		}
 		r.Cost = append(r.Cost, p.cost(to))
 	}
@@ -116,19 +118,22 @@ func (w *world) report(seed uint64) *Report {
 	return r
 }
 
-func (p *phase) cost(to int64) Cost {
-	each := func(n int) float64 { return float64(n) / float64(max(1, p.nodeSeconds)) }
+// cost returns the traffic of a phase that ended at the given time.
+func (p *phase) cost(end int64) Cost {
+	perNodeSecond := func(n int) float64 { return float64(n) / float64(max(1, p.nodeSeconds)) }
 	return Cost{
-		Phase: p.name, FromS: time.Duration(p.from).Seconds(), ToS: time.Duration(to).Seconds(),
-		MessagesS: each(p.messages), BytesS: each(p.bytes), TurnsS: each(p.turns),
+		Phase: p.name, FromS: time.Duration(p.from).Seconds(), ToS: time.Duration(end).Seconds(),
+		MessagesS: perNodeSecond(p.messages), BytesS: perNodeSecond(p.bytes), TurnsS: perNodeSecond(p.turns),
 		Kinds: p.kinds.costs(p.nodeSeconds),
 	}
 }
 
+// detection summarizes how long the observers took to detect the episode's failures. It leaves out the
+// observers that failed themselves before they reached a verdict.
 func (e *episode) detection() Detection {
 	d := Detection{AtS: time.Duration(e.at).Seconds(), What: e.text, Nodes: e.subjects}
 	var dropped, late, dead []int64
-	first := map[int]int64{}
+	firstBySubject := map[int]int64{}
 	for _, h := range e.holdings {
 		if h.void {
 			continue
@@ -138,11 +143,11 @@ func (e *episode) detection() Detection {
 		}
 		late = append(late, h.late)
 		dead = append(dead, h.dead)
-		if at, ok := first[h.subject]; !ok || h.dead < at {
-			first[h.subject] = h.dead
+		if at, ok := firstBySubject[h.subject]; !ok || h.dead < at {
+			firstBySubject[h.subject] = h.dead
 		}
 	}
-	firsts := slices.Collect(maps.Values(first)) // sorted below
+	firsts := slices.Collect(maps.Values(firstBySubject)) // spread sorts them
 	d.First = e.spread(firsts)
 	d.Dropped = e.spread(dropped)
 	d.Late = e.spread(late)
@@ -150,22 +155,24 @@ func (e *episode) detection() Detection {
 	return d
 }
 
-// spread summarizes detection times. Undetected cases sort last.
-func (e *episode) spread(at []int64) Spread {
-	s := Spread{Cases: len(at), Never: lists.Count(at, func(t int64) bool { return t == never })}
-	slices.Sort(at)
-	part := func(of, all int) *float64 { // the time by which this fraction was detected
-		if len(at) == 0 {
+// spread summarizes the world times at which failures were detected, as seconds since the episode
+// began. It sorts the slice, so undetected cases come last.
+func (e *episode) spread(times []int64) Spread {
+	s := Spread{Cases: len(times), Never: lists.Count(times, func(t int64) bool { return t == never })}
+	slices.Sort(times)
+	// percentile returns the time by which num/denom of the cases, rounded up, were detected.
+	percentile := func(num, denom int) *float64 {
+		if len(times) == 0 {
 			return nil
 		}
-		t := at[(len(at)*of+all-1)/all-1]
+		t := times[(len(times)*num+denom-1)/denom-1]
 		if t == never {
 			return nil
 		}
 		return new(time.Duration(t - e.at).Seconds())
 	}
-	s.Median = part(1, 2)
-	s.P99 = part(99, 100)
-	s.Max = part(1, 1)
+	s.Median = percentile(1, 2)
+	s.P99 = percentile(99, 100)
+	s.Max = percentile(1, 1)
 	return s
 }

@@ -68,6 +68,7 @@ at 150s heal
 at 150s measure
 `
 
+// Two runs with the same seed give identical reports, and a run with another seed gives a different one.
 func TestSameSeedSameReport(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -75,6 +76,7 @@ func TestSameSeedSameReport(t *testing.T) {
 	for i, seed := range []uint64{7, 7, 8} {
 		reports[i] = testutil.Must(json.Marshal(play(t, plan(everything), seed)))
 	}
+	// The third report must differ in more than the seed that it states.
 	reports[2] = bytes.Replace(reports[2], []byte(`"seed":8`), []byte(`"seed":7`), 1)
 	if !bytes.Equal(reports[0], reports[1]) {
 		t.Errorf("the same seed gave different reports:\n%s\n%s", reports[0], reports[1])
@@ -90,6 +92,7 @@ func TestEverythingHeals(t *testing.T) {
 	if last := r.Settled[len(r.Settled)-1]; last.TookS == nil {
 		t.Errorf("the network did not converge after %q: %s", last.After, last.Still)
 	}
+	// The scenario starts 24 nodes, adds 3, and restarts all that were killed or left.
 	if n := r.Overlay[len(r.Overlay)-1]; n.Nodes != 27 || n.Reach != 1 {
 		t.Errorf("at the end: got %+v, want 27 nodes with full reach", n)
 	}
@@ -106,7 +109,8 @@ func TestMessagesAreNotModifiedAfterSending(t *testing.T) {
 		return testutil.Must(proto.MarshalOptions{Deterministic: true}.Marshal(wire.Encode(m)))
 	}
 	w.checks.also = func(m gossip.Message) {
-		messages, sent = append(messages, m), append(sent, encode(m))
+		messages = append(messages, m)
+		sent = append(sent, encode(m))
 	}
 	w.run(time.Minute)
 	if len(messages) < 1000 {
@@ -127,7 +131,7 @@ func TestRecyclingMessagesChangesNothing(t *testing.T) {
 	for i := range reports {
 		w := testutil.Must(newWorld(plan(everything), 5))
 		if i == 1 {
-			w.spare = nil
+			w.spare = nil // the second run allocates new memory for every message
 		}
 		w.run(w.plan.Length)
 		reports[i] = testutil.Must(json.Marshal(w.report(5)))
@@ -137,6 +141,8 @@ func TestRecyclingMessagesChangesNothing(t *testing.T) {
 	}
 }
 
+// Three of 12 nodes are killed. Each of the 9 survivors declares each of them dead, which makes 27 cases, and no
+// survivor is declared dead.
 func TestKilledNodesAreDetected(t *testing.T) {
 	r := play(t, plan("nodes 12\nlength 2m\nstart 1s\nat 30s kill 25%"), 1)
 	expectSettled(t, r)
@@ -199,6 +205,7 @@ func TestActiveLinksGoBothWays(t *testing.T) {
 func TestStalledNodesAreDetected(t *testing.T) {
 	r := play(t, plan("nodes 12\nlength 2m\nstart 1s\nat 40s stall 2\nat 80s continue all"), 1)
 	expectSettled(t, r)
+	// Each of the 10 other nodes observes both stalled ones, which makes 20 cases.
 	if d := r.Detection[0]; d.Nodes != 2 || d.Dead.Cases != 20 || d.Dead.Never != 0 || *d.Dead.Max > 9 || r.False.Dead != 0 {
 		t.Errorf("got detection %+v and false verdicts %+v, want both nodes detected within 9 s and no false deaths", d, r.False)
 	}
@@ -214,6 +221,8 @@ func TestBroadcastsReachEachOnce(t *testing.T) {
 	}
 }
 
+// If the context is canceled during a run, here by the progress callback, Run returns the context's error and no
+// report.
 func TestRunIsInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	r, err := Run(ctx, plan("nodes 3\nlength 1h"), 1, func(at time.Duration, running int) {

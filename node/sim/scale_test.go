@@ -35,7 +35,9 @@ const lateService = "shop.Stock"
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	nodes, viewSize := cmp.Or(*scaleNodes, testenv.ByTier(0, 0, 1000)), view.MaxServers
+	// With -nodes, or in the soak tier, the view has its default size. Otherwise both network and view are smaller.
+	nodes := cmp.Or(*scaleNodes, testenv.ByTier(0, 0, 1000))
+	viewSize := view.MaxServers
 	if nodes == 0 {
 		nodes, viewSize = 250, smallView
 	}
@@ -43,7 +45,7 @@ func TestScale(t *testing.T) {
 	p.View = viewSize
 	testutil.Bubble(t, func(t *testing.T) {
 		s := scale{T: t, fleet: newFleet(t, p, *scaleSeed)}
-		time.Sleep(70 * time.Second)
+		time.Sleep(70 * time.Second) // the nodes start within the first 60 s
 		late := s.add(3, lateService)
 		time.Sleep(20 * time.Second)
 		s.idle(late)
@@ -92,10 +94,10 @@ func (s scale) spread(count int) (members []*member) {
 // payload returns the gossip bytes per node and second while do runs.
 func (s scale) payload(do func()) (perSecond int) {
 	began := time.Now()
-	s.locked(func() { s.w.phase("measured"); clear(s.inbound) })
+	s.locked(func() { s.w.beginPhase("measured"); clear(s.inbound) })
 	do()
 	s.locked(func() {
-		perSecond = int(float64(s.w.count().bytes) / time.Since(began).Seconds() / float64(s.w.running))
+		perSecond = int(float64(s.w.currentPhase().bytes) / time.Since(began).Seconds() / float64(s.w.running))
 	})
 	return perSecond
 }
@@ -103,12 +105,13 @@ func (s scale) payload(do func()) (perSecond int) {
 // idle checks the gossip payload of the idle network, and logs how evenly nodes appear in views.
 func (s scale) idle(late []*member) {
 	const period = 20 * time.Second
-	limit := 1500
+	maxPayload := 1500
 	if s.w.plan.View == smallView {
-		limit = 650
+		maxPayload = 650
 	}
 	payload := s.payload(func() { time.Sleep(period) })
 	listers := map[pki.ID]int{}
+	// Count the views that list each node as alive. s.count serves only to visit every running machine.
 	s.count(func(m *gossip.Machine) bool {
 		for _, e := range m.Entries() {
 			if e.State == view.Alive {
@@ -117,16 +120,17 @@ func (s scale) idle(late []*member) {
 		}
 		return true
 	})
-	var degrees, calls []int
+	var degrees, callsPerMinute []int
 	for _, m := range s.running() {
 		s.locked(func() {
-			degrees, calls = append(degrees, listers[m.id]), append(calls, s.inbound[m.id]*int(time.Minute/period))
+			degrees = append(degrees, listers[m.id])
+			callsPerMinute = append(callsPerMinute, s.inbound[m.id]*int(time.Minute/period))
 		})
 	}
 	s.Logf("idle: %d B/s per node; views that list a node: %s; inbound calls per minute: %s; %d list %s",
-		payload, summarize(degrees), summarize(calls), listers[late[0].id], late[0].name)
-	if payload >= limit {
-		s.Errorf("idle payload is %d B/s per node, want less than %d", payload, limit)
+		payload, summarize(degrees), summarize(callsPerMinute), listers[late[0].id], late[0].name)
+	if payload >= maxPayload {
+		s.Errorf("idle payload is %d B/s per node, want less than %d", payload, maxPayload)
 	}
 }
 
@@ -135,14 +139,15 @@ func summarize(values []int) string {
 	return fmt.Sprintf("min %d, median %d, max %d", values[0], values[len(values)/2], values[len(values)-1])
 }
 
-// queries runs default queries, of which the first has to open every connection.
+// queries runs a query from each of three nodes, and checks that every running node answers. The first query has to
+// open every connection.
 func (s scale) queries() {
 	size := len(s.running())
 	for _, m := range s.spread(3) {
-		began, calls := time.Now(), s.calls.Load()
+		began, callsBefore := time.Now(), s.calls.Load()
 		r, err := m.engine.Query(s.Context(), fanout.Query{RequireAll: true})
 		s.Logf("query from %s: %s, %d answers in %s, %.1f calls per node", m.name, r.Coverage, len(r.Answers),
-			time.Since(began).Round(time.Millisecond), float64(s.calls.Load()-calls)/float64(size))
+			time.Since(began).Round(time.Millisecond), float64(s.calls.Load()-callsBefore)/float64(size))
 		if err != nil || len(r.Answers) != size {
 			s.Errorf("%d of %d answered: %v", len(r.Answers), size, err)
 		}
@@ -153,11 +158,13 @@ func (s scale) queries() {
 func (s scale) lookups(what string, callers int, l wire.Lookup) {
 	const limit = 3 * time.Second
 	var all sync.WaitGroup
-	calls, took, errs := s.calls.Load(), make([]time.Duration, callers), make([]error, callers)
+	callsBefore := s.calls.Load()
+	took := make([]time.Duration, callers)
+	errs := make([]error, callers)
 	for i, m := range s.spread(callers) {
 		all.Go(func() {
 			if l.Peer == m.name || l.Peer == m.id.String() {
-				return
+				return // a node does not look itself up
 			}
 			began := time.Now()
 			_, errs[i] = m.finder.Find(s.Context(), l)
@@ -167,8 +174,9 @@ func (s scale) lookups(what string, callers int, l wire.Lookup) {
 	all.Wait()
 	slices.Sort(took)
 	s.Logf("%s: median %s, slowest %s, %d calls per lookup", what, took[callers/2].Round(time.Millisecond),
-		took[callers-1].Round(time.Millisecond), int(s.calls.Load()-calls)/callers)
-	if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) > 0 {
+		took[callers-1].Round(time.Millisecond), int(s.calls.Load()-callsBefore)/callers)
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if len(errs) > 0 {
 		s.Errorf("%s: %d failed, the first with: %v", what, len(errs), errs[0])
 	}
 	if took[callers-1] > limit {
@@ -184,7 +192,8 @@ func (s scale) missingService() {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
-	size, start := float64(len(s.running())), s.calls.Load()
+	size := float64(len(s.running()))
+	callsAtStart := s.calls.Load()
 	waiting := s.spread(callers)
 	for _, m := range waiting {
 		all.Go(func() {
@@ -192,15 +201,16 @@ func (s scale) missingService() {
 		})
 	}
 	time.Sleep(period)
-	middle := s.calls.Load()
+	callsAtMiddle := s.calls.Load()
 	time.Sleep(period)
-	first, steady := float64(middle-start)/size/period.Seconds(), float64(s.calls.Load()-middle)/size/period.Seconds()
-	s.Logf("%d callers of a missing service: %.1f calls per node and second at first, then %.1f", callers, first, steady)
+	firstRate := float64(callsAtMiddle-callsAtStart) / size / period.Seconds()
+	steadyRate := float64(s.calls.Load()-callsAtMiddle) / size / period.Seconds()
+	s.Logf("%d callers of a missing service: %.1f calls per node and second at first, then %.1f", callers, firstRate, steadyRate)
 	// Each node relays three rings at a limited rate, and each caller tries four rings per pause.
 	relayed := 3 * gossip.MaxActive / lookup.RelayEvery.Seconds()
 	own := 4 * gossip.MaxActive * float64(callers) / size / (lookup.MissPause * 3 / 4).Seconds()
-	if steady > relayed+own {
-		s.Errorf("%.1f calls per node and second, want at most %.1f", steady, relayed+own)
+	if steadyRate > relayed+own {
+		s.Errorf("%.1f calls per node and second, want at most %.1f", steadyRate, relayed+own)
 	}
 	provider := s.add(1, service)[0]
 	s.until("every caller finds the service once it exists", time.Minute, func() (missing int) {
@@ -228,14 +238,14 @@ func (s scale) until(what string, limit time.Duration, missing func() int) {
 	s.Logf("%s: %s", what, time.Since(began).Round(100*time.Millisecond))
 }
 
-// revocation has a new node revoke its certificates and stop, and the first node remove a role from the
-// standing token, while another node is offline.
+// revocation checks that the removal of a role and a certificate revocation reach every node, including one that was
+// offline at the time. The revoker revokes its own certificates, and leaves before the offline node returns.
 func (s scale) revocation(revoker *member) {
 	grant := pki.Grant{Token: s.w.token.ID(), Roles: testutil.Must(pki.NewRoles("web"))}
 	unawareOfGrant := func() int {
 		return s.count(func(m *gossip.Machine) bool { return m.Roles().Of(revoker.chain).Roles != grant.Roles })
 	}
-	sign := func() {
+	signGrant := func() {
 		grant.Version++
 		testutil.NoError(s, s.running()[0].loop(s.Context(), func(now time.Time, m *gossip.Machine) {
 			if err := m.SignGrants(now, grant); err != nil {
@@ -243,13 +253,15 @@ func (s scale) revocation(revoker *member) {
 			}
 		}))
 	}
-	sign()
+	// The first node grants a role to the standing token, with which the revoker joined.
+	signGrant()
 	time.Sleep(5 * time.Second)
 	s.until("a grant has reached every node", 10*time.Second, unawareOfGrant)
+	// While one node is offline, the role is removed and the revoker revokes its certificates.
 	offline := s.spread(1)[0]
 	s.locked(offline.leave)
 	grant.Roles = pki.Roles{}
-	sign()
+	signGrant()
 	if err := revoker.loop(s.Context(), func(now time.Time, m *gossip.Machine) {
 		if _, err := m.Rotate(now); err != nil || m.RevokeLeaves(now) != nil {
 			s.Error("rotating or revoking the certificates failed")
@@ -257,22 +269,25 @@ func (s scale) revocation(revoker *member) {
 	}); err != nil {
 		s.Fatal(err)
 	}
-	unaware := func() int {
+	unawareOfRevocation := func() int {
 		return s.count(func(m *gossip.Machine) bool { return m.Trust().MinEpoch[revoker.id] == 0 })
 	}
-	either := func() int { return unaware() + unawareOfGrant() }
-	s.until("a revocation and the removal of a role reach every node", 15*time.Second, either)
+	unawareOfEither := func() int { return unawareOfRevocation() + unawareOfGrant() }
+	s.until("a revocation and the removal of a role reach every node", 15*time.Second, unawareOfEither)
+	// The offline node returns after the revoker has left, so it must learn of the revocation from others.
 	s.locked(func() { revoker.leave(); s.w.start(offline.node) })
 	if unawareOfGrant() != 1 {
 		s.Error("the node that was offline does not start with the removed role")
 	}
-	s.until("both reach a node that was offline", 15*time.Second, either)
+	s.until("both reach a node that was offline", 15*time.Second, unawareOfEither)
 }
 
 // deaths suspends 5% of the nodes, at most 50. A query must name them, and one node must learn that all are dead.
 func (s scale) deaths() {
 	time.Sleep(5 * time.Second)
-	observer, size, hung := s.running()[0], len(s.running()), s.suspend(min(50, s.w.plan.Nodes/20))
+	observer := s.running()[0]
+	size := len(s.running()) // before the suspension
+	hung := s.suspend(min(50, s.w.plan.Nodes/20))
 	began := time.Now()
 	r, err := observer.engine.Query(s.Context(), fanout.Query{})
 	named := 0
@@ -291,6 +306,7 @@ func (s scale) deaths() {
 		dead := slices.DeleteFunc(listing.Records, func(r wire.Record) bool { return r.State != view.Dead || !hung[r.ID] })
 		return len(hung) - len(dead)
 	})
+	// Now that the nodes are dead, a query that requires answers must fail and name them all.
 	r, err = observer.finder.Query(s.Context(), fanout.Query{RequireAnswers: true, Budget: 5 * time.Second})
 	dead := slices.DeleteFunc(r.Unanswered, func(m fanout.Member) bool { return !hung[m.ID] })
 	if !errors.Is(err, fanout.ErrIncomplete) || len(dead) != len(hung) {
@@ -302,14 +318,15 @@ func (s scale) deaths() {
 // active peer, because no query could reach or name that node.
 func (s scale) suspend(count int) map[pki.ID]bool {
 	hung := map[pki.ID]bool{}
-	linked := func(id pki.ID) bool {
+	staysLinked := func(id pki.ID) bool {
 		n := s.w.byID[id]
 		return n.machine == nil || slices.ContainsFunc(n.machine.ActivePeers(), func(p pki.ID) bool { return s.w.byID[p].up() })
 	}
 	for _, m := range s.spread(count) {
 		s.locked(func() {
+			// Stop the node on trial, and undo that if it or one of its active peers would be cut off.
 			m.stopped = true
-			m.stopped = linked(m.id) && !slices.ContainsFunc(m.machine.ActivePeers(), func(p pki.ID) bool { return !linked(p) })
+			m.stopped = staysLinked(m.id) && !slices.ContainsFunc(m.machine.ActivePeers(), func(p pki.ID) bool { return !staysLinked(p) })
 			if m.stopped {
 				hung[m.id] = true
 			}
@@ -318,7 +335,8 @@ func (s scale) suspend(count int) map[pki.ID]bool {
 	return hung
 }
 
-// churn replaces the oldest nodes, as a rolling update does.
+// churn replaces the oldest nodes except the first, as a rolling update does, and logs the gossip payload meanwhile. It
+// runs only with -churn.
 func (s scale) churn() {
 	if *scaleChurn == 0 {
 		return

@@ -37,8 +37,8 @@ type Settled struct {
 	Still string   `json:"still"`  // why the network had not converged, if TookS is nil
 }
 
-// begins starts timing the convergence after an action.
-func (s *settling) begins(now int64, what string) {
+// begin starts timing the convergence after an action.
+func (s *settling) begin(now int64, what string) {
 	s.since, s.waiting = now, true
 	s.rows = append(s.rows, Settled{After: what, AtS: time.Duration(now).Seconds(), Still: "not checked yet"})
 }
@@ -59,37 +59,41 @@ func (w *world) unconverged() string {
 	return ""
 }
 
-// viewProblem describes what is wrong with the node's view, or returns "".
-func (n *node) viewProblem(up int) string {
+// viewProblem describes what is wrong with the node's view, or returns "". The network has the given
+// number of working nodes, including this one.
+func (n *node) viewProblem(working int) string {
 	alive := 0
 	for _, e := range n.machine.Entries() {
 		subject := n.w.byID[e.ID]
-		lists := e.State == view.Alive
+		listedAlive := e.State == view.Alive
 		switch {
-		case lists && !subject.working():
+		case listedAlive && !subject.working():
 			return n.name + " still lists " + subject.name + " as alive"
-		case !lists && subject.working() && !n.w.partitioned(n, subject) && e.State != view.Unheard:
+		case !listedAlive && subject.working() && !n.w.partitioned(n, subject) && e.State != view.Unheard:
 			return n.name + " wrongly lists " + subject.name + " as " + e.State.String()
-		case lists:
+		case listedAlive:
 			alive++
 		}
 	}
-	most := up - 1
-	if most > n.w.plan.viewSize() {
-		most = n.w.plan.enoughPeers()
+	wantAlive := working - 1
+	if wantAlive > n.w.plan.viewSize() {
+		// The view cannot hold all peers, so it only has to list enough of them.
+		wantAlive = n.w.plan.enoughPeers()
 	}
-	if alive < most {
-		return fmt.Sprintf("%s lists only %d of %d expected peers as alive", n.name, alive, most)
+	if alive < wantAlive {
+		return fmt.Sprintf("%s lists only %d of %d expected peers as alive", n.name, alive, wantAlive)
 	}
 	return ""
 }
 
+// activeComponents returns the number of connected components that the active links form among the
+// nodes that are up.
 func (w *world) activeComponents() int {
-	up, place := w.upNodes()
+	up, indexOf := w.upNodes()
 	g := make(graph, len(up))
 	for i, n := range up {
 		for _, id := range n.machine.ActivePeers() {
-			if j, ok := place[id]; ok {
+			if j, ok := indexOf[id]; ok {
 				g[i] = append(g[i], j)
 			}
 		}
@@ -100,7 +104,7 @@ func (w *world) activeComponents() int {
 
 // inspect runs the periodic checks and measurements, once per simulated second.
 func (w *world) inspect() {
-	w.count().nodeSeconds += w.running
+	w.currentPhase().nodeSeconds += w.running
 	w.pollHoldings()
 	w.checks.inspect(w)
 	s := &w.settled
@@ -117,8 +121,8 @@ func (w *world) inspect() {
 
 // disturbed records that a fault or repair is being applied now.
 func (w *world) disturbed(a Action) {
-	w.settled.begins(w.now, a.Text)
-	if w.count().name != "faults" {
-		w.phase("faults")
+	w.settled.begin(w.now, a.Text)
+	if w.currentPhase().name != "faults" {
+		w.beginPhase("faults")
 	}
 }

@@ -55,27 +55,27 @@ func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duratio
 //  1. Time is nanoseconds since the world began, and never goes back.
 //  2. Whatever happens, happens in an event, in the order of the queue.
 type world struct {
-	plan    Plan
-	r       *rand.Rand
-	now     int64
-	queue   queue
-	nodes   []*node // in the order of their starts
-	byID    map[pki.ID]*node
-	running int
-	founder *pki.Identity
-	genesis pki.Genesis
-	network pki.NetworkID
-	token   pki.Token                   // of a plan with Token set
-	observe func(*node, gossip.Effects) // called with the effects of every step, for tests
-	loss    float64
-	healed  int64         // when the last split or cut ended
-	joined  int64         // when the plan starts its last node
-	drifts  bool          // some clock runs too fast or too slow
-	keeps   bool          // some node restarts, so address caches must be saved
-	spare   *gossip.Spare // reusable buffers of finished exchanges
+	plan           Plan
+	r              *rand.Rand
+	now            int64
+	queue          queue
+	nodes          []*node // in the order of their starts
+	byID           map[pki.ID]*node
+	running        int
+	founder        *pki.Identity
+	genesis        pki.Genesis
+	network        pki.NetworkID
+	token          pki.Token                   // of a plan with Token set
+	observe        func(*node, gossip.Effects) // called with the effects of every step, for tests
+	loss           float64
+	healed         int64         // when the last split or cut ended
+	joined         int64         // when the plan starts its last node
+	drifts         bool          // some clock runs too fast or too slow
+	savesAddresses bool          // some node restarts, so address caches must be saved
+	spare          *gossip.Spare // reusable buffers of finished exchanges
 
 	faults
-	counts     []phase
+	phases     []phase
 	checks     checks
 	overlays   []Overlay
 	settled    settling
@@ -85,13 +85,19 @@ type world struct {
 // epoch is the time at which every world begins, on a clock without skew.
 var epoch = time.Unix(1_800_000_000, 0).UTC()
 
+// newWorld creates the network and its members, and schedules their starts and the plan's actions. No
+// event has run yet when it returns.
 func newWorld(p Plan, seed uint64) (*world, error) {
-	w := &world{plan: p, r: rand.New(rand.NewPCG(seed, 1)), byID: make(map[pki.ID]*node, p.Nodes), loss: p.Loss, healed: -int64(grace), spare: &gossip.Spare{}}
-	w.keeps = slices.ContainsFunc(p.Actions, func(a Action) bool { return a.Verb == "restart" })
+	w := &world{
+		plan: p, r: rand.New(rand.NewPCG(seed, 1)), byID: make(map[pki.ID]*node, p.Nodes), loss: p.Loss,
+		healed: -int64(grace), // so that the start does not count as a recent heal
+		spare:  &gossip.Spare{},
+	}
+	w.savesAddresses = slices.ContainsFunc(p.Actions, func(a Action) bool { return a.Verb == "restart" })
 	if err := w.found(); err != nil {
 		return nil, err
 	}
-	w.phase("joining")
+	w.beginPhase("joining")
 	for _, a := range p.Actions { // queued before the starts, so that a skew at 0s applies to them
 		w.at(int64(a.At), func() { w.act(a) })
 	}
@@ -100,14 +106,15 @@ func newWorld(p Plan, seed uint64) (*world, error) {
 		if err != nil {
 			return nil, err
 		}
+		// The starts are evenly spaced. After the loop, w.joined is the time of the last one.
 		w.joined = int64(p.Join) * int64(i) / int64(p.Nodes)
 		w.at(w.joined, func() { w.start(n) })
 	}
 	if p.Joined {
 		w.at(w.joined, w.acquaint)
 	}
-	w.settled.begins(w.joined, "the last start")
-	w.at(w.joined+int64(calm), w.quiet)
+	w.settled.begin(w.joined, "the last start")
+	w.at(w.joined+int64(calm), w.endJoining)
 	return w, nil
 }
 
@@ -125,6 +132,7 @@ func (w *world) run(until time.Duration) {
 	w.now = int64(until)
 }
 
+// happen runs one event.
 func (w *world) happen(e event) {
 	switch e.kind {
 	case function:

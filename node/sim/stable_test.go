@@ -27,7 +27,7 @@ func TestStableNetwork(t *testing.T) {
 		t.Skip("set STABLE_SEEDS")
 	}
 	t.Run("idle", func(t *testing.T) { logIdle(t, stable) })
-	for _, f := range [][2]string{
+	for _, f := range []struct{ name, scenario string }{
 		{"killed", stable + "at 5m kill 1"},
 		{"suspended", stable + "at 5m stop 1"},
 		{"tenth suspended", stable + "at 5m stop 10%"},
@@ -39,23 +39,26 @@ func TestStableNetwork(t *testing.T) {
 		{"port cut", brief + "at 30s close 10%"},
 		{"slow links", stable + slowLinks + "at 5m stop 1"},
 	} {
-		t.Run(f[0], func(t *testing.T) {
-			var known []float64
+		t.Run(f.name, func(t *testing.T) {
+			var detectionTimes []float64
 			falseDeaths := 0
 			for seed := range seeds {
-				got := outcomeOf(play(t, plan(f[1]), seed+1))
-				known, falseDeaths = append(known, got.known), falseDeaths+got.healthy+got.harmed
+				got := outcomeOf(play(t, plan(f.scenario), seed+1))
+				detectionTimes = append(detectionTimes, got.known)
+				falseDeaths += got.healthy + got.harmed
 			}
-			slices.Sort(known)
-			if median := known[seeds/2]; median > 0 && median < time.Hour.Seconds() {
-				t.Logf("99%% know after %.2f s (median), %.2f s (worst)", median, known[seeds-1])
+			slices.Sort(detectionTimes)
+			// outcomeOf gives 0 if no node failed, and one hour if a failure went undetected.
+			if median := detectionTimes[seeds/2]; median > 0 && median < time.Hour.Seconds() {
+				t.Logf("99%% know after %.2f s (median), %.2f s (worst)", median, detectionTimes[seeds-1])
 			}
 			t.Logf("%d false deaths", falseDeaths)
 		})
 	}
 }
 
-// Probes that cannot connect within their timeout would cause ever more probes.
+// A healthy network with RTTs of 200 to 400 ms sends at most 10 messages per node and second. If probes could not
+// connect within their timeout, each failed probe would cause more probes.
 func TestDistantNetworkFallsQuiet(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -70,7 +73,7 @@ func logIdle(t *testing.T, text string) {
 	t.Helper()
 	w := testutil.Must(newWorld(plan(text), 1))
 	w.run(w.plan.Length - 30*time.Second)
-	w.phase("measured")
+	w.beginPhase("measured")
 	var ages []time.Duration
 	for at := time.Duration(w.now); at < w.plan.Length; at += 300 * time.Millisecond {
 		w.run(at)
@@ -82,5 +85,5 @@ func logIdle(t *testing.T, text string) {
 	}
 	slices.Sort(ages)
 	t.Logf("%d B/s of payload per node; heartbeat age: median %.1f s, p99 %.1f s",
-		w.count().bytes/(30*len(w.nodes)), ages[len(ages)/2].Seconds(), ages[len(ages)*99/100].Seconds())
+		w.currentPhase().bytes/(30*len(w.nodes)), ages[len(ages)/2].Seconds(), ages[len(ages)*99/100].Seconds())
 }

@@ -62,6 +62,8 @@ type verdictTally struct {
 	bytes     float64 // the same for bytes
 }
 
+// add counts one run. Its traffic is that of the last phase, and its detection times count only if 99% of the observers
+// reached a verdict.
 func (v *verdictTally) add(r *Report) {
 	v.runs++
 	v.falseDead += r.False.Dead
