@@ -11,7 +11,9 @@ import (
 // The checks in this file find input that has a second plausible reading. Each warning states the
 // reading that was taken, and names the option for the other.
 
-// warnOfHeader warns if a line of integers could be either the header or the first sample.
+// warnOfHeader warns if a line that was skipped as a header could be a sample, or if the first sample
+// could be a header. The first argument holds all examined records, and body holds those that are
+// samples.
 func (l *layout) warnOfHeader(first, body []record) {
 	if len(body) == 0 {
 		return
@@ -43,25 +45,26 @@ func (l *layout) warnOfHeader(first, body []record) {
 // holds years, an evenly spaced series such as wavelengths, or integers.
 func (l *layout) looksLikeNames(r record, others []record) bool {
 	names := l.integers(r)
+	// Numeric column names are integers without duplicates.
 	if names == nil || len(slices.Compact(slices.Sorted(slices.Values(names)))) < len(names) {
 		return false
 	}
-	years := areYears(names)
-	series := isSeries(names)
+	aloneHasYears := areYears(names)
+	aloneHasSeries := isSeries(names)
 	otherIntegerRow := false
 	for _, other := range others {
 		values := l.integers(other)
-		years = years && !areYears(values)
-		series = series && !isSeries(values)
+		aloneHasYears = aloneHasYears && !areYears(values)
+		aloneHasSeries = aloneHasSeries && !isSeries(values)
 		otherIntegerRow = otherIntegerRow || values != nil
 	}
 	onlyFractions := !slices.ContainsFunc(others, func(r record) bool {
 		return slices.ContainsFunc(l.columns, func(c int) bool { return isWhole(r.cells[c]) })
 	})
 	// Among other rows of integers, a short series could be a coincidence.
-	clearSeries := series && (!otherIntegerRow || len(names) > 3)
+	clearSeries := aloneHasSeries && (!otherIntegerRow || len(names) > 3)
 	onlyIntegerRow := onlyFractions && len(names) > 1 && len(others) > 3
-	return years || clearSeries || onlyIntegerRow
+	return aloneHasYears || clearSeries || onlyIntegerRow
 }
 
 // lacksLabel reports whether r alone has an empty first cell, as the header of a labeled table does.
@@ -73,16 +76,16 @@ func (l *layout) lacksLabel(r record, others []record) bool {
 // dwarfs reports whether r holds ascending values that are all ten times those of the other rows, as
 // the wavelengths above a table of measurements do.
 func (l *layout) dwarfs(r record, others []record) bool {
-	values := func(r record) (sample []float32) {
+	magnitudes := func(r record) (sample []float32) {
 		for _, c := range l.columns {
 			x, _ := parseNumber(r.cells[c], l.decimalCommas) // an invalid cell is reported later
 			sample = append(sample, max(x, -x))
 		}
 		return sample
 	}
-	top := values(r)
+	top := magnitudes(r)
 	return len(top) > 2 && slices.IsSorted(top) &&
-		!slices.ContainsFunc(others, func(r record) bool { return 10*slices.Max(values(r)) >= top[0] })
+		!slices.ContainsFunc(others, func(r record) bool { return 10*slices.Max(magnitudes(r)) >= top[0] })
 }
 
 // integers returns the sample in r if it is written as integers, and otherwise nil.
@@ -97,6 +100,7 @@ func (l *layout) integers(r record) (values []int) {
 	return values
 }
 
+// areYears reports whether there are values and all of them lie between 1800 and 2100.
 func areYears(values []int) bool {
 	return values != nil && slices.Min(values) >= 1800 && slices.Max(values) <= 2100
 }
@@ -114,23 +118,24 @@ func isSeries(values []int) bool {
 	return len(values) > 2
 }
 
-// warnOfWidth warns if the header names fewer columns than the rows have. Either the header is a
-// title, or a cell contains the separator. R omits the name of its first column, but quotes that column
-// or counts it from 1.
+// warnOfWidth warns if the header names fewer columns than the rows have. Either the header is a title,
+// or a cell contains the separator. Tables written by R get no warning: R omits the name of its first
+// column, but quotes that column or counts it from 1.
 func (l *layout) warnOfWidth(header, body []record) {
 	header = slices.DeleteFunc(slices.Clone(header), func(r record) bool { return l.names == nil && isComment(r, l.width) })
 	if len(body) == 0 || len(header) == 0 || l.counted || slices.ContainsFunc(header, func(r record) bool { return len(namesOf(r)) >= l.width }) {
 		return
 	}
-	last, first := header[len(header)-1], body[0]
+	lastHeader, firstRow := header[len(header)-1], body[0]
 	switch {
-	case len(last.cells) < 2, l.names != nil && (first.cells[0] == "1" || slices.Contains(first.quoted, first.cells[0])):
+	case len(lastHeader.cells) < 2: // a title
+	case l.names != nil && (firstRow.cells[0] == "1" || slices.Contains(firstRow.quoted, firstRow.cells[0])): // written by R
 	case l.names != nil && l.columns[0] != 0 && columnKind(body, 0) == number:
 		l.warnings = append(l.warnings, "column 1 is skipped as row numbers; to load it, use --columns "+ranges(append([]int{0}, l.columns...)))
 	default:
 		l.warnings = append(l.warnings, fmt.Sprintf(
 			"line %d names %s, but the rows have %d; if cells contain the separator, quote them, and otherwise use --columns %s",
-			last.line, columns(len(last.cells)), l.width, ranges(l.columns)))
+			lastHeader.line, columns(len(lastHeader.cells)), l.width, ranges(l.columns)))
 	}
 }
 
@@ -138,7 +143,7 @@ func (l *layout) warnOfWidth(header, body []record) {
 // For points, that is plausible only between semicolons, or between tabs if the column also has integers.
 func (l *layout) warnOfGroups(body []record, separator rune) {
 	example := ""
-	mixed := false
+	pointMayGroup := false
 	for _, c := range l.columns {
 		grouped, whole := false, false
 		for _, r := range body {
@@ -149,45 +154,46 @@ func (l *layout) warnOfGroups(body []record, separator rune) {
 				example = cmp.Or(example, strings.TrimSpace(cell))
 				grouped = true
 			default:
-				return
+				return // this cell is neither an integer nor a number in groups of three digits
 			}
 		}
 		if grouped && (whole || separator == ';') {
-			mixed = true
+			pointMayGroup = true
 		}
 	}
 	const format = "the %[1]s in %[2]s is read as a decimal separator; if it separates thousands, use --decimal %[3]s"
 	if strings.Contains(example, ",") {
 		l.warnings = append(l.warnings, fmt.Sprintf(format, DecimalComma, example, DecimalPoint))
-	} else if mixed {
+	} else if pointMayGroup {
 		l.warnings = append(l.warnings, fmt.Sprintf(format, DecimalPoint, example, DecimalComma))
 	}
 }
 
-// reorder puts the columns in the order of the stored samples, if they have the same names. It warns
-// if only some names are shared, and one of those is in another place.
+// reorder puts the selected columns in the order of stored, the column names of the samples loaded
+// earlier, if both have the same names. If only some names are shared, it warns when one of those is in
+// another position. A name that differs only in case matches if there is no exact match.
 func (l *layout) reorder(stored []string) {
-	var columns []int
-	moved := ""
+	var inStoredOrder []int
+	firstMoved := ""
 	for i, name := range stored {
 		c := slices.Index(l.names, name)
 		if c < 0 {
 			c = slices.IndexFunc(l.names, func(other string) bool { return strings.EqualFold(other, name) })
 		}
 		if at := slices.Index(l.columns, c); at >= 0 && at != i {
-			moved = cmp.Or(moved, l.title(c))
+			firstMoved = cmp.Or(firstMoved, l.title(c))
 		}
-		columns = append(columns, c)
+		inStoredOrder = append(inStoredOrder, c)
 	}
 	switch {
-	case moved == "":
-	case slices.Equal(slices.Sorted(slices.Values(columns)), l.columns):
+	case firstMoved == "":
+	case slices.Equal(slices.Sorted(slices.Values(inStoredOrder)), l.columns):
 		l.warnings = append(l.warnings, fmt.Sprintf(
 			"the columns are loaded in the order %s, so that their names match the samples loaded earlier; to keep the order of the input, use --columns %s",
-			ranges(columns), ranges(l.columns)))
-		l.columns = columns
+			ranges(inStoredOrder), ranges(l.columns)))
+		l.columns = inStoredOrder
 	default:
 		l.warnings = append(l.warnings, fmt.Sprintf(
-			"column %s has another position in the samples loaded earlier; to choose the order, use --columns", moved))
+			"column %s has another position in the samples loaded earlier; to choose the order, use --columns", firstMoved))
 	}
 }

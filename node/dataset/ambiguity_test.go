@@ -8,7 +8,12 @@ import (
 
 // Each input has two interpretations. The warning names the option that selects the second.
 func TestAmbiguousTables(t *testing.T) {
-	for _, c := range []struct{ text, taken, option, other string }{
+	for _, c := range []struct {
+		text   string
+		taken  string // the samples that are read by default
+		option string // what the warning advises
+		other  string // the samples that are read with that option
+	}{
 		{"gate 4\t5\t9\ngate 6\t8\t2\n", "[[5 9] [8 2]]", "--sep space", "[[4 5 9] [6 8 2]]"},
 		{"a 0.5\t1.5\nb 2.5\t3.5\n", "[[0.5 1.5] [2.5 3.5]]", "--sep tab", "[[1.5] [3.5]]"},
 		{"city,1990,2000\nRome,5,8\n", "[[1990 2000] [5 8]]", "--header", "[[5 8]]"},
@@ -35,6 +40,7 @@ func TestAmbiguousTables(t *testing.T) {
 	}
 }
 
+// Each input holds the same two samples, in a form that resembles an ambiguous one but has only one plausible reading.
 func TestUnambiguousTablesHaveNoWarning(t *testing.T) {
 	for text, o := range map[string]Options{
 		"gate 4\t0.5\t1\ngate 6\t1500\t2.5\n":         {},
@@ -58,7 +64,8 @@ func TestUnambiguousTablesHaveNoWarning(t *testing.T) {
 	}
 }
 
-// None of these may pass for a table with another separator or other quoting.
+// A damaged table is reported with a bad row. It must not pass for a valid table with another separator or other
+// quoting.
 func TestDamagedTablesAreErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"a;1,5;2,5\nb;x;2,5;3,5\nc;1,5;2,5\n":   "4 columns, but other rows have 3",
@@ -73,6 +80,8 @@ func TestDamagedTablesAreErrors(t *testing.T) {
 	}
 }
 
+// A header that has fewer names than the rows have cells causes a warning, unless it is a comment or the table has R's
+// quoted row names. The values are the printed list of warnings.
 func TestHeaderWithTooFewNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"My data\n48 0.5 1\n17 2 3\n":          "[column 1 is skipped as row numbers; to load it, use --columns 1-3]",
@@ -88,6 +97,9 @@ func TestHeaderWithTooFewNames(t *testing.T) {
 	}
 }
 
+// The stored samples have the columns x, y and z. An input with the same names is rearranged to match. One that shares
+// only some names keeps its order, with a warning if a shared name has moved. The values are the start of the printed
+// samples and warnings.
 func TestColumnsAreMatchedByName(t *testing.T) {
 	for text, want := range map[string]string{
 		"Z,x,y\n3,1,2\n": "[[1 2 3]] [the columns are loaded in the order 2-3,1",

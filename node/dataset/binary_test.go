@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// encode returns the bytes of a fixed-size value or slice in the given byte order.
 func encode(order binary.ByteOrder, values any) string {
 	b, err := binary.Append(nil, order, values)
 	if err != nil {
@@ -53,6 +54,7 @@ func expectSamples(t *testing.T, name, text string, o Options, want [][]float32)
 	}
 }
 
+// Every supported dtype is decoded in both byte orders and all three versions of the format.
 func TestNpyTypes(t *testing.T) {
 	signed, unsigned := [][]float32{{1, -2}, {0, 100}}, [][]float32{{1, 2}, {0, 200}}
 	for dtype, values := range map[string]any{
@@ -65,7 +67,7 @@ func TestNpyTypes(t *testing.T) {
 			want = unsigned
 		}
 		for mark, order := range map[string]binary.ByteOrder{"<": binary.LittleEndian, ">": binary.BigEndian} {
-			if dtype[1] == '1' {
+			if dtype[1] == '1' { // single bytes have no order
 				mark = "|"
 			}
 			for version := byte(1); version <= 3; version++ {
@@ -75,6 +77,8 @@ func TestNpyTypes(t *testing.T) {
 	}
 }
 
+// The cases are the smallest and largest subnormal numbers, the smallest normal one, about a third, the largest finite
+// number, negative infinity and NaN.
 func TestFloat16(t *testing.T) {
 	for bits, want := range map[uint16]float64{
 		0x0001: 0x1p-24, 0x03ff: 0x3ffp-24, 0x0400: 0x1p-14, 0x3555: 0.333251953125, 0x7bff: 65504, 0xfc00: math.Inf(-1),
@@ -88,6 +92,7 @@ func TestFloat16(t *testing.T) {
 	}
 }
 
+// The values of .npy and .fvecs files become the right samples, whatever the shape, storage order and selected columns.
 func TestBinaryLayouts(t *testing.T) {
 	six := encode(binary.LittleEndian, []float32{1, 2, 3, 4, 5, 6})
 	rows := [][]float32{{1, 2, 3}, {4, 5, 6}}
@@ -111,6 +116,7 @@ func TestLargeFortranArray(t *testing.T) {
 	value := func(r, c int) byte { return byte((7*r + c) % 251) }
 	values := make([]byte, rows*width)
 	for i := range values {
+		// Fortran order stores one whole column after another.
 		values[i] = value(i%rows, i/rows)
 	}
 	file := npyFile(1, "|u1", "True", fmt.Sprintf("(%d, %d)", rows, width), string(values))
@@ -142,6 +148,8 @@ func TestBinaryInputIsStreamed(t *testing.T) {
 	}
 }
 
+// Every proper prefix of a binary file is refused, both as a named file and as a stream, unless it is a valid file
+// itself.
 func TestBinaryInputCutAnywhereIsRefused(t *testing.T) {
 	six := encode(binary.LittleEndian, []float32{1, 2, 3, 4, 5, 6})
 	for name, file := range map[string]string{
@@ -164,6 +172,7 @@ func TestBinaryInputCutAnywhereIsRefused(t *testing.T) {
 	}
 }
 
+// An unsupported, malformed or mismatched binary input is refused, and the reason contains want.
 func TestBinaryRefusals(t *testing.T) {
 	two := encode(binary.LittleEndian, []float32{1, 2})
 	pair := []float32{1, 2}
@@ -202,6 +211,8 @@ func TestBinaryRefusals(t *testing.T) {
 	}
 }
 
+// In an array of three rows, the second holds NaN and the third a value beyond float32. Only the first becomes a
+// sample, and each error names its row and column.
 func TestBinaryErrorsNameTheRow(t *testing.T) {
 	values := encode(binary.LittleEndian, []float64{1, 2, 3, math.NaN(), 1e300, 4})
 	got, r, err := read(npyFile(1, "<f8", "False", "(3, 2)", values), Options{})

@@ -27,6 +27,8 @@ var missing = []string{"", "?", "na", "n/a", "#n/a", "null", "none", "nil"}
 // separators, and the parentheses of negative amounts.
 var amount = strings.NewReplacer(",", "", " ", "", "\u00a0", "", "'", "", "(", "", ")", "", "%", "", "$", "", "€", "", "£", "")
 
+// kindOf classifies a cell. Formatted amounts and a spreadsheet's #DIV/0! count as numbers, so that
+// they are reported as invalid values instead of being skipped as text.
 func kindOf(cell string) kind {
 	cell = strings.TrimSpace(cell)
 	if _, err := parseNumber(cell, true); err == nil {
@@ -67,7 +69,7 @@ func isMissing(cell string) bool { return slices.Contains(missing, strings.ToLow
 // isVector reports whether a cell is a list whose first proper value is a number. Earlier values
 // may be missing or NaN, and are reported as errors later.
 func isVector(cell string) bool {
-	texts, _ := elements(cell)
+	texts, _ := elements(cell) // none if the cell is not a list
 	for _, text := range texts {
 		text = strings.TrimSpace(text)
 		if _, err := parseNumber(text, false); err == nil {
@@ -112,6 +114,7 @@ func parseNumber(cell string, decimalCommas bool) (float32, error) {
 	cell = strings.TrimSpace(cell)
 	x, err := strconv.ParseFloat(cell, 32)
 	if errors.Is(err, strconv.ErrSyntax) && cell != "" {
+		// Try again after converting other notations to the one that ParseFloat accepts.
 		plain := strings.Replace(cell, "\u2212", "-", 1) // the typographic minus sign
 		if strings.HasSuffix(cell, ")") {
 			plain = scalarCall.ReplaceAllString(plain, "$1")
@@ -158,6 +161,7 @@ func (m DecimalMark) ungroup(cells []string) {
 	}
 }
 
+// quoted quotes a cell for a message, and shortens it to maxQuoted bytes.
 func quoted(cell string) string {
 	if len(cell) > maxQuoted {
 		return fmt.Sprintf("%q...", cell[:maxQuoted])

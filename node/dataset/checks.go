@@ -24,24 +24,25 @@ func (l *layout) checkErrorResponse(body []record) error {
 	if !l.json || l.names == nil || len(body) == 0 || l.vectors {
 		return nil
 	}
-	statuses := lists.Count(l.columns, func(c int) bool { return statusKey.MatchString(snakeCase(l.name(c))) })
-	single := len(body) == 1
-	onlyStatus := statuses > 0 && statuses == len(l.columns)
+	statusColumns := lists.Count(l.columns, func(c int) bool { return statusKey.MatchString(snakeCase(l.name(c))) })
+	oneRecord := len(body) == 1
+	onlyStatus := statusColumns > 0 && statusColumns == len(l.columns)
 	for c, cell := range body[0].cells {
+		// Only text can describe an error. A value such as "error": false says that there is none.
 		if kindOf(cell) != words || slices.Contains([]string{"false", "[]", "{}"}, cell) {
 			continue
 		}
 		name := snakeCase(l.name(c))
-		isError := errorKey.MatchString(name) && (single || onlyStatus)
+		isError := errorKey.MatchString(name) && (oneRecord || onlyStatus)
 		// Data can have a message column too, so that name needs more evidence.
-		unlikeData := onlyStatus || (single && (statuses > 0 || len(l.columns) < 2))
+		unlikeData := onlyStatus || (oneRecord && (statusColumns > 0 || len(l.columns) < 2))
 		isErrorMessage := messageKey.MatchString(name) && unlikeData
 		if isError || isErrorMessage {
 			why := fmt.Sprintf("the input is an error response, not data: %s is %s", quoted(l.name(c)), quoted(cell))
 			return &Refusal{why, downloadHint}
 		}
 	}
-	if single && onlyStatus {
+	if oneRecord && onlyStatus {
 		return &Refusal{"the input is a status response, not data", downloadHint}
 	}
 	return nil
@@ -59,6 +60,7 @@ func (l *layout) checkEnvelope(body []record) error {
 	if !l.json || l.names == nil || len(body) != 1 {
 		return nil
 	}
+	// If the selected vector is not a list of IDs or labels, it is the data of the object.
 	if l.vectors && !axisName.MatchString(snakeCase(l.name(l.columns[0]))) {
 		return nil
 	}
@@ -77,7 +79,7 @@ var (
 
 // checkSparse refuses the LIBSVM format, in which a class label precedes index:value pairs.
 func checkSparse(first []record) error {
-	sparse := 0
+	sparseLines := 0
 	for _, r := range first {
 		line, _, _ := strings.Cut(strings.Join(r.cells, " "), "#")
 		fields := strings.Fields(line)
@@ -85,12 +87,14 @@ func checkSparse(first []record) error {
 			continue
 		}
 		pairs := fields[1:]
+		// The line is sparse if every field after the label is a pair, unless all could be times such
+		// as 12:30.
 		if !slices.ContainsFunc(pairs, func(s string) bool { return !sparsePair.MatchString(s) }) &&
 			slices.ContainsFunc(pairs, func(s string) bool { return !clockTime.MatchString(s) }) {
-			sparse++
+			sparseLines++
 		}
 	}
-	if 2*sparse <= len(first) {
+	if 2*sparseLines <= len(first) {
 		return nil
 	}
 	return &Refusal{
@@ -116,8 +120,8 @@ func isWholeList(cell string) bool {
 	return (complete && isNumbers(texts)) || interval.MatchString(cell)
 }
 
-// splitVector returns the column in which most records hold a fragment of a vector next to a
-// number, or -1 if there is none.
+// splitVector returns a column that holds a fragment of a vector next to a number, if at least half of
+// the records have such a fragment. Otherwise it returns -1.
 func splitVector(records []record, decimalCommas bool) int {
 	column, found := -1, 0
 	for _, r := range records {
@@ -155,10 +159,14 @@ func (l *layout) checkFragments(body []record, separator rune) error {
 		return nil
 	}
 	c := splitVector(body, l.decimalCommas)
-	if next := l.columns[0]; c < 0 && next > 0 && l.names == nil && separator != '\t' && !slices.ContainsFunc(body, func(r record) bool {
-		return !labeledValue.MatchString(r.cells[next-1]) || isWholeList(r.cells[next-1]) || !hasFraction(r.cells[next])
-	}) {
-		c = next - 1
+	// In rows such as "a 0.25,0.5,0.75", the first value is stuck to the label, so its column counts as text.
+	firstNumeric := l.columns[0]
+	lacksStuckValue := func(r record) bool {
+		label := r.cells[firstNumeric-1]
+		return !labeledValue.MatchString(label) || isWholeList(label) || !hasFraction(r.cells[firstNumeric])
+	}
+	if c < 0 && firstNumeric > 0 && l.names == nil && separator != '\t' && !slices.ContainsFunc(body, lacksStuckValue) {
+		c = firstNumeric - 1
 	}
 	if c >= 0 {
 		return &Refusal{

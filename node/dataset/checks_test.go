@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// withCells returns a table with a numeric column before the given cells.
+// withCells returns a CSV table of two rows, whose third column, "embedding", holds the given cells. The columns before
+// it hold text and integers.
 func withCells(first, second string) string {
 	return fmt.Sprintf("text,n_tokens,embedding\na,5,%s\nb,7,%s\n", first, second)
 }
@@ -47,13 +48,15 @@ var vectorForms = map[string]string{
 		{"x": 0.5, "y": 2, "z": -0.25, "message": "ho", "meta": {"tags": [1, 2, 3, 4]}}`,
 }
 
+// Each notation in vectorForms is read as the same two samples, without the other numbers in its rows.
 func TestVectorForms(t *testing.T) {
 	for name, text := range vectorForms {
 		expectSamples(t, name, text, Options{}, [][]float32{{0.25, -0.5, 0.75}, {0.5, 2, -0.25}})
 	}
 }
 
-// Long wrapped vectors have more numbers between spaces than between commas.
+// A CSV table is still split at commas if its long, wrapped vectors have more numbers between spaces than the table has
+// between commas.
 func TestWrappedVectorsKeepTheirSeparator(t *testing.T) {
 	cell := `"[` + strings.Repeat(strings.Repeat("0.5 ", 6)+"\n ", 3) + `0.25 0.75]"`
 	got, _, err := read(withCells(cell, cell), Options{})
@@ -109,6 +112,7 @@ var refusedInputs = []struct{ text, want string }{
 	{"a 0.25,0.5,0.75\nb 0.5,0.25,0.75\n", "part of a vector"},
 }
 
+// Each of refusedInputs is refused with a hint, and with the expected text in the reason or the hint.
 func TestWrongInputIsRefused(t *testing.T) {
 	for _, c := range refusedInputs {
 		got, _, err := read(c.text, Options{})
@@ -118,13 +122,16 @@ func TestWrongInputIsRefused(t *testing.T) {
 	}
 }
 
+// A vector that is truncated, abbreviated, missing or in an unexpected place makes a bad row. The values are part of
+// the first error.
 func TestDamagedVectorsAreErrors(t *testing.T) {
 	for text, want := range map[string]string{
 		"[[1,2],[3,4],": "the outer JSON array is not closed",
-		withCells("[0.5 ... 0.25]", "[0.5 ... 0.75]"):                             "abbreviated",
-		withCells(`"[0.5,0.25,1]"`, "failed"):                                     "line 3, column 3 (embedding)",
-		withCells(`"tensor([0.5, nan, 1])"`, `"tensor([0.5, 2, 1])"`):             `"nan" is not finite`,
-		`{"n": 1, "p": {"v": [0.5, 1]}} {"n": 2, "p": {}}`:                        `missing key "v"`,
+		withCells("[0.5 ... 0.25]", "[0.5 ... 0.75]"):                 "abbreviated",
+		withCells(`"[0.5,0.25,1]"`, "failed"):                         "line 3, column 3 (embedding)",
+		withCells(`"tensor([0.5, nan, 1])"`, `"tensor([0.5, 2, 1])"`): `"nan" is not finite`,
+		`{"n": 1, "p": {"v": [0.5, 1]}} {"n": 2, "p": {}}`:            `missing key "v"`,
+		// In these two, the vector first appears after the records from which the layout is detected.
 		"n,v\n" + strings.Repeat("1.5,\n", sniffRecords) + "2,\"[0.5,0.25]\"\n":   "unexpected value",
 		strings.Repeat(`{"n": 1.5}`, sniffRecords) + `{"n": 2, "v": [0.5, 0.25]}`: "2 columns, but other rows have 1",
 	} {
@@ -146,6 +153,8 @@ func TestOptionsOverrideChecks(t *testing.T) {
 	expectSamples(t, "shortened", "5 2\n17 0.5 1\n", Options{Header: true}, [][]float32{{0.5, 1}})
 }
 
+// An input that loads, but probably not as the user intended, causes exactly the listed warnings, in order. Each value
+// is part of one warning.
 func TestWarnings(t *testing.T) {
 	for text, want := range map[string][]string{
 		"user_id,event_ts,x,y\n1001,1700000001,0.25,-0.5\n1002,1700000002,0.5,0.25\n": {
@@ -176,11 +185,13 @@ func TestWarnings(t *testing.T) {
 			}
 		}
 	}
+	// A column that the user selected causes no warning.
 	if _, r, err := read("user_id,x\n1,0.5\n", Options{Columns: "1-2"}); err != nil || r.Warnings != nil {
 		t.Errorf("with selected columns: got warnings %q, %v; want none", r.Warnings, err)
 	}
 }
 
+// The report lists the number and name of each loaded column. The name of a nested vector is its JSON path.
 func TestReportNamesColumns(t *testing.T) {
 	_, r, _ := read("x,word,y,z\n0.5,a,1,2\n", Options{})
 	if want := []Column{{1, "x"}, {3, "y"}, {4, "z"}}; !reflect.DeepEqual(r.Columns, want) || r.ColumnRanges() != "1,3-4" || r.Format != FormatTable {

@@ -149,6 +149,7 @@ func Read(from io.Reader, o Options, yield func(sample []float32) error) (Report
 	return readWithin(&gapReader{from: from, limit: extent{MaxGap, MaxGapLines}}, o, yield)
 }
 
+// readWithin is Read with the limits of in on the input that may pass between two samples.
 func readWithin(in *gapReader, o Options, yield func([]float32) error) (Report, error) {
 	r, err := readFormat(in, o, func(sample []float32) error {
 		in.gap = extent{}
@@ -163,6 +164,7 @@ func readWithin(in *gapReader, o Options, yield func([]float32) error) (Report, 
 	return r, errGap
 }
 
+// readFormat detects the format from the first bytes and the file name, and reads the samples in it.
 func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, error) {
 	file, err := section(in.from)
 	if err != nil {
@@ -177,14 +179,18 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 		return Report{}, fmt.Errorf("read data: %w", err)
 	}
 	var m matrix
-	switch extension, refusal := strings.ToLower(filepath.Ext(o.Name)), checkMagic(head); {
+	extension := strings.ToLower(filepath.Ext(o.Name))
+	refusal := checkMagic(head)
+	switch {
 	case bytes.HasPrefix(head, []byte(npyMagic)):
 		m, err = openNpy(raw, file)
-	case refusal != nil && !isFvecs(head): // some dimensions begin like a pickle
+	case refusal != nil && !isFvecs(head): // an .fvecs file of dimension 640 begins like a pickle
 		err = refusal
 	case extension == ".ivecs" || extension == ".bvecs":
 		err = errIntegerVecs
 	case isFvecs(head), extension == ".fvecs" && len(head) >= 4 && head[3] == 0:
+		// A file with this extension is accepted on less evidence: its fourth byte, the high byte of
+		// the dimension, is zero, which rules out text in UTF-8.
 		m, err = openFvecs(raw, head)
 	default:
 		in.isText = true
@@ -196,6 +202,8 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 	return m.read(o, yield)
 }
 
+// readText reads samples from a table or from JSON. It infers the layout from the first records, and
+// then converts those and all remaining records.
 func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, error) {
 	records, separator, warning, err := open(bufio.NewReaderSize(text.NewReader(raw), MaxRecord), o)
 	if err != nil {
@@ -237,7 +245,8 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	return p.Report, err
 }
 
-// checkCount compares the number of records with what the header declares.
+// checkCount compares the number of records with what a word2vec header declares: it refuses fewer, and
+// warns of more. It also warns if all that was found among other content is a single number.
 func (p *reader) checkCount(o Options) error {
 	switch {
 	case p.counted && !o.Header && p.records < p.declared:
@@ -281,6 +290,7 @@ func open(in *bufio.Reader, o Options) (records source, separator rune, warning 
 	return &table{text: in, separator: separator, quoting: o.Quoting, decimal: o.Decimal}, separator, warning, nil
 }
 
+// firstRecords reads up to sniffRecords records, from which the layout is detected.
 func firstRecords(records source) (first []record, err error) {
 	for len(first) < sniffRecords {
 		r, err := records.next()
@@ -306,6 +316,7 @@ type reader struct {
 	totals         totals
 }
 
+// all processes the records that were already read, and then the rest of the input.
 func (p *reader) all(first []record, rest source) error {
 	for _, r := range first {
 		if err := p.record(r); err != nil {
@@ -358,6 +369,8 @@ func (p *reader) accept(sample []float32, bad *Fault) error {
 	return nil
 }
 
+// sample converts a record to a valid sample, or returns why it cannot. The caller sets the Fault's
+// line.
 func (p *reader) sample(r record) (sample []float32, bad *Fault) {
 	switch {
 	case r.problem != "":
@@ -390,7 +403,9 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 	for i, c := range p.columns {
 		x, err := parseNumber(cells[c], p.decimalCommas)
 		if err == nil && p.decimalCommas {
-			p.commas, p.points = p.commas || strings.Contains(cells[c], ","), p.points || strings.Contains(cells[c], ".")
+			// Either decimal separator is accepted, but all numbers of the input must use the same.
+			p.commas = p.commas || strings.Contains(cells[c], ",")
+			p.points = p.points || strings.Contains(cells[c], ".")
 			if p.commas && p.points {
 				err = fmt.Errorf("%s: other numbers use a different decimal separator", quoted(cells[c]))
 			}
@@ -406,12 +421,13 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 // decimalAdvice returns the end of the error for column c, if a decimal separator may be its cause.
 func (p *reader) decimalAdvice(cells []string, c int) string {
 	grouped := func(c int) bool { return commaGroups.MatchString(cells[c]) || pointGroups.MatchString(cells[c]) }
-	_, withCommas := parseNumber(cells[c], true)
+	_, err := parseNumber(cells[c], true)
+	validWithCommas := err == nil
 	switch {
-	case p.json:
-	case grouped(c), withCommas == nil && p.decimalCommas && slices.ContainsFunc(p.columns, grouped):
+	case p.json: // --decimal applies only to tables
+	case grouped(c), validWithCommas && p.decimalCommas && slices.ContainsFunc(p.columns, grouped):
 		return "; for thousands separators, use --decimal point or --decimal comma"
-	case withCommas == nil && !p.decimalCommas:
+	case validWithCommas && !p.decimalCommas:
 		return "; for decimal commas, use --decimal comma"
 	}
 	return ""

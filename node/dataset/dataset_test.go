@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/signature"
 )
 
+// read runs Read on text as on a seekable file, and collects the samples.
 func read(text string, o Options) (samples [][]float32, r Report, err error) {
 	r, err = Read(strings.NewReader(text), o, func(s []float32) error {
 		samples = append(samples, s)
@@ -36,11 +37,15 @@ func readStream(text string, o Options) (samples [][]float32, r Report, err erro
 // The files in testdata have the formats that common programs export.
 func TestReadsExportsOfOtherPrograms(t *testing.T) {
 	three := [][]float32{{0.25, -0.5, 0.75}, {0.5, 0.25, -0.25}, {-0.75, 0.125, 0.5}}
-	header, text, rows := "header in line 1", "text in column 1", "row numbers in column 1"
+	const (
+		header = "header in line 1"
+		text   = "text in column 1"
+		rows   = "row numbers in column 1"
+	)
 	for file, c := range map[string]struct {
 		samples [][]float32
 		leftOut []string
-		problem string
+		problem string // the refusal, or the error of the first bad row
 	}{
 		"pandas-noindex.csv":      {samples: three, leftOut: []string{header}},
 		"pandas-df-default.csv":   {samples: three, leftOut: []string{header, rows}},
@@ -82,13 +87,14 @@ func TestReadsExportsOfOtherPrograms(t *testing.T) {
 	}
 }
 
-// Each input holds the same two samples.
+// Each input holds the same two samples in another format, except "one line, chosen", which holds only the first. The
+// report must list what was left out.
 func TestRead(t *testing.T) {
 	two := [][]float32{{1, -2.5}, {0, 1e9}}
 	for name, c := range map[string]struct {
 		text    string
 		options Options
-		leftOut string
+		leftOut string // Report.LeftOut, joined with "|"
 	}{
 		"no last newline":      {text: "1,-2.5\n0,1e9"},
 		"Windows":              {text: "\ufeff1,-2.5\r\n0,1e9\r\n"},
@@ -138,6 +144,7 @@ func TestReadLosesNoSample(t *testing.T) {
 	}
 }
 
+// Reading continues after a bad row, and the report names the line and cause of each, with the column if it has one.
 func TestReadNamesEveryBadValue(t *testing.T) {
 	for text, want := range map[string][]string{
 		"word,a,b\nthe,1,2\nof,1\nand,x,2\nto,1,2,3\nin,1,NaN\n\nwas,1,1e99\n\"a\"b,1,2\nok,3,4\nend,1,": {
@@ -169,11 +176,13 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 			t.Errorf("%.40q: %d bad, %v\ngot  %q\nwant %q", text, r.Bad, err, got, want)
 		}
 	}
+	// Beyond MaxFaults, bad rows are counted but not listed.
 	if _, r, _ := read(strings.Repeat("1,2.5\n", 60)+strings.Repeat("x\n", 1000), Options{}); r.Bad != 1000 || len(r.Faults) != MaxFaults {
 		t.Errorf("got %d bad rows with %d listed, want 1000 with %d", r.Bad, len(r.Faults), MaxFaults)
 	}
 }
 
+// An input that cannot be read as samples at all yields a Refusal with the exact reason, and no samples.
 func TestReadRefuses(t *testing.T) {
 	for text, c := range map[string]struct {
 		options Options
@@ -209,6 +218,8 @@ func TestReadReturnsReaderAndCallbackErrors(t *testing.T) {
 	}
 }
 
+// For any input, the samples are valid and have one dimension, a file and a stream give the same samples, and the
+// report agrees with them unless the input is refused.
 func FuzzRead(f *testing.F) {
 	f.Add("word,a,b\nthe,1,2\n", 0)
 	f.Add("[1,2]\n[3,4e5]\n", 2)
@@ -249,7 +260,8 @@ func FuzzRead(f *testing.F) {
 // BenchmarkRead reads tables of 100,000 rows, or 10 million numbers.
 func BenchmarkRead(b *testing.B) {
 	for _, dimension := range []int{2, 100, 1000} {
-		row, n := strings.Repeat("-0.123456,", dimension), min(100_000, 10_000_000/dimension)
+		row := strings.Repeat("-0.123456,", dimension)
+		n := min(100_000, 10_000_000/dimension)
 		text := strings.Repeat(row[:len(row)-1]+"\n", n)
 		b.Run(fmt.Sprint(dimension), func(b *testing.B) {
 			b.SetBytes(int64(len(text)))

@@ -23,10 +23,13 @@ type magic struct {
 	refusal Refusal
 }
 
+// compressed returns the magic of a compression format that starts with prefix, and that command
+// decompresses.
 func compressed(prefix, command string) magic {
 	return magic{0, prefix, Refusal{"the input is compressed", "decompress it first: " + command + " FILE | g2g data load -"}}
 }
 
+// unsupported returns the magic of a named file format that starts with prefix.
 func unsupported(prefix, format string) magic {
 	return magic{0, prefix, Refusal{format + " files are not supported", exportHint}}
 }
@@ -110,7 +113,7 @@ func checkText(head []byte) error {
 	head = head[:min(len(head), sniffBytes)]
 	control := lists.Count(head, func(c byte) bool { return c < '\t' || (c > '\r' && c < 0x1a) })
 	// About 8% of random bytes are such control characters. Text may have a few in its labels.
-	if control > 1 && control*25 > len(head) {
+	if control > 1 && control*25 > len(head) { // more than 4%
 		return &Refusal{
 			"the input is not text, .npy or .fvecs",
 			exportHint + "; text must be UTF-8, or UTF-16 with a byte order mark",

@@ -24,54 +24,57 @@ func isFvecs(head []byte) bool {
 	if len(head) < 4 {
 		return false
 	}
-	d := binary.LittleEndian.Uint32(head)
-	if d == 0 || d > signature.MaxDimension {
+	dimension := binary.LittleEndian.Uint32(head)
+	if dimension == 0 || dimension > signature.MaxDimension {
 		return false
 	}
-	end := 4 + 4*int(d)
+	end := 4 + 4*int(dimension)
 	if len(head) == end {
 		return true
 	}
-	return len(head) >= end+4 && binary.LittleEndian.Uint32(head[end:]) == d
+	return len(head) >= end+4 && binary.LittleEndian.Uint32(head[end:]) == dimension
 }
 
-// holdsIntegers reports whether the values are all zero or subnormal as float32, which is how the
-// integers of an .ivecs file appear.
+// holdsIntegers reports whether the values are all zero or subnormal as float32, and not all zero. That
+// is how the integers of an .ivecs file appear.
 func holdsIntegers(values []byte) bool {
 	var bits uint32
 	for ; len(values) >= 4; values = values[4:] {
 		bits |= binary.LittleEndian.Uint32(values)
 	}
-	return bits != 0 && bits < 1<<23
+	return bits != 0 && bits < 1<<23 // no value has a sign or exponent bit
 }
 
+// openFvecs validates the first vector in head, and returns a matrix that reads the vectors from in.
+// The head argument holds at least the first four bytes of in, which have not been consumed.
 func openFvecs(in *bufio.Reader, head []byte) (matrix, error) {
-	d := binary.LittleEndian.Uint32(head)
+	dimension := binary.LittleEndian.Uint32(head)
 	switch {
-	case d == 0:
+	case dimension == 0:
 		return matrix{}, &Refusal{"the first vector has dimension 0", "check that this is an .fvecs file"}
-	case d > signature.MaxDimension:
-		return matrix{}, tooWide(int64(d), "check that this is an .fvecs file")
-	case holdsIntegers(head[4:min(len(head), 4+4*int(d))]):
+	case dimension > signature.MaxDimension:
+		return matrix{}, tooWide(int64(dimension), "check that this is an .fvecs file")
+	case holdsIntegers(head[4:min(len(head), 4+4*int(dimension))]):
 		return matrix{}, errIntegerVecs
 	}
-	buf, n := make([]byte, 4+4*d), 0
+	buf := make([]byte, 4+4*dimension)
+	rowNumber := 0
 	next := func(row []float64) error {
-		n++
+		rowNumber++
 		got, err := io.ReadFull(in, buf)
 		switch found := binary.LittleEndian.Uint32(buf); {
 		case err == io.EOF:
 			return io.EOF
-		case got >= 4 && found != d:
-			why := fmt.Sprintf("row %d has dimension %d, but earlier rows have dimension %d", n, found, d)
+		case got >= 4 && found != dimension:
+			why := fmt.Sprintf("row %d has dimension %d, but earlier rows have dimension %d", rowNumber, found, dimension)
 			return &Refusal{why, "check that this is an .fvecs file whose vectors all have the same dimension"}
 		case err != nil:
-			return truncated(err, "row %d has %d of %d bytes", n, got, len(buf))
+			return truncated(err, "row %d has %d of %d bytes", rowNumber, got, len(buf))
 		}
 		for i := range row {
 			row[i] = float64(math.Float32frombits(binary.LittleEndian.Uint32(buf[4+4*i:])))
 		}
 		return nil
 	}
-	return matrix{format: FormatFvecs, width: int(d), next: next}, nil
+	return matrix{format: FormatFvecs, width: int(dimension), next: next}, nil
 }

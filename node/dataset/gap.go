@@ -7,7 +7,7 @@ import (
 )
 
 // MaxGap and MaxGapLines limit the input that may pass without yielding a sample, such as blank
-// lines, comments and whatever follows an invalid record. They leave room for the records that are
+// lines, comments and whatever follows an invalid record. They allow for the records that are
 // examined before the first sample, and for the million empty rows that a spreadsheet can export.
 const (
 	MaxGap      = 128 << 20

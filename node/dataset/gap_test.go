@@ -29,6 +29,8 @@ func (r *repeater) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// Reading stops at a limit if the input goes on forever without a sample. Each input is a start followed by an
+// endlessly repeated text, and want is part of the refusal or of a bad row's error.
 func TestEndlessInputIsRefused(t *testing.T) {
 	testenv.Long(t)
 	const tooLong, gap = "record exceeds", "found no sample"
@@ -56,12 +58,15 @@ func TestEndlessInputIsRefused(t *testing.T) {
 		in := &gapReader{from: io.MultiReader(strings.NewReader(c.start), endless), limit: smallGap}
 		r, err := readWithin(in, Options{}, func([]float32) error { return nil })
 		_, refused := errors.AsType[*Refusal](err)
-		if got := fmt.Sprint(err, r.Faults); err != nil && !refused || !strings.Contains(got, c.want) {
+		otherError := err != nil && !refused // such as the repeater's, if no limit stopped the reading
+		if got := fmt.Sprint(err, r.Faults); otherError || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %.200s, want %q", name, got, c.want)
 		}
 	}
 }
 
+// A spreadsheet can export a million empty rows. Three such runs, with a sample between them, exceed MaxGapLines in
+// total but load, because each sample resets the count.
 func TestEmptyRowsOfASpreadsheetAreNotEndless(t *testing.T) {
 	testenv.Long(t)
 	empty := strings.Repeat(",\n", 1<<20)

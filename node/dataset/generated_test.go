@@ -56,6 +56,7 @@ func generate(r *rand.Rand) (g generated) {
 	separator := pick(r, "\t", ";", ",", " ")
 	header := pick(r, "none", "names", "names", "spaced names", "years")
 	numbers := pick(r, "points", "points", "integers", "commas", "thousands")
+	// Between commas, the numbers must not contain commas themselves.
 	if separator == "," && numbers != "integers" {
 		numbers = "points"
 	}
@@ -67,6 +68,7 @@ func generate(r *rand.Rand) (g generated) {
 	if numbers == "thousands" {
 		g.exact.Decimal = DecimalPoint
 	}
+	// cell makes a text safe for one cell, by quoting it or by replacing the white space that cannot be quoted.
 	cell := func(text string) string {
 		switch {
 		case g.exact.Quoting == QuotingNone:
@@ -113,13 +115,14 @@ func generate(r *rand.Rand) (g generated) {
 	newline := pick(r, "\n", "\r\n")
 	g.text = strings.Join(lines, newline) + newline
 
+	// Decide whether the table has only one plausible reading.
 	strayQuotes := g.exact.Quoting == QuotingNone && slices.ContainsFunc(patterns, func(i int) bool { return labelPatterns[i] == `"W` })
-	plain := slices.Max(patterns) < plainLabels && (dimension > 1 || numbers != "commas")
-	named := separator != " " && (header == "names" || header == "spaced names" && separator != "\t")
+	plainlyLabeled := slices.Max(patterns) < plainLabels && (dimension > 1 || numbers != "commas")
+	clearHeader := separator != " " && (header == "names" || (header == "spaced names" && separator != "\t"))
 	// Next to several columns of fractions, integers in a label cause no ambiguity.
-	distinct := numbers == "points" && dimension > 2 && separator != " " &&
+	clearFractions := numbers == "points" && dimension > 2 && separator != " " &&
 		!slices.ContainsFunc(patterns, func(i int) bool { return strings.Contains(labelPatterns[i], "0") })
-	g.clear = header != "years" && numbers != "thousands" && !strayQuotes && (plain || named || distinct)
+	g.clear = header != "years" && numbers != "thousands" && !strayQuotes && (plainlyLabeled || clearHeader || clearFractions)
 	return g
 }
 
@@ -143,7 +146,7 @@ func generateNumber(r *rand.Rand, kind string) (string, float32) {
 
 var namedOption = regexp.MustCompile(`use --(sep|quoting|decimal|header|no-header) ?(\S*)$`)
 
-// follow returns o with the option that a warning names.
+// follow returns o with the option that a warning advises. It reports false if the warning advises none that it knows.
 func follow(o Options, warning string) (Options, bool) {
 	found := namedOption.FindStringSubmatch(warning)
 	if found == nil {
@@ -162,7 +165,8 @@ func follow(o Options, warning string) (Options, bool) {
 	return o, true
 }
 
-// leadsTo reports whether reading text, and following some of its warnings, yields want.
+// leadsTo reports whether reading text yields want, at once or after following some of its warnings. A reading with an
+// error or a bad row does not count.
 func leadsTo(text string, o Options, want [][]float32) bool {
 	got, r, err := read(text, o)
 	if err != nil || r.Bad > 0 || reflect.DeepEqual(got, want) {
@@ -183,6 +187,7 @@ func TestGeneratedTables(t *testing.T) {
 	for seed := range seeds {
 		g := generate(rand.New(rand.NewPCG(seed, 0)))
 		got, r, err := read(g.text, Options{})
+		// Random integers may look like IDs, which says nothing about the detection of the format.
 		warnings := slices.DeleteFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "looks like an ID") })
 		fail := func(why string) {
 			t.Errorf("seed %d: %s: %.200q\n%v, %q, %v", seed, why, g.text, err, warnings, r.Faults[:min(1, len(r.Faults))])
@@ -190,7 +195,7 @@ func TestGeneratedTables(t *testing.T) {
 		refusal, refused := errors.AsType[*Refusal](err)
 		outcome := "exact"
 		switch {
-		case refused && refusal.Why != "" || err == nil && r.Bad > 0 && r.Faults[0].Why != "":
+		case refused && refusal.Why != "", err == nil && r.Bad > 0 && r.Faults[0].Why != "":
 			outcome = "refused"
 		case !reflect.DeepEqual(got, g.samples) && !leadsTo(g.text, Options{}, g.samples):
 			fail("misread, and no warning leads to the samples")
@@ -210,11 +215,13 @@ func TestGeneratedTables(t *testing.T) {
 				fail("is unambiguous, but the outcome is " + outcome)
 			}
 		}
+		// With options that state the format, a table that loads must load exactly.
 		if got, r, err := read(g.text, g.exact); err == nil && r.Bad == 0 && !reflect.DeepEqual(got, g.samples) {
 			fail("misread despite the options")
 		}
 	}
 	t.Log(outcomes)
+	// The checks above mean little unless many tables are unambiguous, some cause warnings and few are refused.
 	if outcomes["clear"] < seeds/3 || outcomes["warned"] < seeds/10 || outcomes["refused"] > seeds/20 {
 		t.Errorf("unexpected mix of outcomes: %v", outcomes)
 	}

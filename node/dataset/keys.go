@@ -25,6 +25,7 @@ var (
 	nonWord      = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
+// snakeCase converts a name such as "createdAt" or "Created At" to "created_at".
 func snakeCase(name string) string {
 	name = strings.ToLower(wordBoundary.ReplaceAllString(name, "${1}_$2"))
 	return strings.Trim(nonWord.ReplaceAllString(name, "_"), "_")
@@ -35,6 +36,8 @@ func (l *layout) numbersIn(body []record) [][]float64 {
 	values := make([][]float64, l.width)
 	for _, r := range body {
 		for _, c := range l.columns {
+			// Try float64 first, because the float32 of parseNumber would round large IDs and
+			// timestamps.
 			if x, err := strconv.ParseFloat(strings.TrimSpace(r.cells[c]), 64); err == nil {
 				values[c] = append(values[c], x)
 			} else if x, err := parseNumber(r.cells[c], l.decimalCommas); err == nil {
@@ -48,22 +51,24 @@ func (l *layout) numbersIn(body []record) [][]float64 {
 // warnOfKeys adds a warning for each column of the sample that looks like an ID or a timestamp.
 // values holds the first values of each column.
 func (l *layout) warnOfKeys(values [][]float64) {
-	fractional := lists.Count(l.columns, func(c int) bool { return !allWhole(values[c]) })
-	var found []string
+	fractionalColumns := lists.Count(l.columns, func(c int) bool { return !allWhole(values[c]) })
+	var suspects []string
 	var others []int
 	for _, c := range l.columns {
 		name, v := snakeCase(l.name(c)), values[c]
+		// An unnamed first column beside nothing but fractions may hold IDs in any order.
+		anyOrder := c == 0 && name == "" && fractionalColumns == len(l.columns)-1
 		switch {
 		case len(v) == 0:
 			others = append(others, c)
 		case allWhole(v) && idName.MatchString(name):
-			found = append(found, l.title(c)+" looks like an ID")
+			suspects = append(suspects, l.title(c)+" looks like an ID")
 		case timeName.MatchString(name) || isTimestamps(v):
-			found = append(found, l.title(c)+" looks like a timestamp")
+			suspects = append(suspects, l.title(c)+" looks like a timestamp")
 		case isSerialDates(name, v):
-			found = append(found, l.title(c)+" looks like a date from a spreadsheet")
-		case allWhole(v) && isSerial(v, c == 0 && name == "" && fractional == len(l.columns)-1) && fractional > 0:
-			found = append(found, l.title(c)+" looks like an ID")
+			suspects = append(suspects, l.title(c)+" looks like a date from a spreadsheet")
+		case allWhole(v) && isSerial(v, anyOrder) && fractionalColumns > 0:
+			suspects = append(suspects, l.title(c)+" looks like an ID")
 		default:
 			others = append(others, c)
 		}
@@ -72,7 +77,7 @@ func (l *layout) warnOfKeys(values [][]float64) {
 	if len(others) > 0 {
 		advice = "to load only the other columns, use --columns " + ranges(others)
 	}
-	for _, text := range found[:min(len(found), maxKeyWarnings)] {
+	for _, text := range suspects[:min(len(suspects), maxKeyWarnings)] {
 		l.warnings = append(l.warnings, fmt.Sprintf("column %s but is used as a coordinate; %s", text, advice))
 	}
 }
@@ -86,6 +91,7 @@ func allWhole(values []float64) bool {
 func isSerial(values []float64, anyOrder bool) bool {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(values)
+	// It takes at least three values, none of them negative or repeated.
 	if n < 3 || sorted[0] < 0 || len(slices.Compact(slices.Clone(sorted))) < n {
 		return false
 	}
@@ -93,15 +99,17 @@ func isSerial(values []float64, anyOrder bool) bool {
 		return true
 	}
 	consecutive := sorted[n-1]-sorted[0] == float64(n-1)
+	// Values with gaps could ascend by chance, unless there are many.
 	return slices.IsSorted(values) && (consecutive || n >= 8)
 }
 
 // isTimestamps reports whether all values are dates such as 20240131, or Unix times from 2000 to
 // 2049 in seconds, milliseconds, microseconds or nanoseconds.
 func isTimestamps(values []float64) bool {
+	const year2000, year2050 = 946_684_800, 2_524_608_000 // in Unix seconds
 	low, high := slices.Min(values), slices.Max(values)
 	for _, unit := range []float64{1, 1e3, 1e6, 1e9} {
-		if low >= 946_684_800*unit && high < 2_524_608_000*unit {
+		if low >= year2000*unit && high < year2050*unit {
 			return true
 		}
 	}

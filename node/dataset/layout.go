@@ -37,12 +37,13 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 	commasSeparate := separator == ',' || separator == 0 // CSV or JSON
 	l.decimalCommas = o.Decimal == DecimalComma || (o.Decimal == "" && !commasSeparate)
 	if v, ok := from.(*values); ok {
-		v.closed = true
+		v.closed = true // the keys seen so far are the columns
 		l.json = true
 		l.inArray = v.inArray
 		l.names = v.names
 		l.width = max(l.width, len(v.names))
 	}
+	// An early JSON object has no cells for the keys that only later objects introduced, so pad it.
 	for i, r := range first {
 		if n := len(l.names) - len(r.cells); n > 0 && r.problem == "" {
 			first[i].cells = slices.Concat(r.cells, make([]string, n))
@@ -54,6 +55,7 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 	if separator != 0 && !o.NoHeader {
 		l.header(first, o.Header)
 	}
+	// The columns are judged only by the rows that have the usual width.
 	body := slices.DeleteFunc(slices.Clone(first[l.skip:]), func(r record) bool { return len(r.cells) != l.width || isComment(r, l.width) })
 	candidates, err := l.choose(body, separator, o)
 	if err == nil && o.Columns == "" {
@@ -131,7 +133,8 @@ func (l *layout) used() []Column {
 	return used
 }
 
-// header finds the records above the samples, such as a title, names or units.
+// header finds the records above the samples, such as a title, names or units, and sets l.skip and
+// l.names. If forced is set, the first record is a header whatever it holds.
 func (l *layout) header(first []record, forced bool) {
 	for l.skip < len(first) && l.isHeaderRow(first[l.skip], l.skip) {
 		l.skip++
@@ -143,15 +146,17 @@ func (l *layout) header(first []record, forced bool) {
 	if forced {
 		l.skip = max(l.skip, min(1, len(first)))
 	}
-	most := 0
+	// Of the header rows that have the table's width, the one with the most names supplies them.
+	mostNamed := 0
 	for _, r := range first[:l.skip] {
 		names := namesOf(r)
-		if len(names) > 1 && len(names) == l.width-1 && !l.isEmpty(first[l.skip:], l.width-1) { // R does not name its column of row numbers
+		// R does not name its column of row numbers. An empty last column would explain the missing name too.
+		if len(names) > 1 && len(names) == l.width-1 && !l.isEmpty(first[l.skip:], l.width-1) {
 			names = append([]string{""}, names...)
 		}
 		named := lists.Count(names, func(name string) bool { return name != "" })
-		if len(names) == l.width && named > most {
-			l.names, most = names, named
+		if len(names) == l.width && named > mostNamed {
+			l.names, mostNamed = names, named
 		}
 	}
 	if l.skip > 0 {
@@ -159,6 +164,7 @@ func (l *layout) header(first []record, forced bool) {
 	}
 }
 
+// lines formats a range of line numbers for a message.
 func lines(from, to int) string {
 	if from == to {
 		return fmt.Sprintf("line %d", from)
@@ -166,16 +172,16 @@ func lines(from, to int) string {
 	return fmt.Sprintf("lines %d to %d", from, to)
 }
 
-// isHeaderRow reports whether a record precedes the samples. Such a record has no values, or only
-// numbers the columns, or is a word2vec header.
-func (l *layout) isHeaderRow(r record, place int) bool {
+// isHeaderRow reports whether r, the record at the given index, precedes the samples. Such a record is
+// a comment, or has no values, or only numbers the columns, or is a word2vec header.
+func (l *layout) isHeaderRow(r record, index int) bool {
 	if r.problem != "" {
 		return false
 	}
 	if isComment(r, l.width) {
 		return true
 	}
-	if place == 0 && l.isCounts(r) {
+	if index == 0 && l.isCounts(r) {
 		return true
 	}
 	var numbers []string
@@ -191,7 +197,7 @@ func (l *layout) isHeaderRow(r record, place int) bool {
 			}
 		case nothing:
 			if strings.TrimSpace(cell) != "" {
-				return false
+				return false // a marker such as NA stands for a value
 			}
 		}
 	}
@@ -200,7 +206,7 @@ func (l *layout) isHeaderRow(r record, place int) bool {
 	}
 	// A row of 0 and 1 alone could well be a sample, unless the others have fractions.
 	unlikeSample := len(numbers) > 2 || l.fractions
-	return place == 0 && unlikeSample && countsFrom(numbers, 0)
+	return index == 0 && unlikeSample && countsFrom(numbers, 0)
 }
 
 // isPackedValue reports whether a cell holds a vector and so cannot be a column name.
@@ -231,7 +237,9 @@ func countsFrom(cells []string, n int) bool {
 	return true
 }
 
-// isComment reports whether a record starts with #, unless that is a label next to numbers.
+// isComment reports whether a record is a comment, in a table of the given width. It must start with #.
+// Such a record is a row with a label like #cats instead if numbers follow, and it either has the
+// table's width or has no further words.
 func isComment(r record, width int) bool {
 	if len(r.cells) == 0 || !strings.HasPrefix(r.cells[0], "#") {
 		return false
@@ -257,8 +265,9 @@ func namesOf(r record) []string {
 	return names
 }
 
-// choose selects the columns of the sample. It returns the skipped text columns that appear to hold
-// vectors.
+// choose selects the columns of the sample: those in o.Columns, or else the one column of vectors, or
+// else all numeric columns that are not row numbers or IDs. It returns the skipped text columns that
+// appear to hold vectors.
 func (l *layout) choose(body []record, separator rune, o Options) (candidates []candidate, err error) {
 	var vectors, numeric []int
 	chosen, err := l.parseColumns(o.Columns)
@@ -266,10 +275,11 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 		return nil, err
 	}
 	for _, c := range l.orAll(chosen) {
-		switch held := columnKind(body, c); {
-		case held == vector:
+		switch cellKind := columnKind(body, c); {
+		case cellKind == vector:
 			vectors = append(vectors, c)
-		case len(chosen) == 1 && held == words:
+		case len(chosen) == 1 && cellKind == words:
+			// The user chose one text column. Unless it holds vectors, its cells fail later as numbers.
 			if found, ok := l.candidateIn(body, c); ok && found.readable {
 				vectors = chosen
 				l.packing = found.packing
@@ -278,12 +288,12 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			}
 		case chosen != nil:
 			numeric = append(numeric, c)
-		case held == nothing:
+		case cellKind == nothing:
 			l.empty = append(l.empty, c)
 			if c < len(l.names) && l.names[c] != "" { // otherwise it is a trailing separator on each line
 				l.leftOut = append(l.leftOut, "empty column "+l.title(c))
 			}
-		case held == words:
+		case cellKind == words:
 			l.labels = true
 			l.leftOut = append(l.leftOut, "text in column "+l.title(c))
 			if found, ok := l.candidateIn(body, c); ok {
@@ -297,6 +307,8 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			numeric = append(numeric, c)
 		}
 	}
+	// Several lists may be the parts of one wrapping JSON object, for which there is a more helpful
+	// error.
 	if len(vectors) > 1 && chosen == nil && axisName.MatchString(snakeCase(l.name(vectors[0]))) {
 		if err := l.checkEnvelope(body); err != nil {
 			return nil, err
@@ -334,29 +346,31 @@ func (l *layout) selectVector(column int, numeric []int) {
 // columnKind returns the most common kind of cell in column c. In the first column, a tie between
 // numbers and words goes to words.
 func columnKind(body []record, c int) kind {
-	var times [words + 1]int
+	var counts [words + 1]int
 	for _, r := range body {
-		times[kindOf(r.cells[c])]++
+		counts[kindOf(r.cells[c])]++
 	}
 	switch {
-	case times[vector] > times[words]+times[number]:
+	case counts[vector] > counts[words]+counts[number]:
 		return vector
-	case times[words] > times[number], times[words] == times[number] && times[words] > 0 && c == 0:
+	case counts[words] > counts[number], counts[words] == counts[number] && counts[words] > 0 && c == 0:
 		return words
-	case times[number] > 0:
+	case counts[number] > 0:
 		return number
-	case times[vector] > 0: // as many vectors as words
+	case counts[vector] > 0: // as many vectors as words
 		return words
 	}
 	return nothing
 }
 
+// isEmpty reports whether no record has a value in column c.
 func (l *layout) isEmpty(body []record, c int) bool {
 	return !slices.ContainsFunc(body, func(r record) bool { return c < len(r.cells) && strings.TrimSpace(r.cells[c]) != "" })
 }
 
-// isIndex reports whether a column numbers the records. If no column has a name, the first is an
-// index if it counts up and the others hold fractions.
+// isIndex reports whether column c numbers the records. If the columns have names, an index holds
+// integers and has a name such as "id", or an empty one. Otherwise only the first column can be an
+// index, if it counts up from 0 or 1 and the table has fractions.
 func (l *layout) isIndex(body []record, c int) bool {
 	cells := lists.Map(body, func(r record) string { return r.cells[c] })
 	if l.names == nil {
@@ -407,15 +421,15 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 		if !isRange {
 			to = from
 		}
-		low, err := strconv.Atoi(from)
-		high, err2 := strconv.Atoi(to)
-		switch name := slices.Index(l.names, part); {
-		case err == nil && err2 == nil && 1 <= low && low <= high && high <= l.width:
+		low, lowErr := strconv.Atoi(from)
+		high, highErr := strconv.Atoi(to)
+		switch namedColumn := slices.Index(l.names, part); {
+		case lowErr == nil && highErr == nil && 1 <= low && low <= high && high <= l.width:
 			for c := low - 1; c < high; c++ {
 				choose(c)
 			}
-		case name >= 0:
-			choose(name)
+		case namedColumn >= 0:
+			choose(namedColumn)
 		default:
 			return nil, &Refusal{fmt.Sprintf("column %s not found; the last column is %d", quoted(part), l.width), "use column numbers (starting at 1), ranges or names, for example --columns 2-4,x"}
 		}
@@ -435,6 +449,7 @@ func noNumbers(first []record) error {
 	return &Refusal{fmt.Sprintf("no numeric columns found; line %d starts with %s", first[0].line, begin), "check that the input has rows of numbers, or specify the column separator, for example --sep ';'"}
 }
 
+// columns formats a number of columns for a message.
 func columns(n int) string {
 	if n == 1 {
 		return "1 column"

@@ -26,33 +26,36 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 		return p.Report, err
 	}
 	p.Columns = p.used()
-	row, first := make([]float64, m.width), make([][]float64, m.width)
-	for n := 1; ; n++ {
+	row := make([]float64, m.width)
+	firstValues := make([][]float64, m.width) // by column, for the warnings about IDs and timestamps
+	for rowNumber := 1; ; rowNumber++ {
 		if err := m.next(row); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
 			return p.Report, err
 		}
-		if n <= sniffRecords {
+		if rowNumber <= sniffRecords {
 			for c, x := range row {
-				first[c] = append(first[c], x)
+				firstValues[c] = append(firstValues[c], x)
 			}
 		}
 		sample, bad := narrow(row, p.columns)
 		if bad != nil {
-			bad.Line, bad.Binary = n, true
+			bad.Line, bad.Binary = rowNumber, true
 		}
 		if err := p.accept(sample, bad); err != nil {
 			return p.Report, err
 		}
 	}
 	if o.Columns == "" {
-		p.warnOfKeys(first)
+		p.warnOfKeys(firstValues)
 	}
 	p.Warnings = p.warnings
 	return p.Report, nil
 }
 
+// selectColumns sets l.columns from the options. It refuses the options that apply only to text, and a
+// number of columns that differs from o.Dimension.
 func (m matrix) selectColumns(l *layout, o Options) (err error) {
 	if o.Separator != "" || o.Header || o.Quoting != "" || o.Decimal != "" {
 		return &Refusal{fmt.Sprintf("a .%s file has no separator or header line", m.format), "remove --sep, --header, --quoting and --decimal"}

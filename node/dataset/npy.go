@@ -68,20 +68,23 @@ func openNpy(in *bufio.Reader, file *io.SectionReader) (matrix, error) {
 	return m, err
 }
 
-func readNpyHeader(in io.Reader) (header string, end int64, err error) {
+// readNpyHeader consumes the start of an .npy file. It returns the header's text, and the offset at
+// which the values begin.
+func readNpyHeader(in io.Reader) (header string, offset int64, err error) {
 	var prefix [12]byte // magic, version, and a length of 2 or 4 bytes
 	if _, err := io.ReadFull(in, prefix[:8]); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
 	}
-	switch prefix[6] {
+	var prefixSize int64
+	switch prefix[6] { // the major version decides the size of the length field
 	case 1:
-		end = 10
+		prefixSize = 10
 	case 2, 3:
-		end = 12
+		prefixSize = 12
 	default:
 		return "", 0, &Refusal{fmt.Sprintf(".npy version %d.%d is not supported", prefix[6], prefix[7]), astypeHint}
 	}
-	if _, err := io.ReadFull(in, prefix[8:end]); err != nil {
+	if _, err := io.ReadFull(in, prefix[8:prefixSize]); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
 	}
 	length := binary.LittleEndian.Uint32(prefix[8:])
@@ -92,9 +95,11 @@ func readNpyHeader(in io.Reader) (header string, end int64, err error) {
 	if _, err := io.ReadFull(in, text); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
 	}
-	return string(text), end + int64(length), nil
+	return string(text), prefixSize + int64(length), nil
 }
 
+// parseNpyHeader returns the array that a header describes, without its offset. It refuses all but
+// plain numeric arrays.
 func parseNpyHeader(header string) (a npyArray, err error) {
 	descr, order := npyDescr.FindStringSubmatch(header), npyOrder.FindStringSubmatch(header)
 	shape := npyShape.FindStringSubmatch(header)
@@ -115,7 +120,7 @@ func parseNpyHeader(header string) (a npyArray, err error) {
 		return a, &Refusal{fmt.Sprintf("NumPy dtype %s is not supported", quoted(descr[2])), astypeHint}
 	}
 	a.fortran = order[1] == "True"
-	a.size = int(descr[2][2] - '0')
+	a.size = int(descr[2][2] - '0') // the digit in a dtype such as "<f4"
 	a.decode = npyDecoder(descr[2])
 	a.rows, a.width, err = parseNpyShape(shape[1])
 	return a, err
@@ -174,9 +179,9 @@ func float16(bits uint16) float64 {
 	exponent, fraction := int(bits>>10&0x1f), float64(bits&0x3ff)
 	var x float64
 	switch {
-	case exponent == 0:
+	case exponent == 0: // subnormal
 		x = math.Ldexp(fraction, -24)
-	case exponent < 0x1f:
+	case exponent < 0x1f: // normal, with an implicit leading bit
 		x = math.Ldexp(1024+fraction, exponent-25)
 	case fraction == 0:
 		x = math.Inf(1)
@@ -189,16 +194,18 @@ func float16(bits uint16) float64 {
 	return x
 }
 
+// rowMajor returns the matrix.next function for an array that is stored row by row.
 func (a npyArray) rowMajor(in *bufio.Reader) func([]float64) error {
-	buf, done := make([]byte, a.width*a.size), int64(0)
+	buf := make([]byte, a.width*a.size)
+	rowsRead := int64(0)
 	return func(row []float64) error {
-		if done == a.rows {
+		if rowsRead == a.rows {
 			return expectEOF(in)
 		}
 		if _, err := io.ReadFull(in, buf); err != nil {
-			return truncated(err, "its header declares %d rows, but it has %d", a.rows, done)
+			return truncated(err, "its header declares %d rows, but it has %d", a.rows, rowsRead)
 		}
-		done++
+		rowsRead++
 		for c := range row {
 			row[c] = a.decode(buf[c*a.size:])
 		}
@@ -218,7 +225,8 @@ func expectEOF(in *bufio.Reader) error {
 	return fmt.Errorf("read data: %w", err)
 }
 
-// columnMajor reads a Fortran-order array in blocks of rows, with one read per column and block.
+// columnMajor returns the matrix.next function for a Fortran-order array, which is stored column by
+// column. The function reads blocks of rows, with one read per column and block.
 func (a npyArray) columnMajor(in *bufio.Reader, file *io.SectionReader) (func([]float64) error, error) {
 	values, err := a.randomAccess(in, file)
 	if err != nil {
@@ -226,28 +234,30 @@ func (a npyArray) columnMajor(in *bufio.Reader, file *io.SectionReader) (func([]
 	}
 	size := int64(a.size)
 	blockRows := min(a.rows, maxTransposed/8/(int64(a.width)*size))
-	block, done := make([]byte, blockRows*int64(a.width)*size), int64(0)
+	block := make([]byte, blockRows*int64(a.width)*size)
+	rowsRead := int64(0)
 	return func(row []float64) error {
-		if done == a.rows {
+		if rowsRead == a.rows {
 			return io.EOF
 		}
-		i := done % blockRows
+		rowInBlock := rowsRead % blockRows
 		for c := range row {
 			column := block[int64(c)*blockRows*size:]
-			if i == 0 {
-				column = column[:min(blockRows, a.rows-done)*size]
-				if n, err := values.ReadAt(column, (int64(c)*a.rows+done)*size); n < len(column) {
+			if rowInBlock == 0 { // load this column's part of the next block
+				column = column[:min(blockRows, a.rows-rowsRead)*size]
+				if n, err := values.ReadAt(column, (int64(c)*a.rows+rowsRead)*size); n < len(column) {
 					return truncated(err, "it became shorter while it was read")
 				}
 			}
-			row[c] = a.decode(column[i*size:])
+			row[c] = a.decode(column[rowInBlock*size:])
 		}
-		done++
+		rowsRead++
 		return nil
 	}, nil
 }
 
-// randomAccess returns the values of the array after checking their length. It buffers a stream.
+// randomAccess returns the values of the array after checking their length. If file is nil, it reads
+// them from in into memory, up to maxTransposed bytes.
 func (a npyArray) randomAccess(in io.Reader, file *io.SectionReader) (io.ReaderAt, error) {
 	want := a.rows * int64(a.width) * int64(a.size)
 	var values *io.SectionReader

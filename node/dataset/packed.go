@@ -48,7 +48,8 @@ var (
 
 func hasFraction(text string) bool { return strings.ContainsAny(text, ".eE") }
 
-// inspect looks for a vector in a cell.
+// inspect looks for a vector in a cell: a list of numbers, a vector inside JSON, or runs of numbers in
+// a notation that cannot be unpacked. It returns the zero packing if there is none.
 func inspect(cell string) packing {
 	cell = strings.TrimSpace(cell)
 	if cell == "" || interval.MatchString(cell) {
@@ -69,7 +70,8 @@ func inspect(cell string) packing {
 	switch {
 	case strings.IndexByte("[({<", cell[0]) >= 0 || callPrefix.MatchString(cell) || strings.HasPrefix(cell, "list"):
 		for _, run := range numberRun.FindAllString(cell, -1) {
-			p.length, p.fractions = p.length+len(splitValues(run[1:])), p.fractions || hasFraction(run)
+			p.length += len(splitValues(run[1:])) // run[0] is the opening bracket
+			p.fractions = p.fractions || hasFraction(run)
 		}
 	case sparsePairs.MatchString(cell) && hasFraction(cell):
 		p.length, p.fractions = len(splitValues(cell)), true
@@ -79,9 +81,9 @@ func inspect(cell string) packing {
 
 // inspectNamed is like inspect. If the name of the cell suggests a vector, it also accepts encoded
 // binary data.
-func inspectNamed(cell string, named bool) packing {
+func inspectNamed(cell string, namedLikeVector bool) packing {
 	p := inspect(cell)
-	if p.length == 0 && named && encoded.MatchString(cell) {
+	if p.length == 0 && namedLikeVector && encoded.MatchString(cell) {
 		return packing{length: max(3, len(cell)*3/16), fractions: true} // as float32 values in Base64
 	}
 	return p
@@ -107,21 +109,25 @@ func isNumbers(texts []string) bool {
 	return found
 }
 
+// isPlaceholder reports whether text stands in for a number that is missing, not finite or abbreviated.
 func isPlaceholder(text string) bool {
 	text = strings.ToLower(strings.TrimSpace(text))
 	return isMissing(text) || slices.Contains([]string{"nan", "inf", "-inf", "..."}, text)
 }
 
-// splitList strips calls and brackets from a list and splits it into values.
+// splitList strips calls and brackets from a list and splits it into values. It also reports whether
+// there were brackets.
 func splitList(cell string) (texts []string, bracketed bool) {
 	if call := callPrefix.FindString(cell); call != "" && strings.HasSuffix(cell, ")") {
 		cell = cell[len(call)-1:]
+		// Keep only the list of a call such as array([1, 2], dtype=float32).
 		if end := strings.LastIndexByte(cell, ']'); end > 0 && callSuffix.MatchString(cell[end+1:len(cell)-1]) {
 			cell = cell[1 : end+1]
 		}
 	}
 	for len(cell) >= 2 && slices.Contains([]string{"[]", "()", "{}", "<>"}, cell[:1]+cell[len(cell)-1:]) {
-		cell, bracketed = strings.TrimSpace(cell[1:len(cell)-1]), true
+		cell = strings.TrimSpace(cell[1 : len(cell)-1])
+		bracketed = true
 	}
 	if bracketed {
 		cell = strings.ReplaceAll(cell, "'", "") // Python quotes numbers that are strings
@@ -129,6 +135,8 @@ func splitList(cell string) (texts []string, bracketed bool) {
 	return splitValues(cell), bracketed
 }
 
+// splitValues splits text at semicolons or bars, whichever comes first, or else at commas, or else at
+// white space.
 func splitValues(text string) []string {
 	if i := strings.IndexAny(text, ";|"); i >= 0 {
 		return strings.Split(text, text[i:i+1])
@@ -162,11 +170,14 @@ func (p packing) outranks(other packing) bool {
 	return p.length > other.length
 }
 
-// findVectors adds the numbers in the arrays within value to found, by jq path. at locates value.
+// findVectors records the vectors within a JSON value in found, by their jq path. The at argument holds
+// the path and keys that lead to the value, and depth is how deeply the value is nested.
 func findVectors(value any, at packing, depth int, found map[string]packing) {
 	if depth > maxNesting {
 		return
 	}
+	// add counts an element toward the vector at this path, if it is a number or a string that holds
+	// one.
 	add := func(element any, readable bool) {
 		x, ok := element.(float64)
 		if text, isText := element.(string); isText {
@@ -174,10 +185,10 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			x, ok = float64(parsed), err == nil
 		}
 		if ok {
-			sum := found[at.filter]
+			soFar := found[at.filter]
 			p := at
-			p.length = sum.length + 1
-			p.fractions = sum.fractions || x != float64(int64(x))
+			p.length = soFar.length + 1
+			p.fractions = soFar.fractions || x != float64(int64(x))
 			p.readable = p.readable && readable
 			found[at.filter] = p
 		}
@@ -243,10 +254,11 @@ type candidate struct {
 	ragged bool // the lengths differ between records
 }
 
-// candidateIn examines text column c. It reports false if the column is ordinary text.
+// candidateIn examines text column c, and describes the most vector-like of its cells. It reports true
+// if most cells that have a value hold vectors, or if one certainly does.
 func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 	found := candidate{column: c}
-	named := vectorName.MatchString(snakeCase(l.name(c)))
+	namedLikeVector := vectorName.MatchString(snakeCase(l.name(c)))
 	filled := 0
 	packed := 0
 	certain := false
@@ -256,14 +268,15 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 			continue
 		}
 		filled++
-		p := inspectNamed(cell, named)
+		p := inspectNamed(cell, namedLikeVector)
 		if p.length == 0 {
 			continue
 		}
 		packed++
-		// Such a cell is a vector even if most records have an error message or nothing instead.
+		// Fractions under a name like "embedding", in JSON or in a plain list are certainly a vector, even if
+		// most records have an error message or nothing instead.
 		if p.fractions && !certain {
-			certain = named || p.filter != "" || (p.length > 2 && isVector(cell))
+			certain = namedLikeVector || p.filter != "" || (p.length > 2 && isVector(cell))
 		}
 		if packed > 1 && p.length != found.length {
 			found.ragged = true
@@ -277,14 +290,14 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 
 // isMinor reports whether the candidate is more likely metadata, such as a list of tags or a
 // location, than the data of a file with the given number of numeric columns.
-func (c candidate) isMinor(numeric int) bool {
+func (c candidate) isMinor(numericColumns int) bool {
 	if c.fractions {
-		return c.length == 2 && numeric >= 2
+		return c.length == 2 && numericColumns >= 2 // such as latitude and longitude
 	}
-	if c.ragged && numeric >= 1 {
+	if c.ragged && numericColumns >= 1 {
 		return true
 	}
-	return c.length <= numeric
+	return c.length <= numericColumns
 }
 
 // resolve decides between the candidates and the columns that would otherwise be loaded. It selects
@@ -320,6 +333,7 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 	if len(candidates) > 1 || !best.readable || !obvious {
 		return l.refuseCandidate(best)
 	}
+	// The best candidate is the data, so its column no longer counts as skipped text.
 	l.leftOut = slices.DeleteFunc(l.leftOut, func(text string) bool { return text == "text in column "+l.title(best.column) })
 	l.labels = slices.ContainsFunc(l.leftOut, func(text string) bool { return strings.HasPrefix(text, "text in") })
 	l.selectVector(best.column, l.columns)
@@ -328,14 +342,15 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 }
 
 // checkRivals refuses the input if a candidate is more likely the data than the selected column of
-// plain vectors.
+// plain vectors. If the evidence is weaker, it only warns that the candidate is skipped.
 func (l *layout) checkRivals(body []record, candidates []candidate) error {
-	chosen, _ := l.candidateIn(body, l.columns[0])
+	chosen, _ := l.candidateIn(body, l.columns[0]) // already known to hold vectors
 	for _, c := range candidates {
 		rival := c.outranks(chosen.packing) && (c.fractions || !c.ragged)
-		named := vectorName.MatchString(snakeCase(l.name(c.column)+c.filter)) && !vectorName.MatchString(snakeCase(l.name(chosen.column)))
+		betterNamed := vectorName.MatchString(snakeCase(l.name(c.column)+c.filter)) &&
+			!vectorName.MatchString(snakeCase(l.name(chosen.column)))
 		switch {
-		case rival && named, !chosen.fractions && (rival || c.filter == "[]"):
+		case rival && betterNamed, !chosen.fractions && (rival || c.filter == "[]"):
 			return l.refuseCandidate(c)
 		case rival:
 			l.warnSkipped(c)
@@ -348,6 +363,8 @@ func (l *layout) warnSkipped(c candidate) {
 	l.warnings = append(l.warnings, fmt.Sprintf("column %s holds lists of numbers but is skipped", l.title(c.column)))
 }
 
+// refuseCandidate returns the refusal for a column that appears to hold vectors but is not loaded. The
+// hint depends on whether the column can be selected, extracted with jq, or only rewritten.
 func (l *layout) refuseCandidate(c candidate) error {
 	why := fmt.Sprintf("column %s appears to hold vectors in a form that is not supported", l.title(c.column))
 	hint := "write each vector as [0.25, -0.5] or as one column per value"
@@ -365,6 +382,8 @@ func (l *layout) refuseCandidate(c candidate) error {
 	return &Refusal{why, hint}
 }
 
+// jqHint returns a hint with the jq command that extracts the samples. The filter is their path within
+// the column.
 func (l *layout) jqHint(column int, filter string) string {
 	if strings.HasSuffix(filter, "[][]") {
 		filter = strings.TrimSuffix(filter, "[]") // a row can hold other values beside its vector

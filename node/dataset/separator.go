@@ -29,13 +29,16 @@ func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
 		isList := bracketed && len(texts) > 2 && isNumbers(texts)
 		return isList || isVector(cell)
 	}
+	// A separator that leaves vectors in brackets intact takes precedence.
 	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
 		return separator, 0
 	}
+	// Next comes the one that makes the best table of numbers, unless it cuts through a vector.
 	best, rival := bestShape(tables)
 	if best.numbers > 0 && splitVector(tables[best.separator], best.separator != ',') < 0 {
 		return best.separator, rival
 	}
+	// Last, look for one that leaves vectors in other notations intact.
 	isPacked := func(cell string) bool {
 		p := inspect(cell)
 		return p.length > 0 && (!p.readable || isWholeList(cell))
@@ -55,7 +58,7 @@ func keepingWhole(tables map[rune][]record, minWidth int, whole func(cell string
 		if width >= minWidth && 2*n >= len(tables[separator]) {
 			found = separator
 			ok = true
-			minWidth = width + 1
+			minWidth = width + 1 // a later separator must yield more columns
 		}
 	}
 	return found, ok
@@ -74,6 +77,7 @@ type shape struct {
 	quoted    string // the separators that would split a quoted cell
 }
 
+// shapeOf describes the records that result from splitting a text at separator.
 func shapeOf(records []record, separator rune) shape {
 	s := shape{separator: separator, width: usualWidth(records)}
 	for _, r := range records {
@@ -93,22 +97,24 @@ func shapeOf(records []record, separator rune) shape {
 		}
 		switch {
 		case isComment(r, s.width):
-		case numbers > 0 && len(r.cells) == s.width && s.width > 1:
+		case numbers > 0 && len(r.cells) == s.width && s.width > 1: // a regular row
 			s.start = cmp.Or(s.start, r.line)
 			s.numbers += numbers
 			s.fractions += fractions
 			s.labels = max(s.labels, s.width-numbers)
-		case numbers > 0 || s.numbers > 0:
+		case numbers > 0 || s.numbers > 0: // an irregular row, or text below the first regular one
 			s.ragged++
-		case len(r.cells) == s.width && s.width > 1 && !isBlank(r.cells[1:]): // a title may be padded
+		case len(r.cells) == s.width && s.width > 1 && !isBlank(r.cells[1:]):
+			// This is a header. A title that is padded with separators has only its first cell filled.
 			s.named = true
 		}
 	}
 	return s
 }
 
-// bestShape returns the shape of the rarest separator that makes a table of the records, unless
-// another explains them better. The result has commas and no numbers if there is no such table.
+// bestShape returns the shape of the rarest separator that makes a table of the records, unless another
+// explains them better. If there is no such table, the shape has a comma as its separator, and no
+// numbers. The rival is another plausible separator, or 0.
 func bestShape(tables map[rune][]record) (best shape, rival rune) {
 	best.separator = ','
 	var shapes []shape
@@ -206,19 +212,22 @@ func separatorWarning(head []byte, o Options, found, rival rune) string {
 	if other == nil || slices.EqualFunc(other, firstSamples(found), slices.Equal) {
 		return ""
 	}
-	names := map[rune][2]string{'\t': {"tabs", "tab"}, ';': {"semicolons", "';'"}, ',': {"commas", ","}, ' ': {"spaces", "space"}}
-	return fmt.Sprintf("the columns are split at %s; to split them at %s, use --sep %s", names[found][0], names[rival][0], names[rival][1])
+	names := map[rune]struct{ plural, option string }{
+		'\t': {"tabs", "tab"}, ';': {"semicolons", "';'"}, ',': {"commas", ","}, ' ': {"spaces", "space"},
+	}
+	return fmt.Sprintf("the columns are split at %s; to split them at %s, use --sep %s",
+		names[found].plural, names[rival].plural, names[rival].option)
 }
 
 // usualWidth returns the most common number of cells per record. A tie goes to the larger.
 func usualWidth(records []record) (width int) {
-	times := map[int]int{}
+	recordsByWidth := map[int]int{}
 	for _, r := range records {
-		times[len(r.cells)]++
+		recordsByWidth[len(r.cells)]++
 	}
-	for n, found := range times {
-		winsTie := found == times[width] && n > width
-		if n > 0 && (width == 0 || found > times[width] || winsTie) {
+	for n, count := range recordsByWidth {
+		winsTie := count == recordsByWidth[width] && n > width
+		if n > 0 && (width == 0 || count > recordsByWidth[width] || winsTie) {
 			width = n
 		}
 	}

@@ -26,18 +26,19 @@ type table struct {
 	warning   string   // about the first ambiguous quote
 }
 
+// next returns the next record that is not blank.
 func (t *table) next() (record, error) {
 	for {
 		if !t.peek(0) {
 			return record{}, t.err
 		}
-		r, n := t.split(t.ahead[0], t.quoting != QuotingNone)
-		if n > 1 && t.quoting == "" {
-			r, n = t.checkSpan(r, n)
+		r, lineCount := t.split(t.ahead[0], t.quoting != QuotingNone)
+		if lineCount > 1 && t.quoting == "" {
+			r, lineCount = t.checkSpan(r, lineCount)
 		}
 		r.line = t.line + 1
-		t.line += n
-		t.ahead = t.ahead[n:]
+		t.line += lineCount
+		t.ahead = t.ahead[lineCount:]
 		if r.problem != "" || !isBlank(r.cells) {
 			t.decimal.ungroup(r.cells)
 			t.width = len(r.cells)
@@ -46,24 +47,27 @@ func (t *table) next() (record, error) {
 	}
 }
 
-// peek reads up to t.ahead[i]. It reports false if t.err comes first.
+// peek reads lines until t.ahead[i] exists, and reports whether it does. If not, t.err says why.
 func (t *table) peek(i int) bool {
 	for len(t.ahead) <= i && t.err == nil {
 		line, err := t.text.ReadSlice('\n')
-		switch t.err = err; {
+		t.err = err
+		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
 			t.err = recordTooLong(t.line+len(t.ahead)+1, "write one sample per line")
 		case err != nil && !errors.Is(err, io.EOF):
 			t.err = fmt.Errorf("read data: %w", err)
 		case len(line) > 0:
-			t.ahead, t.cut = append(t.ahead, string(bytes.TrimSuffix(line, []byte("\n")))), err != nil
+			t.ahead = append(t.ahead, string(bytes.TrimSuffix(line, []byte("\n"))))
+			t.cut = err != nil // io.EOF came before a line break
 		}
 	}
 	return i < len(t.ahead)
 }
 
-// split returns the record that starts with text, and its number of lines. If quotes is set, text
-// must be the next line. A quote has a meaning only if it opens a cell and its counterpart ends it.
+// split returns the record that starts with text, and its number of lines. If quotes is set, cells may
+// be quoted and continue on later lines, so text must be t.ahead[0]. A quote has a meaning only if it
+// opens a cell and its counterpart ends it.
 func (t *table) split(text string, quotes bool) (r record, lines int) {
 	if !quotes || !strings.Contains(text, `"`) {
 		if t.separator == ' ' {
@@ -93,8 +97,9 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 	return r, lines
 }
 
-// allowsOpenQuote reports whether a quote that is not closed is an ordinary character, as it is in
-// formats that often have no quoting. In a last line that is incomplete, it is a sign of truncation.
+// allowsOpenQuote reports whether a quote that is not closed is an ordinary character, as it is between
+// spaces or tabs, which often have no quoting. The quote is in the given line of the record. Between
+// tabs, an open quote in an incomplete last line is a sign of truncation instead.
 func (t *table) allowsOpenQuote(lines int) bool {
 	if t.separator == ' ' {
 		return true
@@ -131,14 +136,14 @@ func (t *table) unquote(text string, line int) (content, after string, end int, 
 		before, after, found := strings.Cut(text, `"`)
 		all = append(all, before...)
 		switch {
-		case strings.HasPrefix(after, `"`):
+		case strings.HasPrefix(after, `"`): // a doubled quote stands for one
 			all = append(all, '"')
 			text = after[1:]
 		case found:
 			return string(all), after, line, true
 		case t.separator == ' ' || !t.peek(line):
 			return "", "", line, false
-		default:
+		default: // the cell continues on the next line
 			all = append(all, '\n')
 			text = t.ahead[line]
 			line++
@@ -147,25 +152,27 @@ func (t *table) unquote(text string, line int) (content, after string, end int, 
 	return "", "", line, false
 }
 
-// checkSpan examines a record of n lines. If its lines are also rows by themselves, two stray quotes
-// may have swallowed them. That reading is preferred for tabs, which are seldom quoted.
+// checkSpan examines a record whose quoted cell spans n lines, and returns the record to use and its
+// number of lines. If the lines are also rows by themselves, two stray quotes may have swallowed them,
+// and it sets a warning. For tabs, which are seldom quoted, it then returns only the first line, unless
+// some line is unlike a row.
 func (t *table) checkSpan(r record, n int) (record, int) {
 	last, _ := t.split(t.ahead[n-1], false)
-	rows, others := 0, 0
+	alikeLines, otherLines := 0, 0
 	for _, line := range t.ahead[:n-1] {
 		if row, _ := t.split(line, false); areAlike(row.cells, last.cells) {
-			rows++
+			alikeLines++
 		} else if !isBlank(row.cells) {
-			others++
+			otherLines++
 		}
 	}
 	widthFits := len(last.cells) == len(r.cells) || len(last.cells) == t.width
-	if rows == 0 || !widthFits {
+	if alikeLines == 0 || !widthFits {
 		return r, n
 	}
 	where := lines(t.line+1, t.line+n)
 	warning := where + " are read as one row with a quoted cell; to read them as separate rows, use --quoting none"
-	if others == 0 && t.separator == '\t' {
+	if otherLines == 0 && t.separator == '\t' {
 		warning = where + " are read as separate rows; to read them as one row with a quoted cell, use --quoting csv"
 		r, n = t.split(t.ahead[0], false)
 	}

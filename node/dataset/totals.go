@@ -39,6 +39,7 @@ type totals struct {
 	n       int // rows in columns
 }
 
+// add takes the next row of the table.
 func (t *totals) add(row tableRow) {
 	if len(row.sample) < wordVector && row.hasLabel(totalLabel) {
 		t.labeled = append(t.labeled, row.line)
@@ -52,13 +53,16 @@ func (t *totals) add(row tableRow) {
 	}
 }
 
+// hasLabel reports whether the row has cells besides its sample, and one of its cells matches label.
 func (r tableRow) hasLabel(label *regexp.Regexp) bool {
 	return len(r.cells) > len(r.sample) && slices.ContainsFunc(r.cells, func(cell string) bool {
 		cell = strings.TrimSpace(cell)
+		// The test of the first byte spares numbers the regular expression.
 		return cell != "" && cell[0] > '9' && label.MatchString(cell)
 	})
 }
 
+// sum adds a row to the sum and the range of each column.
 func (t *totals) sum(row tableRow) {
 	t.n++
 	if t.n == 1 {
@@ -102,34 +106,41 @@ func (t *totals) warnings() []string {
 }
 
 // summarizes reports whether each value of row is the sum or the mean of its column, apart from
-// rounding, and an ordinary row is unlikely to come that close. A label or the last place makes up
-// for weaker evidence.
+// rounding, and an ordinary row is unlikely to come that close. Weaker evidence is enough if the row
+// has a label such as "Average", or is the last of the table.
 func (t *totals) summarizes(row tableRow, isLast bool) bool {
 	if t.n < minSummed {
 		return false
 	}
-	limit, coarsest := 1e-5, 0.1 // a whole number is close to the mean of many columns of whole numbers
+	// maxRounding limits the unit to which a summary may be rounded. Without a label it is below 1, because
+	// in a column of small integers an ordinary value often equals the rounded mean.
+	maxChance, maxRounding := 1e-5, 0.1
 	if row.hasLabel(summaryLabel) {
-		limit, coarsest = 0.1, 1
+		maxChance, maxRounding = 0.1, 1
 	} else if isLast {
-		limit = 1e-3
+		maxChance = 1e-3
 	}
-	n, chance := float64(t.n), 1.0
+	n := float64(t.n)
+	chance := 1.0 // estimated probability that an ordinary row comes as close in all columns so far
 	for i, c := range t.columns {
+		// shown is the precision of this value, and step is an estimate of the precision of its column.
 		x, shown := float64(row.sample[i]), lastPlace(row.sample[i])
 		step := min(shown, lastPlace(t.first.sample[i]), lastPlace(float32(c.low)), lastPlace(float32(c.high)))
 		noise := 1e-6 * max(math.Abs(x), -c.low, c.high) // of float32
 		offSum, offMean := math.Abs(x-c.sum), math.Abs(x-c.sum/n)
 		switch {
-		case x != 0 && offSum <= (min(shown, coarsest)+step*math.Sqrt(n))/2+noise: // each term may be rounded too
+		case x != 0 && offSum <= (min(shown, maxRounding)+step*math.Sqrt(n))/2+noise:
+			// The value is the sum, allowing for the rounding of each term too.
 			chance *= min(1, max(2*offSum, step)/max(c.high-c.low, math.Abs(x)))
-		case offMean > (min(shown, coarsest)+min(step, 0.01))/2+noise:
-			return false
+		case offMean > (min(shown, maxRounding)+min(step, 0.01))/2+noise:
+			return false // the value is neither the sum nor the mean
 		case x != 0 && c.low < x && x < c.high:
-			chance *= min(1, 3*max(2*offMean, step)/(c.high-c.low)) // values crowd around their mean
+			// The value is the mean. The factor 3 allows for ordinary values crowding around their
+			// mean.
+			chance *= min(1, 3*max(2*offMean, step)/(c.high-c.low))
 		}
 	}
-	return chance < limit
+	return chance < maxChance
 }
 
 // lastPlace returns the value of the last decimal place of x, such as 0.01 for 2.25, and 1 for a whole number.

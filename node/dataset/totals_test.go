@@ -18,6 +18,8 @@ func warningsOf(t *testing.T, text string) string {
 	return strings.Join(r.Warnings, "\n")
 }
 
+// A row that sums or averages the others causes a warning that names its line. The cases with an empty want only
+// resemble such a row, and must cause no warning at all. The columns of plots add up to 8 and 111.
 func TestRowsOfTotals(t *testing.T) {
 	const header, plots = "plot,rain,yield\n", "north,1.5,20.25\nsouth,2.25,31.5\neast,0.75,18.5\nwest,3.5,40.75\n"
 	for _, c := range []struct{ name, text, want string }{
@@ -44,7 +46,7 @@ func TestRowsOfTotals(t *testing.T) {
 		{"padding", "0.011,-0.021\n-0.012,0.022\n0.031,0.013\n-0.03,-0.014\n0,0\n", ""},
 		{"vocabulary", "the" + strings.Repeat(" 0.5", 50) + "\ntotal" + strings.Repeat(" 0.25", 50) + "\n", ""},
 	} {
-		if got := warningsOf(t, c.text); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := warningsOf(t, c.text); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: warned %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -64,6 +66,7 @@ func TestSerialDates(t *testing.T) {
 		"annual_salary 45355 45428 45481 45619":       false,
 		"x 45355 45428 45481 45619 61002 12877 45001": false,
 	} {
+		// Each key is a column's name and values. The table has that column and a second one of fractions.
 		cells := strings.Fields(column)
 		got := warningsOf(t, cells[0]+",rain\n"+strings.Join(cells[1:], ",1.5\n")+",2.5\n")
 		if strings.Contains(got, "column 1 ("+cells[0]+") looks like a date") != want {
@@ -72,6 +75,8 @@ func TestSerialDates(t *testing.T) {
 	}
 }
 
+// For each distribution of values, at most 1 in 500 random tables gets a warning about totals or spreadsheet dates. The
+// tables have 1 to 4 columns and 4 to 23 rows.
 func TestRandomTablesRarelyLookLikeSpreadsheets(t *testing.T) {
 	const tables = 2000
 	random := rand.New(rand.NewPCG(1, 2))
@@ -90,7 +95,8 @@ func TestRandomTablesRarelyLookLikeSpreadsheets(t *testing.T) {
 				var row tableRow
 				for c := range columns {
 					x := value()
-					columns[c], row.sample = append(columns[c], x), append(row.sample, float32(x))
+					columns[c] = append(columns[c], x)
+					row.sample = append(row.sample, float32(x))
 				}
 				table.add(row)
 			}

@@ -23,10 +23,12 @@ type values struct {
 	inArray bool // the records are elements of an array
 }
 
+// next returns the next JSON array or object as a record. Malformed JSON yields a record with a
+// problem, not an error.
 func (v *values) next() (record, error) {
 	c, err := v.begin()
 	if errors.Is(err, io.EOF) && v.depth > 0 {
-		v.depth = 0
+		v.depth = 0 // so that the next call returns io.EOF
 		return record{line: v.line, problem: "the input is truncated: the outer JSON array is not closed"}, nil
 	}
 	if err != nil {
@@ -60,12 +62,13 @@ func (v *values) begin() (byte, error) {
 		case c == ']':
 			v.depth = max(0, v.depth-1)
 		case strings.IndexByte(" \t\n,", c) >= 0:
-		case strings.IndexByte("/#`", c) >= 0: // as beginsJSON
+		case strings.IndexByte("/#`", c) >= 0: // a comment or a Markdown code fence
 			if err := v.skipLine(); err != nil {
 				return 0, err
 			}
 		case c == '[' && v.isList():
-			v.depth, v.inArray = v.depth+1, true
+			v.depth++
+			v.inArray = true
 		default:
 			return c, nil
 		}
@@ -85,6 +88,7 @@ func (v *values) isList() bool {
 	}
 }
 
+// char consumes one byte, and counts the lines.
 func (v *values) char() (byte, error) {
 	c, err := v.text.ReadByte()
 	if c == '\n' {
@@ -96,6 +100,7 @@ func (v *values) char() (byte, error) {
 	return c, err
 }
 
+// skipLine consumes the rest of the line. The end of the input is not an error.
 func (v *values) skipLine() error {
 	for {
 		if c, err := v.char(); err != nil || c == '\n' {
@@ -107,13 +112,15 @@ func (v *values) skipLine() error {
 	}
 }
 
-// value reads an array or an object to its end.
+// value reads an array or an object to its end, given its opening bracket, which is already consumed.
+// It only matches brackets and does not validate the JSON. If the input ends first, it returns a
+// problem instead of the text.
 func (v *values) value(first byte) (text, problem string, err error) {
 	all := []byte{first}
 	depth := 1
-	quoted := false
+	inString := false
 	escaped := false
-	for line := v.line; depth > 0; {
+	for startLine := v.line; depth > 0; {
 		c, err := v.char()
 		if errors.Is(err, io.EOF) {
 			v.depth = 0 // avoid a second error
@@ -125,11 +132,11 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		switch {
 		case escaped:
 			escaped = false
-		case quoted:
+		case inString:
 			escaped = c == '\\'
-			quoted = c != '"'
+			inString = c != '"'
 		case c == '"':
-			quoted = true
+			inString = true
 		case c == '[' || c == '{':
 			depth++
 		case c == ']' || c == '}':
@@ -137,7 +144,8 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		}
 		all = append(all, c)
 		if len(all) > MaxRecord {
-			return "", "", recordTooLong(line, "if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE")
+			return "", "", recordTooLong(startLine,
+				"if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE")
 		}
 	}
 	return string(all), "", nil
@@ -145,6 +153,7 @@ func (v *values) value(first byte) (text, problem string, err error) {
 
 // array splits a JSON array into cells.
 func array(text string) (cells []string, problem string) {
+	// Without strings or nesting, every comma separates two cells, so the decoder is not needed.
 	if inner := text[1 : len(text)-1]; !strings.ContainsAny(inner, `"[{`) {
 		return strings.Split(inner, ","), ""
 	}
@@ -178,8 +187,10 @@ func (v *values) object(text string) (cells []string, problem string) {
 			cells[i] = scalar(value)
 		case !v.closed:
 			v.column[name] = len(v.names)
-			v.names, cells = append(v.names, name), append(cells, scalar(value))
-		case holdsData(scalar(value)): // data in a key that is not a column
+			v.names = append(v.names, name)
+			cells = append(cells, scalar(value))
+		case holdsData(scalar(value)):
+			// The key is not a column. An extra cell makes the row too wide, so its data is not dropped silently.
 			cells = append(cells, scalar(value))
 		}
 	}
