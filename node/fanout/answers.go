@@ -18,8 +18,8 @@ const (
 // An answerSet holds one answer per node, within a limit on their number and total size. Of two
 // answers for the same node, it keeps the one with the higher rank, or else the first.
 type answerSet struct {
-	most  int
-	bytes int
+	maxCount int
+	maxBytes int
 
 	answers []Answer
 	ranks   []uint64       // parallel to answers
@@ -28,7 +28,8 @@ type answerSet struct {
 	leftOut int
 }
 
-// add stores a, or counts it in leftOut and returns false if it does not fit.
+// add stores a, unless the set has an answer of at least that rank for the same node. It returns false
+// only if a does not fit, and then counts it in leftOut. An answer of lower rank is removed even then.
 func (s *answerSet) add(a Answer, rank uint64) bool {
 	i, known := s.at[a.ID]
 	if known && rank <= s.ranks[i] {
@@ -37,7 +38,7 @@ func (s *answerSet) add(a Answer, rank uint64) bool {
 	if known {
 		s.remove(i)
 	}
-	if len(s.answers) >= s.most || s.size+a.size() > s.bytes {
+	if len(s.answers) >= s.maxCount || s.size+a.size() > s.maxBytes {
 		s.leaveOut(1)
 		return false
 	}
@@ -45,11 +46,13 @@ func (s *answerSet) add(a Answer, rank uint64) bool {
 		s.at = map[pki.ID]int{}
 	}
 	s.at[a.ID] = len(s.answers)
-	s.answers, s.ranks = append(s.answers, a), append(s.ranks, rank)
+	s.answers = append(s.answers, a)
+	s.ranks = append(s.ranks, rank)
 	s.size += a.size()
 	return true
 }
 
+// remove deletes the answer at index i by moving the last answer into its place.
 func (s *answerSet) remove(i int) {
 	gone, last := s.answers[i], len(s.answers)-1
 	s.answers[i], s.ranks[i] = s.answers[last], s.ranks[last]

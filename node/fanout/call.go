@@ -38,7 +38,8 @@ type outcome struct {
 	response Response
 }
 
-// send starts a call to p, unless p is too far away to answer in time.
+// send starts a call to p in the background, and reports whether it did. It does not if p is too far
+// away to answer in time. The call's outcome arrives on w.outcomes.
 func (w *work) send(p Peer) bool {
 	r, ok := w.requestFor(p)
 	if ok {
@@ -54,8 +55,11 @@ func (w *work) requestFor(p Peer) (Request, bool) {
 	r := w.req
 	r.issued = time.Now()
 	left := w.until.Sub(r.issued)
-	r.Hops, r.Budget = r.Hops+1, left-left/marginShare-p.costs()
-	if r.All && !p.All { // it will sample, so make the sample wide unless its peers are asked directly
+	r.Hops++
+	r.Budget = left - left/marginShare - p.costs()
+	if r.All && !p.All {
+		// The peer can only sample the network. Make its sample as wide as possible, unless the
+		// originating node queries the members directly anyway.
 		if len(r.Direct) == 0 {
 			r.Fanout = MaxFanout
 		}
@@ -70,10 +74,11 @@ func (w *work) requestFor(p Peer) (Request, bool) {
 // call sends r to p and waits for the response. Unless the query is a sample or a search, which can
 // do without p, it retries for as long as p is busy.
 func (w *work) call(p Peer, r Request) outcome {
-	pause, busy := firstPause, false
+	pause := firstPause
+	wasBusy := false
 	for {
 		out := w.callOnce(p, r)
-		out.busy = busy || out.missed == Busy
+		out.busy = wasBusy || out.missed == Busy
 		if out.missed != Busy || !w.req.All || !backOff(w.ctx, &pause) {
 			return out
 		}
@@ -81,12 +86,15 @@ func (w *work) call(p Peer, r Request) outcome {
 		if r, inTime = w.requestFor(p); !inTime {
 			return out
 		}
-		busy = true
+		wasBusy = true
 	}
 }
 
+// callOnce sends r to p once, and blocks until the call ends. For a sampling query, it signals w.slow
+// if p does not acknowledge the request in time, so that another peer is tried as well.
 func (w *work) callOnce(p Peer, r Request) outcome {
-	sent, carrier := time.Now(), w.engine.cfg.Carrier
+	sent := time.Now()
+	carrier := w.engine.cfg.Carrier
 	out := outcome{peer: p, sent: sent.Sub(w.began)}
 	var hedge *time.Timer
 	if w.sampling {
@@ -103,7 +111,8 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 		if hedge != nil {
 			hedge.Stop()
 		}
-		out.took, seen = time.Since(sent), duplicate
+		out.took = time.Since(sent)
+		seen = duplicate
 	})
 	switch {
 	case errors.Is(err, ErrBusy):
@@ -111,6 +120,8 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 	case err != nil && !time.Now().Before(w.until):
 		out.missed = Timeout
 	case err == nil && seen:
+		// The peer sends its answer to the node that queried it first. It counts as lost until that
+		// answer arrives.
 		out.missed = Lost
 	case err != nil || response.Check(r) != nil:
 		out.missed = Unreachable
@@ -138,7 +149,8 @@ func (p Peer) costs() time.Duration {
 	return d + d/4 + baseMargin
 }
 
-// ackTimeout returns how long p may take to acknowledge a query before another peer is tried too.
+// ackTimeout returns how long p may take to acknowledge a query before another peer is tried too. The
+// warm argument says whether a connection to p is already open.
 func (p Peer) ackTimeout(warm bool) time.Duration {
 	d := cmp.Or(max(p.P99, p.Distance, 0), unknownDistance)
 	if !warm {

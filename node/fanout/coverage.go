@@ -131,13 +131,15 @@ func (r *roster) reached(id pki.ID) bool {
 	return ok && m.Reason == 0
 }
 
-// absorb takes over the coverage of a peer's response.
+// absorb adds the coverage of a peer's response: a Partial or Unknown response makes the roster so too.
 func (r *roster) absorb(c Coverage) {
 	r.partial = r.partial || c == Partial
 	r.opaque = r.opaque || c == Unknown
 }
 
-// coverage says whether the list accounts for everything, regardless of what it says.
+// coverage returns Complete if the roster lists every member that matters, even if it lists some as
+// missed. It returns Partial if something was lost without being listed, and Unknown if part of the
+// network was only sampled.
 func (r *roster) coverage() Coverage {
 	switch {
 	case r.partial:
@@ -155,7 +157,9 @@ func (r *roster) split() (reached, missed []Member) {
 		switch {
 		case m.Reason == 0:
 			reached = append(reached, m)
-		case m.Reason == Lost && r.opaque: // older relays do not list the nodes that had no answer
+		case m.Reason == Lost && r.opaque:
+			// An older relay does not list the nodes that had no answer, so this member may have been
+			// reached. It goes in neither list.
 		default:
 			missed = append(missed, m)
 		}

@@ -44,7 +44,9 @@ type network struct {
 	handles map[pki.ID]*atomic.Int64 // calls of the handler; absent for a node without one
 }
 
-// newNetwork builds a network of size nodes in the given number of partitions, with faults drawn from f.
+// newNetwork builds a network of size nodes, divided into the given number of sides, with faults drawn from f. A view
+// lists at most viewSize peers, plus active ones. The first node is the asker: it is on side 0, and never hangs,
+// crashes or runs an older version. Most nodes have a handler for "ask".
 func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f faults) *network {
 	n := &network{
 		world: newWorld(size, 0, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%20) * time.Millisecond }),
@@ -53,19 +55,23 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 	active, lossy := map[[2]pki.ID]bool{}, map[[2]pki.ID]bool{}
 	for i, id := range n.ids {
 		a := n.nodes[id]
-		n.side[id], n.hung[id], a.samples = i%sides, i > 0 && random.Float64() < f.hung, i > 0 && random.Float64() < f.older
-		for range min(3, i/sides) { // to earlier nodes of its side, so that each side is connected
+		n.side[id] = i % sides
+		n.hung[id] = i > 0 && random.Float64() < f.hung
+		a.samples = i > 0 && random.Float64() < f.older
+		// Link the node to up to three earlier nodes of its side, so that each side is connected.
+		for range min(3, i/sides) {
 			other := n.ids[i-sides*(1+random.IntN(i/sides))]
 			active[[2]pki.ID{id, other}], active[[2]pki.ID{other, id}] = true, true
 		}
 	}
+	// Give each node a view of its active peers and of random other nodes of its side.
 	for i, id := range n.ids {
 		a := &overlayNode{node: n.nodes[id], near: Neighborhood{Whole: size <= viewSize}}
 		for _, k := range random.Perm(size) {
 			other := n.nodes[n.ids[k]]
 			link := [2]pki.ID{id, other.id}
 			listed := n.side[id] == n.side[other.id] && len(a.near.Peers) < viewSize && random.Float64() >= f.stale
-			if other.id == id || !active[link] && !listed {
+			if other.id == id || (!active[link] && !listed) {
 				continue
 			}
 			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Long: true, Active: active[link], All: !other.samples}
@@ -74,12 +80,14 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 			} else {
 				a.peers = append(a.peers, p)
 			}
-			a.near.Peers, lossy[link] = append(a.near.Peers, p), random.Float64() < f.loss
+			a.near.Peers = append(a.near.Peers, p)
+			lossy[link] = random.Float64() < f.loss
 		}
 		a.lost = func(to pki.ID) bool { return n.hung[to] || lossy[[2]pki.ID{id, to}] }
 		a.crashes = i > 0 && random.Float64() < f.crashes
 		n.views[id] = a
 		if !a.samples {
+			// Only a carrier that is an Overlay lets the engine query all members.
 			a.engine.cfg.Carrier = a
 		}
 		n.addHandler(t, a.node, random, f)
@@ -92,7 +100,9 @@ func (n *network) addHandler(t *testing.T, a *node, random *rand.Rand, f faults)
 	if random.IntN(4) == 0 {
 		return
 	}
-	calls, fails, slow := new(atomic.Int64), random.IntN(10) == 0, random.Float64() < f.slow
+	calls := new(atomic.Int64)
+	fails := random.IntN(10) == 0
+	slow := random.Float64() < f.slow
 	n.handles[a.id] = calls
 	if err := a.engine.Handle("ask", func(context.Context, []byte) ([]byte, error) {
 		calls.Add(1)
@@ -115,12 +125,18 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 	outcomes := map[Coverage]int{}
 	for seed := range uint64(300) {
 		testutil.Bubble(t, func(t *testing.T) {
-			defer time.Sleep(2 * MaxBudget)
+			defer time.Sleep(2 * MaxBudget) // until the slow handlers have returned
 			random := rand.New(rand.NewPCG(seed, 32))
 			size := 2 + random.IntN([]int{6, 30, 120}[seed%3])
+			// Each kind of fault is usually absent, and otherwise rare or frequent.
 			sometimes := func() float64 { return []float64{0, 0, 0, 0, 1 / float64(size), 0.2}[random.IntN(6)] }
-			f := faults{sometimes(), sometimes(), sometimes(), sometimes(), sometimes(), 3 * sometimes(), sometimes()}
-			n := newNetwork(t, random, size, []int{8, 256}[random.IntN(2)], 1+random.IntN(4)/3, f)
+			f := faults{
+				hung: sometimes(), crashes: sometimes(), slow: sometimes(), loss: sometimes(),
+				older: sometimes(), stale: 3 * sometimes(), late: sometimes(),
+			}
+			viewSize := []int{8, 256}[random.IntN(2)]
+			sides := 1 + random.IntN(4)/3 // one network in four is partitioned
+			n := newNetwork(t, random, size, viewSize, sides, f)
 			r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{Name: "ask"})
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
@@ -139,26 +155,27 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 // violations lists the ways in which a result contradicts what happened in the network.
 func (n *network) violations(r Result, f faults) (out []string) {
 	for _, id := range n.ids {
-		is := func(m Member) bool { return m.ID == id }
+		isThisNode := func(m Member) bool { return m.ID == id }
 		name, calls := n.nodes[id].Name(), n.handles[id]
-		reached, missed := slices.ContainsFunc(r.Reached, is), slices.ContainsFunc(r.Missed, is)
+		reached, missed := slices.ContainsFunc(r.Reached, isThisNode), slices.ContainsFunc(r.Missed, isThisNode)
 		answered := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.ID == id })
-		due := n.side[id] == 0 && !n.hung[id]
+		reachable := n.side[id] == 0 && !n.hung[id]
 		for text, violated := range map[string]bool{
-			"is missing":                      r.Coverage == Complete && due && !reached,
+			"is missing":                      r.Coverage == Complete && reachable && !reached,
 			"is both reached and missed":      reached && missed,
-			"cannot have been reached":        reached && !due,
+			"cannot have been reached":        reached && !reachable,
 			"was reached without its answer":  reached && calls != nil && !answered && !n.nodes[id].samples,
 			"answered without being reached":  answered && !reached,
 			"ran its handler twice":           calls != nil && calls.Load() > 1,
 			"is unaccounted for":              n.side[id] == 0 && !reached && !missed && f == faults{slow: f.slow, stale: f.stale},
-			"runs an older version, unproven": r.Coverage == Complete && due && n.nodes[id].samples,
+			"runs an older version, unproven": r.Coverage == Complete && reachable && n.nodes[id].samples,
 		} {
 			if violated {
 				out = append(out, name+" "+text)
 			}
 		}
 	}
+	// Incomplete views alone must not prevent a complete result.
 	if f == (faults{stale: f.stale}) && r.Coverage != Complete {
 		out = append(out, fmt.Sprintf("nothing failed; missed %v", r.Missed))
 	}
@@ -168,11 +185,12 @@ func (n *network) violations(r Result, f faults) (out []string) {
 // A small network costs one call per member, in the query order.
 func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
+		// All 50 nodes fit in a view of 256, so the asker calls the other 49 itself.
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 50, 256, 1, faults{})
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
-		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.most != 1 {
+		if err != nil || len(r.Answers) != 50 || len(n.asked) != 49 || n.maxHops != 1 {
 			t.Errorf("error %v: got %d answers from %d calls over %d hops, want 50 from 49 over 1",
-				err, len(r.Answers), len(n.asked), n.most)
+				err, len(r.Answers), len(n.asked), n.maxHops)
 		}
 	})
 }
@@ -180,6 +198,7 @@ func TestSmallNetworksAreAskedDirectly(t *testing.T) {
 // If a node fails after forwarding a query, the answers behind it are lost. The result names the members that gave them.
 func TestLostAnswersAreNamed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
+		// With 60 nodes and views of 8, the query has to be relayed.
 		n := newNetwork(t, rand.New(rand.NewPCG(2, 1)), 60, 8, 1, faults{})
 		n.nodes[n.ids[1]].crashes = true
 		r, err := n.nodes[n.ids[0]].engine.Query(t.Context(), Query{RequireAll: true})
@@ -197,8 +216,12 @@ func TestOverloadWaitsOrFails(t *testing.T) {
 	for _, c := range []struct {
 		queries int
 		budget  time.Duration
-		busy    bool
-	}{{2 * MaxRunningPeer, 10 * time.Second, false}, {2 * MaxRunning, 30 * time.Second, false}, {2 * MaxRunning, 2 * time.Second, true}} {
+		busy    bool // some of the queries, but not all, must fail with ErrBusy
+	}{
+		{queries: 2 * MaxRunningPeer, budget: 10 * time.Second},
+		{queries: 2 * MaxRunning, budget: 30 * time.Second},
+		{queries: 2 * MaxRunning, budget: 2 * time.Second, busy: true}, // too short for all to get their turn
+	} {
 		testutil.Bubble(t, func(t *testing.T) {
 			defer time.Sleep(MaxBudget)
 			n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
@@ -239,6 +262,8 @@ func (c *countedIDs) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// In a network of three nodes, RequireAll turns a failed handler, unknown coverage or a missed member into an error.
+// Without RequireAll, the same queries succeed. A busy handler is an error even then.
 func TestRequireAll(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		n := newNetwork(t, rand.New(rand.NewPCG(1, 1)), 3, 256, 1, faults{})
@@ -246,6 +271,7 @@ func TestRequireAll(t *testing.T) {
 		if err := other.engine.Handle("fails", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("no disk") }); err != nil {
 			t.Fatal(err)
 		}
+		// check runs q without RequireAll, which must succeed, and then with it, which must return the error want.
 		check := func(q Query, want string) {
 			t.Helper()
 			if _, err := asker.engine.Query(t.Context(), q); err != nil {
@@ -280,11 +306,12 @@ func TestForgedMembers(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		members []Member
-		missed  string
+		missed  string // in the result; an invalid list makes its sender n1 count as unreachable
 	}{
-		"no ID":     {[]Member{{Name: "x"}}, "[n1 unreachable]"},
-		"name":      {[]Member{{ID: pki.ID{9}, Name: "a\x1b[2J"}}, "[n1 unreachable]"},
-		"too many":  {many, "[n1 unreachable]"},
+		"no ID":    {[]Member{{Name: "x"}}, "[n1 unreachable]"},
+		"name":     {[]Member{{ID: pki.ID{9}, Name: "a\x1b[2J"}}, "[n1 unreachable]"},
+		"too many": {many, "[n1 unreachable]"},
+		// pki.ID{1} is the ID of n0, which sends the query.
 		"the asker": {[]Member{{ID: pki.ID{1}, Name: "forged", Reason: Busy}}, "[]"},
 	} {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -99,6 +99,8 @@ func keyOf(name string) (string, error) {
 	return pki.EncodeMessageName(name)
 }
 
+// register adds h to handlers under the key for name. It returns an error if the name is invalid,
+// reserved or in use, if h is nil, or if there are too many handlers.
 func register(handlers map[string]Handler, name string, h Handler) error {
 	key, err := keyOf(name)
 	builtIn := 1 // Who
@@ -151,6 +153,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	// begin fails only with ErrBusy. Retry for as long as the budget outlasts the next pause.
 	w, err := e.begin(ctx, e.cfg.ID, r, began)
 	waited := err != nil
 	for pause := firstPause; err != nil; {
@@ -164,7 +167,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	}
 	defer w.end()
 	defer w.free()
-	w.answers = answerSet{most: MaxMembers, bytes: maxResultBytes}
+	w.answers = answerSet{maxCount: MaxMembers, maxBytes: maxResultBytes}
 	w.run()
 	result := w.result()
 	return result, joinErrors(result.err(r.RequireAll, waited), ctx.Err())
@@ -181,7 +184,7 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 	if err != nil {
 		return Response{}, err
 	}
-	if w == nil {
+	if w == nil { // a duplicate
 		return Response{}, accepted(true)
 	}
 	defer w.end()
@@ -189,9 +192,9 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 		return Response{}, err
 	}
 	_, capacity := r.bounds()
-	w.answers = answerSet{most: r.maxAnswers(), bytes: capacity}
+	w.answers = answerSet{maxCount: r.maxAnswers(), maxBytes: capacity}
 	w.run()
-	if ctx.Done() == nil {
+	if ctx.Done() == nil { // ctx can never end, so waiting for it would leak the reservation
 		w.free()
 	} else {
 		context.AfterFunc(ctx, w.free)

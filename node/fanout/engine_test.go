@@ -22,6 +22,7 @@ func TestQueriesReachTheNetwork(t *testing.T) {
 			n := 20 + random.IntN(60)
 			w := newWorld(n, 12, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%40) * time.Millisecond })
 			lossy := seed%2 == 1
+			// With loss, every fifth node cannot reach a third of the nodes.
 			for i, id := range w.ids {
 				if lossy && i > 0 && i%5 == 0 {
 					w.nodes[id].lost = func(to pki.ID) bool { return to[2]%3 == 0 }
@@ -35,12 +36,16 @@ func TestQueriesReachTheNetwork(t *testing.T) {
 			}
 			seen := map[pki.ID]bool{}
 			for _, a := range r.Answers {
-				if seen[a.ID] || a.Elapsed > budget || a.Hops > w.most || (a.Hops == 0) != (a.ID == w.ids[0]) {
+				if seen[a.ID] || a.Elapsed > budget || a.Hops > w.maxHops || (a.Hops == 0) != (a.ID == w.ids[0]) {
 					t.Errorf("answer is a duplicate, is late or has a wrong hop count: %+v", a)
 				}
 				seen[a.ID] = true
 			}
-			if least := map[bool]int{false: n * 95 / 100, true: n / 2}[lossy]; len(r.Answers) < least {
+			least := n * 95 / 100
+			if lossy {
+				least = n / 2
+			}
+			if len(r.Answers) < least {
 				t.Errorf("seed %d: %d of %d nodes answered, want at least %d: %+v", seed, len(r.Answers), n, least, r)
 			}
 			for who, times := range w.asked {
@@ -54,34 +59,37 @@ func TestQueriesReachTheNetwork(t *testing.T) {
 				}
 			}
 			t.Logf("%d of %d answered, at most %d hops, %d of %d peers asked had already seen the query",
-				len(r.Answers), n, w.most, r.Seen, r.Asked)
+				len(r.Answers), n, w.maxHops, r.Seen, r.Asked)
 		})
 	}
 }
 
 // If a peer does not acknowledge a query in the expected time, the next peer is asked instead.
 func TestSlowPeersAreHedged(t *testing.T) {
-	inWorld(t, 6, 5, 1, 5*time.Millisecond, func(w *world) {
-		root := w.nodes[w.ids[0]]
+	inWorld(t, layout{nodes: 6, viewSize: 5, oneWay: 5 * time.Millisecond}, func(w *world) {
+		asker := w.nodes[w.ids[0]]
+		// The first two of the asker's five peers never respond, and no peer forwards the query.
 		silent := map[pki.ID]bool{}
-		for i, p := range root.peers {
+		for i, p := range asker.peers {
 			silent[p.ID] = i < 2
 		}
 		for _, a := range w.nodes {
 			a.lost = func(to pki.ID) bool { return silent[to] }
-			if a != root {
+			if a != asker {
 				a.peers = nil
 			}
 		}
-		root.engine.cfg.Random = rand.New(rand.NewPCG(4, 4))
-		for i := range root.peers {
-			root.peers[i].Rank = 0 // one group: the order is not rotated
+		asker.engine.cfg.Random = rand.New(rand.NewPCG(4, 4))
+		for i := range asker.peers {
+			asker.peers[i].Rank = 0 // one group: the order is not rotated
 		}
-		r, err := root.engine.Query(context.Background(), Query{Fanout: 3, Budget: time.Second})
+		r, err := asker.engine.Query(context.Background(), Query{Fanout: 3, Budget: time.Second})
+		// The answers come from the asker, from the third peer and from the two substitutes.
 		if err != nil || len(r.Answers) != 4 || r.Asked != 5 || r.Instead != 2 || r.Failed != 2 {
 			t.Fatalf("got %v, %+v; want 4 answers, 5 asked, 2 substituted and 2 failed", err, r)
 		}
-		ackTimeout := root.peers[0].ackTimeout(true)
+		// The third peer answers after the one-way delay. The substitutes are asked one acknowledgment timeout later.
+		ackTimeout := asker.peers[0].ackTimeout(true)
 		for _, a := range r.Answers[1:] {
 			if want := []time.Duration{5 * time.Millisecond, ackTimeout + 5*time.Millisecond}; a.Elapsed != want[0] && a.Elapsed != want[1] {
 				t.Errorf("an answer was given after %s, want one of %s", a.Elapsed, want)
@@ -93,11 +101,12 @@ func TestSlowPeersAreHedged(t *testing.T) {
 // Each hop subtracts the round-trip time and a margin from the timeout. A peer that could not answer in time is not
 // asked.
 func TestTimeoutShrinksWithEachHop(t *testing.T) {
-	inWorld(t, 3, 2, 1, 40*time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: 40 * time.Millisecond}, func(w *world) {
 		a, b, c := w.nodes[w.ids[0]], w.nodes[w.ids[1]], w.nodes[w.ids[2]]
 		to := func(n *node) []Peer {
 			return []Peer{{ID: n.id, Distance: 80 * time.Millisecond, P99: 80 * time.Millisecond}}
 		}
+		// The query can travel only from a to b to c.
 		a.peers, b.peers, c.peers = to(b), to(c), nil
 		left := map[string]time.Duration{}
 		for _, n := range []*node{a, b, c} {
@@ -111,6 +120,8 @@ func TestTimeoutShrinksWithEachHop(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		// Each value is the time left on each node that ran the handler, followed by the number of answers. A hop costs
+		// 105 ms (the RTT, a quarter of it and baseMargin), plus 1/marginShare of the time left.
 		for budget, want := range map[time.Duration]string{
 			250 * time.Millisecond: "map[n0:250ms n1:137ms n2:28ms] 3",
 			150 * time.Millisecond: "map[n0:150ms n1:40ms] 2",
@@ -133,7 +144,7 @@ func TestTimeoutShrinksWithEachHop(t *testing.T) {
 
 // A handler that misses its deadline occupies a slot until it returns, but does not delay the query.
 func TestSlowHandlers(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		if err := e.Handle("slow", func(ctx context.Context, _ []byte) ([]byte, error) {
 			<-ctx.Done()
@@ -153,8 +164,10 @@ func TestSlowHandlers(t *testing.T) {
 	})
 }
 
+// A handler's error is cut to MaxError bytes of valid UTF-8, and an oversized answer becomes an error. Handle refuses
+// an invalid or used name, a nil handler, and more than MaxHandlers handlers.
 func TestHandlerErrorsAndRegistration(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for name, answer := range map[string]string{"error": "", "long": strings.Repeat("a", MaxAnswer+1), "good": "yes"} {
 			if err := e.Handle(name, func(context.Context, []byte) ([]byte, error) {
@@ -166,6 +179,7 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		// The error is cut to MaxError bytes, and then loses its one invalid byte.
 		for name, want := range map[string]string{"error": "no" + strings.Repeat("o", MaxError-3), "long": "answer exceeds the size limit", "good": "yes"} {
 			r, err := e.Query(context.Background(), Query{Name: name})
 			if err != nil || len(r.Answers) != 1 || r.Answers[0].Error+string(r.Answers[0].Body) != want {
@@ -184,6 +198,7 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
+		// Three handlers are already registered above. Fill the remaining slots.
 		for i := range MaxHandlers - 3 {
 			if err := e.Handle(fmt.Sprint("h", i), e.handlers[Who]); err != nil {
 				t.Fatal(err)
@@ -197,7 +212,7 @@ func TestHandlerErrorsAndRegistration(t *testing.T) {
 
 // An invalid query is refused before it is sent to any peer.
 func TestInvalidQueriesAreRefused(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		for want, q := range map[string]Query{
 			`invalid query: query name "A/b": must contain only letters, digits, hyphens, dots, underscores and colons`: {Name: "A/b"},
@@ -211,9 +226,9 @@ func TestInvalidQueriesAreRefused(t *testing.T) {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
-		over, cancel := context.WithTimeout(context.Background(), -time.Second)
+		expired, cancel := context.WithTimeout(context.Background(), -time.Second)
 		defer cancel()
-		if _, err := e.Query(over, Query{}); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := e.Query(expired, Query{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("with an expired context: got %v, want context.DeadlineExceeded", err)
 		}
 	})

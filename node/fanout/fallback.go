@@ -21,14 +21,14 @@ func NameFrom(ctx context.Context) string {
 
 // handlerFor returns the handler, if any, and its key in e.handlers for a query name in wire form.
 // The key is "" if the name is invalid, which is possible inside a query with tags.
-func (e *Engine) handlerFor(wire string) (h Handler, key string) {
-	if pki.CheckName(wire) != nil {
+func (e *Engine) handlerFor(wireName string) (h Handler, key string) {
+	if pki.CheckName(wireName) != nil {
 		return nil, ""
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.handlers[wire] == nil && e.handlers[AnyName] != nil && !strings.HasPrefix(pki.DecodeMessageName(wire), "g2g.") {
+	if e.handlers[wireName] == nil && e.handlers[AnyName] != nil && !strings.HasPrefix(pki.DecodeMessageName(wireName), "g2g.") {
 		return e.handlers[AnyName], AnyName
 	}
-	return e.handlers[wire], wire
+	return e.handlers[wireName], wireName
 }

@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// Escaped names cross relays, which apply the check of older nodes, and reach their own handler or
-// the fallback. Reserved and malformed names never reach the fallback.
+// A query reaches the handler of its own name, or else the fallback handler. That includes names that must be escaped
+// to pass the name check of older relays. Reserved and malformed names never reach the fallback.
 func TestFallbackHandlerAndEscapedNames(t *testing.T) {
-	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
 		last := nodes[2].engine
 		last.cfg.Tagged = fixedTags{"zone": "eu"}
+		// Only the last node of the chain has handlers. Each answers with its own name and that of the query.
 		for _, name := range []string{AnyName, "disk_free"} {
 			err := last.Handle(name, func(ctx context.Context, _ []byte) ([]byte, error) {
 				return []byte(name + " " + NameFrom(ctx)), nil

@@ -212,7 +212,8 @@ type Request struct {
 // [Carrier.Ask]. A carrier calls it once the connection is ready, to account for the handshake.
 func (r Request) Remaining() Request {
 	if !r.issued.IsZero() {
-		r.Budget, r.issued = max(leastBudget, r.Budget-time.Since(r.issued)), time.Time{}
+		r.Budget = max(leastBudget, r.Budget-time.Since(r.issued))
+		r.issued = time.Time{}
 	}
 	return r
 }
@@ -226,7 +227,7 @@ func (r Request) maxAnswers() int {
 }
 
 // bounds returns the size limits for one answer and for all answers together, in bytes.
-func (r Request) bounds() (one, all int) {
+func (r Request) bounds() (perAnswer, total int) {
 	if r.Room == 0 {
 		return ShortAnswer, MaxBytes
 	}
@@ -323,14 +324,14 @@ func (a Answer) Check(hops int) error {
 
 // Check returns an error if the response contains an invalid answer or exceeds the limits of req.
 func (r Response) Check(req Request) error {
-	one, all := req.bounds()
+	maxAnswerBytes, maxTotalBytes := req.bounds()
 	total := 0
 	for _, a := range r.Answers {
 		if err := a.Check(req.Hops); err != nil {
 			return err
 		}
-		if len(a.Body) > one {
-			return fmt.Errorf("answer is too large for the requesting node: %d bytes (limit %d)", len(a.Body), one)
+		if len(a.Body) > maxAnswerBytes {
+			return fmt.Errorf("answer is too large for the requesting node: %d bytes (limit %d)", len(a.Body), maxAnswerBytes)
 		}
 		total += a.size()
 	}
@@ -344,8 +345,8 @@ func (r Response) Check(req Request) error {
 		return fmt.Errorf("too many answers: %d (limit %d)", len(r.Answers), req.maxAnswers())
 	case len(r.Members) > MaxMembers:
 		return fmt.Errorf("too many members: %d (limit %d)", len(r.Members), MaxMembers)
-	case total > all:
-		return fmt.Errorf("response is too large: %d bytes (limit %d)", total, all)
+	case total > maxTotalBytes:
+		return fmt.Errorf("response is too large: %d bytes (limit %d)", total, maxTotalBytes)
 	case r.LeftOut < 0:
 		return errors.New("count of dropped answers is negative")
 	}

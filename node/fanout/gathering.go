@@ -59,7 +59,9 @@ func (g *Gathering) Extend(body []byte) error {
 	}
 	last := len(g.response.Answers) - 1
 	if !fits {
-		g.response.Answers, g.kept = g.response.Answers[:last], false
+		// Drop the whole answer, including the chunks that were already stored.
+		g.response.Answers = g.response.Answers[:last]
+		g.kept = false
 		g.LeaveOut(1)
 		return nil
 	}
@@ -80,7 +82,7 @@ func (g *Gathering) AddMember(m Member) error {
 		return errors.New("received a member list that was not requested")
 	case g.members > MaxMembers:
 		return fmt.Errorf("too many members: %d (limit %d)", g.members, MaxMembers)
-	case g.to.hold == nil:
+	case g.to.hold == nil: // memory is not limited
 	case g.to.hold(m.size()):
 		g.response.membersHeld += m.size()
 	default:
@@ -116,11 +118,13 @@ func (g *Gathering) reserve(bytes int) (fits bool, err error) {
 	return g.to.hold == nil || g.to.hold(bytes), nil
 }
 
+// count adds received bytes to the size of the response, and returns an error if it exceeds the
+// request's limit.
 func (g *Gathering) count(bytes int) error {
-	_, all := g.to.bounds()
+	_, maxTotalBytes := g.to.bounds()
 	g.size += bytes
-	if g.size > all {
-		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, all)
+	if g.size > maxTotalBytes {
+		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, maxTotalBytes)
 	}
 	return nil
 }

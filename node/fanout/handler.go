@@ -29,7 +29,8 @@ type handled struct {
 
 // answer starts the local handler and returns a channel that receives its answer.
 func (w *work) answer() <-chan handled {
-	carrier, answered := w.engine.cfg.Carrier, make(chan handled, 1)
+	carrier := w.engine.cfg.Carrier
+	answered := make(chan handled, 1)
 	a := handled{Answer: Answer{ID: w.engine.cfg.ID, Name: carrier.Name(), Hops: w.req.Hops, Unknown: w.handler == nil}}
 	if w.req.Links && w.refusal == nil {
 		a.Links = carrier.Links()
@@ -39,8 +40,9 @@ func (w *work) answer() <-chan handled {
 		answered <- a
 		return answered
 	}
-	a.Error = panicText        // remains if the handler exits its goroutine
-	limit, _ := w.req.bounds() // here, because routing changes w.req
+	a.Error = panicText // remains if the handler calls runtime.Goexit
+	// Read the limit before the goroutine starts, because routing changes w.req concurrently.
+	maxAnswerBytes, _ := w.req.bounds()
 	w.parts.Add(1)
 	go func() {
 		defer func() {
@@ -48,7 +50,7 @@ func (w *work) answer() <-chan handled {
 			w.end()
 			answered <- a
 		}()
-		a.Body, a.Error, a.busy = w.handle(limit)
+		a.Body, a.Error, a.busy = w.handle(maxAnswerBytes)
 	}()
 	return answered
 }

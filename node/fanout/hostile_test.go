@@ -13,6 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// Check refuses a request with any one field out of range. The keys are the expected errors, and the empty key is the
+// unchanged, valid request.
 func TestRequestRefusals(t *testing.T) {
 	good := Request{Query: Query{Name: "who", Fanout: 3, Budget: time.Second}, Hops: 1}
 	for want, change := range map[string]func(*Request){
@@ -29,13 +31,14 @@ func TestRequestRefusals(t *testing.T) {
 	} {
 		r := good
 		change(&r)
-		if err := r.Check(); (err == nil) != (want == "") || err != nil && err.Error() != want {
+		if err := r.Check(); (err == nil) != (want == "") || (err != nil && err.Error() != want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
 }
 
-// An invalid response is discarded as a whole, and its sender counts as failed.
+// An invalid response is discarded as a whole, and its sender counts as failed. In a valid one, a duplicate answer and
+// an answer in the asker's name are ignored, and an elapsed time is capped.
 func TestForgedAnswers(t *testing.T) {
 	many := func(n, size int) (out []Answer) {
 		for i := range n {
@@ -44,9 +47,9 @@ func TestForgedAnswers(t *testing.T) {
 		return out
 	}
 	for name, c := range map[string]struct {
-		forge  func(a *node, r Response) Response
+		forge  func(asker *node, r Response) Response
 		others int // accepted answers, besides the asker's own
-		failed int
+		failed int // 1 if the response is discarded
 	}{
 		"honest":    {func(_ *node, r Response) Response { return r }, 1, 0},
 		"hop count": {func(_ *node, r Response) Response { r.Answers[0].Hops = math.MaxInt32; return r }, 0, 1},
@@ -68,10 +71,10 @@ func TestForgedAnswers(t *testing.T) {
 		}, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 2, 1, 1, time.Millisecond, func(w *world) {
-				a, b := w.nodes[w.ids[0]], w.nodes[w.ids[1]]
-				b.forges = func(_ Request, r Response) Response { return c.forge(a, r) }
-				r, err := a.engine.Query(context.Background(), Query{Budget: 100 * time.Millisecond})
+			inWorld(t, layout{nodes: 2, viewSize: 1, oneWay: time.Millisecond}, func(w *world) {
+				asker, forger := w.nodes[w.ids[0]], w.nodes[w.ids[1]]
+				forger.forges = func(_ Request, r Response) Response { return c.forge(asker, r) }
+				r, err := asker.engine.Query(context.Background(), Query{Budget: 100 * time.Millisecond})
 				if err != nil || len(r.Answers) != 1+c.others || r.Failed != c.failed {
 					t.Fatalf("got %v with %d answers in %+v, want %d answers and %d failed",
 						err, len(r.Answers), r, 1+c.others, c.failed)
@@ -88,37 +91,38 @@ func TestForgedAnswers(t *testing.T) {
 
 // A peer's own first answer takes precedence over what others relay in its name.
 func TestFirsthandAnswerOverridesRelayedOnes(t *testing.T) {
-	h := answerSet{most: 10, bytes: 1000}
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
-	h.add(Answer{ID: pki.ID{2}, Name: "true"}, firsthand)
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
-	h.add(Answer{ID: pki.ID{2}, Name: "forged"}, firsthand)
-	if len(h.answers) != 1 || h.answers[0].Name != "true" || h.size != h.answers[0].size() {
-		t.Errorf("got %+v, want only the first firsthand answer", h)
+	set := answerSet{maxCount: 10, maxBytes: 1000}
+	set.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
+	set.add(Answer{ID: pki.ID{2}, Name: "true"}, firsthand)
+	set.add(Answer{ID: pki.ID{2}, Name: "forged"}, relayed)
+	set.add(Answer{ID: pki.ID{2}, Name: "forged"}, firsthand)
+	if len(set.answers) != 1 || set.answers[0].Name != "true" || set.size != set.answers[0].size() {
+		t.Errorf("got %+v, want only the first firsthand answer", set)
 	}
 }
 
 // Whatever answers arrive in whatever order, a response stays within its size limit, and dropped answers are counted.
 func TestResponsesAreBounded(t *testing.T) {
-	h := answerSet{most: MaxAnswers, bytes: MaxBytes} // the limits for a request without Room
+	set := answerSet{maxCount: MaxAnswers, maxBytes: MaxBytes} // the limits for a request without Room
 	n := 0
 	for i := range 3000 {
 		a := Answer{ID: pki.ID{2, byte(i >> 8), byte(i)}, Name: "x", Hops: 1, Body: make([]byte, (i*37)%200)}
-		h.add(a, relayed)
+		set.add(a, relayed)
 		n++
 		if i%3 == 0 {
+			// Replace every third answer with a larger one of higher rank.
 			a.Body = make([]byte, ShortAnswer)
-			h.add(a, firsthand)
+			set.add(a, firsthand)
 		}
 		total := 0
-		for _, a := range h.answers {
+		for _, a := range set.answers {
 			total += a.size()
 		}
-		if total != h.size || total > MaxBytes || len(h.at) != len(h.answers) {
-			t.Fatalf("the answers have %d bytes and %d are counted, want both equal and within MaxBytes", total, h.size)
+		if total != set.size || total > MaxBytes || len(set.at) != len(set.answers) {
+			t.Fatalf("the answers have %d bytes and %d are counted, want both equal and within MaxBytes", total, set.size)
 		}
 	}
-	r := Response{Answers: h.answers, LeftOut: h.leftOut}
+	r := Response{Answers: set.answers, LeftOut: set.leftOut}
 	if err := r.Check(Request{Hops: 1}); err != nil || r.LeftOut == 0 || len(r.Answers) == 0 {
 		t.Errorf("got %v with %d answers and %d left out, want a valid response with some of each", err, len(r.Answers), r.LeftOut)
 	}
@@ -127,7 +131,7 @@ func TestResponsesAreBounded(t *testing.T) {
 // A peer that floods a node with queries cannot take the slots of other peers, or push their query IDs out of the cache
 // that prevents loops.
 func TestFlood(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		flooder, other := pki.ID{7}, pki.ID{8}
 		if err := e.Handle("hang", func(ctx context.Context, _ []byte) ([]byte, error) { <-ctx.Done(); return nil, nil }); err != nil {
@@ -139,7 +143,9 @@ func TestFlood(t *testing.T) {
 			_, err = e.Serve(context.Background(), from, r, func(s bool) error { seen = s; return nil })
 			return seen, err
 		}
-		if _, err := serve(other, 59999, Who); err != nil {
+		// The other peer's query numbers lie beyond those of the flood.
+		const otherFirst = 59999
+		if _, err := serve(other, otherFirst, Who); err != nil {
 			t.Fatal(err)
 		}
 		// The flood overflows the cache of query IDs.
@@ -151,13 +157,13 @@ func TestFlood(t *testing.T) {
 		if e.remembered() != MaxSeen {
 			t.Errorf("%d IDs remembered, want %d", e.remembered(), MaxSeen)
 		}
-		if seen, err := serve(flooder, 59999, Who); !seen || err != nil {
+		if seen, err := serve(flooder, otherFirst, Who); !seen || err != nil {
 			t.Errorf("repeat of another peer's query: got seen=%v, %v; want it remembered", seen, err)
 		}
-		if seen, err := serve(other, 60000, Who); seen || err != nil {
+		if seen, err := serve(other, otherFirst+1, Who); seen || err != nil {
 			t.Errorf("new query from another peer: got seen=%v, %v; want it served", seen, err)
 		}
-		time.Sleep(12 * time.Second)
+		time.Sleep(12 * time.Second) // the IDs expire, so the flooder can use them again
 		// Queries that hang fill only the flooder's share of the slots.
 		for i := range 2 * MaxRunningPeer {
 			go func() { _, _ = serve(flooder, i, "hang") }()
@@ -166,7 +172,7 @@ func TestFlood(t *testing.T) {
 		if n, _ := e.runningQueries(); n != MaxRunningPeer {
 			t.Errorf("%d queries of the flooder are running, want %d", n, MaxRunningPeer)
 		}
-		if _, err := serve(other, 60001, Who); err != nil {
+		if _, err := serve(other, otherFirst+2, Who); err != nil {
 			t.Errorf("query from another peer during the flood: %v", err)
 		}
 		// Many peers together can fill all slots.
@@ -177,10 +183,10 @@ func TestFlood(t *testing.T) {
 		}
 		synctest.Wait()
 		n, _ := e.runningQueries()
-		if _, err := serve(other, 60002, Who); !errors.Is(err, ErrBusy) || n != MaxRunning {
+		if _, err := serve(other, otherFirst+3, Who); !errors.Is(err, ErrBusy) || n != MaxRunning {
 			t.Errorf("got %d running queries and error %v, want %d and ErrBusy", n, err, MaxRunning)
 		}
-		time.Sleep(12 * time.Second)
+		time.Sleep(12 * time.Second) // the hanging queries reach their 10 s budget
 		if n, peers := e.runningQueries(); n != 0 || peers != 0 {
 			t.Errorf("at the end, %d queries are running for %d peers, want 0", n, peers)
 		}
@@ -189,13 +195,15 @@ func TestFlood(t *testing.T) {
 
 // A query that loops is processed only once by each node. One whose ID changes on the way still stops at MaxHops.
 func TestLoop(t *testing.T) {
-	inWorld(t, 2, 1, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 2, viewSize: 1, oneWay: time.Millisecond}, func(w *world) {
 		a, b := w.nodes[w.ids[0]], w.nodes[w.ids[1]]
+		// The two nodes know only each other, and b must not send the query back to a.
 		r, err := a.engine.Query(context.Background(), Query{})
 		if err != nil || len(r.Answers) != 2 || a.calls.Load() != 0 || b.calls.Load() != 1 {
 			t.Errorf("got %v, %+v, processed %d and %d times; want 2 answers, processed 0 and 1 times",
 				err, r, a.calls.Load(), b.calls.Load())
 		}
+		// A new query that reaches b at its last hop must not go on to a.
 		last := Request{Query: Query{Name: Who, Fanout: 3, Budget: time.Second}, ID: ID{1}, Hops: MaxHops}
 		out, err := b.engine.Serve(context.Background(), pki.ID{5}, last, func(bool) error { return nil })
 		if err != nil || len(out.Answers) != 1 || a.calls.Load() != 0 {
@@ -204,8 +212,9 @@ func TestLoop(t *testing.T) {
 	})
 }
 
+// With Query.Links, every node answers with its connections and their RTTs, even if it has no handler for the query.
 func TestAnswersIncludeLinks(t *testing.T) {
-	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: time.Millisecond}, func(w *world) {
 		r, err := w.nodes[w.ids[0]].engine.Query(context.Background(), Query{Name: "none", Links: true})
 		if err != nil || len(r.Answers) != 3 {
 			t.Fatalf("got %v, %+v; want 3 answers", err, r)

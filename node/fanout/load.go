@@ -16,7 +16,8 @@ type load struct{ running, held int }
 // begin admits a request from a peer or from the local node. It returns nil for a duplicate, and
 // [ErrBusy] if too many queries are running.
 func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.Time) (*work, error) {
-	if e.hasSeen(r.ID) { // before the signature is checked
+	// Check for a duplicate first, to avoid verifying its signature.
+	if e.hasSeen(r.ID) {
 		return nil, nil
 	}
 	ctx, t := e.admit(ctx, from, r)
@@ -33,16 +34,18 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	}
 	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}
 	e.seen.add(t.seenAs(r.ID), w.until.Add(seenAfter))
+	// A refused query is answered with the reason instead of by its handler.
 	if w.handler != nil && t.refusal != nil {
 		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, Refusal(t.refusal) }
 	}
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
-	w.parts.Store(1)
+	w.parts.Store(1) // for run; answer adds one for the handler
 	w.req.hold = w.hold
 	e.add(from, load{running: 1})
 	return w, nil
 }
 
+// hasSeen reports whether the node remembers a query's ID, after forgetting the expired ones.
 func (e *Engine) hasSeen(id ID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -50,10 +53,12 @@ func (e *Engine) hasSeen(id ID) bool {
 	return e.seen.knows(id)
 }
 
-// add changes the load that is attributed to a sender. The caller holds the lock.
-func (e *Engine) add(from pki.ID, l load) {
-	sum := func(a load) load { return load{a.running + l.running, a.held + l.held} }
-	e.all, e.by[from] = sum(e.all), sum(e.by[from])
+// add adds delta, which may be negative, to the total load and to that of a sender. The caller holds
+// the lock.
+func (e *Engine) add(from pki.ID, delta load) {
+	sum := func(a load) load { return load{a.running + delta.running, a.held + delta.held} }
+	e.all = sum(e.all)
+	e.by[from] = sum(e.by[from])
 	if e.by[from] == (load{}) {
 		delete(e.by, from)
 	}
@@ -76,11 +81,11 @@ func (w *work) hold(bytes int) bool {
 	e := w.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	most := MaxHeldPeer
+	senderLimit := MaxHeldPeer
 	if w.local {
-		most = MaxHeld
+		senderLimit = MaxHeld
 	}
-	if e.all.held+bytes > MaxHeld || e.by[w.from].held+bytes > most {
+	if e.all.held+bytes > MaxHeld || e.by[w.from].held+bytes > senderLimit {
 		return false
 	}
 	w.held += bytes

@@ -25,8 +25,8 @@ func (w *world) chain() (nodes []*node) {
 	return nodes
 }
 
-// handle registers a handler for "find" that answers with size copies of the node's number.
-func (a *node) handle(t *testing.T, size int) {
+// answerFindWith registers a handler for "find" that answers with size copies of the node's number.
+func (a *node) answerFindWith(t *testing.T, size int) {
 	t.Helper()
 	if err := a.engine.Handle("find", func(context.Context, []byte) ([]byte, error) {
 		return bytes.Repeat([]byte{a.id[2]}, size), nil
@@ -37,7 +37,7 @@ func (a *node) handle(t *testing.T, size int) {
 
 // A query carries an embedding of 1,536 numbers over two hops, and each node returns about 200 KiB.
 func TestLongQueries(t *testing.T) {
-	inWorld(t, 3, 2, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
 		for i, a := range nodes {
 			if err := a.engine.Handle("nearest", func(_ context.Context, question []byte) ([]byte, error) {
@@ -67,14 +67,15 @@ func TestLongQueries(t *testing.T) {
 
 // An older node gets only short payloads, and can relay only short answers. The result reports both limits.
 func TestOldNodeBetween(t *testing.T) {
-	inWorld(t, 4, 3, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 4, viewSize: 3, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
 		old := nodes[1]
 		old.old = true
 		nodes[0].peers[0].Long = false
-		nodes[0].handle(t, 100_000)
-		nodes[2].handle(t, 5000)
-		nodes[3].handle(t, 4000)
+		// The old node has no handler. Of the two nodes behind it, only n3 has an answer within ShortAnswer.
+		nodes[0].answerFindWith(t, 100_000)
+		nodes[2].answerFindWith(t, 5000)
+		nodes[3].answerFindWith(t, 4000)
 		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion)})
 		if err != nil || len(r.Answers) != 3 || r.Failed != 0 || r.Short != 0 {
 			t.Fatalf("error %v: got %d answers, %d failed, %d short; want 3, 0, 0", err, len(r.Answers), r.Failed, r.Short)
@@ -86,6 +87,7 @@ func TestOldNodeBetween(t *testing.T) {
 		if want := "n0 100000 \nn2 0 answer is too large to return through a node that runs an older g2g version\nn3 4000 \n"; got != want {
 			t.Errorf("got\n%swant\n%s", got, want)
 		}
+		// A payload above ShortQuestion is not sent to the old node, so only the asker answers.
 		r, err = nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion+1)})
 		if err != nil || len(r.Answers) != 1 || r.Asked != 0 || r.Short != 1 {
 			t.Errorf("long payload: error %v: got %d answers, %d asked, %d short; want 1, 0, 1",
@@ -97,9 +99,9 @@ func TestOldNodeBetween(t *testing.T) {
 // The queries of one member can use only a share of the memory for answers. Answers that do not fit are dropped and
 // counted, those for other members still fit, and the memory is released once the answers have been sent.
 func TestMemoryForAnswers(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		a := w.nodes[w.ids[0]]
-		a.handle(t, MaxAnswer)
+		a.answerFindWith(t, MaxAnswer)
 		id := byte(0)
 		serve := func(ctx context.Context, from pki.ID) (answers, leftOut int) {
 			id++
@@ -110,7 +112,9 @@ func TestMemoryForAnswers(t *testing.T) {
 			}
 			return len(out.Answers), out.LeftOut
 		}
-		sending, sent := context.WithCancel(context.Background())
+		// The answers stay in memory until this context ends.
+		sending, finishSending := context.WithCancel(context.Background())
+		// One member asks for twice its share.
 		fit := 0
 		for range 2 * MaxHeldPeer / MaxAnswer {
 			answers, leftOut := serve(sending, pki.ID{7})
@@ -125,6 +129,7 @@ func TestMemoryForAnswers(t *testing.T) {
 		if answers, _ := serve(sending, pki.ID{8}); answers != 1 {
 			t.Error("another member's answer was left out")
 		}
+		// Many members together ask for twice the node's limit.
 		for peer := range byte(2 * MaxHeld / MaxHeldPeer) {
 			for range MaxHeldPeer / MaxAnswer {
 				serve(sending, pki.ID{9, peer})
@@ -133,7 +138,7 @@ func TestMemoryForAnswers(t *testing.T) {
 		if held := a.engine.heldBytes(); held > MaxHeld || held < MaxHeld-2*MaxAnswer {
 			t.Errorf("%d bytes are held for all members, want just under %d", held, MaxHeld)
 		}
-		sent()
+		finishSending()
 		synctest.Wait()
 		if held := a.engine.heldBytes(); held != 0 {
 			t.Errorf("%d bytes are held after all answers were sent, want 0", held)
@@ -148,7 +153,7 @@ func TestMemoryForAnswers(t *testing.T) {
 // counted.
 func TestGathering(t *testing.T) {
 	free := 0
-	to := Request{Hops: 1, Room: 100_000, hold: func(n int) bool {
+	request := Request{Hops: 1, Room: 100_000, hold: func(n int) bool {
 		if n > free {
 			return false
 		}
@@ -159,17 +164,18 @@ func TestGathering(t *testing.T) {
 		return Answer{ID: pki.ID{n}, Name: "a", Hops: 1, Body: make([]byte, body)}
 	}
 	free = 10_000
-	g := to.Gather()
+	g := request.Gather()
 	err := errors.Join(
 		g.Add(answer(1, 1000)), g.Extend(make([]byte, 2000)), // fits
-		g.Add(answer(2, 1000)), g.Extend(make([]byte, 7000)), g.Extend(make([]byte, 10)), // its second piece does not
-		g.Add(answer(3, 9000)), g.Extend(make([]byte, 10)), // nor this one's first
-		g.Add(answer(4, 3000)))
-	g.LeaveOut(5)
+		g.Add(answer(2, 1000)), g.Extend(make([]byte, 7000)), g.Extend(make([]byte, 10)), // its second chunk does not fit
+		g.Add(answer(3, 9000)), g.Extend(make([]byte, 10)), // its first chunk does not fit
+		g.Add(answer(4, 3000))) // fits
+	g.LeaveOut(5) // dropped by the peer, which makes 7 with answers 2 and 3
 	r, responseErr := g.Response()
 	if err != nil || responseErr != nil || len(r.Answers) != 2 || len(r.Answers[0].Body) != 3000 || r.Answers[1].ID != (pki.ID{4}) || r.LeftOut != 7 {
 		t.Errorf("errors %v, %v: got %d answers and %d left out, want 2 and 7", err, responseErr, len(r.Answers), r.LeftOut)
 	}
+	// The limits of the request apply even if no memory is free and every answer is dropped.
 	free = 0
 	for want, feed := range map[string]func(g *Gathering) error{
 		"received a continuation of 10 bytes before any answer": func(g *Gathering) error { return g.Extend(make([]byte, 10)) },
@@ -185,7 +191,7 @@ func TestGathering(t *testing.T) {
 			return g.Add(answer(1, 0))
 		},
 	} {
-		if err := feed(to.Gather()); err == nil || err.Error() != want {
+		if err := feed(request.Gather()); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

@@ -59,7 +59,7 @@ func (w *work) lookUp() (forward bool) {
 	switch directory := w.engine.cfg.Directory; {
 	case w.req.Name == listQuery:
 		records, err = directory.List(w.ctx, w.req.Question)
-	case w.local:
+	case w.local: // the node relays nothing for a peer, so it passes 0 hops
 		records, err = directory.Find(w.ctx, w.req.Question, 0)
 	default:
 		records, err = directory.Find(w.ctx, w.req.Question, MaxHops-w.req.Hops)
@@ -69,7 +69,7 @@ func (w *work) lookUp() (forward bool) {
 		return false
 	}
 	w.rank = records.Rank
-	w.note(w.self(0))
+	w.note(w.self(0)) // reached
 	for _, a := range records.Answers {
 		a.Hops, a.Elapsed = w.req.Hops, time.Since(w.began)
 		if rank, valid := w.rank(a); valid {

@@ -20,16 +20,17 @@ import (
 // of the same handler in different ways.
 func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, next T) T) (value T, merged int, err error) {
 	var errs []error
-	caught := panics.New(nil) // no log, because err reports everything
+	recoverer := panics.New(nil) // no log, because err reports everything
 	for _, a := range r.Answers {
 		if a.Unknown {
 			continue // the answer holds only the node's links
 		}
-		into := func(next T) T { return next }
+		// The first answer has nothing to be merged with.
+		combine := func(next T) T { return next }
 		if merged > 0 {
-			into = func(next T) T { return merge(value, next) }
+			combine = func(next T) T { return merge(value, next) }
 		}
-		next, err := mergeOne(caught, a, read, into)
+		next, err := mergeOne(recoverer, a, read, combine)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("answer from %q (%s): %w", a.Name, a.ID.Short(), err))
 			continue
@@ -40,14 +41,16 @@ func Merge[T any](r Result, read func(Answer) (T, error), merge func(before, nex
 	return value, merged, errors.Join(errs...)
 }
 
-func mergeOne[T any](caught *panics.Recoverer, a Answer, read func(Answer) (T, error), into func(T) T) (value T, err error) {
+// mergeOne decodes one answer with read, and passes the result to combine. It returns an error if the
+// answer is an error, if read fails, or if either function panics.
+func mergeOne[T any](recoverer *panics.Recoverer, a Answer, read func(Answer) (T, error), combine func(T) T) (value T, err error) {
 	if a.Error != "" {
 		return value, fmt.Errorf("%q", a.Error) // quoted, because the text comes from a peer
 	}
-	defer caught.Catch("read or merge function", &err)
+	defer recoverer.Catch("read or merge function", &err)
 	next, err := read(a)
 	if err != nil {
 		return value, err
 	}
-	return into(next), nil
+	return combine(next), nil
 }

@@ -41,12 +41,16 @@ func ExampleMerge() {
 	// true
 }
 
+// Merge combines the answers in order. It silently skips a node without a handler, and reports an answer that is an
+// error or cannot be read.
 func TestMerge(t *testing.T) {
 	read := func(a fanout.Answer) (string, error) {
 		_, err := strconv.Atoi(string(a.Body))
 		return string(a.Body), err
 	}
 	join := func(before, next string) string { return before + " " + next }
+	// resultOf returns a result with one answer per body. The bodies "unknown" and "error" stand for a node without a
+	// handler and for a failed handler.
 	resultOf := func(bodies ...string) (r fanout.Result) {
 		for i, body := range bodies {
 			a := fanout.Answer{ID: pki.ID{byte(i + 1)}, Name: fmt.Sprint("n", i), Body: []byte(body)}

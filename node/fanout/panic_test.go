@@ -35,11 +35,11 @@ func TestHandlersThatPanic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
 			logger := slog.New(slog.NewTextHandler(&log, nil))
-			inWorld(t, 4, 3, 1, time.Millisecond, func(w *world) {
+			inWorld(t, layout{nodes: 4, viewSize: 3, oneWay: time.Millisecond}, func(w *world) {
 				for i, id := range w.ids {
 					e := w.nodes[id].engine
 					h := Handler(func(context.Context, []byte) ([]byte, error) { return []byte("well"), nil })
-					if i < 2 {
+					if i < 2 { // the asker and one of its three peers
 						h = c.handler
 						e.panics = panics.New(logger)
 					}
@@ -67,7 +67,7 @@ func TestHandlersThatPanic(t *testing.T) {
 					}
 				}
 			})
-			if out := log.String(); !strings.Contains(out, c.logged) || c.logged != "" && !strings.Contains(out, "panic_test.go") {
+			if out := log.String(); !strings.Contains(out, c.logged) || (c.logged != "" && !strings.Contains(out, "panic_test.go")) {
 				t.Errorf("want %q and a stack trace in the log, got: %s", c.logged, out)
 			}
 		})
@@ -76,10 +76,11 @@ func TestHandlersThatPanic(t *testing.T) {
 
 // A handler may modify its payload, or later reuse its answer's buffer, without affecting what others receive.
 func TestHandlerBuffersAreNotShared(t *testing.T) {
-	inWorld(t, 3, 2, 1, 5*time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: 5 * time.Millisecond}, func(w *world) {
 		for _, id := range w.ids {
 			buffer := make([]byte, 4)
 			if err := w.nodes[id].engine.Handle("own", func(_ context.Context, q []byte) ([]byte, error) {
+				// Echo the payload, but wipe it at once, and wipe the answer while it is still in transit.
 				copy(buffer, q)
 				clear(q)
 				time.AfterFunc(time.Millisecond, func() { clear(buffer) })
@@ -100,8 +101,9 @@ func TestHandlerBuffersAreNotShared(t *testing.T) {
 	})
 }
 
+// A handler's error with an empty message still marks its answer as failed.
 func TestErrorWithoutTextIsAnError(t *testing.T) {
-	inWorld(t, 1, 0, 1, 0, func(w *world) {
+	inWorld(t, layout{nodes: 1}, func(w *world) {
 		e := w.nodes[w.ids[0]].engine
 		if err := e.Handle("mute", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("") }); err != nil {
 			t.Fatal(err)
@@ -114,6 +116,7 @@ func TestErrorWithoutTextIsAnError(t *testing.T) {
 
 // If one answer makes the caller's read or merge function panic, the other answers are still merged.
 func TestMergeRecoversFromPanics(t *testing.T) {
+	// The empty body of b makes read panic, and the "x" of c makes sum panic.
 	r := Result{Answers: []Answer{{Name: "a", Body: []byte("1")}, {Name: "b"}, {Name: "c", Body: []byte("x")}, {Name: "d", Body: []byte("2")}}}
 	read := func(a Answer) (byte, error) { return a.Body[0], nil }
 	sum := func(before, next byte) byte {

@@ -59,6 +59,7 @@ var policies = []policy{
 // ours names the policy that real nodes use.
 const ours = "this order, rotated start"
 
+// shuffled builds the virtual query order from the latency groups, after shuffling them.
 func shuffled(r *rand.Rand, _ []int, groups [][]int) []order.Place[int] {
 	order.Shuffle(groups, r)
 	return order.Of(groups)
@@ -74,11 +75,13 @@ type graph struct {
 }
 
 // newGraph places the nodes in random regions and racks, and gives each a random view of the given size.
-func newGraph(r *rand.Rand, view int) *graph {
+func newGraph(r *rand.Rand, viewSize int) *graph {
 	g := &graph{}
+	// Each region is a point in the unit square, and has ten racks.
 	var x, y []float64
 	for range regionShares {
-		x, y = append(x, r.Float64()), append(y, r.Float64())
+		x = append(x, r.Float64())
+		y = append(y, r.Float64())
 	}
 	for len(g.region) < reachNodes {
 		at, region := r.Float64(), 0
@@ -86,7 +89,8 @@ func newGraph(r *rand.Rand, view int) *graph {
 			at -= regionShares[region]
 			region++
 		}
-		g.region, g.rack = append(g.region, region), append(g.rack, region*10+r.IntN(10))
+		g.region = append(g.region, region)
+		g.rack = append(g.rack, region*10+r.IntN(10))
 	}
 	g.rtt = func(a, b int) float64 {
 		switch {
@@ -101,7 +105,8 @@ func newGraph(r *rand.Rand, view int) *graph {
 	for a := range reachNodes {
 		var peers []latency.Peer
 		for _, b := range r.Perm(reachNodes) {
-			if b != a && len(peers) < view {
+			if b != a && len(peers) < viewSize {
+				// The node's estimate of the RTT is off by about 5%.
 				d := time.Duration(g.rtt(a, b) * math.Exp(.05*r.NormFloat64()) * float64(time.Millisecond))
 				peers = append(peers, latency.Peer{ID: idOf(b), Estimate: latency.Estimate{N: 20, Distance: d, Median: d, P99: d}})
 			}
@@ -127,7 +132,8 @@ func (g *graph) addView(peers []latency.Peer) {
 	for _, p := range peers {
 		near = append(near, numberOf(p.ID))
 	}
-	g.near, g.groups = append(g.near, near), append(g.groups, groups)
+	g.near = append(g.near, near)
+	g.groups = append(g.groups, groups)
 }
 
 // A reachResult holds the measurements of one query.
@@ -155,6 +161,7 @@ func (g *graph) ask(t *testing.T, seed uint64, origins int, q Query, p policy) (
 		}
 		for question := range uint64(origins) {
 			w.oneWay = func(a, b pki.ID) time.Duration {
+				// The jitter depends only on the seed, the query and the two nodes, not on the order of the calls.
 				jitter := rand.New(rand.NewPCG(seed^question<<32, uint64(numberOf(a)<<16|numberOf(b)))).ExpFloat64()
 				return milliseconds(g.rtt(numberOf(a), numberOf(b)) / 2 * (1 + .1*jitter))
 			}
@@ -183,10 +190,10 @@ func (g *graph) peers(of int, r *rand.Rand, p policy) []Peer {
 func (g *graph) measure(t *testing.T, w *world, origin int, q Query) reachResult {
 	t.Helper()
 	began := time.Now()
-	var times []float64
+	var arrivals []float64
 	messages := 0
 	regions, racks := map[int]bool{}, map[int]bool{}
-	w.took = func(*node) { times = append(times, float64(time.Since(began))/1e6) }
+	w.received = func(*node) { arrivals = append(arrivals, float64(time.Since(began))/1e6) }
 	w.sent = func(_, to pki.ID, _ Request) {
 		messages++
 		if messages <= reachBudget {
@@ -200,18 +207,18 @@ func (g *graph) measure(t *testing.T, w *world, origin int, q Query) reachResult
 	synctest.Wait()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	o := reachResult{
+	result := reachResult{
 		t50: math.Inf(1), t90: math.Inf(1), answered: float64(len(r.Answers)-1) / (reachNodes - 1),
 		regions: float64(len(regions)), racks: float64(len(racks)), messages: float64(messages), leftOut: float64(r.LeftOut),
 	}
-	slices.Sort(times)
-	if len(times) >= reachNodes/2 {
-		o.t50 = times[reachNodes/2-1]
+	slices.Sort(arrivals)
+	if len(arrivals) >= reachNodes/2 {
+		result.t50 = arrivals[reachNodes/2-1]
 	}
-	if len(times) >= reachNodes*9/10 {
-		o.t90 = times[reachNodes*9/10-1]
+	if len(arrivals) >= reachNodes*9/10 {
+		result.t90 = arrivals[reachNodes*9/10-1]
 	}
-	return o
+	return result
 }
 
 func milliseconds(ms float64) time.Duration { return time.Duration(ms * float64(time.Millisecond)) }
@@ -225,6 +232,7 @@ type interval struct {
 	n          int
 }
 
+// intervalOf returns the mean and confidence interval of the values, leaving out infinite ones.
 func intervalOf(values []float64) interval {
 	values = slices.DeleteFunc(slices.Clone(values), func(v float64) bool { return math.IsInf(v, 1) })
 	i := interval{n: len(values)}
@@ -254,24 +262,24 @@ func (i interval) String() string {
 func TestReach(t *testing.T) {
 	testenv.Long(t)
 	graphs, origins := 1, fewOrigins
-	text := os.Getenv("TEST_REACH")
-	if text != "" {
+	graphsSetting := os.Getenv("TEST_REACH")
+	if graphsSetting != "" {
 		origins = originsPerGraph
-		if _, err := fmt.Sscan(text, &graphs); err != nil || graphs < 1 {
-			t.Fatalf("TEST_REACH=%q is not a number of graphs", text)
+		if _, err := fmt.Sscan(graphsSetting, &graphs); err != nil || graphs < 1 {
+			t.Fatalf("TEST_REACH=%q is not a number of graphs", graphsSetting)
 		}
 	}
 	for _, c := range []struct {
 		view  int
 		query Query
-		short bool
+		short bool // the timeout is short, so the policies are compared
 	}{
 		{20, Query{Fanout: 5, Budget: 200 * time.Millisecond}, true},
 		{40, Query{Fanout: 3, Budget: 200 * time.Millisecond}, true},
 		{20, Query{Fanout: 5, Budget: 400 * time.Millisecond}, false},
 		{40, Query{Fanout: 3, Budget: 400 * time.Millisecond}, false},
 	} {
-		if text == "" && !c.short {
+		if graphsSetting == "" && !c.short {
 			continue
 		}
 		t.Logf("%d nodes, 6 regions, view %d, fan-out %d, %s, %d graphs x %d origins, seeds 1 to %d", reachNodes, c.view, c.query.Fanout, c.query.Budget,
@@ -287,6 +295,8 @@ func TestReach(t *testing.T) {
 			answered[p.name] = logRow(t, p.name, all)
 		}
 		for name, other := range answered {
+			// Another order is significantly better if its confidence interval lies entirely above that of the real
+			// one.
 			if c.short && !strings.HasPrefix(name, "this order") && other.mean-other.half > answered[ours].mean+answered[ours].half {
 				t.Errorf("view %d, fan-out %d: policy %s gets answers from %s %%, more than the real order's %s %%",
 					c.view, c.query.Fanout, name, other, answered[ours])

@@ -24,7 +24,7 @@ type Result struct {
 
 	// These fields are set only with Query.RequireAnswers.
 	Unanswered []Member // matching members without a successful answer; sorted by name
-	Exhaustive bool     // whether the node could tell which members match, so Unanswered has them all
+	Exhaustive bool     // whether the node could determine which members match, so Unanswered has them all
 }
 
 // err returns the error for a result that is incomplete because of overload, or that does not meet
@@ -32,7 +32,7 @@ type Result struct {
 func (r Result) err(requireAll, waited bool) error {
 	busy := func(m Member) bool { return m.Reason == Busy }
 	overloaded := r.Coverage == Partial && (waited || slices.ContainsFunc(r.Missed, busy))
-	failed := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Error != "" })
+	firstFailed := slices.IndexFunc(r.Answers, func(a Answer) bool { return a.Error != "" })
 	switch {
 	case overloaded && requireAll:
 		return fmt.Errorf("%w: %w: %s", ErrIncomplete, ErrBusy, r.gap())
@@ -42,8 +42,8 @@ func (r Result) err(requireAll, waited bool) error {
 		return nil
 	case r.Coverage != Complete:
 		return fmt.Errorf("%w: %s", ErrIncomplete, r.gap())
-	case failed >= 0:
-		return fmt.Errorf("%w: the handler on %s failed: %q", ErrIncomplete, r.Answers[failed].Name, r.Answers[failed].Error)
+	case firstFailed >= 0:
+		return fmt.Errorf("%w: the handler on %s failed: %q", ErrIncomplete, r.Answers[firstFailed].Name, r.Answers[firstFailed].Error)
 	}
 	return nil
 }

@@ -43,8 +43,10 @@ type Overlay interface {
 	Neighborhood(ctx context.Context) (*Neighborhood, error)
 }
 
-// route sends the first requests.
+// route sends the first requests: to a sample of the peers, directly to every member of a small
+// network, or to the active peers.
 func (w *work) route() {
+	// A refused query is not relayed, unless it only lacks a signature, which other nodes may not need.
 	if w.refusal != nil && !errors.Is(w.refusal, ErrUnsigned) {
 		w.roster.partial = true
 		return
@@ -55,57 +57,58 @@ func (w *work) route() {
 		w.sample()
 		return
 	}
-	near, err := overlay.Neighborhood(w.ctx)
+	neighborhood, err := overlay.Neighborhood(w.ctx)
 	if err != nil {
 		w.roster.partial = true
 		return
 	}
-	w.roster.opaque = w.local && near.Isolated
-	if w.local && w.req.All && near.Whole && len(near.Peers) <= MaxDirect {
-		w.askDirectly(near)
+	w.roster.opaque = w.local && neighborhood.Isolated
+	if w.local && w.req.All && neighborhood.Whole && len(neighborhood.Peers) <= MaxDirect {
+		w.askDirectly(neighborhood)
 	} else {
-		w.flood(near)
+		w.flood(neighborhood)
 	}
 }
 
 // askDirectly sends the query to every peer. The request lists these peers, so they forward it only
 // to neighbors that this node does not know or cannot reach.
-func (w *work) askDirectly(near *Neighborhood) {
-	w.req.Direct = append(make([]uint64, 0, 1+len(near.Peers)), w.engine.cfg.ID.Prefix())
-	for _, p := range near.Peers {
+func (w *work) askDirectly(neighborhood *Neighborhood) {
+	w.req.Direct = append(make([]uint64, 0, 1+len(neighborhood.Peers)), w.engine.cfg.ID.Prefix())
+	for _, p := range neighborhood.Peers {
 		if p.Skip == 0 {
 			w.req.Direct = append(w.req.Direct, p.ID.Prefix())
 		}
 	}
 	slices.Sort(w.req.Direct)
-	for _, p := range near.Peers {
+	for _, p := range neighborhood.Peers {
 		w.reach(p)
 	}
 }
 
 // flood sends the query to every active peer that does not get it from the originating node.
-func (w *work) flood(near *Neighborhood) {
+func (w *work) flood(neighborhood *Neighborhood) {
 	if w.req.Name == findQuery && w.req.Hops == MaxHops {
 		return // the edge of the search
 	}
 	// In a small network, the first hop also checks the originating node's list against its own.
-	compare := near.Whole && w.req.Hops == 1 && len(w.req.Direct) > 0
-	for _, p := range near.Peers {
+	checksDirectList := neighborhood.Whole && w.req.Hops == 1 && len(w.req.Direct) > 0
+	for _, p := range neighborhood.Peers {
 		_, direct := slices.BinarySearch(w.req.Direct, p.ID.Prefix())
 		switch {
-		case direct || p.ID == w.from:
+		case direct || p.ID == w.from: // it gets the query from the originating node, or sent it here
 		case p.Active:
 			w.reach(p)
 		case w.local && w.req.All:
+			// The peer counts as missed until the flood reaches it. Otherwise askMissed queries it directly.
 			w.note(p.member(max(p.Skip, NotRelayed)))
 			w.spare = append(w.spare, p)
-		case compare:
+		case checksDirectList:
 			w.note(p.member(max(p.Skip, NotRelayed)))
 		}
 	}
 }
 
-// askMissed sends the query to the listed peers that the flood did not reach.
+// askMissed sends the query directly to up to MaxDirect peers in w.spare that the flood did not reach.
 func (w *work) askMissed() {
 	for _, p := range w.spare {
 		if !w.roster.reached(p.ID) && w.instead < MaxDirect && w.reach(p) {

@@ -36,19 +36,20 @@ func (s *seen) add(id ID, until time.Time) {
 	s.until[id] = until
 }
 
+// finish records that a query from a sender has ended, so its ID may be evicted or expire.
 func (s *seen) finish(id ID, from pki.ID) { s.finished[from] = append(s.finished[from], id) }
 
 // evictOne forgets one finished query. There always is one, because MaxSeen exceeds MaxRunning.
 func (s *seen) evictOne() {
 	var sender pki.ID
-	var most []ID
+	var longest []ID
 	for from, ids := range s.finished { // the order only breaks ties
-		if len(ids) > len(most) {
-			sender, most = from, ids
+		if len(ids) > len(longest) {
+			sender, longest = from, ids
 		}
 	}
-	delete(s.until, most[0])
-	s.keep(sender, most[1:])
+	delete(s.until, longest[0])
+	s.keep(sender, longest[1:])
 }
 
 // sweep forgets the finished queries that have expired.
@@ -68,6 +69,7 @@ func (s *seen) sweep(now time.Time) {
 	}
 }
 
+// keep replaces the list of a sender's finished queries, and forgets the sender if the list is empty.
 func (s *seen) keep(from pki.ID, ids []ID) {
 	if len(ids) == 0 {
 		delete(s.finished, from)

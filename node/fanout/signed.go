@@ -44,7 +44,8 @@ type Authenticator interface {
 	Admit(ctx context.Context, d Delivery) (context.Context, error)
 }
 
-// sign adds the proof to a request that starts here.
+// sign adds the proof to a request that starts here. If r.Signed is set, it wraps the proof into the
+// payload, where older relays preserve it.
 func (e *Engine) sign(r Request) (Request, error) {
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {
 		return r, nil
@@ -54,6 +55,8 @@ func (e *Engine) sign(r Request) (Request, error) {
 		r.Proof = proof
 		return r, err
 	}
+	// The wrapper holds the proof's length in two bytes, the proof, the name, a newline and the
+	// payload.
 	b := binary.BigEndian.AppendUint16(nil, uint16(len(proof))) //nolint:gosec // at most MaxProof
 	b = append(append(append(b, proof...), r.Name+"\n"...), r.Question...)
 	if len(b) > MaxQuestion {
@@ -73,14 +76,14 @@ func (r Request) unwrapped() Request {
 	if len(b) < 2 || int(binary.BigEndian.Uint16(b)) > len(b)-2 {
 		return Request{}
 	}
-	end := 2 + int(binary.BigEndian.Uint16(b))
-	name, _, found := strings.Cut(string(b[end:min(len(b), end+pki.MaxLabel+1)]), "\n")
+	proofEnd := 2 + int(binary.BigEndian.Uint16(b))
+	name, _, found := strings.Cut(string(b[proofEnd:min(len(b), proofEnd+pki.MaxLabel+1)]), "\n")
 	if !found {
 		return Request{}
 	}
-	r.Proof = b[2:end]
+	r.Proof = b[2:proofEnd]
 	r.Name = name
-	r.Question = b[end+len(name)+1:]
+	r.Question = b[proofEnd+len(name)+1:]
 	return r
 }
 
@@ -92,15 +95,16 @@ type task struct {
 	refusal  error   // why the handler must not run
 }
 
-// admit unwraps a request and checks its sender.
+// admit unwraps a request, finds its handler and checks its sender. It returns the context for the
+// handler, and a task whose refusal is set if the sender is not accepted.
 func (e *Engine) admit(ctx context.Context, from pki.ID, r Request) (context.Context, task) {
 	inner := r.unwrapped()
 	var t task
-	var matches bool
-	t.name, t.question, matches = inner.unwrapTags(e.cfg.Tagged)
+	var tagsMatch bool
+	t.name, t.question, tagsMatch = inner.unwrapTags(e.cfg.Tagged)
 	ctx = context.WithValue(ctx, nameKey{}, pki.DecodeMessageName(t.name))
 	t.handler, t.name = e.handlerFor(t.name)
-	if !matches {
+	if !tagsMatch {
 		t.handler = nil
 	}
 	if e.cfg.Authenticator == nil || isLookup(r.Name) {

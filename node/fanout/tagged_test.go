@@ -15,7 +15,7 @@ func (h fixedTags) Tags() map[string]string { return h }
 // Only nodes with matching tags answer, and their handlers get the original payload. Other nodes forward the query,
 // including one whose version has no tags.
 func TestQueryWithTags(t *testing.T) {
-	inWorld(t, 5, 4, 1, time.Millisecond, func(w *world) {
+	inWorld(t, layout{nodes: 5, viewSize: 4, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
 		for i, a := range nodes {
 			tags := map[string]string{"zone": []string{"us", "eu", "eu", "", "e u&x"}[i], "n": "1"}
@@ -55,6 +55,8 @@ func TestQueryWithTags(t *testing.T) {
 		if got := ask(Query{Tags: map[string]string{"zone": "us"}}); got != "n0=" {
 			t.Errorf("default query with tags: got %q, want \"n0=\"", got)
 		}
+		// These are invalid: an uppercase key, a reserved key, an invalid name, and a payload that leaves no space for
+		// the tags.
 		for _, q := range []Query{
 			{Tags: map[string]string{"Zone": "eu"}}, {Tags: map[string]string{"pick": "near"}}, {Name: "a b", Tags: map[string]string{"a": "b"}},
 			{Question: make([]byte, MaxQuestion), Tags: map[string]string{"a": "b"}},
@@ -63,7 +65,7 @@ func TestQueryWithTags(t *testing.T) {
 				t.Errorf("tags %v: got %v, want ErrQuery", q.Tags, err)
 			}
 		}
-		// A malformed wrapper is not answered.
+		// A malformed wrapper is not answered. The exception is "load", which names a handler and requires no tags.
 		for _, question := range []string{"", "load", "load?zone=eu&zone=eu\n", "load?%zz\nx", "?zone=eu\n"} {
 			if got := ask(Query{Name: tagged, Question: []byte(question)}); got != "" && question != "load" {
 				t.Errorf("wrapper %q: got answers %q, want none", question, got)

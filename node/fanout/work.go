@@ -47,10 +47,11 @@ func (w *work) run() {
 		w.route()
 	}
 	for w.ctx.Err() == nil && !w.found() {
+		// Once the flood has ended, query the peers that it missed.
 		if w.running == 0 && !w.sampling {
 			w.askMissed()
 		}
-		if w.running == 0 && answered == nil {
+		if w.running == 0 && answered == nil { // neither a call nor the handler is pending
 			break
 		}
 		select {
@@ -67,7 +68,8 @@ func (w *work) run() {
 	w.finish(answered)
 }
 
-// finish cancels the calls in flight and takes what arrived at the last moment.
+// finish cancels the calls in flight and takes what arrived at the last moment. The answered channel is
+// nil unless the local handler's result is still pending.
 func (w *work) finish(answered <-chan handled) {
 	w.cancel()
 	for w.running > 0 {
@@ -83,11 +85,13 @@ func (w *work) finish(answered <-chan handled) {
 	}
 }
 
+// self returns the local node as a member that was missed for the given reason, or reached if it is 0.
 func (w *work) self(why Reason) Member {
 	return Member{ID: w.engine.cfg.ID, Name: w.engine.cfg.Carrier.Name(), Reason: why}
 }
 
-// note adds m to the roster. A search keeps no list, and only records that it missed a node.
+// note adds m to the roster, and reports whether m is new. A search keeps no list, and only records
+// that it missed a node. A Lost node does not count there, because it did receive the search.
 func (w *work) note(m Member) (added bool) {
 	if w.req.Name == findQuery {
 		if m.Reason != 0 && m.Reason != Lost {
@@ -130,7 +134,7 @@ func (w *work) take(out outcome) {
 		w.note(out.peer.member(Busy)) // also if it accepted later and then ran out of time
 	}
 	switch out.missed {
-	case 0:
+	case 0: // the peer responded
 		w.merge(out)
 		return
 	case Lost:
@@ -145,22 +149,24 @@ func (w *work) take(out outcome) {
 // merge adds a peer's response. It converts the peer's elapsed times to local ones by adding the
 // time at which the request was sent and half of the wait for the acknowledgment.
 func (w *work) merge(out outcome) {
-	now, r := time.Since(w.began), out.response
+	now := time.Since(w.began)
+	r := out.response
 	for _, a := range r.Answers {
 		a.Elapsed = min(now, out.sent+out.took/2+a.Elapsed)
 		w.takeRelayed(a, out.peer.ID)
 	}
 	w.answers.leaveOut(r.LeftOut)
 	w.roster.absorb(r.Coverage)
-	duplicates := 0
+	// A member that adds no entry to the roster does not need the memory that was reserved for it.
+	duplicateBytes := 0
 	for _, m := range r.Members {
 		if m.ID == w.engine.cfg.ID || !w.note(m) {
-			duplicates += m.size()
+			duplicateBytes += m.size()
 		}
 	}
-	w.release(min(duplicates, r.membersHeld))
+	w.release(min(duplicateBytes, r.membersHeld))
 	switch {
-	case !w.req.All || !out.peer.All: // it does not list members, not even itself
+	case !w.req.All || !out.peer.All: // the peer lists no members, so its response alone shows that it was reached
 		w.note(out.peer.member(0))
 	case r.LeftOut > 0:
 		w.note(out.peer.member(TooLarge)) // no effect if its own answer was kept
@@ -169,8 +175,9 @@ func (w *work) merge(out outcome) {
 	}
 }
 
+// takeRelayed records one answer from the response of the peer from. The answer may be that peer's own.
 func (w *work) takeRelayed(a Answer, from pki.ID) {
-	if w.rank != nil {
+	if w.rank != nil { // a lookup, whose answers describe members instead of coming from them
 		if rank, valid := w.rank(a); valid {
 			w.answers.add(a, rank)
 		}
@@ -179,7 +186,8 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 	if a.ID == w.engine.cfg.ID {
 		return // only this node answers for itself
 	}
-	rank, m := relayed, Member{ID: a.ID, Name: a.Name}
+	rank := relayed
+	m := Member{ID: a.ID, Name: a.Name}
 	switch {
 	case a.ID == from:
 		rank = firsthand
@@ -202,7 +210,8 @@ func (w *work) response() Response {
 		return r
 	}
 	for _, m := range w.roster.members {
-		if m.Reason != 0 || w.rank != nil || !w.answers.has(m.ID) { // an answer implies that its node was reached
+		// An answer implies that its node was reached, except in a lookup, where it only describes the node.
+		if m.Reason != 0 || w.rank != nil || !w.answers.has(m.ID) {
 			r.Members = append(r.Members, m)
 		}
 	}

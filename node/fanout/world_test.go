@@ -22,11 +22,11 @@ type world struct {
 	ids    []pki.ID
 	oneWay func(a, b pki.ID) time.Duration
 
-	mu    sync.Mutex
-	sent  func(from, to pki.ID, r Request) // called for each message
-	took  func(*node)                      // called when a node first receives a query
-	asked map[string]int                   // messages sent, by sender, receiver and query ID
-	most  int                              // highest hop count seen
+	mu       sync.Mutex
+	sent     func(from, to pki.ID, r Request) // called for each message
+	received func(*node)                      // called when a node first receives a query
+	asked    map[string]int                   // messages sent, by sender, receiver and query ID
+	maxHops  int                              // highest hop count seen
 }
 
 type node struct {
@@ -34,33 +34,34 @@ type node struct {
 	id     pki.ID
 	engine *Engine
 	peers  []Peer
-	draw   func() []Peer // if set, supplies the peers for each query
-	calls  atomic.Int64
-	lost   func(to pki.ID) bool // reports whether its messages to a peer are dropped
-	forges func(Request, Response) Response
-	old    bool // an older version, limited to short payloads and answers
+	draw   func() []Peer                    // if set, supplies the peers for each query
+	calls  atomic.Int64                     // queries received from peers, without duplicates
+	lost   func(to pki.ID) bool             // reports whether its messages to a peer are dropped
+	forges func(Request, Response) Response // if set, alters each of its responses
+	old    bool                             // an older version, limited to short payloads and answers
 
 	samples bool // it knows nothing of Request.All
 	crashes bool // it accepts and forwards queries, but its responses never arrive
 }
 
-// newWorld returns n nodes that each know a random set of view peers.
-func newWorld(n, view int, random *rand.Rand, oneWay func(a, b pki.ID) time.Duration) *world {
+// newWorld returns a world of n nodes, named n0, n1 and so on, each of which knows viewSize random peers.
+func newWorld(n, viewSize int, random *rand.Rand, oneWay func(a, b pki.ID) time.Duration) *world {
 	w := &world{nodes: map[pki.ID]*node{}, oneWay: oneWay, asked: map[string]int{}}
 	for i := range n {
 		id := pki.ID{1, byte(i >> 8), byte(i)}
 		a := &node{world: w, id: id}
 		a.engine = New(Config{ID: id, Carrier: a, Random: rand.New(rand.NewPCG(uint64(i), 3)), IDs: ids{random}})
-		w.nodes[id], w.ids = a, append(w.ids, id)
+		w.nodes[id] = a
+		w.ids = append(w.ids, id)
 	}
 	w.sent = func(from, to pki.ID, r Request) {
 		w.asked[fmt.Sprint(from, to, r.ID)]++
-		w.most = max(w.most, r.Hops)
+		w.maxHops = max(w.maxHops, r.Hops)
 	}
-	w.took = func(a *node) { a.calls.Add(1) }
+	w.received = func(a *node) { a.calls.Add(1) }
 	for _, a := range w.nodes {
 		for _, i := range random.Perm(n) {
-			if id := w.ids[i]; id != a.id && len(a.peers) < view {
+			if id := w.ids[i]; id != a.id && len(a.peers) < viewSize {
 				d := 2 * oneWay(a.id, id)
 				a.peers = append(a.peers, Peer{ID: id, Rank: i % 3, Distance: d, P99: d + d/10, Long: true})
 			}
@@ -102,20 +103,21 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	w.mu.Lock()
 	w.sent(a.id, to, r)
 	w.mu.Unlock()
-	b := w.nodes[to]
+	peer := w.nodes[to]
 	delay := w.oneWay(a.id, to)
-	if a.lost != nil && a.lost(to) || b == nil {
+	if (a.lost != nil && a.lost(to)) || peer == nil {
 		<-ctx.Done()
 		return Response{}, ctx.Err()
 	}
+	// An older peer ignores the fields that it does not know.
 	received := r
-	if b.old {
+	if peer.old {
 		received.Room = 0
 	}
-	if b.samples {
+	if peer.samples {
 		received.All, received.Direct = false, nil
 	}
-	if err := received.Check(); err != nil || b.old && len(r.Question) > ShortQuestion {
+	if err := received.Check(); err != nil || (peer.old && len(r.Question) > ShortQuestion) {
 		return Response{}, fmt.Errorf("refused: %w", err)
 	}
 	if !sleep(ctx, delay) {
@@ -124,24 +126,25 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	acks, responses := make(chan arrival[bool], 1), make(chan arrival[Response], 1)
 	refused := make(chan arrival[Response], 1)
 	go func() {
-		out, err := b.engine.Serve(ctx, a.id, received, func(seen bool) error {
+		out, err := peer.engine.Serve(ctx, a.id, received, func(seen bool) error {
 			if !seen {
 				w.mu.Lock()
-				w.took(b)
+				w.received(peer)
 				w.mu.Unlock()
 			}
 			acks <- arrival[bool]{seen, nil, time.Now().Add(delay)}
 			return nil
 		})
-		if b.forges != nil {
-			out = b.forges(r, out)
+		if peer.forges != nil {
+			out = peer.forges(r, out)
 		}
 		if err != nil {
 			refused <- arrival[Response]{out, err, time.Now().Add(delay)}
-		} else if !b.crashes {
+		} else if !peer.crashes {
 			responses <- arrival[Response]{out, err, time.Now().Add(delay)}
 		}
 	}()
+	// Wait for the acknowledgment, or for a refusal in its place.
 	select {
 	case seen := <-acks:
 		if !sleep(ctx, time.Until(seen.at)) {
@@ -157,6 +160,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	case <-ctx.Done():
 		return Response{}, ctx.Err()
 	}
+	// Wait for the response.
 	select {
 	case out := <-responses:
 		if !sleep(ctx, time.Until(out.at)) {
@@ -206,11 +210,18 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// inWorld runs f in virtual time, in a world of n nodes with a uniform one-way delay.
-func inWorld(t *testing.T, n, view int, seed uint64, oneWay time.Duration, f func(w *world)) {
+// A layout describes a world in which all messages take the same time.
+type layout struct {
+	nodes    int
+	viewSize int // peers that each node knows
+	oneWay   time.Duration
+}
+
+// inWorld runs f in virtual time, in a world with the given layout.
+func inWorld(t *testing.T, l layout, f func(w *world)) {
 	t.Helper()
 	testutil.Bubble(t, func(*testing.T) {
-		f(newWorld(n, view, rand.New(rand.NewPCG(seed, 1)), func(pki.ID, pki.ID) time.Duration { return oneWay }))
+		f(newWorld(l.nodes, l.viewSize, rand.New(rand.NewPCG(1, 1)), func(pki.ID, pki.ID) time.Duration { return l.oneWay }))
 	})
 }
 
