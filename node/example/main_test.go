@@ -52,11 +52,14 @@ func TestRing(t *testing.T) {
 	testenv.NeedPrograms(t, "go")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	dir, keys := t.TempDir(), strings.Fields("a b c d e f g h i j k l m n o p q r s t")
+	dir := t.TempDir()
+	keys := strings.Fields("a b c d e f g h i j k l m n o p q r s t")
 	program, g2g := filepath.Join(dir, "ring"), filepath.Join(dir, "g2g")
 	output(ctx, t, "go", "build", noDebugInfo, "-o", program, "./ring")
 	buildG2G(ctx, t, g2g)
-	names, variable := []string{"ash", "birch", "cedar", "elm"}, "FOUND=forest"
+	names := []string{"ash", "birch", "cedar", "elm"}
+	// The first cache creates the network, and each later one joins with a token from the one before.
+	variable := "FOUND=forest"
 	var caches []process
 	for _, name := range names {
 		caches = append(caches, startProgram(ctx, t, program, filepath.Join(dir, name), variable, keys...))
@@ -69,7 +72,7 @@ func TestRing(t *testing.T) {
 			t.Errorf("%s has the owners %v, but %s has %v", c.Args[1], got, caches[0].Args[1], before)
 		}
 	}
-	if err := caches[3].Process.Kill(); err != nil {
+	if err := caches[3].Process.Kill(); err != nil { // elm
 		t.Fatal(err)
 	}
 	_ = caches[3].Wait()
@@ -85,21 +88,22 @@ func TestRing(t *testing.T) {
 
 // owners reads a cache's output until it lists every key and names exactly the given members. It returns the owners by
 // key.
-func (p process) owners(t *testing.T, keys int, members []string) map[string]string {
+func (p process) owners(t *testing.T, keyCount int, members []string) map[string]string {
 	t.Helper()
-	for all := map[string]string{}; p.lines.Scan(); {
+	for ownersByKey := map[string]string{}; p.lines.Scan(); {
+		// A line has the form "EVENT NAME: KEY is at [OWNER OWNER]".
 		_, line, _ := strings.Cut(p.lines.Text(), ": ")
 		key, names, _ := strings.Cut(line, " is at ")
-		all[key] = names
-		if len(all) < keys {
+		ownersByKey[key] = names
+		if len(ownersByKey) < keyCount {
 			continue
 		}
-		named := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(slices.Collect(maps.Values(all)), " ")))
+		named := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(slices.Collect(maps.Values(ownersByKey)), " ")))
 		slices.Sort(named)
 		if slices.Equal(slices.Compact(named), members) {
-			return all
+			return ownersByKey
 		}
-		clear(all)
+		clear(ownersByKey) // this listing has other members, so wait for the one after the next event
 	}
 	t.Fatalf("%s exited before it listed the expected owners", p.Args[1])
 	return nil

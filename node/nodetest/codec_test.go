@@ -57,7 +57,8 @@ func (selfEncoding) Decode(mem.BufferSlice) error     { return nil }
 
 // feedService has two methods for each kind of message. One sends it directly, and one as a grpc.PreparedMsg.
 func feedService() *grpc.ServiceDesc {
-	desc, text := &grpc.ServiceDesc{ServiceName: "test.Feed"}, strings.Repeat("a", 100)
+	desc := &grpc.ServiceDesc{ServiceName: "test.Feed"}
+	text := strings.Repeat("a", 100)
 	for kind, m := range map[string]any{"Protobuf": wrapperspb.String(text), "String": text, "SelfEncoding": selfEncoding{}, "Nil": nil} {
 		direct := func(_ any, s grpc.ServerStream) error { return s.SendMsg(m) }
 		prepared := func(_ any, s grpc.ServerStream) error {
@@ -87,16 +88,21 @@ func (*wireSize) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Contex
 func (*wireSize) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (*wireSize) HandleConn(context.Context, stats.ConnStats)                       {}
 
+// A service on a node responds exactly as it does on a plain gRPC server, with the same bytes, size and error. That
+// holds for every kind of message, content subtype and compressor, both directly and through a forward.
 func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()
+	// The test runs twice: here with the standard "proto" codec, and in a child process that replaces it.
 	if os.Getenv(codecVariable) == "" {
 		rerunWithCodec(t, "replaced")
 	} else {
 		encoding.RegisterCodec(jsonCodec("proto"))
 	}
-	feed, size := feedService(), new(wireSize)
-	plain, l := grpc.NewServer(), testutil.Must(net.Listen("tcp", anyLoopback))
+	feed := feedService()
+	size := new(wireSize)
+	plain := grpc.NewServer()
+	l := testutil.Must(net.Listen("tcp", anyLoopback))
 	plain.RegisterService(feed, nil)
 	go func() { _ = plain.Serve(l) }()
 	defer plain.Stop()
@@ -133,6 +139,7 @@ func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
 	}
 }
 
+// The admin API accepts unary and streaming calls in a codec that the program registered, here "protojson".
 func TestOwnCodecsReachTheAdminAPI(t *testing.T) {
 	n := nodetest.Start(t, 1, func(_ int, _ *node.Config, opt *node.Options) { opt.NoAdmin = false })[0]
 	asJSON := grpc.CallContentSubtype("protojson")

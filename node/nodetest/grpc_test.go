@@ -49,6 +49,7 @@ func (c textCodec) Unmarshal(b []byte, v any) error {
 	return err
 }
 
+// textCodecV2 adapts textCodec to gRPC's encoding.CodecV2.
 type textCodecV2 struct{ textCodec }
 
 func (c textCodecV2) Marshal(v any) (mem.BufferSlice, error) {
@@ -68,6 +69,7 @@ var echoText = &grpc.ServiceDesc{ServiceName: "test.Echo", Methods: []grpc.Metho
 	},
 }}}
 
+// dialPlain returns a connection without TLS, which is closed when the test ends.
 func dialPlain(t *testing.T, target string, options ...grpc.DialOption) *grpc.ClientConn {
 	conn := testutil.Must(grpc.NewClient(target, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...))
 	t.Cleanup(func() { _ = conn.Close() })
@@ -105,8 +107,11 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	protobuf, wait := grpc.ForceCodecV2(codec.Codec{}), grpc.WaitForReady(true)
-	backend, l := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{})), testutil.Must(net.Listen("tcp", anyLoopback))
+	// The test's own protobuf calls and its backend must bypass the replaced codec.
+	protobuf := grpc.ForceCodecV2(codec.Codec{})
+	wait := grpc.WaitForReady(true)
+	backend := grpc.NewServer(grpc.ForceServerCodecV2(codec.Codec{}))
+	l := testutil.Must(net.Listen("tcp", anyLoopback))
 	healthpb.RegisterHealthServer(backend, health.NewServer())
 	go func() { _ = backend.Serve(l) }()
 	defer backend.Stop()
@@ -118,9 +123,11 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 				return n.HandleQuery("echo", func(_ context.Context, question []byte) ([]byte, error) { return question, nil })
 			}
 		} else {
-			cfg.Forwards, opt.NoAdmin = []config.Passage{{Service: "test.Echo", Address: anyLoopback}}, false
+			cfg.Forwards = []config.Passage{{Service: "test.Echo", Address: anyLoopback}}
+			opt.NoAdmin = false
 		}
 	})
+	// The program's service uses the program's codecs, on node-0, which has a route, and on node-1, which has none.
 	forward := dialPlain(t, nodes[1].Info().Forwards[0])
 	for name, conn := range map[string]grpc.ClientConnInterface{
 		"with a route":      testutil.Must(nodes[1].Dial(ctx, "node-0")),
@@ -134,6 +141,7 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 			}
 		}
 	}
+	// The node's own RPCs still use protobuf.
 	if _, err := healthpb.NewHealthClient(forward).Check(ctx, &healthpb.HealthCheckRequest{}, protobuf); err != nil {
 		t.Errorf("health of the forward: %v", err)
 	}
@@ -145,7 +153,8 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 	}
 }
 
-// tracer is a stats handler that copies the header "trace" into the context, and reports the end of each call.
+// tracer is a stats handler that copies the header "trace" into the context, and reports the end of each call. It
+// panics if the header is "panic in TagRPC" or "panic in HandleRPC".
 type tracer struct {
 	stats.Handler // nil, because connections are not reported
 	ended         chan string
@@ -181,10 +190,15 @@ func (h tracer) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	}
 }
 
+// A service registered through Options.GRPCServer is subject to its allow list, and passes through the program's stats
+// handler and interceptor. A panic in the stats handler does not fail the call. Reflection lists exactly the program's
+// services.
 func TestServerOptionWithReflectionAndStats(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	handler, registrations := tracer{ended: make(chan string, 1000)}, 0
+	handler := tracer{ended: make(chan string, 1000)}
+	registrations := 0
+	// The interceptor reports, in the header "seen", the caller's ID and whether the context has the tracer's span.
 	intercept := func(ctx context.Context, in any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		caller, _ := node.CallerFrom(ctx)
 		_, traced := ctx.Value(spanKey{}).(*span)
@@ -201,7 +215,8 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 	})
 	conn := testutil.Must(nodes[1].NewClient("g2g:///grpc.health.v1.Health"))
 	defer conn.Close()
-	check := func(trace string, code codes.Code) (seen string) {
+	// callHealth makes a call with the given trace header, checks its status code, and returns the header "seen".
+	callHealth := func(trace string, code codes.Code) (seen string) {
 		t.Helper()
 		var header metadata.MD
 		ctx := metadata.AppendToOutgoingContext(ctx, "trace", trace)
@@ -210,7 +225,7 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 		}
 		return fmt.Sprint(header["seen"])
 	}
-	ended := func(want string) {
+	expectEnded := func(want string) {
 		t.Helper()
 		select {
 		case got := <-handler.ended:
@@ -221,15 +236,16 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 			t.Fatalf("the stats handler did not see %s", want)
 		}
 	}
-	check("refused", codes.PermissionDenied)
-	ended("[refused] /grpc.health.v1.Health/Check [] PermissionDenied")
+	// The allow list is empty at first. The stats handler sees the refused call, without payloads.
+	callHealth("refused", codes.PermissionDenied)
+	expectEnded("[refused] /grpc.health.v1.Health/Check [] PermissionDenied")
 	testutil.NoError(t, nodes[0].SetAllow("grpc.health.v1.Health", node.Allow(nodes[1].ID().String())))
-	check("panic in TagRPC", codes.OK)
-	check("panic in HandleRPC", codes.OK)
-	if seen, want := check("allowed", codes.OK), fmt.Sprintf("[%s true]", nodes[1].ID()); seen != want || registrations != 1 {
+	callHealth("panic in TagRPC", codes.OK)
+	callHealth("panic in HandleRPC", codes.OK)
+	if seen, want := callHealth("allowed", codes.OK), fmt.Sprintf("[%s true]", nodes[1].ID()); seen != want || registrations != 1 {
 		t.Errorf("the interceptor saw %s, want %s; %d registrations", seen, want, registrations)
 	}
-	ended("[allowed] /grpc.health.v1.Health/Check [*grpc_health_v1.HealthCheckRequest *grpc_health_v1.HealthCheckResponse] OK")
+	expectEnded("[allowed] /grpc.health.v1.Health/Check [*grpc_health_v1.HealthCheckRequest *grpc_health_v1.HealthCheckResponse] OK")
 
 	want := []string{"grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"}
 	for _, service := range want[1:] { // both versions have the same messages

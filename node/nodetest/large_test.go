@@ -46,14 +46,15 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f := newFleet(t)
 		defer f.close()
 		founder := f.add("founder", node.Options{Found: "test"})
-		main, other := f.standingToken(), f.standingToken()
+		mainToken, tokenToRevoke := f.standingToken(), f.standingToken()
+		// Fill the views before the stock nodes join.
 		for len(f.nodes) < viewSize()+4 {
-			f.add(fmt.Sprint("web-", len(f.nodes)), node.Options{Token: main.Reveal()})
+			f.add(fmt.Sprint("web-", len(f.nodes)), node.Options{Token: mainToken.Reveal()})
 		}
 		time.Sleep(5 * time.Second)
 		var stock []*node.Node
 		for i := range 3 {
-			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: main.Reveal(), Services: serveStock}))
+			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: mainToken.Reveal(), Services: serveStock}))
 		}
 		time.Sleep(4 * time.Second)
 		f.reachesAll(founder)
@@ -62,7 +63,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f.tunnel(stock[2])
 		f.listen(stock[1])
 		f.listings(stock[0])
-		f.tokenRevocation(other)
+		f.tokenRevocation(tokenToRevoke)
 		f.roles()
 	})
 }
@@ -81,6 +82,7 @@ func newFleet(t *testing.T) *fleet {
 	return &fleet{T: t, net: memnet.New(delay), configs: map[*node.Node]config.Config{}}
 }
 
+// add starts a node with a new data directory.
 func (f *fleet) add(name string, opt node.Options) *node.Node {
 	return f.start(name, f.TempDir(), opt)
 }
@@ -92,10 +94,14 @@ func (f *fleet) stop(n *node.Node) {
 	f.nodes = slices.DeleteFunc(f.nodes, func(other *node.Node) bool { return other == n })
 }
 
+// start starts a node in dir, on a new host of the in-memory network. The node named relayedStock advertises an address
+// at which no host listens.
 func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	ip := fmt.Sprintf("10.0.%d.%d", f.added/250, f.added%250+1)
-	host, cfg := f.net.Host(ip), node.DefaultConfig()
-	cfg.Name, cfg.Gossip.Listen, cfg.Register.Listen = name, ip+":0", ip+":0"
+	host := f.net.Host(ip)
+	cfg := node.DefaultConfig()
+	cfg.Name = name
+	cfg.Gossip.Listen, cfg.Register.Listen = ip+":0", ip+":0"
 	cfg.View.Size = viewSize()
 	if name == relayedStock {
 		cfg.Gossip.Advertise = []string{"192.168.0.2:7401"}
@@ -111,7 +117,9 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	if err != nil {
 		f.Fatalf("start %s: %v", name, err)
 	}
-	f.added, f.nodes, f.configs[n] = f.added+1, append(f.nodes, n), cfg
+	f.added++
+	f.nodes = append(f.nodes, n)
+	f.configs[n] = cfg
 	return n
 }
 
@@ -132,6 +140,7 @@ func (f *fleet) close() {
 	time.Sleep(time.Minute)
 }
 
+// serveStock registers gRPC's health service under the name stockService.
 func serveStock(r grpc.ServiceRegistrar) {
 	desc := grpc_health_v1.Health_ServiceDesc
 	desc.ServiceName = stockService
@@ -201,18 +210,19 @@ func (f *fleet) calls(stock []*node.Node) {
 			return n.Ping(ctx, stock[0].ID(), 1, func(_ time.Duration, err error) error { return err })
 		},
 	}
-	each := viewSize()/16 - 1
+	// A call may add a stock node to the caller's view, so each way gets its own callers.
+	callersPerWay := viewSize()/16 - 1
 	var all sync.WaitGroup
-	callers := f.nodesNotListing(each*len(ways), stock...)
+	callers := f.nodesNotListing(callersPerWay*len(ways), stock...)
 	for what, try := range ways {
-		for _, n := range callers[:each] {
+		for _, n := range callers[:callersPerWay] {
 			all.Go(func() {
 				if err := try(n); err != nil {
 					f.Errorf("%s cannot %s: %v", n.Info().Name, what, err)
 				}
 			})
 		}
-		callers = callers[each:]
+		callers = callers[callersPerWay:]
 	}
 	all.Wait()
 	if _, err := f.nodes[0].Dial(f.Context(), "nobody"); !errors.Is(err, node.ErrNoPeer) {
@@ -222,7 +232,8 @@ func (f *fleet) calls(stock []*node.Node) {
 
 // forward calls through a forward that allows one provider, on a node that lists none of them.
 func (f *fleet) forward(stock []*node.Node) {
-	n, allowed := f.nodesNotListing(1, stock...)[0], stock[1].ID().String()
+	n := f.nodesNotListing(1, stock...)[0]
+	allowed := stock[1].ID().String()
 	cfg := f.configs[n]
 	cfg.Forwards = []config.Passage{{Service: stockService, Address: anyLoopback, Allow: config.Allow(allowed)}}
 	if err := n.Reload(f.Context(), cfg); err != nil {
@@ -251,11 +262,12 @@ func (f *fleet) roles() {
 			f.Fatal(err)
 		}
 	}
+	// Ten impostors offer the service without the role, and their backend does not exist.
 	for _, n := range f.nodes[1:11] {
 		route(n)
 	}
-	db, _ := pki.NewRoles("db")
-	token, _, err := f.nodes[0].Nominate(f.Context(), node.NominateRequest{Standing: true, Life: time.Hour, Roles: db})
+	dbRole, _ := pki.NewRoles("db")
+	token, _, err := f.nodes[0].Nominate(f.Context(), node.NominateRequest{Standing: true, Life: time.Hour, Roles: dbRole})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -265,6 +277,7 @@ func (f *fleet) roles() {
 		r.RegisterService(&desc, health.NewServer())
 	}})
 	time.Sleep(2 * time.Second)
+	// The twentieth such node lies beyond the ten impostors.
 	n := f.nodesNotListing(20, provider)[19]
 	cfg := f.configs[n]
 	cfg.Forwards = []config.Passage{{Service: service, Address: anyLoopback, Allow: config.Allow("role:db")}}
@@ -343,7 +356,8 @@ func (f *fleet) listen(provider *node.Node) {
 	}
 }
 
-// listings checks what a node learns about a member outside its view, and then stops that member.
+// listings stops a member, and checks that a node which does not have it in its view still lists it as left among all
+// peers. It then has the network forget that member.
 func (f *fleet) listings(late *node.Node) {
 	asker := f.nodesNotListing(1, late)[0]
 	if err := late.Close(); err != nil {
@@ -352,6 +366,7 @@ func (f *fleet) listings(late *node.Node) {
 	time.Sleep(time.Second)
 	list, err := asker.AllPeers(f.Context(), nil)
 	left := slices.ContainsFunc(list.Peers, func(p node.Peer) bool { return p.ID == late.ID() && p.State == node.StateLeft })
+	// f.nodes still includes the member that left, and the asker is not its own peer.
 	if err != nil || list.Coverage != fanout.Complete || len(list.Peers) != len(f.nodes)-1 || !left {
 		f.Errorf("%d of %d peers listed, %s, missed %v; the one that left: %t; %v",
 			len(list.Peers), len(f.nodes)-1, list.Coverage, list.Missed, left, err)
@@ -391,7 +406,8 @@ func (f *fleet) forget(from, gone *node.Node) {
 	}
 }
 
-// tokenRevocation revokes a token. Its members must be kept, also absent ones outside the view.
+// tokenRevocation revokes a token, and checks that the members that joined with it remain members, including one that
+// was offline at the time. On the way, it checks evictions of a stopped member and of one outside the view.
 func (f *fleet) tokenRevocation(token node.Token) {
 	founder := f.nodes[0]
 	inviter := f.add("inviter", node.Options{Token: f.singleToken(founder)})
@@ -424,10 +440,12 @@ func (f *fleet) tokenRevocation(token node.Token) {
 		f.Fatal(err)
 	}
 	time.Sleep(time.Second)
+	// The absent member returns without a token, and must answer a query like all others.
 	f.start("absent", absentDir, node.Options{})
 	f.reachesAll(members[3])
 }
 
+// singleToken returns a token from the given node, with the default settings.
 func (f *fleet) singleToken(from *node.Node) string {
 	token, _, err := from.Nominate(f.Context(), node.NominateRequest{})
 	if err != nil {

@@ -80,7 +80,7 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 // publishPlaceholder publishes an empty data signature every period, until ctx is done or the test
 // publishes one itself. It starts late to give a test that has its own publisher the first turn.
 func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration) {
-	var sequence uint64
+	var lastPublished uint64
 	for wait := period * 3 / 2; ; wait = period - publishSpacing {
 		select {
 		case <-ctx.Done():
@@ -91,16 +91,18 @@ func publishPlaceholder(ctx context.Context, n *node.Node, period time.Duration)
 		if err != nil {
 			continue
 		}
-		if own.Published && own.Sequence != sequence {
+		// A data signature that this function did not publish must be the test's own.
+		if own.Published && own.Sequence != lastPublished {
 			return
 		}
 		if next, err := n.PublishSummary(ctx, node.Summary{}); err == nil {
-			sequence = next
+			lastPublished = next
 			time.Sleep(publishSpacing) // so that the test's first call is not refused as too soon
 		}
 	}
 }
 
+// issueToken returns a token from n with which count nodes can join.
 func issueToken(ctx context.Context, t testing.TB, n *node.Node, count int) string {
 	t.Helper()
 	token, _, err := n.Nominate(ctx, node.NominateRequest{Uses: uint32(count)}) //nolint:gosec // a handful
@@ -137,6 +139,7 @@ func awaitPeers(ctx context.Context, n *node.Node, want int) error {
 	return fmt.Errorf("%s did not see %d peers as alive within %s", n.Info().Name, want, startTimeout)
 }
 
+// hasAlivePeers reports whether n lists exactly want peers as alive.
 func hasAlivePeers(ctx context.Context, n *node.Node, want int) (bool, error) {
 	peers, err := n.Peers(ctx)
 	alive := lists.Count(peers, func(p node.Peer) bool { return p.State == node.StateAlive })

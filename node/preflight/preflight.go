@@ -1,5 +1,5 @@
-// Package preflight tells the g2g command whether a node could start with given settings. It must not
-// open a port.
+// Package preflight checks, for the g2g command, whether a node could start with given settings. It
+// must not open a port.
 // This package is not meant for programs to import.
 package preflight
 
@@ -37,15 +37,18 @@ func Check(cfg config.Config, mode pki.Mode, depth int) error {
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later
 // needs to revoke its certificates and to leave.
 func checkRecord(cfg config.Config, mode pki.Mode, depth int) error {
-	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32 // as long on the wire as any time of this century
+	// These placeholders take as many bytes on the wire as any time of this century.
+	const seconds, milliseconds = math.MaxUint32, 1000 * math.MaxUint32
 	c := view.Contact{
 		Name: cfg.Name, Mode: mode, Period: cfg.Signature.Period, Services: cfg.Services, Tags: pki.TagList(pki.TagMap(cfg.Tags)),
 		Sequence: milliseconds, Incarnation: seconds, Epoch: seconds, MinEpoch: seconds, NotAfter: seconds, LeafEnds: seconds,
 		Features: view.Features, Interval: view.DeclaredInterval(cfg.Gossip.Interval), Left: true,
 	}
 	if mode == pki.Server {
-		c.Addresses, c.Offers = dialer.PlannedGossipAddresses(cfg), services.OffersOf(nil, cfg.Routes, nil)
-		c.Serves, c.OffersRelay = view.Available(c.Offers), cfg.Relay.Offer
+		c.Addresses = dialer.PlannedGossipAddresses(cfg)
+		c.Offers = services.OffersOf(nil, cfg.Routes, nil)
+		c.Serves = view.Available(c.Offers)
+		c.OffersRelay = cfg.Relay.Offer
 	}
 	if err := wire.CheckContact(c, depth); err != nil {
 		return fmt.Errorf("the member record cannot hold these settings: %w", err)
@@ -64,7 +67,8 @@ func checkListeners(cfg config.Config, mode pki.Mode) error {
 		}
 	}
 	for i, f := range cfg.Forwards {
-		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) { // these share a listener
+		// Forwards with the same address share a listener, so only the first of them counts.
+		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) {
 			all = append(all, listener{"the forward for " + f.Name() + " at", f.Address})
 		}
 	}
@@ -88,13 +92,15 @@ func overlap(a, b string) bool {
 	return samePort && (hostA == hostB || wildcardConflicts)
 }
 
-// listenHost splits a listen address. The host is empty for a wildcard, which covers both IP versions.
+// listenHost splits a listen address, and normalizes the host so that equal addresses compare equal.
+// The host is empty for a wildcard, which covers both IP versions. Both results are empty for an
+// address that is not host:port.
 func listenHost(address string) (host, port string) {
 	host, port, _ = net.SplitHostPort(address)
 	switch ip, err := netip.ParseAddr(host); {
 	case host == "localhost":
 		return "127.0.0.1", port
-	case err != nil, ip.IsLinkLocalUnicast():
+	case err != nil, ip.IsLinkLocalUnicast(): // a name, or an address whose zone matters
 		return host, port
 	case ip.WithZone("").IsUnspecified():
 		return "", port

@@ -13,24 +13,25 @@ func Distance(a, b string) int {
 	if gap := max(len(a)-len(b), len(b)-len(a)); gap > maxGap {
 		return gap
 	}
-	before, last := make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
+	// Entry j of row i is the distance between a[:i] and b[:j]. Only the last three rows are needed.
+	twoRowsBack, previousRow := make([]int, len(b)+1), make([]int, len(b)+1)
+	for j := range previousRow {
+		previousRow[j] = j
 	}
 	for i := 1; i <= len(a); i++ {
-		now := make([]int, len(b)+1)
-		now[0] = i
+		row := make([]int, len(b)+1)
+		row[0] = i
 		for j := 1; j <= len(b); j++ {
 			cost := 1
 			if a[i-1] == b[j-1] {
 				cost = 0
 			}
-			now[j] = min(last[j]+1, now[j-1]+1, last[j-1]+cost)
+			row[j] = min(previousRow[j]+1, row[j-1]+1, previousRow[j-1]+cost) // delete, insert or replace
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				now[j] = min(now[j], before[j-2]+1)
+				row[j] = min(row[j], twoRowsBack[j-2]+1) // swap
 			}
 		}
-		before, last = last, now
+		twoRowsBack, previousRow = previousRow, row
 	}
-	return last[len(b)]
+	return previousRow[len(b)]
 }

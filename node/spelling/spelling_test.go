@@ -18,7 +18,7 @@ func TestDistance(t *testing.T) {
 		{"shwo", "show", 1},
 		{"abc", "xyz", 3},
 		{"kitten", "sitting", 3},
-		{strings.Repeat("x", 1<<20), "name", 1<<20 - 4},
+		{strings.Repeat("x", 1<<20), "name", 1<<20 - 4}, // beyond maxGap, the difference of the lengths
 	} {
 		if got := Distance(c.a, c.b); got != c.want {
 			t.Errorf("Distance(%.9q, %q) = %d, want %d", c.a, c.b, got, c.want)
@@ -29,7 +29,7 @@ func TestDistance(t *testing.T) {
 // Distance agrees with the recursive definition on all pairs of words of up to four letters a, b and c.
 func TestDistanceMatchesItsDefinition(t *testing.T) {
 	words := []string{""}
-	for i := 0; len(words) < 121; i++ {
+	for i := 0; len(words) < 121; i++ { // 1 + 3 + 9 + 27 + 81 words
 		words = append(words, words[i]+"a", words[i]+"b", words[i]+"c")
 	}
 	for _, a := range words {
@@ -41,6 +41,7 @@ func TestDistanceMatchesItsDefinition(t *testing.T) {
 	}
 }
 
+// slowDistance is the recursive definition of Distance: it tries every edit at the start of the words.
 func slowDistance(a, b string) int {
 	if a == "" || b == "" {
 		return len(a) + len(b)

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// ShortTempDir is like t.TempDir, but the path leaves room for a Unix socket, whose path is limited to
-// 103 bytes on macOS. It avoids TMPDIR, which takes half of that there, and omits the test's name.
+// ShortTempDir is like t.TempDir, but the path is short enough to hold a Unix socket, whose path is
+// limited to 103 bytes on macOS. It omits the test's name and avoids TMPDIR, which takes up half of
+// that limit on macOS.
 func ShortTempDir(t testing.TB) string {
 	t.Helper()
 	parent := "/tmp"

@@ -24,6 +24,8 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
+// NeedPrograms skips a test if a program is missing, or fails it if TESTENV_STRICT is 1. An empty want means that the
+// test continues.
 func TestMissingProgramSkipsUnlessStrict(t *testing.T) {
 	present, err := os.Executable()
 	if err != nil {
@@ -37,6 +39,7 @@ func TestMissingProgramSkipsUnlessStrict(t *testing.T) {
 	} {
 		t.Setenv(strictVariable, c.strict)
 		r := &recorder{TB: t}
+		// The check needs its own goroutine, because the recorder ends it with runtime.Goexit.
 		var check sync.WaitGroup
 		check.Go(func() { NeedPrograms(r, present, c.program) })
 		check.Wait()

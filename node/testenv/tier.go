@@ -29,6 +29,7 @@ func ByTier[T any](quick, long, soak T) T {
 	}
 }
 
+// selectedByName reports whether go test was given -run or -bench.
 func selectedByName() bool {
 	return flag.Lookup("test.run").Value.String() != "" || flag.Lookup("test.bench").Value.String() != ""
 }

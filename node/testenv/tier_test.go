@@ -6,6 +6,7 @@ import (
 	"testing"
 )
 
+// setFlag changes a flag of go test until the test ends.
 func setFlag(t *testing.T, name, value string) {
 	f := flag.Lookup(name).Value
 	before := f.String()
@@ -13,6 +14,8 @@ func setFlag(t *testing.T, name, value string) {
 	f.Set(value)
 }
 
+// TESTENV_TIER selects the tier, and -short overrides it. Without the variable, -run or -bench selects the long tier.
+// Long skips a test only in the quick tier, and Medium does the same except under the race detector.
 func TestTierSelection(t *testing.T) {
 	for _, c := range []struct{ variable, run, bench, short, want string }{
 		{"", "", "", "false", "quick"},
@@ -28,6 +31,7 @@ func TestTierSelection(t *testing.T) {
 		setFlag(t, "test.bench", c.bench)
 		setFlag(t, "test.short", c.short)
 		r := &recorder{TB: t}
+		// Each check needs its own goroutine, because the recorder ends it with runtime.Goexit.
 		var check sync.WaitGroup
 		check.Go(func() { Long(r) })
 		check.Wait()

@@ -22,8 +22,10 @@ func windowsWord(word string) string {
 	case isBare(word, `\/._-+:=`):
 		return word
 	case !strings.ContainsAny(word, "$`\"“”„") && !strings.HasSuffix(word, `\`):
+		// Nothing in the word is special to PowerShell between double quotes, or would escape the closing one.
 		return `"` + word + `"`
 	}
+	// PowerShell also treats typographic single quotes as quotes, so those are doubled too.
 	return "'" + strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛").Replace(word) + "'"
 }
 

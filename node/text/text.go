@@ -28,8 +28,10 @@ func plain() transform.Transformer {
 // lineEnds converts \r\n and a lone \r to \n.
 type lineEnds struct{ transform.NopResetter }
 
+// Transform implements [transform.Transformer].
 func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err error) {
 	for read < len(src) {
+		// Copy the text up to the next \r, or to the end of src.
 		run := bytes.IndexByte(src[read:], '\r')
 		if run < 0 {
 			run = len(src) - read
@@ -43,7 +45,7 @@ func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err e
 		case read == len(src):
 			return written, read, nil
 		case read+1 == len(src) && !atEOF:
-			return written, read, transform.ErrShortSrc
+			return written, read, transform.ErrShortSrc // a \n may follow the \r in the next input
 		}
 		read++ // skips the \r; the next iteration copies a \n that follows it
 		if read == len(src) || src[read] != '\n' {

@@ -7,6 +7,8 @@ import (
 	"testing/iotest"
 )
 
+// Plain and NewReader give the same UTF-8 text with \n line endings for each encoding, even if the input arrives one
+// byte at a time.
 func TestPlain(t *testing.T) {
 	const want = "añ,1\n\nb,2\n"
 	for name, given := range map[string]string{
@@ -26,12 +28,15 @@ func TestPlain(t *testing.T) {
 			}
 		}
 	}
+	// A long text crosses the boundaries of the transformer's buffers.
 	long := strings.Repeat("0.25,\r\n", 10_000)
 	if got := string(Plain([]byte(long))); got != strings.ReplaceAll(long, "\r", "") {
 		t.Error("Plain did more to a long text than remove its carriage returns")
 	}
 }
 
+// A word stays bare if it can, gets double quotes if both Windows shells accept them, and otherwise gets PowerShell's
+// single quotes.
 func TestWindowsWord(t *testing.T) {
 	for word, want := range map[string]string{
 		`C:\Users\ann\.g2g`:   `C:\Users\ann\.g2g`,

@@ -5,6 +5,8 @@ import (
 	"testing"
 )
 
+// The HTTP example serves a member that has the allowed role, and sees the same caller ID after that member restarts.
+// Each mistake of a user makes the program exit with an error that names the cause.
 func TestHTTPBetweenProcesses(t *testing.T) {
 	m := newMachine(t)
 	server := m.start("FOUND=forest http alder serve role:web")
@@ -18,6 +20,8 @@ func TestHTTPBetweenProcesses(t *testing.T) {
 		t.Errorf("the caller %s is not a peer:\n%s", id, peers)
 	}
 
+	// The mistakes are an unknown peer, an unknown port and an invalid allow list, and then a token that is missing, is
+	// malformed, is used up or lacks the role.
 	m.start("http birch get http://elm/").fails("no such peer")
 	m.start("http birch get http://alder:81/").fails("port_81")
 	m.start("http birch serve web").fails("role:")
@@ -26,6 +30,7 @@ func TestHTTPBetweenProcesses(t *testing.T) {
 	m.start("TOKEN=" + token + " http cedar get http://alder/").fails("used")
 	m.start("TOKEN=" + m.g2g("nominate --dir alder") + " http cedar get http://alder/").fails("allow list")
 
+	// The server exits when its node leaves, and its token then leads nowhere.
 	token = m.g2g("nominate --dir alder")
 	m.g2g("leave --dir alder")
 	server.succeeds()

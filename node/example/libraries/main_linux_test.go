@@ -55,6 +55,7 @@ type machine struct {
 	dir string
 }
 
+// newMachine marks the test as parallel, builds the programs once, and returns an empty working directory.
 func newMachine(t *testing.T) machine {
 	t.Helper()
 	testenv.NeedPrograms(t, "go")
@@ -73,7 +74,9 @@ func (m machine) start(line string) *process {
 		env, args = append(env, args[0]), args[1:]
 	}
 	c := exec.Command(filepath.Join(bin, args[0]), args[1:]...)
-	c.Dir, c.Env, c.SysProcAttr = m.dir, env, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	c.Dir = m.dir
+	c.Env = env
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return start(m.T, c, syscall.SIGKILL)
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// A Go program with the role web reaches PostgreSQL through a sidecar's route, and its session survives certificate
+// rotations on both ends. A member without the role is refused.
 func TestPostgresBehindSidecar(t *testing.T) {
 	m := newMachine(t)
 	socket := startPostgres(t)
@@ -35,6 +37,7 @@ func TestPostgresBehindSidecar(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer session.Close()
+	// A temporary table exists only in its session, so reading it back proves that the connection survived.
 	large := strings.Repeat("g2g", 1<<19)
 	if _, err := session.ExecContext(t.Context(), "create temporary table notes as select $1::text as note", large); err != nil {
 		t.Fatal(err)

@@ -21,6 +21,7 @@ type cluster struct {
 	voters []*process
 }
 
+// startCluster starts the admin node and the voters v0, v1 and v2, and waits until they have committed an increment.
 func startCluster(t *testing.T) *cluster {
 	c := &cluster{machine: newMachine(t), voters: make([]*process, 3)}
 	c.g2g("init --dir admin --name admin" + loopback)
@@ -45,7 +46,8 @@ var (
 	stateLine = regexp.MustCompile(`(?s).*entering (\w+) state`)
 )
 
-// last returns the group that a pattern matches in the output, or "".
+// last returns what the pattern's first group matches in the output, or "". The patterns above begin with a greedy .*,
+// so they find the last occurrence.
 func (p *process) last(pattern *regexp.Regexp) string {
 	if match := pattern.FindStringSubmatch(p.output()); match != nil {
 		return match[1]
@@ -82,6 +84,8 @@ func (c *cluster) reach(count int, voters ...*process) {
 	}
 }
 
+// After all processes are killed, the voters restart at new IP addresses and continue counting from their logs. A voter
+// refuses to start with a wrong list of voters.
 func TestRaftRestartsAtNewAddresses(t *testing.T) {
 	c := startCluster(t)
 	c.admin.stop(syscall.SIGKILL)
@@ -107,6 +111,7 @@ func TestRaftRestartsAtNewAddresses(t *testing.T) {
 	}
 }
 
+// The cluster keeps committing after all voters rotate their certificates, with or without revoking the old ones.
 func TestRaftCommitsThroughRotations(t *testing.T) {
 	c := startCluster(t)
 	for _, flag := range []string{"", "--revoke"} {
@@ -117,6 +122,8 @@ func TestRaftCommitsThroughRotations(t *testing.T) {
 	}
 }
 
+// A member that is not a voter cannot connect to Raft. When the leader is evicted, the other two voters elect a new one
+// and keep committing.
 func TestRaftRefusesOthersAndReplacesEvictedLeader(t *testing.T) {
 	c := startCluster(t)
 	other := c.embed("other", c.g2g("nominate --dir admin"))

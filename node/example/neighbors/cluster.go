@@ -29,6 +29,7 @@ type process struct {
 // start starts or restarts the named worker and returns how many records it loaded from disk.
 func (c *cluster) start(ctx context.Context, name string) (loaded uint64, err error) {
 	args := StartArgs{Dir: filepath.Join(c.dir, name), Dimension: c.dimension}
+	// The first worker creates the network. The others get a token from the oldest one.
 	if len(c.workers) > 0 {
 		if err := c.workers[0].call(ctx, "Nominate", struct{}{}, &args.Token); err != nil {
 			return 0, err
@@ -39,7 +40,8 @@ func (c *cluster) start(ctx context.Context, name string) (loaded uint64, err er
 		return 0, err
 	}
 	cmd := exec.Command(self) //nolint:gosec // this program
-	cmd.Env, cmd.Stderr = append(os.Environ(), workerEnv+"=1"), os.Stderr
+	cmd.Env = append(os.Environ(), workerEnv+"=1")
+	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return 0, err
@@ -98,6 +100,8 @@ func (p *process) call(ctx context.Context, method string, args, reply any) (err
 	go func() { done <- p.client.Call("Worker."+method, args, reply) }()
 	select {
 	case err = <-done:
+		// Any error that the method itself did not return means that the connection to the process
+		// failed.
 		if _, ok := errors.AsType[rpc.ServerError](err); err != nil && !ok {
 			err = fmt.Errorf("%w: %w", errExited, err)
 		}

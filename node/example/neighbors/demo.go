@@ -33,6 +33,8 @@ func newDemo(c *cluster, input []knn.Record) *demo {
 	return d
 }
 
+// run runs every stage on a cluster that starts with the given number of nodes. The timeout applies to
+// each stage.
 func (d *demo) run(ctx context.Context, nodes int, timeout time.Duration) error {
 	quarter := len(d.queries) / 4
 	moved := d.queries[:quarter]
@@ -82,8 +84,10 @@ func (d *demo) runStage(ctx context.Context, name string, change func(context.Co
 			return err
 		}
 		want := d.bruteForce(q.Vector)
-		found, wanted = found+matches(result.Hits, want), wanted+max(len(want), len(result.Hits))
-		scanned, answers = scanned+result.Scanned, answers+result.Nodes
+		found += matches(result.Hits, want)
+		wanted += max(len(want), len(result.Hits)) // surplus hits lower the recall too
+		scanned += result.Scanned
+		answers += result.Nodes
 	}
 	fmt.Printf("%-14s  %5d  %7d  %7.1fs  %12d  %9.3f\n",
 		name, len(d.workers), len(d.model), elapsed.Seconds(), scanned/answers, float64(found)/float64(wanted))
@@ -134,7 +138,8 @@ func (d *demo) load(ctx context.Context, nodes int) error {
 
 // move places each record halfway between its position and that of the last query.
 func (d *demo) move(ctx context.Context, records []knn.Record) error {
-	records, target := slices.Clone(records), d.queries[len(d.queries)-1].Vector
+	records = slices.Clone(records)
+	target := d.queries[len(d.queries)-1].Vector
 	for i, r := range records {
 		records[i].Vector = make([]float32, len(target))
 		for j := range target {
@@ -172,6 +177,7 @@ func (d *demo) restart(ctx context.Context) error {
 	return err
 }
 
+// put writes records through the worker p, and stores them in the model with the version that they got.
 func (d *demo) put(ctx context.Context, p *process, records []knn.Record) error {
 	var version int64
 	if err := p.call(ctx, "Put", records, &version); err != nil {

@@ -42,7 +42,8 @@ func readFile(path string) ([]knn.Record, error) {
 
 // readCSV reads rows that consist of a key and a vector.
 func readCSV(in io.Reader) (records []knn.Record, err error) {
-	rows, lines := csv.NewReader(in), map[string]int{}
+	rows := csv.NewReader(in)
+	lineOfKey := map[string]int{}
 	for first := true; ; first = false {
 		row, err := rows.Read()
 		if errors.Is(err, io.EOF) {
@@ -62,10 +63,11 @@ func readCSV(in io.Reader) (records []knn.Record, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
 		}
-		if previous, ok := lines[r.Key]; ok {
+		if previous, ok := lineOfKey[r.Key]; ok {
 			return nil, fmt.Errorf("line %d: key %q is also on line %d", line, r.Key, previous)
 		}
-		records, lines[r.Key] = append(records, r), line
+		records = append(records, r)
+		lineOfKey[r.Key] = line
 	}
 	if len(records) < k {
 		return nil, fmt.Errorf("found %d vectors, need at least %d", len(records), k)

@@ -19,6 +19,7 @@ import (
 
 const mainEnv = "NEIGHBORS_TEST_MAIN"
 
+// TestMain runs the command instead of the tests if mainEnv is set, so that the test binary can stand in for it.
 func TestMain(m *testing.M) {
 	if os.Getenv(mainEnv) != "" {
 		main()
@@ -52,6 +53,8 @@ func csvRows(count int) string {
 	return rows.String()
 }
 
+// The command has full recall in all seven stages, with generated vectors and with a CSV file. The name of each case is
+// the start of its output.
 func TestCommand(t *testing.T) {
 	t.Parallel()
 	testenv.Long(t)
@@ -71,6 +74,8 @@ func TestCommand(t *testing.T) {
 	}
 }
 
+// When it is interrupted, the command stops its workers and exits with status 1. The helper command checks that it left
+// no files.
 func TestInterruptCleansUp(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()
@@ -85,6 +90,7 @@ func TestInterruptCleansUp(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	// Wait until the first stage has finished, so that the workers are running.
 	for lines := bufio.NewScanner(stdout); lines.Scan() && !strings.HasPrefix(lines.Text(), "load"); {
 	}
 	cmd.Process.Signal(os.Interrupt)
@@ -95,6 +101,7 @@ func TestInterruptCleansUp(t *testing.T) {
 	}
 }
 
+// A hit with an old version, an old label or another key does not count, so only "c" matches.
 func TestStaleHitsLowerRecall(t *testing.T) {
 	want := []knn.Hit{{Key: "a", Version: 2}, {Key: "b", Label: "new"}, {Key: "c"}, {Key: "d"}}
 	got := []knn.Hit{{Key: "a", Version: 1}, {Key: "b", Label: "old"}, {Key: "c"}, {Key: "deleted"}}
@@ -103,6 +110,7 @@ func TestStaleHitsLowerRecall(t *testing.T) {
 	}
 }
 
+// readCSV skips a header of names or of column numbers. It refuses too few rows, and names the line of an invalid one.
 func TestReadCSV(t *testing.T) {
 	for _, header := range []string{"", "word,x,y\n", ",0,1\n"} {
 		if records, err := readCSV(strings.NewReader(header + csvRows(10))); err != nil || len(records) != 10 {

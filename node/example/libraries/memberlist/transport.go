@@ -68,6 +68,7 @@ func NewTransport(n *node.Node, allow node.AllowList) (*Transport, error) {
 // Address returns the address to pass to Join in order to reach a node.
 func Address(id node.ID) string { return pack(id).String() }
 
+// pack returns the private IPv6 address that holds the first 120 bits of id.
 func pack(id node.ID) netip.AddrPort {
 	ip := [16]byte{privatePrefix}
 	copy(ip[1:], id[:])
@@ -87,6 +88,7 @@ func (t *Transport) dial(address, service string, timeout time.Duration) (net.Co
 	return t.node.DialContext(ctx, "tcp", id.String()[:len("g2gn1_")+24]+":"+service)
 }
 
+// deliver passes an incoming stream to memberlist, or closes it if the transport shuts down first.
 func (t *Transport) deliver(conn net.Conn) {
 	select {
 	case t.streams <- conn:

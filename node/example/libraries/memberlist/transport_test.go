@@ -21,6 +21,7 @@ import (
 
 const timeout = 2 * time.Minute
 
+// await polls done until it returns true, and fails the test after the timeout.
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for tick, deadline := time.Tick(20*time.Millisecond), time.After(timeout); !done(); {
@@ -52,13 +53,16 @@ func (*eventCounter) AckPayload() []byte             { return nil }
 
 func (w *eventCounter) NotifyPingComplete(*memberlist.Node, time.Duration, []byte) { w.pings.Add(1) }
 
+// memberlist loses no member while all nodes rotate their certificates, with or without revoking the old ones. It drops
+// a node that g2g evicts, and that node cannot join again.
 func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 	t.Parallel()
-	nodes, w := nodetest.Start(t, 4), new(eventCounter)
+	nodes := nodetest.Start(t, 4)
+	events := new(eventCounter)
 	var lists []*memberlist.Memberlist
 	for _, n := range nodes {
 		cfg := memberlist.DefaultLANConfig()
-		cfg.Events, cfg.Ping, cfg.LogOutput = w, w, io.Discard
+		cfg.Events, cfg.Ping, cfg.LogOutput = events, events, io.Discard
 		cfg.PushPullInterval = 2 * time.Second // repairs a join that gossip missed
 		list, err := create(n, cfg, nodes[0].ID())
 		if err != nil {
@@ -83,10 +87,10 @@ func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want := w.pings.Load() + 8
-		await(t, "pings", func() bool { return w.pings.Load() >= want })
+		want := events.pings.Load() + 8
+		await(t, "pings", func() bool { return events.pings.Load() >= want })
 	}
-	if leaves := w.leaves.Load(); leaves != 0 {
+	if leaves := events.leaves.Load(); leaves != 0 {
 		t.Fatalf("got %d leave events during the rotations, want 0", leaves)
 	}
 
@@ -104,6 +108,7 @@ func TestMemberlistSurvivesRotationsAndDropsEvicted(t *testing.T) {
 	}
 }
 
+// Four Serf agents run over the transport, and a query from any of them is answered by all, including itself.
 func TestSerfQueryReachesEveryNode(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 4)
@@ -161,10 +166,13 @@ func answer(t *testing.T, events <-chan serf.Event) {
 	}
 }
 
+// A transport accepts only the members in its allow list, and reports the real sender of a packet. A node can have a
+// new transport after it has shut one down, but not two at once.
 func TestTransportAuthenticatesAndRestarts(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3)
-	to, largest := g2gmemberlist.Address(nodes[0].ID()), bytes.Repeat([]byte{7}, 65535)
+	to := g2gmemberlist.Address(nodes[0].ID())
+	largest := bytes.Repeat([]byte{7}, 65535)
 	newTransport(t, nodes[0], "*").Shutdown() // frees the services
 	receiver := newTransport(t, nodes[0], nodes[1].ID().String())
 	sender, disallowed := newTransport(t, nodes[1], "*"), newTransport(t, nodes[2], "*")
@@ -189,6 +197,7 @@ func TestTransportAuthenticatesAndRestarts(t *testing.T) {
 	if _, err := g2gmemberlist.NewTransport(nodes[0], node.Allow("*")); err == nil {
 		t.Error("a node got a second transport")
 	}
+	// Malformed addresses are refused before any lookup. The last three have a wrong port or a wrong prefix.
 	for _, address := range []string{"", "node-0", "127.0.0.1:7946", to + "0", "[fc" + to[len("[fd"):], to[:len(to)-1]} {
 		if _, err := sender.DialTimeout(address, timeout); err == nil || errors.Is(err, node.ErrNoPeer) {
 			t.Errorf("dial %q: got %v, want an error about the address", address, err)
@@ -196,6 +205,8 @@ func TestTransportAuthenticatesAndRestarts(t *testing.T) {
 	}
 }
 
+// WriteTo limits the size of a packet, the packets queued for one peer and the number of queues. A full queue drops
+// packets without an error.
 func TestWriteToIsBounded(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 2)
@@ -204,7 +215,7 @@ func TestWriteToIsBounded(t *testing.T) {
 		t.Error("an oversized packet was accepted")
 	}
 
-	transport.Occupy(to)
+	transport.Occupy(to) // nothing empties this queue
 	for range 2 * g2gmemberlist.MaxQueued {
 		if _, err := transport.WriteTo([]byte("ping"), to); err != nil {
 			t.Fatal(err)

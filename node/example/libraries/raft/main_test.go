@@ -6,11 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The tests of real processes, in the parent directory, end long before Raft takes a snapshot.
+// A snapshot holds the count at the time it was taken, and restoring it replaces another count. The tests of real
+// processes, in the parent directory, end long before Raft takes a snapshot.
 func TestSnapshotRestoresTheCount(t *testing.T) {
 	original, restored := counter(41), counter(7)
 	snapshot, _ := original.Snapshot()
-	original.Apply(nil)
+	original.Apply(nil) // must not change the snapshot
 	store := raft.NewInmemSnapshotStore()
 	sink, _ := store.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
 	if err := snapshot.Persist(sink); err != nil {

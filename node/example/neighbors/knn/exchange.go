@@ -48,8 +48,8 @@ func (s *Store) Have(_ context.Context, from node.ID) ([]byte, error) {
 	return binary.Append(nil, binary.BigEndian, &d)
 }
 
-// Offer returns the set of buckets that differ, followed by records that the peer certainly lacks.
-// Because it sends no duplicates, it makes progress with any room that holds one record.
+// Offer returns the set of buckets that differ, followed by records that the peer certainly lacks, up
+// to room bytes in total. Because it sends no duplicates, it makes progress whenever one record fits.
 func (s *Store) Offer(_ context.Context, _ node.ID, have []byte, room int) ([][]byte, error) {
 	var d digest
 	if _, err := binary.Decode(have, binary.BigEndian, &d); err != nil || d.Filter.Size == 0 {
@@ -76,7 +76,8 @@ func (s *Store) Offer(_ context.Context, _ node.ID, have []byte, room int) ([][]
 		e := &s.entries[(start+i)%count]
 		size := e.size() + itemOverhead
 		if size <= room && hasBit(differing[:], e.bucket()) && !hasBit(d.Skip[:], e.bucket()) && d.Filter.lacks(e.hash) {
-			items, room = append(items, e.encode()), room-size
+			items = append(items, e.encode())
+			room -= size
 		}
 	}
 	return items, nil
@@ -85,6 +86,8 @@ func (s *Store) Offer(_ context.Context, _ node.ID, have []byte, room int) ([][]
 // Accept stores the records that are newer than the local versions. If the peer sent invalid items,
 // it returns an error, and the node skips that peer for an hour.
 func (s *Store) Accept(_ context.Context, from node.ID, items [][]byte) (fresh int, err error) {
+	// As Offer builds a batch, the first item is the set of differing buckets, and the others are
+	// records.
 	if len(items) == 0 || len(items[0]) != len(bucketSet{}) {
 		return 0, errors.New("invalid bucket set")
 	}

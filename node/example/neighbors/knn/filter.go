@@ -22,6 +22,7 @@ type filter struct {
 	Bits [filterBytes]byte
 }
 
+// newFilter returns a filter that contains the hashes. It stores only the first filterBits bits.
 func newFilter(salt uint64, hashes []uint64) filter {
 	f := filter{Salt: salt, Size: max(filterBits, filterHashes*uint64(len(hashes)))}
 	for _, hash := range hashes {
@@ -44,6 +45,7 @@ func (f *filter) lacks(hash uint64) bool {
 	return false
 }
 
+// positions returns the bits that stand for a hash. They may lie beyond the stored part of the filter.
 func (f *filter) positions(hash uint64) (positions [filterHashes]uint64) {
 	source := rand.NewPCG(f.Salt, hash)
 	for i := range positions {

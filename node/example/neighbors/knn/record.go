@@ -94,6 +94,7 @@ func decode(item []byte, dimension int) (e entry, err error) {
 	}
 	e.Version = int64(binary.BigEndian.Uint64(item)) //nolint:gosec // Check rejects negative versions
 	rest := item[8:]
+	// The key and the label each follow one byte that holds their length.
 	for _, text := range []*string{&e.Key, &e.Label} {
 		if len(rest) == 0 || len(rest) <= int(rest[0]) {
 			return entry{}, errors.New("truncated record")
@@ -104,7 +105,8 @@ func decode(item []byte, dimension int) (e entry, err error) {
 	if e.Vector, err = parseVector(rest); err != nil {
 		return entry{}, err
 	}
-	e.keyHash, e.hash = hash64([]byte(e.Key)), hash64(item)
+	e.keyHash = hash64([]byte(e.Key))
+	e.hash = hash64(item)
 	return e, e.Check(dimension)
 }
 

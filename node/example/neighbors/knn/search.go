@@ -160,7 +160,7 @@ func (s *Store) handleScan(ctx context.Context, self node.ID, payload []byte) ([
 	}
 	shards, ok := req.shards(self)
 	if !ok {
-		return nil, nil
+		return nil, nil // the searching node assigned no shard to this one
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -175,6 +175,7 @@ func (s *Store) handleScan(ctx context.Context, self node.ID, payload []byte) ([
 		}
 		resp.Scanned++
 		hit := Hit{Key: e.Key, Label: e.Label, Version: e.Version, Distance: Distance(vector, e.Vector)}
+		// Keep the K nearest hits in order, dropping the farthest if the list is full.
 		if i, _ := slices.BinarySearchFunc(resp.Hits, hit, compareHits); i < req.K {
 			resp.Hits = slices.Insert(resp.Hits[:min(len(resp.Hits), req.K-1)], i, hit)
 		}

@@ -14,13 +14,16 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// Four nodes each scan their own shard and the next one. The merged hits are exact unless two adjacent nodes fail,
+// which yields ErrPartial. Nodes that hold different records yield ErrOutOfSync, but the latest versions still win.
 func TestMergeReportsInexactResults(t *testing.T) {
 	records := randomRecords(rand.New(rand.NewPCG(1, 1)), 200, 4)
-	s, stale := open(t, 4), open(t, 4)
+	current, stale := open(t, 4), open(t, 4)
+	// Both stores hold the same records, but those of current have a later version.
 	put(t, stale, records...)
-	version := put(t, s, records...)
+	version := put(t, current, records...)
 	for version <= stale.entries[0].Version { // the clock may be coarse
-		version = put(t, s, records...)
+		version = put(t, current, records...)
 	}
 	var want []Hit
 	for _, r := range records {
@@ -37,16 +40,16 @@ func TestMergeReportsInexactResults(t *testing.T) {
 	payload, err := json.Marshal(req)
 	check(t, err)
 	for name, c := range map[string]struct {
-		stores []*Store // nil for a node whose handler fails
+		stores []*Store // by node; nil if its handler fails, and absent if it is missed
 		err    error
 	}{
-		"all answer":           {[]*Store{s, s, s, s}, nil},
-		"one is missed":        {[]*Store{s, s, s}, nil},
-		"opposite nodes fail":  {[]*Store{nil, s, nil, s}, nil},
-		"adjacent nodes fail":  {[]*Store{s, nil, nil, s}, ErrPartial},
+		"all answer":           {[]*Store{current, current, current, current}, nil},
+		"one is missed":        {[]*Store{current, current, current}, nil},
+		"opposite nodes fail":  {[]*Store{nil, current, nil, current}, nil},
+		"adjacent nodes fail":  {[]*Store{current, nil, nil, current}, ErrPartial},
 		"nobody answers":       {nil, ErrPartial},
-		"one has old versions": {[]*Store{stale, s, s, s}, ErrOutOfSync},
-		"one has just joined":  {[]*Store{s, s, open(t, 4), s}, ErrOutOfSync},
+		"one has old versions": {[]*Store{stale, current, current, current}, ErrOutOfSync},
+		"one has just joined":  {[]*Store{current, current, open(t, 4), current}, ErrOutOfSync},
 	} {
 		r := fanout.Result{Coverage: fanout.Partial}
 		for i, store := range c.stores {
@@ -68,6 +71,8 @@ func TestMergeReportsInexactResults(t *testing.T) {
 	}
 }
 
+// Records written to one store replicate to the others, and a search from another node then finds the nearest one with
+// every record scanned twice. Search refuses a k that is out of range.
 func TestSearchOverNetwork(t *testing.T) {
 	testenv.Medium(t)
 	stores := []*Store{open(t, 4), open(t, 4), open(t, 4)}
@@ -87,6 +92,7 @@ func TestSearchOverNetwork(t *testing.T) {
 			t.Errorf("Search accepted k = %d", k)
 		}
 	}
+	// Retry until replication has finished and all stores answer.
 	deadline := time.After(2 * time.Minute)
 	for {
 		r, err := stores[2].Search(t.Context(), nodes[2], records[7].Vector, 1)

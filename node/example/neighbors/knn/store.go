@@ -72,7 +72,7 @@ func (s *Store) Close() error { return s.db.Close() }
 func (s *Store) Get(key string) (Record, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	e, _ := s.lookup(key)
+	e, _ := s.lookup(key) // an unknown key yields an entry without a vector, like a tombstone
 	e.Vector = slices.Clone(e.Vector)
 	return e.Record, !e.Deleted()
 }
@@ -93,8 +93,10 @@ func (s *Store) Put(records ...Record) (version int64, err error) {
 		if seen[r.Key] {
 			return 0, fmt.Errorf("put %q: duplicate key", r.Key)
 		}
-		seen[r.Key], r.Version = true, version
+		seen[r.Key] = true
+		r.Version = version
 		if err = r.Check(s.dimension); err == nil {
+			// The round trip computes the hashes, and copies the caller's vector.
 			entries[i], err = decode(r.encode(), s.dimension)
 		}
 		if err != nil {
@@ -123,6 +125,7 @@ func (s *Store) merge(entries []entry) (fresh int, err error) {
 	var newer []entry
 	for _, e := range entries {
 		if last := len(newer) - 1; last >= 0 && newer[last].Key == e.Key {
+			// The batch has several versions of this key.
 			if e.replaces(newer[last]) {
 				newer[last] = e
 			}
@@ -157,13 +160,16 @@ func (s *Store) lookup(key string) (entry, bool) {
 	return entry{}, false
 }
 
+// set stores e in memory in place of any other version of its key, and updates the hashes of the store
+// and of the key's bucket.
 func (s *Store) set(e entry) {
 	i, ok := s.index[e.Key]
 	if !ok {
 		i = len(s.entries)
-		s.index[e.Key], s.entries = i, append(s.entries, entry{})
+		s.index[e.Key] = i
+		s.entries = append(s.entries, entry{})
 	}
-	change := s.entries[i].hash ^ e.hash
+	change := s.entries[i].hash ^ e.hash // XOR removes the old hash and adds the new one
 	s.hash ^= change
 	s.buckets[e.bucket()] ^= uint32(change >> 32)
 	s.entries[i] = e

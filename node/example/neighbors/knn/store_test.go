@@ -31,6 +31,7 @@ func openAt(t *testing.T, path string, dimension int) *Store {
 	return s
 }
 
+// open returns an empty store for vectors of the given dimension, which is closed when the test ends.
 func open(t *testing.T, dimension int) *Store {
 	t.Helper()
 	return openAt(t, filepath.Join(t.TempDir(), "records.db"), dimension)
@@ -54,7 +55,8 @@ func randomRecords(random *rand.Rand, count, dimension int) []Record {
 	return records
 }
 
-// pull runs one transfer as a node does, and returns how many records were sent and how many were new.
+// pull runs one transfer of at most limit bytes as a node does, and returns how many records were sent and how many
+// were new. It fails the test if the digest or the batch is too large.
 func pull(t *testing.T, to, from *Store, limit int) (sent, fresh int) {
 	t.Helper()
 	have, err := to.Have(t.Context(), node.ID{})
@@ -75,7 +77,7 @@ func pull(t *testing.T, to, from *Store, limit int) (sent, fresh int) {
 	}
 	fresh, err = to.Accept(t.Context(), node.ID{}, items)
 	check(t, err)
-	return len(items) - 1, fresh
+	return len(items) - 1, fresh // the first item is the bucket set
 }
 
 // accept passes encoded records to s as a peer would.
@@ -90,8 +92,11 @@ func TestConverges(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			const dimension, keys = 100, 60
-			random, dir, step := rand.New(rand.NewPCG(seed, 0)), t.TempDir(), 0
-			stores, model := make([]*Store, 4), map[string]entry{}
+			random := rand.New(rand.NewPCG(seed, 0))
+			dir := t.TempDir()
+			step := 0
+			stores := make([]*Store, 4)
+			model := map[string]entry{} // the winning write of each key
 			start := func(i int) {
 				stores[i] = openAt(t, filepath.Join(dir, fmt.Sprint(i)), dimension)
 				stores[i].random = random.Uint64
@@ -104,12 +109,12 @@ func TestConverges(t *testing.T) {
 			for ; step < 500; step++ {
 				i := random.IntN(len(stores))
 				switch op := random.IntN(20); {
-				case op == 0:
+				case op == 0: // restart
 					check(t, stores[i].Close())
 					start(i)
-				case op < 6:
+				case op < 6: // transfer
 					pull(t, stores[i], stores[random.IntN(len(stores))], 2048<<random.IntN(3))
-				default:
+				default: // write, or delete if the record gets no vector
 					r := Record{Key: fmt.Sprint(random.IntN(keys)), Label: fmt.Sprint(step)}
 					if op < 16 {
 						r.Vector = randomRecords(random, 1, dimension)[0].Vector
@@ -117,7 +122,7 @@ func TestConverges(t *testing.T) {
 					r.Version = put(t, stores[i], r)
 					e, err := decode(r.encode(), dimension)
 					check(t, err)
-					if old, ok := model[r.Key]; !ok || e.Version > old.Version || e.Version == old.Version && e.hash > old.hash {
+					if old, ok := model[r.Key]; !ok || e.Version > old.Version || (e.Version == old.Version && e.hash > old.hash) {
 						model[r.Key] = e
 					}
 				}
@@ -141,6 +146,7 @@ func TestConverges(t *testing.T) {
 	}
 }
 
+// An empty store catches up within a limited number of transfers, and never receives a record that it already has.
 func TestTransfersSendOnlyMissingRecords(t *testing.T) {
 	testenv.Long(t)
 	for _, c := range []struct{ records, batchBytes, maxTransfers int }{
@@ -152,10 +158,10 @@ func TestTransfersSendOnlyMissingRecords(t *testing.T) {
 		from, to := open(t, 8), open(t, 8)
 		from.random, to.random = random.Uint64, random.Uint64
 		from.now = func() time.Time { return time.Unix(1, 0) }
-		converge := func(limit int) {
+		converge := func(transferLimit int) {
 			t.Helper()
 			for transfers := 0; to.hash != from.hash; transfers++ {
-				if sent, fresh := pull(t, to, from, c.batchBytes); sent != fresh || transfers == limit {
+				if sent, fresh := pull(t, to, from, c.batchBytes); sent != fresh || transfers == transferLimit {
 					t.Fatalf("%+v: transfer %d sent %d records, of which %d were new", c, transfers, sent, fresh)
 				}
 			}
@@ -170,6 +176,7 @@ func TestTransfersSendOnlyMissingRecords(t *testing.T) {
 	}
 }
 
+// A vector of 768 values does not fit in a batch of 2 KiB. The transfer skips it and still delivers the smaller record.
 func TestLargeRecordDoesNotBlockOthers(t *testing.T) {
 	from, to := open(t, 768), open(t, 768)
 	put(t, from, Record{Key: "large", Vector: make([]float32, 768)}, Record{Key: "tombstone"})
@@ -178,6 +185,7 @@ func TestLargeRecordDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
+// A store can delete a record that it pulled from a peer whose clock is an hour ahead.
 func TestLaterWriteBeatsFastClock(t *testing.T) {
 	fast, slow := open(t, 1), open(t, 1)
 	fast.now = func() time.Time { return time.Now().Add(time.Hour) }
@@ -189,6 +197,8 @@ func TestLaterWriteBeatsFastClock(t *testing.T) {
 	}
 }
 
+// The content hash changes when only the label changes, and when a write repeats the label and so changes only the
+// version.
 func TestSummaryHashCoversLabelAndVersion(t *testing.T) {
 	s, seen := open(t, 1), map[uint64]bool{}
 	for _, label := range []string{"a", "b", "b"} {
@@ -201,10 +211,11 @@ func TestSummaryHashCoversLabelAndVersion(t *testing.T) {
 	}
 }
 
+// Put, Accept and Offer refuse invalid input. A batch with one invalid record stores none of its valid ones.
 func TestInvalidInputChangesNothing(t *testing.T) {
 	s, valid := open(t, 2), Record{Key: "valid", Vector: []float32{1, 2}}
 	for _, r := range []Record{
-		valid,
+		valid, // a duplicate key within the batch
 		{},
 		{Key: strings.Repeat("a", MaxText+1)},
 		{Key: "\xff"},
@@ -218,7 +229,7 @@ func TestInvalidInputChangesNothing(t *testing.T) {
 	item := valid.encode()
 	for size := range len(item) {
 		if size == len(item)-8 {
-			continue // a valid tombstone
+			continue // without its two coordinates, the record is a valid tombstone
 		}
 		_, err := accept(t, s, item, item[:size])
 		if err == nil || errors.Is(err, node.ErrBusy) {
@@ -250,9 +261,10 @@ func TestAcceptKeepsLatestVersionInBatch(t *testing.T) {
 	}
 }
 
+// If the local write fails, Accept returns ErrBusy, so that the node does not penalize the peer.
 func TestDiskFailureDoesNotBlamePeer(t *testing.T) {
 	s := open(t, 1)
-	check(t, s.Close())
+	check(t, s.Close()) // every write now fails
 	_, err := accept(t, s, Record{Key: "a"}.encode())
 	if !errors.Is(err, node.ErrBusy) || len(s.entries) != 0 {
 		t.Errorf("got %v and %d records, want ErrBusy and none", err, len(s.entries))
