@@ -21,6 +21,7 @@ import (
 
 const backendsPath = "/readyz/backends"
 
+// /readyz/backends fails until the route's backend accepts connections, while /readyz does not wait for it.
 func TestReadinessWaitsForBackends(t *testing.T) {
 	testenv.Medium(t)
 	for name, route := range map[string]config.Passage{
@@ -35,6 +36,7 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 			backend := grpc.NewServer()
 			go func() { _ = backend.Serve(l) }()
 			t.Cleanup(backend.Stop)
+			// The node's dialer refuses connections until started is set, which simulates a backend that starts late.
 			var started atomic.Bool
 			var connections atomic.Int32
 			route.Service, route.Address, route.Allow = "shop.Cart", l.Addr().String(), node.Allow("*")
@@ -55,6 +57,7 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 			}
 			started.Store(true)
 			awaitOK(t, h, backendsPath)
+			// Once a TCP backend is known to be up, another probe does not connect to it again.
 			before := connections.Load()
 			awaitOK(t, monitor.Handler(n), backendsPath) // a new handler has nothing cached
 			if route.TCP() && connections.Load() != before {
@@ -67,20 +70,24 @@ func TestReadinessWaitsForBackends(t *testing.T) {
 // awaitOK polls path until it returns 200, for at most 30 s.
 func awaitOK(t *testing.T, h http.Handler, path string) {
 	t.Helper()
-	ticks, end := time.Tick(20*time.Millisecond), time.Now().Add(30*time.Second)
+	ticks := time.Tick(20 * time.Millisecond)
+	deadline := time.Now().Add(30 * time.Second)
 	for code, body := get(t, h, path); code != http.StatusOK; code, body = get(t, h, path) {
-		if (<-ticks).After(end) {
+		if (<-ticks).After(deadline) {
 			t.Fatalf("%s still returns %d %s, want 200", path, code, body)
 		}
 	}
 }
 
+// /readyz/backends fails for the same reasons as /readyz, and also for an unhealthy backend. Only the body "ok" comes with
+// status 200.
 func TestBackendsPathIncludesReadiness(t *testing.T) {
-	member, leaving, failed := memberPicture(), memberPicture(), memberPicture()
+	member, leaving, backendDown := memberPicture(), memberPicture(), memberPicture()
 	leaving.Leaving = true
-	failed.Routes = []admin.Rule{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
+	backendDown.Routes = []admin.Rule{{Health: "healthy"}, {Health: "unhealthy", Error: "dial 192.0.2.7:9000: connection refused"}}
+	// A source without a snapshot acts like a node that does not respond.
 	for want, picture := range map[string]*admin.Picture{
-		"ok": &member, "the node is shutting down": &leaving, "a route's backend is not ready": &failed, "the node is not responding": nil,
+		"ok": &member, "the node is shutting down": &leaving, "a route's backend is not ready": &backendDown, "the node is not responding": nil,
 	} {
 		s := &source{}
 		s.picture.Store(picture)

@@ -20,6 +20,7 @@ func (jsonCodec) Name() string                    { return "json" }
 func (jsonCodec) Marshal(v any) ([]byte, error)   { return protojson.Marshal(v.(proto.Message)) }
 func (jsonCodec) Unmarshal(b []byte, v any) error { return protojson.Unmarshal(b, v.(proto.Message)) }
 
+// The health service answers a client that uses a codec that the program has registered, here the JSON codec above.
 func TestHealthCheckWithARegisteredCodec(t *testing.T) {
 	s := &source{}
 	s.show(memberPicture())

@@ -28,7 +28,8 @@ func healthServer(cache *reportCache) http.Handler {
 	return s
 }
 
-func (h healthService) now(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
+// servingStatus returns the current status of a service. Only the empty name, which stands for the node, is known.
+func (h healthService) servingStatus(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
 	switch {
 	case service != "":
 		return grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
@@ -43,20 +44,20 @@ func (h healthService) Check(_ context.Context, r *grpc_health_v1.HealthCheckReq
 	if r.GetService() != "" {
 		return nil, status.Error(codes.NotFound, `unknown service; use the empty service name to check the node`)
 	}
-	return &grpc_health_v1.HealthCheckResponse{Status: h.now("")}, nil
+	return &grpc_health_v1.HealthCheckResponse{Status: h.servingStatus("")}, nil
 }
 
-// Watch implements the health service.
+// Watch implements the health service. It sends the current status, and then each change.
 func (h healthService) Watch(r *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
 	sent := grpc_health_v1.HealthCheckResponse_UNKNOWN
 	for {
-		if now := h.now(r.GetService()); now != sent {
-			if err := stream.Send(&grpc_health_v1.HealthCheckResponse{Status: now}); err != nil {
+		if current := h.servingStatus(r.GetService()); current != sent {
+			if err := stream.Send(&grpc_health_v1.HealthCheckResponse{Status: current}); err != nil {
 				return err
 			}
-			sent = now
+			sent = current
 		}
 		select {
 		case <-ticker.C:

@@ -84,9 +84,9 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c collector) Collect(to chan<- prometheus.Metric) {
 	m := metrics{to}
-	m.count(c.source.Counters())
+	m.addCounters(c.source.Counters())
 	if p, err := c.get(); err == nil {
-		m.show(p)
+		m.addReport(p)
 	}
 }
 
@@ -101,22 +101,25 @@ func (m metrics) gauge(d *prometheus.Desc, value float64, labels ...string) {
 	m.add(d, prometheus.GaugeValue, value, labels...)
 }
 
-func (m metrics) flag(d *prometheus.Desc, is bool, labels ...string) {
+// flag sends a gauge that is 1 if isSet is true, and 0 otherwise.
+func (m metrics) flag(d *prometheus.Desc, isSet bool, labels ...string) {
 	value := 0.0
-	if is {
+	if isSet {
 		value = 1
 	}
 	m.gauge(d, value, labels...)
 }
 
-func (m metrics) show(p report) {
+// addReport sends the metrics that come from a snapshot of the node and its diagnosis.
+func (m metrics) addReport(p report) {
 	m.gauge(buildInfo, 1, strings.ToValidUTF8(p.Version, "?"))
 	m.flag(member, p.Gossip != nil && p.Gossip.Evicted == "")
 	m.flag(ready, p.unready == nil)
 	for _, c := range health.Classes {
 		m.flag(findings, p.found[c.Kind], string(c.Kind), c.Severity)
 	}
-	m.services(p)
+	m.addServices(p)
+	// The remaining metrics exist only once the node has joined a network.
 	if p.Gossip == nil {
 		return
 	}
@@ -126,7 +129,7 @@ func (m metrics) show(p report) {
 	if at := p.Gossip.TokenExpiry; at != 0 {
 		m.gauge(tokenExpiry, float64(at))
 	}
-	m.relay(p)
+	m.addRelays(p)
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
 	m.gauge(certExpiry, float64(p.Leaf.NotAfter.Unix()))
@@ -145,7 +148,7 @@ func (m metrics) show(p report) {
 	}
 }
 
-func (m metrics) relay(p report) {
+func (m metrics) addRelays(p report) {
 	m.gauge(relays, float64(len(p.Gossip.Relay.Relays)))
 	m.gauge(relayEdges, float64(len(p.Relaying.Edges)))
 	m.gauge(relayConnections, float64(p.Relaying.Connections))
@@ -156,8 +159,8 @@ func (m metrics) relay(p report) {
 	}
 }
 
-// services reports only the services in the node's own configuration, so callers cannot add labels.
-func (m metrics) services(p report) {
+// addServices reports only the services in the node's own configuration, so callers cannot add labels.
+func (m metrics) addServices(p report) {
 	for _, r := range p.Routes {
 		m.flag(routeUp, r.Health != "unhealthy", r.Service)
 	}
@@ -180,17 +183,19 @@ func (m metrics) services(p report) {
 	}
 }
 
-// count converts the node's counters to metrics. It skips the others, which are only for debugging.
-func (m metrics) count(counters []admin.Counter) {
+// addCounters converts the counters of events, calls and bytes to metrics. It skips the other counters,
+// which are only for debugging.
+func (m metrics) addCounters(counters []admin.Counter) {
 	sides := map[string]string{"asked": "client", "answered": "server"}
 	var read, written uint64
 	for _, c := range counters {
-		kind, event := strings.CutPrefix(c.Name, admin.EventCounter)
+		kind, isEvent := strings.CutPrefix(c.Name, admin.EventCounter)
 		switch side := sides[c.Name]; {
-		case event:
+		case isEvent:
 			m.add(events, prometheus.CounterValue, float64(c.Value), kind)
 		case side != "":
-			m.add(calls, prometheus.CounterValue, float64(c.Value), c.Method[strings.LastIndex(c.Method, "/")+1:], side)
+			method := c.Method[strings.LastIndex(c.Method, "/")+1:] // without the name of its service
+			m.add(calls, prometheus.CounterValue, float64(c.Value), method, side)
 		case c.Name == "socket_read_bytes" || c.Name == "handshake_read_bytes":
 			read += c.Value
 		case c.Name == "socket_written_bytes" || c.Name == "handshake_written_bytes":

@@ -129,6 +129,8 @@ var (
 	errBackend = errors.New("a route's backend is not ready")
 )
 
+// get returns the cached report, and polls the node first if the report has expired. It returns errSilent
+// if the poll fails, and caches that result too.
 func (cache *reportCache) get() (report, error) {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()

@@ -34,13 +34,14 @@ var _ monitor.Source = (*node.Node)(nil)
 // A source returns the snapshot that a test has stored. Without one, it acts like a node that does not respond.
 type source struct {
 	picture atomic.Pointer[admin.Picture]
-	asked   atomic.Int32
+	polls   atomic.Int32 // number of calls to Picture
 }
 
+// show stores the snapshot that Picture returns from now on.
 func (s *source) show(p admin.Picture) { s.picture.Store(&p) }
 
 func (s *source) Picture(context.Context) (admin.Picture, error) {
-	s.asked.Add(1)
+	s.polls.Add(1)
 	if p := s.picture.Load(); p != nil {
 		return *p, nil
 	}
@@ -64,7 +65,9 @@ func peer(mode pki.Mode, state view.State) gossip.Peer {
 func memberPicture() admin.Picture {
 	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
-	p.DiskDelay, p.Gossip.MemberUntil, p.Gossip.TokenExpiry = time.Minute, 1_900_000_000, 1_850_000_000
+	p.DiskDelay = time.Minute // causes the finding disk_slow
+	p.Gossip.MemberUntil = 1_900_000_000
+	p.Gossip.TokenExpiry = 1_850_000_000
 	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
 	p.Relaying = admin.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
 	p.Relaying.Paths = map[string]int{"direct": 2, "failed": 0}
@@ -164,6 +167,7 @@ g2g_socket_written_bytes_total 7
 g2g_standing_token_expiry_timestamp_seconds 1.85e+09
 `
 
+// The collector turns a member's snapshot and counters into wantMetrics, which follow the Prometheus conventions.
 func TestCollector(t *testing.T) {
 	s := &source{}
 	s.show(memberPicture())
@@ -175,9 +179,10 @@ func TestCollector(t *testing.T) {
 	if err != nil || len(problems) > 0 {
 		t.Errorf("promlint: %v, %v", problems, err)
 	}
-	// A node that hangs does not make the whole collection fail.
+	// A node that hangs does not make the whole collection fail. The counters of events, calls, bytes read and bytes written remain.
+	hanging := &source{} // has no snapshot, so every poll fails
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(monitor.Collector(&source{}))
+	registry.MustRegister(monitor.Collector(hanging))
 	if families, err := registry.Gather(); err != nil || len(families) != 4 {
 		t.Errorf("with a node that hangs: got %d metric families, %v; want the 4 counters", len(families), err)
 	}
@@ -190,27 +195,29 @@ func get(t *testing.T, h http.Handler, path string) (code int, body string) {
 	return w.Code, w.Body.String()
 }
 
+// In each state of the node, the HTTP checks, the metrics and the gRPC health service give the expected status, and reveal
+// no node names or addresses.
 func TestHealth(t *testing.T) {
 	member := memberPicture()
-	leaving, evicted, alone, blocked := member, member, member, member
-	blocked.Gossip = &gossip.Snapshot{InboundError: "dial 192.0.2.7:7401: connection refused"}
+	leaving, evicted, firstNode, unreachable := member, member, member, member
+	unreachable.Gossip = &gossip.Snapshot{InboundError: "dial 192.0.2.7:7401: connection refused"}
 	leaving.Leaving = true
 	evicted.Gossip = &gossip.Snapshot{Evicted: "evicted by node-b"}
-	alone.Gossip = &gossip.Snapshot{}
+	firstNode.Gossip = &gossip.Snapshot{}
 	for _, c := range []struct {
 		what          string
-		picture       *admin.Picture
-		alive, ready  int
-		why           string
+		picture       *admin.Picture // nil for a node that does not respond
+		alive, ready  int            // status codes of /healthz and /readyz
+		why           string         // body of /readyz
 		health        grpc_health_v1.HealthCheckResponse_ServingStatus
 		metricsStatus int
 	}{
 		{"a member", &member, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
-		{"a first node", &alone, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
+		{"a first node", &firstNode, 200, 200, "ok", grpc_health_v1.HealthCheckResponse_SERVING, 200},
 		{"no member yet", &admin.Picture{Name: "node-a"}, 200, 503, "the node is not a member of a network yet", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"shutting down", &leaving, 200, 503, "the node is shutting down", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"evicted", &evicted, 200, 503, "the node is no longer a member of its network", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
-		{"unreachable", &blocked, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
+		{"unreachable", &unreachable, 200, 503, "peers cannot connect to the node", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 200},
 		{"not responding", nil, 503, 503, "the node is not responding", grpc_health_v1.HealthCheckResponse_NOT_SERVING, 503},
 	} {
 		s := &source{}
@@ -233,7 +240,7 @@ func TestHealth(t *testing.T) {
 		if _, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{Service: "g2g"}); status.Code(err) != codes.NotFound {
 			t.Errorf("%s: health check of an unknown service: got %v, want NotFound", c.what, err)
 		}
-		if n := s.asked.Load(); n > 5 {
+		if n := s.polls.Load(); n > 5 {
 			t.Errorf("%s: five requests took %d snapshots, want at most 5", c.what, n)
 		}
 	}
@@ -259,10 +266,11 @@ func healthClient(t *testing.T, h http.Handler) grpc_health_v1.HealthClient {
 	return grpc_health_v1.NewHealthClient(conn)
 }
 
+// Watch sends the current status and then each change. For an unknown service, it sends SERVICE_UNKNOWN.
 func TestWatch(t *testing.T) {
 	testenv.Medium(t)
 	s := &source{}
-	s.show(admin.Picture{})
+	s.show(admin.Picture{}) // not a member yet
 	client := healthClient(t, monitor.Handler(s))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -277,7 +285,7 @@ func TestWatch(t *testing.T) {
 		if err != nil || got.GetStatus() != want {
 			t.Fatalf("Watch sent %v, %v; want %v", got, err, want)
 		}
-		s.show(memberPicture())
+		s.show(memberPicture()) // the node joins, which causes the second status
 	}
 	cancel()
 	if _, err := watch.Recv(); status.Code(err) != codes.Canceled && !errors.Is(err, io.EOF) {

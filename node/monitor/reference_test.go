@@ -49,6 +49,7 @@ func withServices(p admin.Picture) admin.Picture {
 	return p
 }
 
+// /metrics reports the route a.B, the forward a.C and the call statistics that withServices adds.
 func TestServiceMetrics(t *testing.T) {
 	var s source
 	s.show(withServices(memberPicture()))
@@ -73,6 +74,7 @@ func TestServiceMetrics(t *testing.T) {
 	}
 }
 
+// The reference page lists every metric that the collector describes, with its type, labels and help text.
 func TestMetricsReference(t *testing.T) {
 	const page = "../../docs/reference/metrics.md"
 	var s source

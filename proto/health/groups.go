@@ -18,19 +18,21 @@ func ProvisionalGroups(s *adminpb.Snapshot) bool {
 	queried, unsettled := 0, 0
 	for _, p := range s.GetPeers() {
 		if p.GetPosition() == 0 {
+			// The peer is not in the query order.
 			continue
 		}
 		queried++
-		known := min(s.GetSelf().GetUptimeMs(), s.GetTimeMs()-p.GetFirstSeenMs())
-		if p.GetGroup() == "" || known < SettlingTime.Milliseconds() {
+		knownForMs := min(s.GetSelf().GetUptimeMs(), s.GetTimeMs()-p.GetFirstSeenMs())
+		if p.GetGroup() == "" || knownForMs < SettlingTime.Milliseconds() {
 			unsettled++
 		}
 	}
 	return 4*unsettled > queried || slices.ContainsFunc(s.GetSelf().GetGroups(), func(g *adminpb.Group) bool { return blurred(g, s) })
 }
 
-// blurred reports whether a group spans more than a factor of two and 20 ms, and the measurements of
-// a member vary by more than a quarter of that span. An overloaded host causes this.
+// blurred reports whether noisy measurements may have merged distant peers into a group, as happens on an
+// overloaded host. That is the case if the group's RTTs span more than a factor of two and more than 20
+// ms, and the median RTT of a member exceeds its RTT estimate by more than a quarter of that span.
 func blurred(g *adminpb.Group, s *adminpb.Snapshot) bool {
 	members := g.GetMembers()
 	if len(members) == 0 {

@@ -7,10 +7,11 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// The groups are provisional if more than a quarter of the peers are newer than SettlingTime or have no group.
 func TestProvisionalGroups(t *testing.T) {
 	for name, c := range map[string]struct {
 		uptime          time.Duration
-		recent, noGroup int // of four peers
+		recent, noGroup int // how many of the four peers were first seen a minute ago, and how many have no group
 		want            bool
 	}{
 		"settled":              {time.Hour, 0, 0, false},
@@ -38,9 +39,10 @@ func TestProvisionalGroups(t *testing.T) {
 	}
 }
 
+// A group is provisional only if its RTTs span a wide range and its measurements are noisy too.
 func TestGroupsMergedByNoiseAreProvisional(t *testing.T) {
 	for name, c := range map[string]struct {
-		near, far, noise float64
+		near, far, noise float64 // in ms: the RTTs of the two members, and how far the near one's median exceeds its RTT
 		want             bool
 	}{
 		"two regions on an overloaded host": {49, 145, 60, true},
@@ -51,7 +53,9 @@ func TestGroupsMergedByNoiseAreProvisional(t *testing.T) {
 		s := with(network("alive", "alive"), func(s *adminpb.Self) {
 			s.Groups = []*adminpb.Group{{Letter: "A", Members: []*adminpb.Member{{LatencyMs: c.near}, {LatencyMs: c.far}}}}
 		})
-		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[0].MedianMs = "A", new(c.near), new(c.near+c.noise)
+		s.Peers[0].Group = "A"
+		s.Peers[0].LatencyMs = new(c.near)
+		s.Peers[0].MedianMs = new(c.near + c.noise)
 		if got := ProvisionalGroups(s); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}

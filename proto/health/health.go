@@ -160,6 +160,7 @@ func Text(f *adminpb.Finding) string {
 	return f.GetSummary() + ": " + f.GetDetail()
 }
 
+// rank returns the index of a kind in Classes.
 func rank(kind Kind) int {
 	return slices.IndexFunc(Classes, func(c Class) bool { return c.Kind == kind })
 }
@@ -180,15 +181,17 @@ func (d *diagnosis) add(kind Kind, detail, advice string) {
 	})
 }
 
+// evicted reports that the node is no longer a member, because it was evicted or its membership has expired.
 func (d *diagnosis) evicted() {
 	advice := "to undo the eviction, run g2g vouch " + d.self.GetId() +
 		" on the node that issued the eviction, or on any member with --founder-key FILE"
-	if until := d.self.GetMemberUntil(); until != 0 && until <= d.now.Unix() {
+	if membershipEnd := d.self.GetMemberUntil(); membershipEnd != 0 && membershipEnd <= d.now.Unix() {
 		advice = "restart the node with a newer standing token: g2g serve --join @FILE"
 	}
 	d.add(Evicted, d.self.GetEvicted(), advice)
 }
 
+// heartbeat reports the node as stalled if it cannot read its samples, or if its own heartbeat is overdue.
 func (d *diagnosis) heartbeat() {
 	const advice = `if signature.source is "application", check that the application is running and publishing; ` +
 		"otherwise, check the node's log and CPU limit"
@@ -207,16 +210,20 @@ func (d *diagnosis) heartbeat() {
 		}
 		return
 	}
+	// The node has not published a heartbeat yet. The wait began when it started or joined, whichever is later.
 	waited := min(millis(d.self.GetUptimeMs()), d.now.Sub(time.Unix(d.self.GetMemberFrom(), 0)))
 	if waited > max(limit, FirstHeartbeat) {
 		d.add(Stalled, "no heartbeat since it started "+span(waited)+" ago", advice)
 	}
 }
 
+// peers reports at most one finding about the peers: that the node is alone or isolated, or that there is
+// a partition or an outage.
 func (d *diagnosis) peers() {
-	var known, alive, left int
+	var known, alive, left int // known counts the peers that should be running
 	for _, p := range d.snapshot.GetPeers() {
 		switch {
+		// Clients, evicted peers and dead short-lived members are not counted: their absence is no network problem.
 		case p.GetMode() == "client", p.GetState() == "evicted", p.GetState() == "dead" && p.GetShortLived():
 		case p.GetState() == "left":
 			left++
@@ -254,12 +261,14 @@ func (d *diagnosis) disk() {
 	}
 }
 
+// backends reports the routes whose backend is down, and explains the first.
 func (d *diagnosis) backends() {
 	var services []string
 	var cause string
 	for _, r := range d.self.GetRoutes() {
 		if Down(r) {
-			services, cause = append(services, r.GetService()), cmp.Or(cause, r.GetError())
+			services = append(services, r.GetService())
+			cause = cmp.Or(cause, r.GetError())
 		}
 	}
 	if len(services) == 0 {
@@ -278,15 +287,16 @@ func (d *diagnosis) expiry() {
 	if d.self.GetMemberUntil() == 0 {
 		return
 	}
-	until, token := time.Unix(d.self.GetMemberUntil(), 0), d.local.TokenExpiry
-	warnAt := until
+	membershipEnd := time.Unix(d.self.GetMemberUntil(), 0)
+	tokenExpiry := d.local.TokenExpiry
+	warnAt := membershipEnd
 	if from := d.self.GetMemberFrom(); from != 0 {
-		warnAt = until.Add(-until.Sub(time.Unix(from, 0)) / 3)
+		warnAt = membershipEnd.Add(-membershipEnd.Sub(time.Unix(from, 0)) / 3)
 	}
-	detail := "the membership " + d.expires(until)
-	if !token.IsZero() {
-		detail = "the token " + d.expires(token) + "; " + detail
-		if at := tokenWarning(token, until); at.Before(warnAt) {
+	detail := "the membership " + d.expires(membershipEnd)
+	if !tokenExpiry.IsZero() {
+		detail = "the token " + d.expires(tokenExpiry) + "; " + detail
+		if at := tokenWarning(tokenExpiry, membershipEnd); at.Before(warnAt) {
 			warnAt = at
 		}
 	}
@@ -298,6 +308,7 @@ func (d *diagnosis) expiry() {
 // RenewAdvice explains how to extend a membership that a standing token granted.
 const RenewAdvice = "write a newer standing token to a file and run the node with g2g serve --join @FILE; it rereads the file"
 
+// expires returns "expires in ..." or "expired ... ago", followed by the date.
 func (d *diagnosis) expires(at time.Time) string {
 	date := at.UTC().Format(time.RFC3339)
 	if at.After(d.now) {

@@ -30,17 +30,18 @@ type Loss struct {
 
 // LossOf finds the loss in a snapshot. A single silent peer is never a majority or a region.
 func LossOf(s *adminpb.Snapshot) Loss {
-	var silent, heard []*adminpb.Peer
+	var silent, responding []*adminpb.Peer
 	for _, p := range s.GetPeers() {
 		switch {
+		// Clients and short-lived members may go silent at any time, so they are not part of a loss.
 		case p.GetMode() == "client", p.GetShortLived() && isSilent(p):
 		case isSilent(p):
 			silent = append(silent, p)
 		case isHeard(p):
-			heard = append(heard, p)
+			responding = append(responding, p)
 		}
 	}
-	l := Loss{Known: len(silent) + len(heard), RegionMS: math.NaN()}
+	l := Loss{Known: len(silent) + len(responding), RegionMS: math.NaN()}
 	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(silence(a), silence(b)) })
 	// Slide a window over the sorted peers, to find the most that fell silent within lossWindow of each other.
 	for from, to := 0, 0; to < len(silent); to++ {
@@ -54,14 +55,15 @@ func LossOf(s *adminpb.Snapshot) Loss {
 	if len(l.Peers) < 2 {
 		return l
 	}
-	l.Majority = len(l.Peers) > len(heard)
+	l.Majority = len(l.Peers) > len(responding)
 	if !l.Majority {
-		l.RegionMS = regionRTT(l.Peers, heard)
+		l.RegionMS = regionRTT(l.Peers, responding)
 	}
 	return l
 }
 
-// loss returns the loss among the listed peers, or that of the missing members if it is worse.
+// loss returns the loss among the snapshot's peers if that is an outage of at least as many peers as
+// Local.Missing holds, or if no members are missing. Otherwise it returns the loss of the missing members.
 func (d *diagnosis) loss() Loss {
 	listed := LossOf(d.snapshot)
 	if d.local.Missing == nil {
@@ -71,14 +73,14 @@ func (d *diagnosis) loss() Loss {
 		return listed
 	}
 	l := Loss{Peers: d.local.Missing.Peers, RegionMS: math.NaN()}
-	heard := 0
+	responding := 0
 	for _, p := range d.snapshot.GetPeers() {
 		if p.GetMode() != "client" && isHeard(p) {
-			heard++
+			responding++
 		}
 	}
-	l.Known = len(l.Peers) + heard
-	l.Majority = len(l.Peers) > heard
+	l.Known = len(l.Peers) + responding
+	l.Majority = len(l.Peers) > responding
 	return l
 }
 
@@ -104,6 +106,7 @@ func (l Loss) text() string {
 	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(silence(l.Peers[0])), list)
 }
 
+// silence returns how long a peer has been silent: the age of its heartbeat, less the delay of gossip.
 func silence(p *adminpb.Peer) time.Duration { return millis(p.GetAgeMs() - p.GetDelayMs()) }
 
 // isSilent reports whether a peer was declared silent, or is both unreachable and overdue. The
@@ -118,6 +121,7 @@ func isSilent(p *adminpb.Peer) bool {
 	return false
 }
 
+// isHeard reports whether a peer is alive or late, and not silent.
 func isHeard(p *adminpb.Peer) bool {
 	return !isSilent(p) && (p.GetState() == "alive" || p.GetState() == "late")
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// In an idle network, peers that fail together have heartbeats of very different ages.
+// In an idle network, peers that fail together have heartbeats of very different ages. They are still one loss, because
+// each has been silent for 8 s once its gossip delay is subtracted.
 func TestLossIgnoresGossipDelay(t *testing.T) {
 	var s adminpb.Snapshot
 	for _, delay := range []int64{0, 20_000, 40_000} {

@@ -47,9 +47,9 @@ func (c Check) String() string {
 	return fmt.Sprintf("%s (%s): %s", cmp.Or(c.Cause, "untested"), c.Name, c.Message)
 }
 
-// ChecksOf returns the checks of a forward of the node with the ID self. The first is the verdict.
+// ChecksOf returns the checks of a forward of the node whose ID is self. The first check stands for the forward as a whole.
 func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
-	service, _, _ := strings.Cut(forward.GetService(), "?")
+	service, _, _ := strings.Cut(forward.GetService(), "?") // without the tags of a selector
 	for _, pb := range forward.GetChecks() {
 		c := Check{
 			Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
@@ -65,12 +65,14 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 // granter says where a member's roles can be changed.
 const granter = "the member's root, or another ancestor that may grant the role"
 
+// advice returns how to fix the cause of a failed check, or "" if the path works. self is the ID of the
+// forward's node, and service and protocol are those of the forward.
 func (c Check) advice(self, service, protocol string) string {
 	name := cmp.Or(c.Name, "the provider")
-	other := "grpc"
-	embedded := ""
-	if protocol == other {
-		other, embedded = "tcp", " (for a Go service, change Options.Allow)"
+	otherProtocol := "grpc"
+	goServiceHint := ""
+	if protocol == otherProtocol {
+		otherProtocol, goServiceHint = "tcp", " (for a Go service, change Options.Allow)"
 	}
 	switch {
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
@@ -87,17 +89,18 @@ func (c Check) advice(self, service, protocol string) string {
 	case CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
 	case CauseProtocol:
-		return fmt.Sprintf("on this node, repeat g2g forward add with --protocol %s --replace, or correct the route on %s", other, name)
+		return fmt.Sprintf("on this node, repeat g2g forward add with --protocol %s --replace, or correct the route on %s", otherProtocol, name)
 	case CauseUnreachable:
 		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)
 	case CauseRelay:
 		return fmt.Sprintf("start a relay for %s, or the node itself if it is stopped; g2g doctor there says what it lacks, "+
 			"and on this node, g2g why %s shows what failed", name, c.Provider)
 	case CauseDenied:
-		return fmt.Sprintf("on %s, run g2g route allow %s %s%s", name, service, self, embedded)
+		return fmt.Sprintf("on %s, run g2g route allow %s %s%s", name, service, self, goServiceHint)
 	case CauseBackend:
 		return fmt.Sprintf("on %s, start the backend; g2g why --service %s there shows its address and error", name, service)
 	}
+	// A check with a message but no cause could not test the path.
 	if c.Message != "" {
 		return "make a real call, or upgrade " + name
 	}
@@ -105,7 +108,7 @@ func (c Check) advice(self, service, protocol string) string {
 }
 
 // recentFailure is how long a failed call or test makes its forward a finding. An idle forward
-// affects no caller, and a fault on another node must not keep this node unhealthy indefinitely.
+// affects no caller, and a failure on another node must not keep this node unhealthy indefinitely.
 const recentFailure = time.Minute
 
 // forwards reports the forwards that have failed recently and are still failing, and explains the first.
@@ -114,7 +117,8 @@ func (d *diagnosis) forwards() {
 	var detail string
 	for _, f := range d.self.GetForwards() {
 		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
-			failing, detail = append(failing, checks[0]), cmp.Or(detail, f.GetService()+": "+checks[0].String())
+			failing = append(failing, checks[0])
+			detail = cmp.Or(detail, f.GetService()+": "+checks[0].String())
 		}
 	}
 	if len(failing) > 1 {

@@ -37,6 +37,7 @@ func RateAdvice(relays ...string) string {
 		"(g2g status there suggests a rate; 0 removes the limit)"
 }
 
+// listRelays joins names for a sentence, as in "a, b and c". It only counts those beyond maxNamedRelays.
 func listRelays(names []string) string {
 	if more := len(names) - maxNamedRelays; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamedRelays], ", "), more)
@@ -47,7 +48,8 @@ func listRelays(names []string) string {
 	return strings.Join(names, "")
 }
 
-// orProxy returns advice, unless the node's latest failed connection failed at its outbound proxy.
+// orProxy returns advice to check the outbound proxy if the node's latest failed connection failed there.
+// Otherwise it returns the given advice.
 func (d *diagnosis) orProxy(advice string) string {
 	var latest *adminpb.DialFailure
 	for _, p := range d.snapshot.GetPeers() {
@@ -73,15 +75,16 @@ func (d *diagnosis) inbound() {
 	if r.GetPending() || len(r.GetRelays()) > 0 {
 		return
 	}
-	enabled, auto := len(r.GetUse()) > 0, slices.Contains(r.GetUse(), "auto")
-	direct := "check that " + cmp.Or(strings.Join(d.self.GetAdvertised(), " or "), "an advertised address") +
+	relaysEnabled, auto := len(r.GetUse()) > 0, slices.Contains(r.GetUse(), "auto")
+	directAdvice := "check that " + cmp.Or(strings.Join(d.self.GetAdvertised(), " or "), "an advertised address") +
 		" leads to this node (gossip.advertise), and that no firewall blocks it"
-	cause, relayed := r.GetError(), "to use a relay, run a member that all peers can reach, with relay.offer enabled"
+	cause := r.GetError() // why the node has no relay
+	relayAdvice := "to use a relay, run a member that all peers can reach, with relay.offer enabled"
 	switch {
-	case !enabled:
-		cause, relayed = "relay.use is empty", EnableRelayAdvice
+	case !relaysEnabled:
+		cause, relayAdvice = "relay.use is empty", EnableRelayAdvice
 	case !auto:
-		relayed = "check that the members in relay.use are running and reachable, with relay.offer enabled"
+		relayAdvice = "check that the members in relay.use are running and reachable, with relay.offer enabled"
 	}
 	switch {
 	case d.local.InboundError != "":
@@ -89,8 +92,8 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; no relay: " + cause
 		}
-		d.add(Unreachable, detail, d.orProxy(direct+"; "+relayed))
-	case !enabled: // the operator may mean to keep some peers out
+		d.add(Unreachable, detail, d.orProxy(directAdvice+"; "+relayAdvice))
+	case !relaysEnabled: // the operator may mean to keep some peers out
 	case r.GetNeeded():
 		detail := cmp.Or(r.GetWitnessName(), "a peer") + " cannot connect to it"
 		if failures := r.GetFailures(); len(failures) > 0 {
@@ -99,9 +102,9 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; " + cause
 		}
-		d.add(NoRelay, detail, d.orProxy(direct+"; "+relayed))
+		d.add(NoRelay, detail, d.orProxy(directAdvice+"; "+relayAdvice))
 	case !auto && cause != "":
-		d.add(NoRelay, cause, relayed)
+		d.add(NoRelay, cause, relayAdvice)
 	}
 }
 
@@ -109,42 +112,45 @@ func (d *diagnosis) inbound() {
 // caller. The detail names the setting and the nodes, because g2g top does not show advice.
 func (d *diagnosis) throttling() {
 	relaying := d.self.GetRelay().GetRelaying()
-	local := relaying.GetThrottled()
-	var others []string
-	note := func(r *adminpb.Relay) {
+	selfThrottles := relaying.GetThrottled()
+	var otherRelays []string
+	addIfThrottled := func(r *adminpb.Relay) {
 		switch name := RelayName(r); {
 		case !r.GetThrottled():
-		case r.GetId() != "" && r.GetId() == d.self.GetId(): // relaying is more recent than the peer's record
-		case !slices.Contains(others, name):
-			others = append(others, name)
+		case r.GetId() != "" && r.GetId() == d.self.GetId():
+			// The relay is this node, whose own state in selfThrottles is more recent than r.
+		case !slices.Contains(otherRelays, name):
+			otherRelays = append(otherRelays, name)
 		}
 	}
 	for _, r := range d.self.GetRelay().GetRelays() {
-		note(r)
+		addIfThrottled(r)
 	}
 	for _, p := range d.snapshot.GetPeers() {
 		if p.GetState() == "alive" || p.GetState() == "late" {
-			note(p.GetVia())
+			addIfThrottled(p.GetVia())
 		}
 	}
 	var names, advice []string
-	if local {
+	if selfThrottles {
 		names = append(names, thisNode)
 		advice = append(advice, "on this node, run g2g config set relay.rate "+higherRate(relaying.GetLimit())+
 			" (per second; 0 removes the limit)")
 	}
-	if len(others) > 0 {
-		names, advice = append(names, others...), append(advice, RateAdvice(others...))
+	if len(otherRelays) > 0 {
+		names = append(names, otherRelays...)
+		advice = append(advice, RateAdvice(otherRelays...))
 	}
 	if len(names) > 0 {
 		d.add(RelayThrottled, "raise relay.rate on "+listRelays(names), strings.Join(advice, "; "))
 	}
 }
 
-// higherRate returns a valid value for relay.rate that is well above limit.
+// higherRate returns a value for relay.rate that is four times limit, in whole MiB and at least 4 MiB. If
+// that would exceed the highest valid rate, it returns "0", which removes the limit.
 func higherRate(limit uint64) string {
-	const mib, most = 1 << 20, 1 << 40
-	if limit > most/4 {
+	const mib, maxRate = 1 << 20, 1 << 40
+	if limit > maxRate/4 {
 		return "0"
 	}
 	return fmt.Sprintf("%dMiB", max(4, (4*limit+mib-1)/mib))

@@ -19,14 +19,16 @@ func wantText(t *testing.T, name string, findings []*adminpb.Finding, parts ...s
 	}
 }
 
+// A node without a relay is unreachable if no peer can connect to it. It only gets a warning if one peer cannot, or if a
+// relay that it names is down.
 func TestMissingRelay(t *testing.T) {
 	auto, named := []string{"auto"}, []string{"vm"}
 	const none = "no member offers to relay"
 	for name, c := range map[string]struct {
 		relay   *adminpb.RelayStatus
-		inbound string
+		inbound string // Local.InboundError: why no peer can connect
 		want    []Kind
-		text    []string
+		text    []string // parts of the finding's text or advice
 	}{
 		"reachable":         {&adminpb.RelayStatus{Use: auto}, "", nil, nil},
 		"one relay":         {&adminpb.RelayStatus{Use: auto, Needed: true, Relays: []*adminpb.Relay{{}}, Error: none}, "refused", nil, nil},
@@ -51,13 +53,17 @@ func TestMissingRelay(t *testing.T) {
 		s := network("alive")
 		s.Self.Relay = c.relay
 		findings := Diagnose(s, Local{InboundError: c.inbound})
-		wantKinds(t, name, findings, len(c.want) == 0 || c.want[0] != Unreachable, c.want...)
+		wantReady := len(c.want) == 0 || c.want[0] != Unreachable
+		wantKinds(t, name, findings, wantReady, c.want...)
 		wantText(t, name, findings, c.text...)
 	}
 }
 
+// The finding names relay.rate and each throttling relay that this node is, uses or calls through. Other relays cause no
+// finding.
 func TestThrottlingNamesTheSettingAndTheNode(t *testing.T) {
 	vm := &adminpb.Relay{Id: "1", Name: "vm", Throttled: true}
+	// wantText joins the text and the advice with " | ", so " |" marks the end of the text.
 	onVM := []string{"raise relay.rate on vm |", "on vm, run g2g config set relay.rate RATE"}
 	for name, c := range map[string]struct {
 		change func(*adminpb.Snapshot)

@@ -39,8 +39,8 @@ func OfProvider(state string, unreachable bool, o *adminpb.Offer) string {
 // Available reports whether calls can go to a provider with the given health.
 func Available(health string) bool { return health == Healthy || health == Unchecked }
 
-// Down reports whether a route's backend is known to be down. One failed TCP connection is enough,
-// because a client or a test has met it.
+// Down reports whether a route's backend is known to be down. For a TCP route, one failed connection is
+// enough, because that failure has already affected a client or a test.
 func Down(route *adminpb.ProxyRule) bool {
 	connectionFailed := route.GetProtocol() == "tcp" && route.GetError() != ""
 	return route.GetHealth() == Unhealthy || connectionFailed

@@ -60,8 +60,8 @@ func ExpiringTokens(tokens []*adminpb.Nomination, now time.Time) (expiring []*ad
 	return expiring
 }
 
-// tokenWarning returns when the last ninth of a standing token's TTL begins. Its memberships end a
-// third of the TTL after it expires.
+// tokenWarning returns when the last ninth of a standing token's TTL begins. The token's memberships end a
+// third of the TTL after the token expires, so a third of that interval is a ninth of the TTL.
 func tokenWarning(expiry, membershipsEnd time.Time) time.Time {
 	return expiry.Add(-membershipsEnd.Sub(expiry) / 3)
 }

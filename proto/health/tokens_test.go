@@ -15,6 +15,8 @@ func standing(label string, age time.Duration) *adminpb.Nomination {
 	}
 }
 
+// A standing token needs a replacement from day 80 of its 90 days until its members expire on day 120, unless it is
+// revoked, has expired unused or has been replaced.
 func TestExpiringTokens(t *testing.T) {
 	changed := func(t *adminpb.Nomination, change func(*adminpb.Nomination)) *adminpb.Nomination {
 		change(t)
@@ -23,7 +25,7 @@ func TestExpiringTokens(t *testing.T) {
 	revoke := func(t *adminpb.Nomination) { t.RevokedAt = 1 }
 	for name, c := range map[string]struct {
 		tokens []*adminpb.Nomination
-		want   int
+		want   int // number of expiring tokens
 	}{
 		"before the last ninth":      {[]*adminpb.Nomination{standing("web", 79*day)}, 0},
 		"in the last ninth":          {[]*adminpb.Nomination{standing("web", 81*day)}, 1},
