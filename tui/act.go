@@ -61,19 +61,23 @@ func newCaller(ctx context.Context, dial Dial) func(call) tea.Cmd {
 	}
 }
 
-// showFailure reports a failed call in the footer, or in a dialog if it is too long for that.
+// showFailure reports a failed call in the footer. If the text is too long for the footer, it opens a
+// dialog instead, unless that would replace another dialog or a prompt.
 func (m *model) showFailure(d doneMsg) {
-	text := d.command + ": " + reason(d.err)
+	text := d.command + ": " + errorText(d.err)
 	if width(text) < m.w || m.ui.dialog != nil || m.ui.prompt != nil {
 		m.fail(text)
 		return
 	}
-	m.ui.note, m.ui.dialog = "", &dialog{title: "Action failed", command: d.command}
+	m.ui.note = ""
+	m.ui.dialog = &dialog{title: "Action failed", command: d.command}
 	m.ui.dialog.finish("", d.err)
 }
 
+// done shows the result of a call: a new token in a dialog, and other results in the footer.
 func (m *model) done(d doneMsg) {
 	if d.secret {
+		// Close the placeholder that ask opened while waiting for the token.
 		m.ui.dialog = nil
 	}
 	if d.err != nil {
@@ -94,8 +98,8 @@ func (m *model) done(d doneMsg) {
 	m.note(d.text + "   = " + d.command)
 }
 
-// at adds the watched node's data directory to a command.
-func (m *model) at(command string) string {
+// withDir adds the watched node's data directory to a command.
+func (m *model) withDir(command string) string {
 	if m.opt.Dir == "" {
 		return command
 	}
@@ -110,6 +114,7 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 		m.save(".jsonl", func(w io.Writer) error { return export(w, &m.scene) })
 	case key.Matches(k, keys.Save):
 		m.save(".txt", func(w io.Writer) error {
+			// Draw a copy of the scene without colors.
 			s := m.scene
 			s.renderer = &renderer{ascii: m.renderer.ascii}
 			_, err := io.WriteString(w, view(&s)+"\n")
@@ -130,9 +135,9 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 	case key.Matches(k, keys.Ping):
 		return m.ping()
 	case key.Matches(k, keys.Rotate):
-		m.ask("Rotate this node's certificate?", call{command: m.at("g2g cert rotate"), do: rotate})
+		m.ask("Rotate this node's certificate?", call{command: m.withDir("g2g cert rotate"), do: rotate})
 	case key.Matches(k, keys.Nominate):
-		m.ask("Issue a single-use server-mode token, valid for 30m?", call{command: m.at("g2g nominate"), do: nominate, secret: true})
+		m.ask("Issue a single-use server-mode token, valid for 30m?", call{command: m.withDir("g2g nominate"), do: nominate, secret: true})
 	case key.Matches(k, keys.Evict):
 		return m.onPeer("Evict", m.opt.Console.Evict)
 	case key.Matches(k, keys.Vouch):
@@ -158,7 +163,8 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 	return nil
 }
 
-// save writes a new file in the working directory.
+// save creates a file in the working directory, named after the displayed time, and fills it by calling
+// write. It reports the outcome in the footer.
 func (m *model) save(ext string, write func(io.Writer) error) {
 	if m.snap == nil {
 		m.fail("nothing to save yet")
@@ -211,18 +217,20 @@ func (m *model) copyID() tea.Cmd {
 	return m.copyText(id)
 }
 
+// ping starts to ping the selected peer in the background.
 func (m *model) ping() tea.Cmd {
 	p := m.selected()
 	if p == nil {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	c := call{command: m.at(fmt.Sprintf("g2g ping %s -c %d", m.snap.argument(p), pings))}
+	c := call{command: m.withDir(fmt.Sprintf("g2g ping %s -c %d", m.snap.argument(p), pings))}
 	c.do = func(ctx context.Context, node adminpb.AdminClient) (string, error) { return ping(ctx, node, p) }
 	m.note("pinging " + name(p) + " …")
 	return m.call(c)
 }
 
+// ping has the node ping a peer, and returns a sentence with the round-trip times.
 func ping(ctx context.Context, node adminpb.AdminClient, p *adminpb.Peer) (string, error) {
 	stream, err := node.Ping(ctx, &adminpb.PingRequest{Peer: p.GetId(), Count: pings})
 	if err != nil {
@@ -246,7 +254,8 @@ func ping(ctx context.Context, node adminpb.AdminClient, p *adminpb.Peer) (strin
 // ask makes a call once the user has confirmed it with y.
 func (m *model) ask(question string, c call) {
 	p := newPrompt(question, "")
-	p.yesNo, p.command = true, c.command
+	p.yesNo = true
+	p.command = c.command
 	p.done = func(m *model, _ string) tea.Cmd {
 		m.note("waiting for the node …")
 		if c.secret { // no other dialog may open before the token arrives

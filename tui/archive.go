@@ -23,16 +23,18 @@ const (
 type archive struct {
 	all       bool // keep snapshots older than rewindTime too, as for a recording
 	snapshots []packedSnapshot
-	size      int
+	size      int           // total bytes of the snapshots
 	every     time.Duration // minimum time between stored snapshots
 }
 
 // A packedSnapshot is one encoded snapshot.
 type packedSnapshot struct {
-	ms     int64
+	ms     int64 // time of the snapshot, in Unix milliseconds
 	packed []byte
 }
 
+// add stores a snapshot, unless it follows the previous one too closely. It then drops the snapshots that
+// are too old, and thins the archive if that is too large.
 func (a *archive) add(s *adminpb.Snapshot) {
 	n := len(a.snapshots)
 	if n > 0 && millis(s.GetTimeMs()-a.snapshots[n-1].ms) < max(a.every, 1) {
@@ -53,9 +55,10 @@ func (a *archive) add(s *adminpb.Snapshot) {
 	}
 }
 
-// thin drops every other snapshot.
+// thin drops every other snapshot, and at least doubles the minimum time between future ones.
 func (a *archive) thin() {
-	a.every = max(2*a.every, 2*millis(a.snapshots[len(a.snapshots)-1].ms-a.snapshots[0].ms)/time.Duration(len(a.snapshots)))
+	covered := millis(a.snapshots[len(a.snapshots)-1].ms - a.snapshots[0].ms)
+	a.every = max(2*a.every, 2*covered/time.Duration(len(a.snapshots)))
 	kept := make([]packedSnapshot, 0, len(a.snapshots))
 	a.size = 0
 	for i := 0; i < len(a.snapshots); i += 2 {
@@ -77,17 +80,18 @@ func stripPeers(s *adminpb.Snapshot) *adminpb.Snapshot {
 	return out
 }
 
-// unpack decodes the snapshot, and restores the fields that stripPeers removed from a newer one.
+// unpack decodes the snapshot. It takes each peer's addresses, seed addresses and chain, which stripPeers
+// removed, from the snapshot newer.
 func (f packedSnapshot) unpack(newer *snapshot) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{}
 	if err := proto.Unmarshal(f.packed, s); err != nil {
 		return &adminpb.Snapshot{TimeMs: f.ms}
 	}
 	for _, p := range s.GetPeers() {
-		if now := newer.byID[p.GetId()]; now != nil {
-			p.Addresses = now.GetAddresses()
-			p.Services = now.GetServices()
-			p.Chain = now.GetChain()
+		if current := newer.byID[p.GetId()]; current != nil {
+			p.Addresses = current.GetAddresses()
+			p.Services = current.GetServices()
+			p.Chain = current.GetChain()
 		}
 	}
 	return s
@@ -98,15 +102,16 @@ func (m *model) rewind() {
 	if m.snap == nil {
 		return
 	}
-	to := m.snap.GetTimeMs() - rewindStep.Milliseconds()
-	i := sort.Search(len(m.archive.snapshots), func(i int) bool { return m.archive.snapshots[i].ms > to }) - 1
+	targetMs := m.snap.GetTimeMs() - rewindStep.Milliseconds()
+	// Find the newest snapshot that is not later than the target, or else the oldest one.
+	i := sort.Search(len(m.archive.snapshots), func(i int) bool { return m.archive.snapshots[i].ms > targetMs }) - 1
 	i = max(i, 0)
 	if len(m.archive.snapshots) == 0 || m.archive.snapshots[i].ms >= m.snap.GetTimeMs() {
 		m.note("already at the oldest snapshot")
 		return
 	}
-	if m.ui.paused.IsZero() {
-		m.pause()
+	if m.ui.pausedAt.IsZero() {
+		m.togglePause()
 	}
 	m.show(m.archive.snapshots[i])
 }
@@ -114,15 +119,15 @@ func (m *model) rewind() {
 // forward shows a later snapshot, and resumes after the newest. In a running replay it skips ahead.
 func (m *model) forward() {
 	switch {
-	case m.ui.ago == 0 && !m.ui.paused.IsZero():
-		m.pause()
-	case m.ui.ago == 0:
+	case m.ui.rewound == 0 && !m.ui.pausedAt.IsZero(): // paused, but not rewound
+		m.togglePause()
+	case m.ui.rewound == 0:
 		m.skip(rewindStep)
 	default:
-		to := m.snap.GetTimeMs() + rewindStep.Milliseconds()
-		i := sort.Search(len(m.archive.snapshots), func(i int) bool { return m.archive.snapshots[i].ms >= to })
+		targetMs := m.snap.GetTimeMs() + rewindStep.Milliseconds()
+		i := sort.Search(len(m.archive.snapshots), func(i int) bool { return m.archive.snapshots[i].ms >= targetMs })
 		if i == len(m.archive.snapshots) {
-			m.pause()
+			m.togglePause()
 			return
 		}
 		m.show(m.archive.snapshots[i])
@@ -132,10 +137,10 @@ func (m *model) forward() {
 // show displays an earlier snapshot on the paused screen, with the events up to it.
 func (m *model) show(f packedSnapshot) {
 	m.snap = newSnapshot(f.unpack(m.latest))
-	m.ui.ago = max(1, millis(m.latest.GetTimeMs()-f.ms))
+	m.ui.rewound = max(1, millis(m.latest.GetTimeMs()-f.ms)) // 0 would mean that the screen is not rewound
 	m.events = slices.DeleteFunc(slices.Clone(m.allEvents), func(e *adminpb.Event) bool { return e.GetTimeMs() > f.ms })
 	m.past = m.fullHistory
-	if m.ui.ago > rewindTime-time.Minute { // only the archive reaches back this far
+	if m.ui.rewound > rewindTime-time.Minute { // only the archive reaches back this far
 		m.past = m.archive.before(f.ms, m.latest)
 	}
 }

@@ -19,30 +19,34 @@ func TestRewindShowsEarlierScreens(t *testing.T) {
 	first := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	screens := map[int64][]string{}
 	belowTitle := func() []string { return strings.Split(m.View(), "\n")[1:35] }
+	// Deliver a snapshot per second for a minute, and remember each screen by its time.
 	for i := range 60 {
 		s := proto.Clone(first).(*adminpb.Snapshot)
 		s.TimeMs += int64(i+1) * 1000
 		for _, p := range s.Peers {
 			p.AgeMs = int64(100 * (i % 20))
 		}
-		m.later(time.Second)
+		m.advanceClock(time.Second)
 		m.Update(snapshotMsg{s})
 		screens[s.TimeMs] = belowTitle()
 	}
+	// Three steps of 5 s lead from second 60 back to second 45.
 	press(m, "< < <")
-	ms := m.snap.GetTimeMs()
-	if want := first.TimeMs + 45_000; ms != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s ago") {
-		t.Errorf("three steps back show time %d, want %d and a title that says 15s ago: %s", ms, want, line(m.View(), 0))
+	rewoundMs := m.snap.GetTimeMs()
+	if want := first.TimeMs + 45_000; rewoundMs != want || !strings.Contains(line(m.View(), 0), "◀ 12:05:16, 15s ago") {
+		t.Errorf("three steps back show time %d, want %d and a title that says 15s ago: %s", rewoundMs, want, line(m.View(), 0))
 	}
-	if got := belowTitle(); strings.Join(got, "\n") != strings.Join(screens[ms], "\n") {
-		t.Errorf("rewound screen: got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(screens[ms], "\n"))
+	if got := belowTitle(); strings.Join(got, "\n") != strings.Join(screens[rewoundMs], "\n") {
+		t.Errorf("rewound screen: got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(screens[rewoundMs], "\n"))
 	}
+	// A new snapshot does not move the rewound screen.
 	next := proto.Clone(first).(*adminpb.Snapshot)
 	next.TimeMs += 61_000
 	m.Update(snapshotMsg{next})
-	if m.snap.GetTimeMs() != ms {
-		t.Errorf("a new snapshot moved the rewound screen: got time %d, want %d", m.snap.GetTimeMs(), ms)
+	if m.snap.GetTimeMs() != rewoundMs {
+		t.Errorf("a new snapshot moved the rewound screen: got time %d, want %d", m.snap.GetTimeMs(), rewoundMs)
 	}
+	// Four steps forward pass the newest snapshot, which resumes the live view. So does esc.
 	press(m, "> > > >")
 	if m.snap.GetTimeMs() != next.TimeMs || !strings.Contains(line(m.View(), 0), "● live") {
 		t.Errorf("stepping forward to the end did not resume the live view: the title is %q", line(m.View(), 0))
@@ -57,22 +61,24 @@ func TestRewindShowsEarlierScreens(t *testing.T) {
 func TestArchiveIsBounded(t *testing.T) {
 	testenv.Long(t)
 	w := newWorld()
-	w.run(start)
+	w.run(worldEnd)
 	s := w.snapshot(false)
+	// Enlarge the network with copies of its 14 peers.
 	for i := range 400 {
 		p := proto.Clone(s.Peers[i%14]).(*adminpb.Peer)
 		p.Id = idOf(string(rune('a' + i)))
 		s.Peers = append(s.Peers, p)
 	}
-	var r archive
+	var a archive
+	// Add a snapshot per second for 20 minutes, which is twice rewindTime.
 	for range 1200 {
 		s.TimeMs += 1000
-		r.add(s)
-		if r.size > maxArchiveBytes+maxArchiveBytes/8 {
-			t.Fatalf("the archive holds %d bytes, want at most an eighth more than %d", r.size, maxArchiveBytes)
+		a.add(s)
+		if a.size > maxArchiveBytes+maxArchiveBytes/8 {
+			t.Fatalf("the archive holds %d bytes, want at most an eighth more than %d", a.size, maxArchiveBytes)
 		}
 	}
-	if span := millis(s.TimeMs - r.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
+	if span := millis(s.TimeMs - a.snapshots[0].ms); span > rewindTime+time.Minute || span < rewindTime*9/10 {
 		t.Errorf("the archive covers the last %s, want about %s", span, rewindTime)
 	}
 }
@@ -80,8 +86,8 @@ func TestArchiveIsBounded(t *testing.T) {
 // repeatedLines reads as a long recording that repeats one line, without holding it in memory.
 type repeatedLines struct {
 	line []byte
-	at   int
-	left int
+	at   int // offset of the next byte in line
+	left int // number of lines still to be read
 }
 
 func (e *repeatedLines) Read(b []byte) (int, error) {
@@ -89,7 +95,8 @@ func (e *repeatedLines) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(b, e.line[e.at:])
-	if e.at += n; e.at == len(e.line) {
+	e.at += n
+	if e.at == len(e.line) {
 		e.at = 0
 		e.left--
 	}
@@ -101,7 +108,7 @@ func (*repeatedLines) Close() error { return nil }
 // A large recording is streamed, not loaded into memory.
 func TestLargeRecording(t *testing.T) {
 	w := newWorld()
-	w.run(start)
+	w.run(worldEnd)
 	var b strings.Builder
 	if err := writeRecord(&b, w.snapshot(false)); err != nil {
 		t.Fatal(err)
@@ -113,6 +120,7 @@ func TestLargeRecording(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Any model will do. The large recording replaces its own, and batchReplay(1) draws the last screen.
 	m := replayed(t, synthetic("well"), Size{80, 24})
 	m.opt.Replay, m.opt.Out = r, io.Discard
 	if err := m.batchReplay(1); err != nil {

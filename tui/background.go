@@ -46,8 +46,8 @@ func guessBackground(out io.Writer) background {
 // canQueryBackground reports whether it is safe to query the terminal's background. Some terminals
 // print the query, and a Windows console delivers each character of the reply as a key.
 func canQueryBackground() bool {
-	shows := func(name string) bool { return strings.HasPrefix(os.Getenv("TERM"), name) }
-	return runtime.GOOS != "windows" && !slices.ContainsFunc([]string{"screen", "tmux", "linux", "dumb"}, shows)
+	termStartsWith := func(name string) bool { return strings.HasPrefix(os.Getenv("TERM"), name) }
+	return runtime.GOOS != "windows" && !slices.ContainsFunc([]string{"screen", "tmux", "linux", "dumb"}, termStartsWith)
 }
 
 // queryBackground asks the terminal for its background color. Any reply arrives as a key message.
@@ -58,22 +58,24 @@ func (m *model) queryBackground() tea.Msg {
 
 // handleBackgroundReply reports whether k is a reply like 11;rgb:1e1e/1e1e/1e1e, and applies it.
 func (m *model) handleBackgroundReply(k tea.KeyMsg) bool {
-	text, is := strings.CutPrefix(string(k.Runes), "11;rgb:")
-	if !is || !m.renderer.query {
+	text, isReply := strings.CutPrefix(string(k.Runes), "11;rgb:")
+	if !isReply || !m.renderer.query {
 		return false
 	}
-	var parts []uint64
+	var channels []uint64
 	for _, part := range strings.Split(text, "/") {
+		// The first two hexadecimal digits of a channel are precise enough.
 		n, err := strconv.ParseUint(part[:min(2, len(part))], 16, 8)
 		if err != nil {
 			return true
 		}
-		parts = append(parts, n)
+		channels = append(channels, n)
 	}
-	g := onDark
-	if slices.Max(parts)+slices.Min(parts) > 0xff {
-		g = onLight
+	bg := onDark
+	// A color's lightness is the mean of its highest and lowest channel. Above one half, it is light.
+	if slices.Max(channels)+slices.Min(channels) > 0xff {
+		bg = onLight
 	}
-	m.renderer = rendererOf(m.renderer.profile, g, m.renderer.ascii)
+	m.renderer = rendererOf(m.renderer.profile, bg, m.renderer.ascii)
 	return true
 }

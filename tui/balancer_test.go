@@ -15,26 +15,41 @@ func overflowing(s *adminpb.Snapshot, n int) {
 	b := &adminpb.Balancer{Service: "demo.Greeter", Pick: "near", Overflow: 0.6, OverflowCause: "busy", Others: 1}
 	template := s.Peers[0]
 	template.Offers = []*adminpb.Offer{{Service: b.Service, Protocol: "grpc", Health: "healthy"}}
-	s.Peers, s.Self.Balancers, s.Self.Forwards[0].Providers = nil, []*adminpb.Balancer{b}, uint32(n)
+	s.Peers = nil
+	s.Self.Balancers = []*adminpb.Balancer{b}
+	s.Self.Forwards[0].Providers = uint32(n)
 	for i := range n {
 		p := proto.CloneOf(template)
-		p.Name, p.Group, p.LatencyMs = fmt.Sprint("replica-", i), "B", new(float64(20+i))
+		p.Name = fmt.Sprint("replica-", i)
+		p.Group = "B"
+		p.LatencyMs = new(float64(20 + i))
 		p.Id = idOf(p.Name)
 		load := &adminpb.Balancer_Provider{Id: p.Id, Share: 0.6 / float64(n-2), ResponseMs: float64(60 + i)}
 		switch i {
 		case 0:
-			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs = "A", 0.4, "busy", 0.396, 85
+			p.Group = "A"
+			*p.LatencyMs = 0.4
+			load.Condition = "busy"
+			load.Share = 0.396
+			load.ResponseMs = 85
 		case 1:
-			p.Group, *p.LatencyMs, load.Condition, load.Share, load.ResponseMs, load.FailureRate = "A", 0.5, "failing", 0.004, 0, 1
+			p.Group = "A"
+			*p.LatencyMs = 0.5
+			load.Condition = "failing"
+			load.Share = 0.004
+			load.ResponseMs = 0
+			load.FailureRate = 1
 		}
-		s.Peers, b.Providers = append(s.Peers, p), append(b.Providers, load)
+		s.Peers = append(s.Peers, p)
+		b.Providers = append(b.Providers, load)
 	}
 }
 
+// The services page shows the balancer's overflow and each provider's share of the calls, unless the balancer is idle.
 func TestServiceShowsWhereCallsGo(t *testing.T) {
 	var screens strings.Builder
 	m := replayed(t, openRecording(t, "well"), Size{80, 24})
-	press(m, "4")
+	press(m, "4") // the services page
 	for _, c := range []struct{ w, h, providers int }{{120, 20, 5}, {60, 16, 5}, {80, 24, 64}} {
 		m.w, m.h = c.w, c.h
 		changeSnapshot(m, func(s *adminpb.Snapshot) { overflowing(s, c.providers) })

@@ -33,7 +33,8 @@ func drawBanner(a area, s *scene) {
 	if s.bannerHeight() == 0 {
 		return
 	}
-	first, more := s.snap.alerts[0], ""
+	first := s.snap.alerts[0]
+	more := ""
 	label, color := " WARNING ", warn
 	if first.GetSeverity() == health.Error {
 		label, color = " ERROR ", bad

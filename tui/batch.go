@@ -43,6 +43,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 			return err
 		}
 		messages := []any{eventsMsg{seen.fresh(events)}}
+		// A failure to list the tokens is fatal only if they are the page to print.
 		if tokens := fetchTokens(ctx, conn); tokens.err != nil && m.ui.page == tokensPage {
 			return fmt.Errorf("list tokens: %w", tokens.err)
 		} else if !tokens.same(m.tokens) {
@@ -61,21 +62,23 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 	return nil
 }
 
+// batchReplay prints the first n screens of the recording, or its last screen if n is 1.
 func (m *model) batchReplay(n int) error {
-	shown, from := 0, 1
+	shown := 0
+	firstLine := 1
 	if n == 1 {
-		from = m.opt.Replay.tail
+		firstLine = m.opt.Replay.tail
 	}
-	var failed error
-	err := m.opt.Replay.read(from, func(msg any) bool {
+	var printErr error
+	err := m.opt.Replay.read(firstLine, func(msg any) bool {
 		m.Update(msg)
 		if _, ok := msg.(snapshotMsg); ok && n > 1 {
-			failed = m.print(shown)
+			printErr = m.print(shown)
 			shown++
 		}
-		return failed == nil && (n == 1 || shown < n)
+		return printErr == nil && (n == 1 || shown < n)
 	})
-	if err = errors.Join(err, failed); err != nil || n > 1 {
+	if err = errors.Join(err, printErr); err != nil || n > 1 {
 		return err
 	}
 	m.link.ended = true
@@ -117,6 +120,6 @@ func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event,
 		if err != nil {
 			return nil, nil, fmt.Errorf("read events: %w", err)
 		}
-		events = latest(append(events, e))
+		events = trimEvents(append(events, e))
 	}
 }

@@ -27,8 +27,8 @@ const (
 
 // A cell is one character position. A double-width rune is followed by a cell whose rune is 0.
 type cell struct {
-	r rune
-	s style
+	r     rune
+	style style
 }
 
 // A canvas is a screen of cells. It clips what does not fit, so lines never wrap.
@@ -50,7 +50,7 @@ func (a area) mute() {
 	for y := range a.h {
 		row := a.c.cells[(a.y+y)*a.c.w+a.x:][:a.w]
 		for x := range row {
-			row[x].s = row[x].s&reverse | dim
+			row[x].style = row[x].style&reverse | dim
 		}
 	}
 }
@@ -67,6 +67,7 @@ func width(text string) int {
 	return n
 }
 
+// runeWidth returns the number of cells that r takes. A rune that printable replaces takes one.
 func runeWidth(r rune) int {
 	if r < 0x7f || isDrawing(r) || printable(r) != r {
 		return 1
@@ -120,7 +121,7 @@ func (a area) put(x, y int, s style, text string) int {
 	return x
 }
 
-// set writes a rune of n cells. A wide rune that it half covers becomes blank.
+// set writes a rune that is n cells wide. If it covers half of a wide rune, the other half becomes blank.
 func (c *canvas) set(x, y, n int, with cell) {
 	row := c.cells[y*c.w:][:c.w]
 	if row[x].r == 0 {
@@ -131,7 +132,7 @@ func (c *canvas) set(x, y, n int, with cell) {
 	}
 	row[x] = with
 	if n == 2 {
-		row[x+1] = cell{0, with.s}
+		row[x+1] = cell{0, with.style}
 	}
 }
 
@@ -153,44 +154,47 @@ func (a area) clear() {
 }
 
 // text renders the canvas as lines without trailing spaces.
-func (c *canvas) text(l *renderer) string {
+func (c *canvas) text(r *renderer) string {
 	var b strings.Builder
 	b.Grow(len(c.cells) * 2)
 	for y := range c.h {
 		if y > 0 {
 			b.WriteByte('\n')
 		}
-		c.line(&b, c.cells[y*c.w:][:c.w], l)
+		c.line(&b, c.cells[y*c.w:][:c.w], r)
 	}
 	return b.String()
 }
 
-func (c *canvas) line(b *strings.Builder, row []cell, l *renderer) {
-	for len(row) > 0 && row[len(row)-1].r == ' ' && (row[len(row)-1].s&reverse == 0 || !l.colored()) {
+// line writes a row of cells to b, with an escape sequence wherever the style changes.
+func (c *canvas) line(b *strings.Builder, row []cell, r *renderer) {
+	// Drop trailing spaces, unless reverse video makes them visible.
+	for len(row) > 0 && row[len(row)-1].r == ' ' && (row[len(row)-1].style&reverse == 0 || !r.colored()) {
 		row = row[:len(row)-1]
 	}
-	open := plain
+	current := plain
 	for i, cell := range row {
 		if cell.r == 0 && i > 0 {
+			// This is the second cell of a wide rune.
 			continue
 		}
-		s := cell.s
+		s := cell.style
 		if cell.r == ' ' && s&reverse == 0 {
-			s = open // a space is the same in every color
-			if open&reverse != 0 {
+			s = current // a space is the same in every color
+			if current&reverse != 0 {
 				s = plain
 			}
 		}
-		if s != open {
-			b.WriteString(l.change(open, s))
-			open = s
+		if s != current {
+			b.WriteString(r.change(current, s))
+			current = s
 		}
-		b.WriteRune(l.rune(cell.r))
-		if l.ascii && i+1 < len(row) && row[i+1].r == 0 {
+		b.WriteRune(r.rune(cell.r))
+		if r.ascii && i+1 < len(row) && row[i+1].r == 0 {
 			b.WriteByte('?') // the second half of a wide rune
 		}
 	}
-	if open != plain {
-		b.WriteString(l.change(open, plain))
+	if current != plain {
+		b.WriteString(r.change(current, plain))
 	}
 }

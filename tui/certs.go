@@ -12,15 +12,15 @@ import (
 
 // expiriesOf returns the known certificate expiries, earliest first, of this node and of the peers
 // that are not dead, left or evicted.
-func expiriesOf(p *adminpb.Snapshot) []certExpiry {
-	out := []certExpiry{expiryOf(p.GetSelf().GetName(), p.GetSelf().GetLeaf(), p.GetTimeMs())}
-	for _, peer := range p.GetPeers() {
+func expiriesOf(snap *adminpb.Snapshot) []certExpiry {
+	out := []certExpiry{expiryOf(snap.GetSelf().GetName(), snap.GetSelf().GetLeaf(), snap.GetTimeMs())}
+	for _, peer := range snap.GetPeers() {
 		if running(peer) {
-			out = append(out, expiryOf(name(peer), peer.GetLeaf(), p.GetTimeMs()))
+			out = append(out, expiryOf(name(peer), peer.GetLeaf(), snap.GetTimeMs()))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b certExpiry) int { return cmp.Compare(a.left, b.left) })
-	return slices.DeleteFunc(out, func(end certExpiry) bool { return !end.ok })
+	return slices.DeleteFunc(out, func(expiry certExpiry) bool { return !expiry.known })
 }
 
 // drawCerts shows certificate expiries on a timeline.
@@ -33,51 +33,56 @@ func drawCerts(a area, s *scene) {
 	}
 	next := expiries[0]
 	x := in.put(0, 0, plain, "next ")
-	x = in.put(x, 0, bold|next.s, fit(next.name, 20)+" "+next.text())
+	x = in.put(x, 0, bold|next.style, fit(next.name, 20)+" "+next.text())
 	in.put(x, 0, dim, fit(fmt.Sprintf("  %d more", len(expiries)-1), in.w-x))
-	most := max(time.Hour, expiries[len(expiries)-1].left)
-	full := time.Duration(math.Ceil(most.Hours()/6)) * 6 * time.Hour
-	if most < 6*time.Hour {
-		full = time.Duration(math.Ceil(most.Hours())) * time.Hour
+	// The timeline covers the longest remaining time, rounded up to six hours, or to one hour if it is below six.
+	longest := max(time.Hour, expiries[len(expiries)-1].left)
+	timeline := time.Duration(math.Ceil(longest.Hours()/6)) * 6 * time.Hour
+	if longest < 6*time.Hour {
+		timeline = time.Duration(math.Ceil(longest.Hours())) * time.Hour
 	}
-	label := " " + span(full)
-	from, cols := in.put(0, 1, dim, "now "), in.w-4-width(label)
+	label := " " + span(timeline)
+	from := in.put(0, 1, dim, "now ")
+	cols := in.w - 4 - width(label)
 	if cols < 4 {
 		return
 	}
 	in.put(from, 1, faint, "├")
 	in.fill(from+1, 1, cols-2, faint, '─')
 	in.put(from+cols-1, 1, faint, "┤"+label)
-	column := func(end certExpiry) int {
-		return from + min(int(float64(max(end.left, 0))/float64(full)*float64(cols-1)), cols-1)
+	column := func(expiry certExpiry) int {
+		return from + min(int(float64(max(expiry.left, 0))/float64(timeline)*float64(cols-1)), cols-1)
 	}
-	for _, end := range slices.Backward(expiries) {
-		in.put(column(end), 1, bold|max(end.s, good), "●")
+	// Draw the earliest expiry last, so that its color wins if several share a column.
+	for _, expiry := range slices.Backward(expiries) {
+		in.put(column(expiry), 1, bold|max(expiry.style, good), "●")
 	}
-	in.put(min(column(next), in.w-width(next.text())), 2, next.s, next.text())
+	in.put(min(column(next), in.w-width(next.text())), 2, next.style, next.text())
 }
 
 // A certExpiry describes when a node's certificate expires.
 type certExpiry struct {
-	name string
-	left time.Duration
-	s    style // warn in the last quarter of its lifetime, bad in the last twelfth, else plain
-	ok   bool  // whether the expiry is known
+	name  string
+	left  time.Duration
+	style style // warn in the last quarter of its lifetime, bad in the last twelfth, else plain
+	known bool
 }
 
-func expiryOf(name string, l *adminpb.Leaf, nowMs int64) certExpiry {
-	if l.GetNotAfter() == 0 {
+// expiryOf describes the expiry of the named node's certificate, as seen at the time nowMs.
+func expiryOf(name string, cert *adminpb.Leaf, nowMs int64) certExpiry {
+	if cert.GetNotAfter() == 0 {
 		return certExpiry{name: name}
 	}
-	left, life := millis(secondsToMillis(l.GetNotAfter())-nowMs), lifeOf(l)
-	end := certExpiry{name: name, left: left, ok: true}
+	left := millis(secondsToMillis(cert.GetNotAfter()) - nowMs)
+	life := lifeOf(cert)
+	expiry := certExpiry{name: name, left: left, known: true}
 	switch {
 	case left <= 0, left < life/12:
-		end.s = bad
+		expiry.style = bad
 	case left < life/4:
-		end.s = warn
+		expiry.style = warn
 	}
-	return end
+	return expiry
 }
 
 // lifeOf returns a certificate's lifetime, or 0 if it is unknown.
@@ -90,14 +95,14 @@ func lifeOf(l *adminpb.Leaf) time.Duration {
 	return millis(min(l.GetNotAfter()-begin, maxMillis/1000) * 1000)
 }
 
-// text formats the remaining time, followed by "!" if it is short.
+// text formats the remaining time, followed by "!" if the certificate expires soon.
 func (e certExpiry) text() string {
 	switch {
-	case !e.ok:
+	case !e.known:
 		return "-"
 	case e.left <= 0:
 		return "expired"
-	case e.s != plain:
+	case e.style != plain: // expiryOf colors a certificate in the last quarter of its lifetime
 		return span(e.left) + "!"
 	}
 	return span(e.left)

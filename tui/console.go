@@ -74,12 +74,12 @@ func inBackground(ctx context.Context, timeout time.Duration, f func(context.Con
 	}
 }
 
-// preview opens a dialog and fills it with the plan for a target.
-func (m *model) preview(title, target string, plan func(context.Context, string) (Plan, error)) tea.Cmd {
+// preview opens a dialog, and returns a command that fills it with the plan for a target.
+func (m *model) preview(title, target string, makePlan func(context.Context, string) (Plan, error)) tea.Cmd {
 	d := &dialog{title: title, phase: loading}
 	m.ui.dialog = d
 	return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
-		p, err := plan(ctx, target)
+		p, err := makePlan(ctx, target)
 		return planMsg{d, p, err}
 	})
 }
@@ -141,13 +141,13 @@ func (m *model) target() *adminpb.Peer {
 }
 
 // onPeer previews a change to the selected peer.
-func (m *model) onPeer(verb string, plan func(context.Context, string) (Plan, error)) tea.Cmd {
+func (m *model) onPeer(verb string, makePlan func(context.Context, string) (Plan, error)) tea.Cmd {
 	p := m.target()
 	if p == nil {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	return m.preview(verb+" "+name(p), p.GetId(), plan)
+	return m.preview(verb+" "+name(p), p.GetId(), makePlan)
 }
 
 // vouch reinstates the selected peer if it is evicted. Otherwise it asks for a name, because an
@@ -187,14 +187,15 @@ func (m *model) editTags() {
 	m.edit(title, tagsText(m.snap.GetSelf().GetTags()), newPrompt("Changes: ", ""), m.opt.Console.EditTags)
 }
 
-// edit shows instructions, and previews the plan for what the user then types.
-func (m *model) edit(title, text string, p *prompt, plan func(context.Context, string) (Plan, error)) {
-	m.ui.dialog = &dialog{title: title, phase: confirming, text: text}
+// edit shows instructions in a dialog and opens the prompt p. It previews the plan for what the user then types.
+func (m *model) edit(title, instructions string, p *prompt, makePlan func(context.Context, string) (Plan, error)) {
+	m.ui.dialog = &dialog{title: title, phase: confirming, text: instructions}
 	p.cancel = (*model).cancelDialog
-	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, plan) }
+	p.done = func(m *model, typed string) tea.Cmd { return m.preview(title, typed, makePlan) }
 	m.ui.prompt = p
 }
 
+// tagsText returns the instructions for editing tags, followed by the current tags.
 func tagsText(tags []*adminpb.Tag) string {
 	var b strings.Builder
 	b.WriteString("Type KEY=VALUE to set a tag, or -KEY to remove one. Separate changes with commas.\n\nCurrent tags:")

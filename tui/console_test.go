@@ -22,6 +22,8 @@ type fakeConsole struct {
 	applied  []string
 }
 
+// plan returns a plan that records "VERB TARGET" when it is applied. The user confirms it by typing answer, or y if that
+// is empty.
 func (c *fakeConsole) plan(verb, target, answer string) (Plan, error) {
 	return Plan{
 		Command: "g2g " + verb, Preview: c.preview, Question: "Sure?", Answer: answer,
@@ -60,13 +62,16 @@ func (c *fakeConsole) SetRoles(_ context.Context, change RoleChange) (Plan, erro
 	return c.plan("roles", fmt.Sprint(cmp.Or(change.Peer, "token "+change.Token), " ", change.Roles), "")
 }
 
-// withConsole returns a live 80x24 dashboard that allows actions and has two tokens.
+// withConsole returns a live 80x24 dashboard that allows actions and has the tokens "first" and "second".
 func withConsole(t *testing.T) (*model, *fakeConsole) {
 	t.Helper()
-	m, c := liveModel(t, "well", Size{80, 24}), &fakeConsole{preview: "the preview"}
-	m.opt.Console, m.ui.keys, m.ui.actions = c, newKeys(true, nil), true
+	m := liveModel(t, "well", Size{80, 24})
+	c := &fakeConsole{preview: "the preview"}
+	m.opt.Console = c
+	m.ui.keys = newKeys(true, nil)
+	m.ui.actions = true
 	m.Update(tokensMsg{list: &adminpb.TokensResponse{Nominations: []*adminpb.Nomination{
-		{TokenId: "first", Uses: 1, NotAfter: start.Unix() + 200}, {TokenId: "second", Uses: 1, NotAfter: start.Unix() + 100},
+		{TokenId: "first", Uses: 1, NotAfter: worldEnd.Unix() + 200}, {TokenId: "second", Uses: 1, NotAfter: worldEnd.Unix() + 100},
 	}}})
 	return m, c
 }
@@ -105,8 +110,10 @@ func wantOnScreen(t *testing.T, m *model, texts ...string) {
 	}
 }
 
+// An action applies to the target that its preview showed, even if that peer or token disappears before the confirmation.
 func TestActionKeepsItsTargetWhenRowsChange(t *testing.T) {
 	peer := idOf("syd-1")
+	// open holds the keys that select a target and open the preview, and confirm those that confirm it.
 	for _, c := range []struct{ open, confirm, want string }{
 		{"/ syd-1 enter esc e", "sure enter", "evict " + peer},
 		{"/ syd-1 enter esc F", "y", "forget " + peer},
@@ -118,6 +125,7 @@ func TestActionKeepsItsTargetWhenRowsChange(t *testing.T) {
 		typeAndFinish(m, c.open)
 		wantOnScreen(t, m, "the preview", "Sure?", "Equivalent command: g2g ")
 
+		// Remove the selected peer and replace the tokens, and then try to move the cursor.
 		next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 		next.Peers = slices.DeleteFunc(next.Peers, func(p *adminpb.Peer) bool { return p.GetId() == peer })
 		m.Update(snapshotMsg{next})
@@ -133,51 +141,59 @@ func TestActionKeepsItsTargetWhenRowsChange(t *testing.T) {
 	}
 }
 
+// Any input but the expected answer closes the dialog without applying the change.
 func TestOnlyTheAnswerConfirms(t *testing.T) {
+	// Evicting (e) expects "sure" and enter. Forgetting (F), revoking (D) and editing tags (T) expect a lowercase y.
 	for _, keys := range []string{"e enter", "e y enter", "e sure esc", "F enter", "F n", "F Y", "F esc", "5 D enter", "T a=b esc y"} {
 		m, console := withConsole(t)
-		m.opt.Out = &strings.Builder{}
-		if typeAndFinish(m, keys); len(console.applied) > 0 || m.ui.dialog != nil {
+		m.opt.Out = &strings.Builder{} // outside a prompt, y writes to the clipboard
+		typeAndFinish(m, keys)
+		if len(console.applied) > 0 || m.ui.dialog != nil {
 			t.Errorf("%s: applied %q, and the dialog is %+v", keys, console.applied, m.ui.dialog)
 		}
 	}
 }
 
+// y does not confirm forgetting a peer (F) unless the preview is on the screen.
 func TestUnseenPreviewCannotBeConfirmed(t *testing.T) {
 	m, console := withConsole(t)
-	_, preview := m.Update(keyOf("F"))
+	_, loadPreview := m.Update(keyOf("F"))
 	typeAndFinish(m, "y") // before the preview arrives
-	finish(m, preview)
+	finish(m, loadPreview)
 	m.Update(tea.WindowSizeMsg{Width: 40, Height: 10})
 	typeAndFinish(m, "y") // while the terminal is too small to show it
 	m.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
 	wantOnScreen(t, m, "Sure?")
 
+	// A preview that arrives after the user has canceled opens no prompt.
 	typeAndFinish(m, "esc")
-	_, preview = m.Update(keyOf("F"))
+	_, loadPreview = m.Update(keyOf("F"))
 	typeAndFinish(m, "esc")
-	finish(m, preview) // after the user canceled
+	finish(m, loadPreview) // after the user canceled
 	if len(console.applied) > 0 || m.ui.prompt != nil {
 		t.Errorf("applied %q, and the prompt is %+v", console.applied, m.ui.prompt)
 	}
 }
 
+// If a change fails partway, the dialog shows both the error and what was done.
 func TestPartialFailureShowsErrorAndResult(t *testing.T) {
 	m, console := withConsole(t)
 	console.applyErr = errors.New("2 members did not answer")
-	typeAndFinish(m, "F y")
+	typeAndFinish(m, "F y") // forget the selected peer, and confirm
 	wantOnScreen(t, m, "error: 2 members did not answer", "result of forget")
 }
 
+// A preview that is longer than the screen scrolls, and the question stays visible.
 func TestLongPreviewScrolls(t *testing.T) {
 	m, console := withConsole(t)
 	console.preview = strings.Repeat("a member\n", 50) + "the last member"
 	typeAndFinish(m, "F")
-	wantOnScreen(t, m, "lines 1-19 of 53")
+	wantOnScreen(t, m, "lines 1-19 of 53") // 51 lines of preview, an empty line and the command
 	typeAndFinish(m, "pgdown pgdown")
 	wantOnScreen(t, m, "the last member", "Sure?")
 }
 
+// A new token that is wider than the screen is wrapped, not truncated.
 func TestNewTokenIsShownInFull(t *testing.T) {
 	m, _ := withConsole(t)
 	token := "g2gt1_" + strings.Repeat("abcdefghij", 40)
@@ -187,8 +203,10 @@ func TestNewTokenIsShownInFull(t *testing.T) {
 	}
 }
 
+// Evict (e) and forget (F) refuse to act on a peer that the screen does not show as selected.
 func TestHiddenPeerIsNotATarget(t *testing.T) {
 	m, _ := withConsole(t)
+	// The peer is hidden first by a filter, then by the events page, and then by the services page.
 	for _, keys := range []string{"/ nobody enter e", "esc 3 e", "4 F"} {
 		typeAndFinish(m, keys)
 		wantOnScreen(t, m, noPeerSelected)
@@ -202,26 +220,31 @@ func changeSnapshot(m *model, change func(*adminpb.Snapshot)) {
 	m.Update(snapshotMsg{next})
 }
 
+// If a snapshot from another node arrives while a question is open, the question is withdrawn and y no longer confirms it.
 func TestPromptIsCanceledWhenTheNodeIsReplaced(t *testing.T) {
+	// The keys edit the tags, forget a peer and rotate the certificate.
 	for _, keys := range []string{"T a=b enter", "F", "R"} {
 		m, console := withConsole(t)
-		m.opt.Out = &strings.Builder{}
+		m.opt.Out = &strings.Builder{} // outside a prompt, y writes to the clipboard
 		m.call = func(call) tea.Cmd { t.Errorf("%s: the node was called", keys); return nil }
 		typeAndFinish(m, keys)
 		changeSnapshot(m, func(s *adminpb.Snapshot) { s.Self.Id = idOf("another") })
 		wantOnScreen(t, m, "canceled: another node")
-		if typeAndFinish(m, "y"); len(console.applied) > 0 {
+		typeAndFinish(m, "y")
+		if len(console.applied) > 0 {
 			t.Errorf("%s: applied %q", keys, console.applied)
 		}
 	}
 }
 
+// An error is shown even if the failed command alone is wider than the footer.
 func TestLongErrorIsShownInFull(t *testing.T) {
 	m, _ := withConsole(t)
 	m.Update(doneMsg{command: "g2g ping ams-2 --dir " + strings.Repeat("/long", 20), err: errors.New("connection refused")})
 	wantOnScreen(t, m, "error: connection refused")
 }
 
+// If peers share a name, the equivalent command that the why dialog (w) shows uses the peer's ID.
 func TestCommandNamesAnAmbiguousPeerByID(t *testing.T) {
 	m, _ := withConsole(t)
 	changeSnapshot(m, func(s *adminpb.Snapshot) {
@@ -233,15 +256,18 @@ func TestCommandNamesAnAmbiguousPeerByID(t *testing.T) {
 	wantOnScreen(t, m, m.selected().GetId())
 }
 
+// Tokens have no history, so the tokens page lists them only while the screen is not rewound.
 func TestRewoundScreenHasNoTokens(t *testing.T) {
 	m, _ := withConsole(t)
 	changeSnapshot(m, func(s *adminpb.Snapshot) { s.TimeMs += 10_000 })
-	typeAndFinish(m, "5 <")
+	typeAndFinish(m, "5 <") // open the tokens page, and rewind
 	wantOnScreen(t, m, "tokens have no history")
-	typeAndFinish(m, "space")
-	wantOnScreen(t, m, "second")
+	typeAndFinish(m, "space")    // resume
+	wantOnScreen(t, m, "second") // the ID of a token
 }
 
+// The services page (4) shows a service as excluded if its providers are healthy but this node's forward may use none of
+// them.
 func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 	m := replayed(t, openRecording(t, "well"), Size{80, 24})
 	typeAndFinish(m, "4")
@@ -250,6 +276,7 @@ func TestForwardThatExcludesEveryProviderIsNotUp(t *testing.T) {
 	wantOnScreen(t, m, "demo.Greeter: no usable provider", "✗ excluded", "allow list")
 }
 
+// If a provider denies this node's forward, the services page (4) shows the cause, the fix and the number of denied calls.
 func TestDeniedForwardIsNotUp(t *testing.T) {
 	m := replayed(t, openRecording(t, "well"), Size{100, 30})
 	typeAndFinish(m, "4")
@@ -260,7 +287,9 @@ func TestDeniedForwardIsNotUp(t *testing.T) {
 	wantOnScreen(t, m, "demo.Greeter: db denies this node", "✗ denied", "denied (db): not in the list", "g2g route allow", "30 denied")
 }
 
+// For a node that is too old to report its services, the services page (4) says so instead of claiming that there are none.
 func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {
+	// The recording "released" was made by an older version.
 	m := replayed(t, openRecording(t, "released"), Size{80, 24})
 	typeAndFinish(m, "4")
 	wantOnScreen(t, m, "too old to report")

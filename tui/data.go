@@ -23,7 +23,8 @@ func hasData(s *adminpb.Snapshot) bool {
 		slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.Distance != nil })
 }
 
-// currentDistance returns a peer's divergence, or NaN if its data may have changed unnoticed.
+// currentDistance returns a peer's divergence. It returns NaN if the peer is not running or has gone
+// silent, because its data may then have changed unnoticed.
 func (p *snapshot) currentDistance(peer *adminpb.Peer) float64 {
 	if !running(peer) || slices.Contains(p.lost.Peers, peer) {
 		return math.NaN()
@@ -77,7 +78,8 @@ var (
 	rising  = trend{"diverging", "↑"}
 )
 
-// trend returns the trend of a mean divergence over ten seconds or, if that is steady, over a minute.
+// trend returns the trend of the divergence over ten seconds or, if that is steady, over a minute. If the
+// current mean divergence is in sync and not rising, the trend is settled.
 func (s *scene) trend(mean float64) trend {
 	t := s.trendOf(10)
 	if t == steady {
@@ -99,16 +101,17 @@ func (s *scene) trendOf(slots int) trend {
 		if p.Distance == nil || p.GetMode() == "client" || !running(p) {
 			continue
 		}
-		w := s.past.window(p.GetId(), distances, s.slot(), slots)
-		old, now := meanOf(w[:slots/3]), meanOf(w[slots-slots/3:])
-		if !math.IsNaN(old + now) {
-			before += old
-			after += now
+		samples := s.past.window(p.GetId(), distances, s.slot(), slots)
+		early, late := meanOf(samples[:slots/3]), meanOf(samples[slots-slots/3:])
+		if !math.IsNaN(early + late) { // the sum is NaN if either mean is
+			before += early
+			after += late
 			n++
 		}
 	}
 	before, after = before/float64(n), after/float64(n)
 	// Without any peers, both means are NaN, and the trend is steady.
+	// A change counts if it exceeds both 5% and 0.005.
 	switch margin := max(before/20, 0.005); {
 	case after < before-margin:
 		return falling
@@ -127,6 +130,7 @@ type band struct {
 
 // bands groups the peers by divergence, most divergent first.
 func (p *snapshot) bands() (bands []band) {
+	// One divergence for each level, in display order: diverged, drift, unknown and in sync.
 	for _, d := range []float64{divergedThreshold, driftThreshold, math.NaN(), 0} {
 		b := band{level: levelOf(d)}
 		for _, peer := range p.GetPeers() {
@@ -135,7 +139,7 @@ func (p *snapshot) bands() (bands []band) {
 				b.sum += d
 			}
 		}
-		slices.SortStableFunc(b.peers, func(a, b *adminpb.Peer) int { return natural(name(a), name(b)) })
+		slices.SortStableFunc(b.peers, func(a, b *adminpb.Peer) int { return compareNames(name(a), name(b)) })
 		if len(b.peers) > 0 {
 			bands = append(bands, b)
 		}
@@ -148,15 +152,18 @@ func drawData(a area, s *scene) {
 	mean := meanDistance(s.snap.Snapshot)
 	var right []word
 	if !math.IsNaN(mean) {
-		right = []word{{levelOf(mean).s, "mean " + distance(mean) + " " + s.trend(mean).arrow}}
+		right = []word{{levelOf(mean).style, "mean " + distance(mean) + " " + s.trend(mean).arrow}}
 	}
 	in := panel(a, s.framed(), "Data divergence", right)
-	y, progress := 0, progressText(s.snap.GetSelf())
-	bands, rows := s.snap.bands(), in.h-1-min(1, len(progress))
-	for _, c := range bands[:min(len(bands), max(0, rows))] {
-		x := in.put(0, y, c.level.s, pad(c.level.text, 9))
-		x = in.put(x, y, plain, pad(distance(c.sum/float64(len(c.peers))), 6))
-		in.put(x, y, plain, fitNames(c.peers, in.w-x))
+	y := 0
+	progress := progressText(s.snap.GetSelf())
+	bands := s.snap.bands()
+	// Leave one line for the replication rates, and one for the progress if there is any.
+	rows := in.h - 1 - min(1, len(progress))
+	for _, b := range bands[:min(len(bands), max(0, rows))] {
+		x := in.put(0, y, b.level.style, pad(b.level.text, 9))
+		x = in.put(x, y, plain, pad(distance(b.sum/float64(len(b.peers))), 6))
+		in.put(x, y, plain, fitNames(b.peers, in.w-x))
 		y++
 	}
 	if y == 0 && rows > 0 {
@@ -183,12 +190,12 @@ func progressText(self *adminpb.Self) string {
 	if percent := percentReceived(self); percent != "" {
 		parts = append(parts, percent+" of "+thousands(self.GetDataExpected())+" samples")
 	}
-	switch in, out := self.GetTakeLimited(), self.GetGiveLimited(); {
-	case in && out:
+	switch receiving, sending := self.GetTakeLimited(), self.GetGiveLimited(); {
+	case receiving && sending:
 		parts = append(parts, "data.rate limits both ways")
-	case in:
+	case receiving:
 		parts = append(parts, "data.rate limits receiving")
-	case out:
+	case sending:
 		parts = append(parts, "data.rate limits sending")
 	}
 	return strings.Join(parts, "; ")
@@ -227,14 +234,15 @@ func thousands(n uint64) string {
 
 // fitNames lists as many peers as fit in width w, and counts the others.
 func fitNames(peers []*adminpb.Peer, w int) string {
+	// A name takes at least three cells with its separator, which limits how many can fit.
 	n := min(len(peers), max(1, w/3))
-	for n > 1 && width(listed(peers[:n], n)+andMore(len(peers)-n)) > w {
+	for n > 1 && width(somePeers(peers[:n], n)+andMore(len(peers)-n)) > w {
 		n--
 	}
-	return listed(peers, n)
+	return somePeers(peers, n)
 }
 
-// percentReceived returns the share of the expected samples that this node has, or "" unless it lacks some.
+// percentReceived returns the share of the expected samples that this node has. It returns "" if the node has them all.
 func percentReceived(self *adminpb.Self) string {
 	n, expected := self.GetSignature().GetCount(), self.GetDataExpected()
 	if expected <= n {

@@ -7,6 +7,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// The progress text gives the share of received samples, rounded down, and the directions that data.rate limits.
 func TestProgressText(t *testing.T) {
 	some := &adminpb.Signature{Count: 19_999}
 	for want, self := range map[string]*adminpb.Self{
@@ -21,6 +22,7 @@ func TestProgressText(t *testing.T) {
 	}
 }
 
+// A node that has 13 of 100 samples shows its progress in every variant of the summary, although its peer's divergence is 0.
 func TestPartialDataIsNotInSync(t *testing.T) {
 	self := &adminpb.Self{Signature: &adminpb.Signature{Count: 13}, DataExpected: 100}
 	peer := &adminpb.Peer{Mode: "server", State: "alive", Distance: new(0.0)}

@@ -30,12 +30,13 @@ type dialog struct {
 	top     int // first visible line
 }
 
+// finish replaces the dialog's text with a result, and adds the error if there is one.
 func (d *dialog) finish(text string, err error) {
 	d.phase = finished
 	d.text = text
 	d.top = 0
 	if err != nil {
-		d.failure = "error: " + reason(err)
+		d.failure = "error: " + errorText(err)
 	}
 }
 
@@ -73,7 +74,7 @@ func (d *dialog) view(body area) (lines []word, lastTop int) {
 	return lines, max(0, len(lines)-(body.h-1))
 }
 
-// drawDialog draws no side borders, so that text can be selected with the mouse.
+// drawDialog draws a dialog. It has no side borders, so that its text can be selected with the mouse.
 func drawDialog(a area, d *dialog) {
 	a.clear()
 	lines, lastTop := d.view(a)
@@ -84,7 +85,7 @@ func drawDialog(a area, d *dialog) {
 	}
 	in := panel(a, false, fit(d.title, a.w-wordsWidth(right)-10), right)
 	for y, line := range lines[top:] {
-		in.put(0, y, line.s, line.text)
+		in.put(0, y, line.style, line.text)
 	}
 }
 
@@ -105,19 +106,19 @@ func (d *dialog) drawFooter(a area) {
 // so that they cannot confirm it.
 func (m *model) pressDialog(k tea.KeyMsg) tea.Cmd {
 	d, body := m.ui.dialog, m.body()
-	steps := map[tea.KeyType]int{tea.KeyUp: -1, tea.KeyDown: 1, tea.KeyPgUp: 2 - body.h, tea.KeyPgDown: body.h - 2}
+	scrollBy := map[tea.KeyType]int{tea.KeyUp: -1, tea.KeyDown: 1, tea.KeyPgUp: 2 - body.h, tea.KeyPgDown: body.h - 2}
 	switch {
 	case k.Type == tea.KeyCtrlC:
 		return tea.Quit
-	case steps[k.Type] != 0:
+	case scrollBy[k.Type] != 0:
 		_, lastTop := d.view(body)
-		d.top = max(0, min(d.top+steps[k.Type], lastTop))
+		d.top = max(0, min(d.top+scrollBy[k.Type], lastTop))
 	case k.Type != tea.KeyEsc && (m.w < minWidth || m.h < minHeight): // the preview is not visible
 	case m.ui.prompt != nil:
 		return m.ui.prompt.press(m, k)
 	case d.phase == loading && k.Type == tea.KeyEsc:
 		m.cancelDialog()
-	case d.phase != finished:
+	case d.phase != finished: // drop the key while the dialog waits for the node
 	case d.secret != "" && key.Matches(k, m.ui.keys.Copy):
 		d.text = "Copied, if this terminal supports it."
 		return m.copyText(d.secret)

@@ -15,6 +15,7 @@ import (
 // redis to web1. In the relay recordings, web2 provides files to web1 through the relay gw.
 func TestFourNodeFaults(t *testing.T) {
 	var screens strings.Builder
+	// summary must appear in the summary line, and below anywhere on the screen.
 	for _, c := range []struct{ recording, summary, below string }{
 		{"healthy-web1", "● 3 peers alive, none late or dead", "calls db"},
 		{"denied-web2", "✗ redis: db denies this node", "on db, run g2g route allow redis"},
@@ -29,23 +30,28 @@ func TestFourNodeFaults(t *testing.T) {
 	} {
 		m := replayed(t, openRecording(t, "faults/"+c.recording), Size{80, 24})
 		wantOnScreen(t, m, c.below, "Latency groups", "Query order", "Signature staleness", "[1 Overview] 2 Peer  3 Events  4 Services  5 Tokens")
-		screen, row := m.View(), m.body().y-2
-		if !strings.Contains(line(screen, row), c.summary) || strings.Contains(strings.ToLower(screen), "data") {
+		screen := m.View()
+		summaryRow := m.body().y - 2 // above the tab bar
+		if !strings.Contains(line(screen, summaryRow), c.summary) || strings.Contains(strings.ToLower(screen), "data") {
 			t.Errorf("%s: want %q in the summary, and nothing about data:\n%s", c.recording, c.summary, screen)
 		}
+		// Only a healthy network has a summary in the good color, and it has no warning symbols.
 		m.renderer = colored(t)
-		allFine := strings.Contains(line(m.View(), row), m.renderer.open[bold|good])
-		if healthy := strings.HasPrefix(c.recording, "healthy"); allFine != healthy || healthy && strings.ContainsAny(screen, "✗▲◐") {
+		looksHealthy := strings.Contains(line(m.View(), summaryRow), m.renderer.open[bold|good])
+		healthy := strings.HasPrefix(c.recording, "healthy")
+		if looksHealthy != healthy || (healthy && strings.ContainsAny(screen, "✗▲◐")) {
 			t.Errorf("%s: the summary is green: %t; want green, without warning symbols, only for a healthy network\n%s",
-				c.recording, allFine, screen)
+				c.recording, looksHealthy, screen)
 		}
 		screens.WriteString(c.recording + "\n" + screen + "\n\n")
 	}
 	golden(t, "faults/screens.txt", []byte(screens.String()))
 }
 
+// A provider counts as usable only if the forward's allow list admits it, and as in use only if it is usable too.
 func TestProvidersAsTheForwardSeesThem(t *testing.T) {
 	m := replayed(t, openRecording(t, "well"), Size{80, 24})
+	// Of the three providers, node-2 is listed as in use but lacks the role, node-3 is idle, and node-4 is in use.
 	changeSnapshot(m, func(s *adminpb.Snapshot) {
 		s.Self.Forwards[0].Allow = []string{"role:greeter"}
 		for _, p := range s.Peers {
@@ -58,21 +64,23 @@ func TestProvidersAsTheForwardSeesThem(t *testing.T) {
 		}
 	})
 	wantOnScreen(t, m, "2 of 3", "calls node-4")
-	press(m, "4")
+	press(m, "4") // the services page
 	for _, row := range []string{"node-4 ● healthy ◀ in use", "node-3 ● healthy -", "node-2 ▲ lacks the role greeter -"} {
 		if !strings.Contains(strings.Join(strings.Fields(m.View()), " "), row) {
 			t.Errorf("no %q in\n%s", row, m.View())
 		}
 	}
-	press(m, "1 / node-2 enter 2")
+	press(m, "1 / node-2 enter 2") // the peer page of node-2
 	wantOnScreen(t, m, "demo.Greeter (grpc, lacks the role greeter)")
 }
 
+// The three peers of a region that is cut off have an unknown divergence, and do not count as in sync.
 func TestSilentPeersAreNotInSync(t *testing.T) {
 	m := replayed(t, openRecording(t, "region-cut"), Size{160, 48})
 	wantOnScreen(t, m, "unknown  -     node-3, node-7, node-11", "data in sync with 8 of 11")
 }
 
+// The peer page (2) shows only the failure threshold that applies now, and not the direct threshold as well.
 func TestPeerPageShowsOneThreshold(t *testing.T) {
 	m := replayed(t, openRecording(t, "well"), Size{80, 24})
 	press(m, "2")
@@ -82,11 +90,14 @@ func TestPeerPageShowsOneThreshold(t *testing.T) {
 	}
 }
 
+// A click on a tab opens its page.
 func TestClickOnATab(t *testing.T) {
 	m := liveModel(t, "well", Size{60, 16})
+	// Go backward, because the overview is already open. The tab bar is on line 2.
 	for _, p := range slices.Backward([]page{overviewPage, peerPage, eventsPage, servicesPage, tokensPage}) {
 		x := strings.Index(line(m.View(), 2), tabs[p])
-		if m.Update(tea.MouseMsg{X: x, Y: 2, Button: tea.MouseButtonLeft, Action: tea.MouseActionPress}); m.ui.page != p {
+		m.Update(tea.MouseMsg{X: x, Y: 2, Button: tea.MouseButtonLeft, Action: tea.MouseActionPress})
+		if m.ui.page != p {
 			t.Errorf("a click on %s opens page %d, want %d", tabs[p], m.ui.page, p)
 		}
 	}
@@ -103,6 +114,7 @@ func TestFieldsNeverCutACommand(t *testing.T) {
 		for _, cell := range c.cells {
 			text.WriteRune(cell.r)
 		}
+		// "g2g" and "last" are the first and last words of the command.
 		if strings.Contains(text.String(), "g2g") != strings.Contains(text.String(), "last") {
 			t.Errorf("height %d: the command is truncated: %s", height, text.String())
 		}

@@ -61,9 +61,10 @@ func (f peerFilter) matches(p *adminpb.Peer) bool {
 // parseTerm accepts the filters of g2g peers and the dashboard's shorthands for them.
 func parseTerm(term string, parse ParseFilter) (Match, error) {
 	key, value, keyed := strings.Cut(term, ":")
-	key, lower := strings.ToLower(key), strings.ToLower(value)
+	key = strings.ToLower(key)
+	lower := strings.ToLower(value)
 	switch {
-	case !keyed:
+	case !keyed: // without a colon, key holds the whole term
 		return nameContains(key), nil
 	case key == "name" && !strings.ContainsAny(value, "*?["):
 		return nameContains(lower), nil
@@ -84,9 +85,10 @@ func parseTerm(term string, parse ParseFilter) (Match, error) {
 	return parse(key + ":" + value)
 }
 
-func nameContains(lower string) Match {
+// nameContains returns a filter for the peers whose name contains the lowercase text, or whose ID starts with it.
+func nameContains(text string) Match {
 	return func(p *adminpb.Peer) bool {
-		return strings.Contains(strings.ToLower(name(p)), lower) || strings.HasPrefix(p.GetId(), lower)
+		return strings.Contains(strings.ToLower(name(p)), text) || strings.HasPrefix(p.GetId(), text)
 	}
 }
 
@@ -98,6 +100,7 @@ func textMatches(text string, roles []string, filter string) bool {
 		term, negated := strings.CutPrefix(term, "!")
 		key, value, keyed := strings.Cut(term, ":")
 		if keyed {
+			// Only the value of KEY:VALUE is searched for.
 			term = value
 		}
 		found := strings.Contains(text, term)

@@ -27,7 +27,7 @@ func (h hostile) number() float64 {
 }
 
 func (h hostile) integer() int64 {
-	numbers := []int64{0, 1, 500, 3200, 143_000, -5, math.MaxInt64, math.MinInt64, 1_795_000_000, start.UnixMilli(), h.Int64N(100_000)}
+	numbers := []int64{0, 1, 500, 3200, 143_000, -5, math.MaxInt64, math.MinInt64, 1_795_000_000, worldEnd.UnixMilli(), h.Int64N(100_000)}
 	return numbers[h.IntN(len(numbers))]
 }
 
@@ -145,12 +145,15 @@ func FuzzScreen(f *testing.F) {
 		gen := hostile{rand.New(rand.NewPCG(seed, 1))}
 		opt := Options{Interval: time.Second, AllowActions: gen.IntN(2) == 0, Out: io.Discard, Console: &fakeConsole{preview: gen.text()}}
 		m := newModel(opt, &renderer{ascii: gen.IntN(4) == 0})
-		now := start
-		m.clockOf, m.now, m.mouse = func() time.Time { return now }, now, true
+		now := worldEnd
+		m.clockOf = func() time.Time { return now }
+		m.now = now
+		m.mouse = true
 		if gen.IntN(2) == 0 {
 			m.renderer = colored(t)
 		}
 		m.w, m.h = int(w%240), int(h%80)
+		// Each step delivers a snapshot, events and tokens, a lost connection, a new size or a key.
 		for range 30 {
 			switch gen.IntN(6) {
 			case 0:
@@ -160,7 +163,7 @@ func FuzzScreen(f *testing.F) {
 				m.Update(eventsMsg{[]*adminpb.Event{gen.event(), gen.event()}})
 				m.Update(gen.tokens())
 			case 2:
-				m.Update(lostMsg{why: gen.text(), try: gen.IntN(9), next: now.Add(time.Duration(gen.IntN(9)) * time.Second)})
+				m.Update(lostMsg{why: gen.text(), attempt: gen.IntN(9), next: now.Add(time.Duration(gen.IntN(9)) * time.Second)})
 			case 3:
 				m.w, m.h = 40+gen.IntN(161), 10+gen.IntN(51)
 			default:

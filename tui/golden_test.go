@@ -60,6 +60,7 @@ func replayed(t testing.TB, r *Recording, size Size) *model {
 	return m
 }
 
+// The overview of each recording matches its golden file at every size.
 func TestScreens(t *testing.T) {
 	for _, size := range sizes {
 		for _, name := range recordings {
@@ -85,6 +86,7 @@ func TestFaultsAreNamed(t *testing.T) {
 	}
 }
 
+// The services page (4) and the tokens page (5) match their golden file from 120x36 down to 60x16.
 func TestListViews(t *testing.T) {
 	var b strings.Builder
 	for _, size := range sizes[1:4] {
@@ -97,10 +99,12 @@ func TestListViews(t *testing.T) {
 	golden(t, "lists.txt", []byte(b.String()))
 }
 
+// The pages and overlays match their golden files at every size that shows the full dashboard.
 func TestPages(t *testing.T) {
 	for _, size := range sizes[:4] {
 		var b strings.Builder
 		m := replayed(t, openRecording(t, "late-and-dead"), size)
+		// The keys open the peer page, the events, the help, the column chooser, two maximized panels and the filter prompt.
 		for _, keys := range []string{"enter", "esc 3", "1 ?", "esc c", "esc z", "z z z z", "esc /"} {
 			press(m, keys)
 			fmt.Fprintf(&b, "after %s\n%s\n\n", keys, m.View())

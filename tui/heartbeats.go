@@ -10,43 +10,45 @@ import (
 // heartbeatStrip renders a peer's heartbeats of the last minute in n cells: a block where they
 // arrived in time, a dot where the gap exceeded its threshold, and a space where nothing is known.
 func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
-	w := s.past.window(p.GetId(), ages, s.slot(), minute)
+	samples := s.past.window(p.GetId(), ages, s.slot(), minute)
 	cells := []rune(strings.Repeat(" ", n))
-	length := float64(minute) * float64(step.Milliseconds())
-	limit := float64(max(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs(), 2*step.Milliseconds()))
+	stripMs := float64(minute) * float64(step.Milliseconds())
+	limitMs := float64(max(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs(), 2*step.Milliseconds()))
+	// fill writes r to the cells between two times, in ms since the start of the strip. It never overwrites a block.
 	fill := func(from, to float64, r rune) {
-		first, last := int(math.Floor(from/length*float64(n))), int(math.Ceil(to/length*float64(n)))
+		first, last := int(math.Floor(from/stripMs*float64(n))), int(math.Ceil(to/stripMs*float64(n)))
 		for i := max(0, first); i < min(last, n); i++ {
 			if cells[i] != '▮' {
 				cells[i] = r
 			}
 		}
 	}
-	before := math.NaN() // time of the previous heartbeat, in ms since the start of the strip
-	for i, age := range w {
+	previous := math.NaN() // time of the previous heartbeat, in ms since the start of the strip
+	for i, age := range samples {
 		if math.IsNaN(float64(age)) {
 			continue
 		}
 		heartbeat := float64(i+1)*float64(step.Milliseconds()) - float64(age)
 		switch {
-		case math.IsNaN(before):
+		case math.IsNaN(previous):
 			fill(heartbeat, heartbeat+1, '▮')
-		case heartbeat <= before:
+		case heartbeat <= previous: // no new heartbeat since the last sample
 			continue
-		case heartbeat-before <= limit:
-			fill(before, heartbeat, '▮')
+		case heartbeat-previous <= limitMs:
+			fill(previous, heartbeat, '▮')
 		default:
 			fill(heartbeat, heartbeat+1, '▮')
-			fill(before, heartbeat, '·')
+			fill(previous, heartbeat, '·')
 		}
-		before = heartbeat
+		previous = heartbeat
 	}
+	// Fill the time since the last heartbeat, if there was one.
 	switch {
-	case math.IsNaN(before):
+	case math.IsNaN(previous):
 	case p.GetState() == "alive":
-		fill(before, length, '▮')
+		fill(previous, stripMs, '▮')
 	default:
-		fill(before, length, '·')
+		fill(previous, stripMs, '·')
 	}
 	return string(cells)
 }
@@ -56,7 +58,7 @@ func drawHeartbeats(a area, s *scene, p *adminpb.Peer) {
 	for x, r := range []rune(s.heartbeatStrip(p, a.w)) {
 		st := good
 		if r == '·' {
-			st = markOf(p).s
+			st = markOf(p).style
 			if st == good {
 				st = dim
 			}
@@ -91,14 +93,16 @@ const limitWidth = 5
 // is dead or gone, it gives the reason instead.
 func drawBar(a area, s *scene, p *adminpb.Peer) {
 	limit := s.snap.limitOf(p)
-	at, st := a.w-limitWidth, markOf(p).s
-	if why := downReason(p, a.w); why != "" || limit <= 0 || at < 1 {
+	barWidth := a.w - limitWidth
+	st := markOf(p).style
+	if why := downReason(p, a.w); why != "" || limit <= 0 || barWidth < 1 {
 		a.put(0, 0, st, fit(why, a.w))
 		return
 	}
-	halves := int(math.Round(min(max(float64(p.GetAgeMs()), 0)/float64(limit), 1) * float64(2*at)))
+	filled := min(max(float64(p.GetAgeMs()), 0)/float64(limit), 1)
+	halves := int(math.Round(filled * float64(2*barWidth))) // the bar grows by half cells
 	a.put(0, 0, st, strings.Repeat("━", halves/2)+strings.Repeat("╸", halves%2))
-	a.put(at, 0, bold, "┃")
+	a.put(barWidth, 0, bold, "┃")
 	if st == good {
 		st = dim
 	}

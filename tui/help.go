@@ -13,25 +13,31 @@ const helpKeyWidth = 7
 type helpColumn [][]word
 
 // helpPages flows the key map into columns, and those into pages. It also returns the width of a column.
-func helpPages(s *scene) (pages [][]helpColumn, w int) {
-	a, columns := s.body(), []helpColumn{nil}
-	h, last := max(2, a.h-2), 0
-	add := func(room int, line ...word) {
-		if len(columns[last])+room > h {
-			columns, last = append(columns, nil), last+1
+func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
+	a := s.body()
+	columns := []helpColumn{nil}
+	columnHeight := max(2, a.h-2)
+	last := 0
+	// add appends a line, in a new column if fewer than the needed lines are free. No column starts with a gap.
+	add := func(needed int, line ...word) {
+		if len(columns[last])+needed > columnHeight {
+			columns = append(columns, nil)
+			last++
 		}
 		if len(columns[last]) > 0 || len(line) > 0 {
-			columns[last], w = append(columns[last], line), max(w, wordsWidth(line)+1)
+			columns[last] = append(columns[last], line)
+			columnWidth = max(columnWidth, wordsWidth(line)+1)
 		}
 	}
 	for _, g := range s.ui.keys.groups() {
+		// The gap and the title of a group stay in one column with its first key.
 		add(3)
 		add(2, word{bold, g.title})
 		for _, b := range g.keys {
 			add(1, helpLine(b)...)
 		}
 	}
-	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/w))), w
+	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/columnWidth))), columnWidth
 }
 
 func helpLine(b key.Binding) []word {
@@ -44,18 +50,19 @@ func helpLine(b key.Binding) []word {
 
 // drawHelp covers the body with a page of the key map, and with the legend if that fits beside it.
 func drawHelp(a area, s *scene) {
-	pages, w := helpPages(s)
+	pages, columnWidth := helpPages(s)
 	right := "? or esc to close"
-	if s.ui.help < len(pages) {
+	if s.ui.helpPage < len(pages) {
 		right = "? for next page"
 	}
-	in, columns := card(a, a.w, a.h, "Help", right), pages[min(s.ui.help, len(pages))-1]
-	if (len(columns)+1)*w <= in.w {
+	in := card(a, a.w, a.h, "Help", right)
+	columns := pages[min(s.ui.helpPage, len(pages))-1]
+	if (len(columns)+1)*columnWidth <= in.w {
 		columns = append(columns, helpLegend)
 	}
 	for i, column := range columns {
 		for y, line := range column {
-			in.words(i*min(in.w/len(columns), w+8), y, line)
+			in.words(i*min(in.w/len(columns), columnWidth+8), y, line)
 		}
 	}
 }

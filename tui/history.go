@@ -14,7 +14,7 @@ const (
 	step = time.Second
 	// historySize is the number of samples kept per peer.
 	historySize = 600
-	// minute is the number of samples in a minute. The first snapshot of a node includes that many,
+	// minute is the number of samples in a minute. The first snapshot from a node includes that many,
 	// and the heartbeat strip shows them.
 	minute = int(time.Minute / step)
 	// maxSeries limits the peers in a history.
@@ -59,9 +59,10 @@ func (s *series) set(slot int64, v float64) {
 	case len(s.values) > 0 && slot == s.end-1:
 		s.values[len(s.values)-1] = float32(v)
 		return
-	case len(s.values) > 0 && slot-s.end >= historySize:
+	case len(s.values) > 0 && slot-s.end >= historySize: // all samples are too old to keep
 		s.values = s.values[:0]
 	}
+	// Mark the slots since the previous sample as missing.
 	for len(s.values) > 0 && s.end < slot {
 		s.push(missing)
 		s.end++
@@ -83,63 +84,64 @@ func (h *history) add(s *adminpb.Snapshot) {
 	slot := slotOf(s.GetTimeMs())
 	h.load(s.GetHistory(), slot)
 	for _, p := range s.GetPeers() {
-		of := h.of(p.GetId())
-		if of == nil {
+		byMetric := h.seriesOf(p.GetId())
+		if byMetric == nil {
 			continue
 		}
-		of[latencies].set(slot, currentLatency(p))
-		of[ages].set(slot, float64(p.GetAgeMs()))
-		of[distances].set(slot, distanceOf(p))
+		byMetric[latencies].set(slot, currentLatency(p))
+		byMetric[ages].set(slot, float64(p.GetAgeMs()))
+		byMetric[distances].set(slot, distanceOf(p))
 	}
+	// Scan for departed peers only when they clearly outnumber the current ones.
 	if len(h.peers) > 2*len(s.GetPeers())+64 {
 		h.forget(slot)
 	}
 }
 
-// of returns the series of a peer, creating them if needed. It returns nil if the history is full.
-func (h *history) of(id string) *[metrics]series {
-	if of, ok := h.peers[id]; ok {
-		return of
+// seriesOf returns the series of a peer, creating them if needed. It returns nil if the history is full.
+func (h *history) seriesOf(id string) *[metrics]series {
+	if byMetric, ok := h.peers[id]; ok {
+		return byMetric
 	}
 	if len(h.peers) >= maxSeries {
 		return nil
 	}
-	of := &[metrics]series{}
-	h.peers[id] = of
-	return of
+	byMetric := &[metrics]series{}
+	h.peers[id] = byMetric
+	return byMetric
 }
 
 // forget drops the peers that have been in no snapshot for historySize slots.
 func (h *history) forget(slot int64) {
-	maps.DeleteFunc(h.peers, func(_ string, of *[metrics]series) bool { return slot-of[ages].end >= historySize })
+	maps.DeleteFunc(h.peers, func(_ string, byMetric *[metrics]series) bool { return slot-byMetric[ages].end >= historySize })
 }
 
-// load records the history that the node kept before the first snapshot.
+// load records the history that the node kept before the first snapshot. Its last sample belongs to slot.
 func (h *history) load(past *adminpb.History, slot int64) {
 	if past == nil || past.GetStepMs() <= 0 {
 		return
 	}
-	stretch := past.GetStepMs()
+	pastStepMs := past.GetStepMs()
 	fill := func(s *series, values []float32) {
 		values = values[max(0, len(values)-historySize):]
 		for i, v := range values {
-			s.set(slot-int64(len(values)-1-i)*stretch/step.Milliseconds(), float64(v))
+			s.set(slot-int64(len(values)-1-i)*pastStepMs/step.Milliseconds(), float64(v))
 		}
 	}
 	for _, p := range past.GetPeers() {
-		if of := h.of(p.GetId()); of != nil {
-			fill(&of[latencies], p.GetLatencyMs())
-			fill(&of[ages], p.GetAgeMs())
-			fill(&of[distances], p.GetDistance())
+		if byMetric := h.seriesOf(p.GetId()); byMetric != nil {
+			fill(&byMetric[latencies], p.GetLatencyMs())
+			fill(&byMetric[ages], p.GetAgeMs())
+			fill(&byMetric[distances], p.GetDistance())
 		}
 	}
 }
 
-// window returns the last n samples of a peer up to and including slot.
+// window returns the last n samples of a peer's metric up to and including slot. Missing samples are NaN.
 func (h *history) window(id string, m metric, slot int64, n int) []float32 {
 	out := slices.Repeat([]float32{missing}, n)
-	if of := h.peers[id]; of != nil {
-		s := &of[m]
+	if byMetric := h.peers[id]; byMetric != nil {
+		s := &byMetric[m]
 		first := s.end - int64(len(s.values))
 		for i := range out {
 			if at := slot - int64(n-1-i); at >= first && at < s.end {
@@ -151,31 +153,31 @@ func (h *history) window(id string, m metric, slot int64, n int) []float32 {
 }
 
 // finite returns the samples that are neither missing nor infinite.
-func finite(w []float32) []float32 {
-	return slices.DeleteFunc(slices.Clone(w), func(v float32) bool { return math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) })
+func finite(samples []float32) []float32 {
+	return slices.DeleteFunc(slices.Clone(samples), func(v float32) bool { return math.IsNaN(float64(v)) || math.IsInf(float64(v), 0) })
 }
 
 // meanOf returns the mean of the finite samples, or NaN if there are none.
-func meanOf(w []float32) (mean float64) {
-	w = finite(w)
-	for _, v := range w {
+func meanOf(samples []float32) (mean float64) {
+	samples = finite(samples)
+	for _, v := range samples {
 		mean += float64(v)
 	}
-	return mean / float64(len(w))
+	return mean / float64(len(samples))
 }
 
 // bounds returns the minimum and maximum of the finite samples, or NaN if there are none.
-func bounds(w []float32) (lo, hi float64) {
-	w = finite(w)
-	if len(w) == 0 {
+func bounds(samples []float32) (lo, hi float64) {
+	samples = finite(samples)
+	if len(samples) == 0 {
 		return math.NaN(), math.NaN()
 	}
-	return float64(slices.Min(w)), float64(slices.Max(w))
+	return float64(slices.Min(samples)), float64(slices.Max(samples))
 }
 
 func latencyOf(p *adminpb.Peer) float64 { return orNaN(p.LatencyMs) }
 
-// currentLatency returns a peer's RTT, or NaN if that is out of date.
+// currentLatency returns a peer's RTT, or NaN if the peer is unreachable or not running, so that its RTT is out of date.
 func currentLatency(p *adminpb.Peer) float64 {
 	if p.GetUnreachable() || !running(p) {
 		return math.NaN()
@@ -185,6 +187,7 @@ func currentLatency(p *adminpb.Peer) float64 {
 
 func distanceOf(p *adminpb.Peer) float64 { return orNaN(p.Distance) }
 
+// meanDistance returns the node's mean divergence from its peers, or NaN if it is unknown.
 func meanDistance(s *adminpb.Snapshot) float64 {
 	if sig := s.GetSelf().GetSignature(); sig != nil {
 		return orNaN(sig.MeanDistance)

@@ -27,8 +27,9 @@ type keyMap struct {
 	Controls []key.Binding // of a demo
 }
 
-func bind(help, text string, keys ...string) key.Binding {
-	return key.NewBinding(key.WithKeys(keys...), key.WithHelp(help, text))
+// bind returns a binding for keys, which the help shows as label followed by description.
+func bind(label, description string, keys ...string) key.Binding {
+	return key.NewBinding(key.WithKeys(keys...), key.WithHelp(label, description))
 }
 
 // newKeys returns the key map. Keys that act on the node are disabled unless actions is true.
@@ -58,6 +59,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Roles: bind("o", "set roles", "o"),
 	}
 	for _, label := range tabs {
+		// A tab's label is its key, a space and its name, as in "1 Overview".
 		k.Pages = append(k.Pages, bind(label[:1], strings.ToLower(label[2:]), label[:1]))
 	}
 	for _, b := range k.actions() {
@@ -87,7 +89,7 @@ func (k keyMap) checkConflicts() error {
 	for _, g := range k.groups() {
 		for _, b := range g.keys {
 			for _, pressed := range b.Keys() {
-				if other, is := taken[pressed]; is {
+				if other, isTaken := taken[pressed]; isTaken {
 					return fmt.Errorf("key %s is bound to both %q and %q", pressed, other, b.Help().Desc)
 				}
 				taken[pressed] = b.Help().Desc
@@ -103,10 +105,11 @@ type keyGroup struct {
 	keys  []key.Binding
 }
 
+// groups returns all keys, grouped as on the help page.
 func (k keyMap) groups() []keyGroup {
-	act := "With --allow-actions"
+	actionsTitle := "With --allow-actions"
 	if k.Ping.Enabled() {
-		act = "Actions"
+		actionsTitle = "Actions"
 	}
 	var actions []key.Binding
 	for _, b := range k.actions() {
@@ -116,7 +119,7 @@ func (k keyMap) groups() []keyGroup {
 		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
 		{"Views", append(slices.Clip(k.Pages), k.Why, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
 		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
-		{act, actions},
+		{actionsTitle, actions},
 	}
 	if len(k.Controls) > 0 {
 		groups = append(groups, keyGroup{"Demo (acts on the selected node)", k.Controls})
@@ -131,59 +134,61 @@ const leadingControls = 6
 // shortHelp returns the keys for the footer, the most useful first.
 func (k keyMap) shortHelp(s *scene) []key.Binding {
 	move, detail := bind("↑↓", "select", "up"), bind("enter", "details", "enter")
-	brief := func(b key.Binding, text string) key.Binding {
+	relabel := func(b key.Binding, text string) key.Binding {
 		b.SetHelp(b.Help().Key, text)
 		return b
 	}
-	roles := brief(k.Roles, "roles")
-	onPeer := []key.Binding{brief(k.Ping, "ping"), brief(k.Evict, "evict"), roles, brief(k.Vouch, "vouch"), brief(k.Forget, "forget")}
+	roles := relabel(k.Roles, "roles")
+	onPeer := []key.Binding{relabel(k.Ping, "ping"), relabel(k.Evict, "evict"), roles, relabel(k.Vouch, "vouch"), relabel(k.Forget, "forget")}
 	var out []key.Binding
 	switch {
-	case s.ui.help > 0, s.ui.choosing:
+	case s.ui.helpPage > 0, s.ui.choosing:
 		return []key.Binding{k.Back, k.Quit}
 	case s.ui.page == peerPage:
-		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), brief(k.Why, "why")}, onPeer)
+		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), relabel(k.Why, "why")}, onPeer)
 	case s.ui.page == eventsPage:
 		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
 	case s.ui.page == servicesPage:
 		out = append(out, k.Back, move, k.Filter)
 	case s.ui.page == tokensPage:
-		out = append(out, k.Back, move, k.Filter, brief(k.Revoke, "revoke"), brief(k.Nominate, "issue"), roles)
-	case len(s.ui.briefs) > 0:
+		out = append(out, k.Back, move, k.Filter, relabel(k.Revoke, "revoke"), relabel(k.Nominate, "issue"), roles)
+	case len(s.ui.briefs) > 0: // the overview of a demo
 		out = append(out, move)
 		for i, b := range k.Controls {
 			if i == leadingControls {
 				out = append(out, detail, k.Filter)
 			}
-			out = append(out, brief(b, s.ui.briefs[i]))
+			out = append(out, relabel(b, s.ui.briefs[i]))
 		}
 	default:
-		out = slices.Concat([]key.Binding{detail, k.Filter}, onPeer, []key.Binding{brief(k.Tags, "tags"), k.Sort, brief(k.Columns, "columns")})
+		out = slices.Concat([]key.Binding{detail, k.Filter}, onPeer, []key.Binding{relabel(k.Tags, "tags"), k.Sort, relabel(k.Columns, "columns")})
 	}
-	if s.ui.paused.IsZero() {
+	if s.ui.pausedAt.IsZero() {
 		out = append(out, k.Pause)
 	} else {
-		out = slices.Insert(out, 0, brief(k.Pause, "resume"))
+		out = slices.Insert(out, 0, relabel(k.Pause, "resume"))
 	}
 	return append(slices.DeleteFunc(out, func(b key.Binding) bool { return !b.Enabled() }), k.Help, k.Quit)
 }
 
-// drawKeys draws as many keys as fit, and always the last two: help, which lists all, and quit.
+// drawKeys draws as many keys as fit, and an ellipsis for the others. It always draws the last two, which
+// are normally help and quit.
 func drawKeys(a area, keys []key.Binding) {
-	wide := func(b key.Binding) int { return width(b.Help().Key) + 1 + width(b.Help().Desc) }
+	widthOf := func(b key.Binding) int { return width(b.Help().Key) + 1 + width(b.Help().Desc) }
 	const between = 2
-	x, last := 1, len(keys)-2
-	cut := false
+	x := 1
+	firstFixed := len(keys) - 2
+	truncated := false
 	for i, b := range keys {
 		avail := a.w - 1
-		if i < last {
-			avail -= 2*between + wide(keys[last]) + wide(keys[last+1]) + 2 // 2 for the ellipsis
+		if i < firstFixed {
+			avail -= 2*between + widthOf(keys[firstFixed]) + widthOf(keys[firstFixed+1]) + 2 // 2 for the ellipsis
 		}
-		if i < last && (cut || x+wide(b) > avail) {
-			if !cut {
+		if i < firstFixed && (truncated || x+widthOf(b) > avail) {
+			if !truncated {
 				x = a.put(x-1, 0, dim, "…") + 1
 			}
-			cut = true
+			truncated = true
 			continue
 		}
 		x = a.put(x, 0, bold, b.Help().Key)

@@ -25,7 +25,8 @@ func groupsOf(s *adminpb.Snapshot) []*adminpb.Group {
 	if len(groups) != 1 {
 		return groups
 	}
-	if of := groups[0].GetMembers(); len(of) > 0 && of[len(of)-1].GetLatencyMs() > 4*of[0].GetLatencyMs() {
+	// The members are sorted by RTT, so this compares the farthest with the nearest.
+	if members := groups[0].GetMembers(); len(members) > 0 && members[len(members)-1].GetLatencyMs() > 4*members[0].GetLatencyMs() {
 		return nil
 	}
 	return groups
@@ -33,7 +34,7 @@ func groupsOf(s *adminpb.Snapshot) []*adminpb.Group {
 
 // lanesOf returns a lane per group, farthest first, and the lane index of each queried peer. A
 // peer in no group joins the lane that matches its RTT, or gets a new one.
-func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map[string]int) {
+func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, laneOf map[string]int) {
 	for _, g := range groups {
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
 	}
@@ -41,6 +42,7 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 		unplaced := p.GetPosition() == 0 && p.LatencyMs == nil
 		return p.GetMode() == "client" || unplaced
 	})
+	// Within a lane, the peers that need attention come first.
 	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
 	for _, p := range peers {
 		i := slices.IndexFunc(lanes, func(l lane) bool { return l.letter != "" && l.letter == p.GetGroup() })
@@ -58,36 +60,38 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, of map
 		}
 	}
 	slices.SortStableFunc(lanes, func(a, b lane) int { return cmp.Compare(b.ms, a.ms) }) // unmeasured ones come last
-	of = map[string]int{}
+	laneOf = map[string]int{}
 	for i, l := range lanes {
 		for _, p := range l.queried {
-			of[p.GetId()] = i
+			laneOf[p.GetId()] = i
 		}
 	}
-	return lanes, of
+	return lanes, laneOf
 }
 
-// nearest returns the index of the lane whose RTT is close to ms, or -1. Unmeasured peers share
-// one.
+// nearest returns the index of the lane whose RTT is closest to ms, or -1 if none is within
+// health.RegionFactor of it. If ms is NaN, it returns the lane of the unmeasured peers, if there is one.
 func nearest(lanes []lane, ms float64) int {
-	best, least := -1, math.Log(health.RegionFactor)
+	best, bestOffset := -1, math.Log(health.RegionFactor)
 	for i, l := range lanes {
 		if math.IsNaN(ms) && math.IsNaN(l.ms) {
 			return i
 		}
-		if off := math.Abs(math.Log(ms / l.ms)); off < least {
-			best, least = i, off
+		// The logarithm makes twice and half the RTT equally far away.
+		if offset := math.Abs(math.Log(ms / l.ms)); offset < bestOffset {
+			best, bestOffset = i, offset
 		}
 	}
 	return best
 }
 
-// down reports whether no peer of the lane is running.
+// down reports whether the lane is no latency group and none of its peers is queried or running.
 func (l lane) down() bool {
 	return l.letter == "" && len(l.queried) == 0 && !slices.ContainsFunc(l.skipped, running)
 }
 
-// laneWord labels the farthest and nearest lanes that are in use, and those that are not.
+// laneWord returns the label of lane i: "new", "gone" or "down" if it is not in use, "farthest" or
+// "nearest" if it is at one end of those in use, and otherwise "".
 func laneWord(lanes []lane, i int) string {
 	inUse := func(l lane) bool { return !math.IsNaN(l.ms) && !l.down() }
 	farther, nearer := slices.ContainsFunc(lanes[:i], inUse), slices.ContainsFunc(lanes[i+1:], inUse)
@@ -108,12 +112,12 @@ func laneWord(lanes []lane, i int) string {
 
 // commonPrefix returns the prefix, up to the last separator, that most of the names share.
 func commonPrefix(peers []*adminpb.Peer) string {
-	times := map[string]int{}
+	counts := map[string]int{}
 	for _, p := range peers {
-		begin := name(p)[:strings.LastIndexAny(name(p), "-._")+1]
-		times[begin]++
-		if 2*times[begin] > len(peers) {
-			return begin
+		prefix := name(p)[:strings.LastIndexAny(name(p), "-._")+1]
+		counts[prefix]++
+		if 2*counts[prefix] > len(peers) {
+			return prefix
 		}
 	}
 	return ""

@@ -25,11 +25,11 @@ func search(rows []listRow, filter string) []listRow {
 	})
 }
 
-// addRolesColumn inserts a cell with its roles before the last cell of each row, and returns the new header.
+// addRolesColumn inserts a cell with the row's roles before the last cell of each row, and returns the new header.
 func addRolesColumn(header []string, rows []listRow) []string {
 	at := len(header) - 1
 	for i, r := range rows {
-		rows[i].cells = slices.Insert(r.cells, at, word{r.cells[0].s, roleCell(r.roles).text})
+		rows[i].cells = slices.Insert(r.cells, at, word{r.cells[0].style, roleCell(r.roles).text})
 	}
 	return slices.Insert(slices.Clone(header), at, "ROLES")
 }
@@ -53,25 +53,26 @@ const noCursor = -1
 // drawList draws a table with a header, scrolled so that the cursor is visible.
 func drawList(a area, header []string, rows []listRow, cursor int) {
 	widths := listWidths(header, rows, a.w-margin)
-	line := func(y int, cell func(column int) word) {
+	drawLine := func(y int, cell func(column int) word) {
 		x := margin
 		for i, w := range widths {
 			c := cell(i)
-			a.put(x, y, c.s, fit(c.text, w))
+			a.put(x, y, c.style, fit(c.text, w))
 			x += w + listGap
 		}
 	}
-	line(0, func(i int) word { return word{dim, header[i]} })
+	drawLine(0, func(i int) word { return word{dim, header[i]} })
 	visible := max(0, a.h-1)
+	// A list without a cursor cannot scroll, so its last line counts the rows that do not fit.
 	if cursor == noCursor && len(rows) > visible && visible > 0 {
 		visible--
 		a.put(margin, visible+1, dim, fmt.Sprintf("and %d more", len(rows)-visible))
 	}
 	top := scroll(0, cursor, visible, len(rows))
 	for y, r := range rows[top:min(top+visible, len(rows))] {
-		line(y+1, func(i int) word {
+		drawLine(y+1, func(i int) word {
 			if top+y == cursor && i == 0 {
-				return word{r.cells[0].s | reverse | bold, r.cells[0].text}
+				return word{r.cells[0].style | reverse | bold, r.cells[0].text}
 			}
 			return r.cells[i]
 		})
@@ -85,7 +86,8 @@ const listGap = 2 // spaces between the columns of a list
 
 // listWidths gives each column the width of its widest cell, then narrows the widest until all fit.
 func listWidths(header []string, rows []listRow, avail int) []int {
-	widths, total := make([]int, len(header)), listGap*(len(header)-1)
+	widths := make([]int, len(header))
+	total := listGap * (len(header) - 1)
 	for i, title := range header {
 		widths[i] = width(title)
 		for _, r := range rows {
@@ -108,8 +110,10 @@ func listPanels(a area, s *scene, title string, rows, cursor int) (list, rest ar
 	if rows > 0 {
 		right = []word{{plain, fmt.Sprintf("%d of %d", cursor+1, rows)}}
 	}
+	// The panel holds the header and at least one row, and takes at most three fifths of the height.
 	h := min(max(rows, 1)+1+tableBorder(s.framed()), a.h*3/5)
-	return withCursorColumn(panel(a.at(0, 0, a.w, h), s.framed(), title, right)), a.at(0, h, a.w, a.h)
+	list = withCursorColumn(panel(a.at(0, 0, a.w, h), s.framed(), title, right))
+	return list, a.at(0, h, a.w, a.h)
 }
 
 // withCursorColumn widens the inside of a panel by the column next to its left border.

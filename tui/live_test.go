@@ -83,6 +83,7 @@ func (n *node) serve(t testing.TB, path string) (stop func()) {
 	return server.Stop
 }
 
+// dialSocket returns a Dial for the socket at path. It fails with "no node runs" if nothing listens there.
 func dialSocket(path string) Dial {
 	return func(ctx context.Context) (Conn, error) {
 		probe, err := (&net.Dialer{}).DialContext(ctx, "unix", path)
@@ -101,7 +102,7 @@ func dialSocket(path string) Dial {
 // The live source can start before the node does, and reconnects after the node restarts. It delivers each event only once.
 func TestLiveSourceReconnects(t *testing.T) {
 	w := newWorld()
-	w.run(start)
+	w.run(worldEnd)
 	n := &node{shows: func() *adminpb.Snapshot { return w.snapshot(false) }, events: []*adminpb.Event{{Seq: 1, TimeMs: 5}, {Seq: 2, TimeMs: 6}}}
 	path := socket(t)
 	l := newLive(dialSocket(path), 10*time.Millisecond)
@@ -117,17 +118,18 @@ func TestLiveSourceReconnects(t *testing.T) {
 			}
 		})
 	}()
-	events := 0
-	waitFor := func(what string, is func(any) bool) {
+	eventCount := 0
+	// waitFor reads messages until one matches, and counts the events among them.
+	waitFor := func(what string, matches func(any) bool) {
 		t.Helper()
 		limit := time.After(30 * time.Second)
 		for {
 			select {
 			case msg := <-messages:
 				if e, ok := msg.(eventsMsg); ok {
-					events += len(e.events)
+					eventCount += len(e.events)
 				}
-				if is(msg) {
+				if matches(msg) {
 					return
 				}
 			case <-limit:
@@ -135,10 +137,11 @@ func TestLiveSourceReconnects(t *testing.T) {
 			}
 		}
 	}
-	lost := func(why string) func(any) bool {
+	isLostBecause := func(why string) func(any) bool {
 		return func(msg any) bool { m, ok := msg.(lostMsg); return ok && m.why == why }
 	}
-	snapshot := func(msg any) bool { _, ok := msg.(snapshotMsg); return ok }
+	isSnapshot := func(msg any) bool { _, ok := msg.(snapshotMsg); return ok }
+	// reconnect skips the backoff, as the key r does.
 	reconnect := func() {
 		select {
 		case l.reconnect <- struct{}{}:
@@ -146,32 +149,35 @@ func TestLiveSourceReconnects(t *testing.T) {
 		}
 	}
 
-	waitFor("the report that no node runs", lost("no node runs"))
+	// The source starts before the node does.
+	waitFor("the report that no node runs", isLostBecause("no node runs"))
 	stop := n.serve(t, path)
 	reconnect()
-	waitFor("the first snapshot", snapshot)
+	waitFor("the first snapshot", isSnapshot)
 	if n.intervalMs.Load() != 10 {
 		t.Errorf("the requested interval is %d ms, want 10", n.intervalMs.Load())
 	}
-	waitFor("the events", func(any) bool { return events == 2 })
+	waitFor("the events", func(any) bool { return eventCount == 2 })
 	stop()
+	// The node restarts, and sends the same two events again.
 	waitFor("the report of the lost connection", func(msg any) bool { _, ok := msg.(lostMsg); return ok })
 	stop = n.serve(t, path)
 	reconnect()
-	waitFor("a snapshot after reconnecting", snapshot)
-	waitFor("a second snapshot after reconnecting", snapshot)
-	if events != 2 {
-		t.Errorf("got %d events, want 2: reconnecting must not repeat them", events)
+	waitFor("a snapshot after reconnecting", isSnapshot)
+	waitFor("a second snapshot after reconnecting", isSnapshot)
+	if eventCount != 2 {
+		t.Errorf("got %d events, want 2: reconnecting must not repeat them", eventCount)
 	}
 	stop()
 	cancel()
 	<-ended
 }
 
+// The wait before a connection attempt grows from 1 s to at most 15 s.
 func TestBackoffIsBounded(t *testing.T) {
-	for n, want := range map[int]time.Duration{0: time.Second, 2: time.Second, 3: 2 * time.Second, 6: 15 * time.Second, 1000: 15 * time.Second} {
-		if got := backoff(n); got != want {
-			t.Errorf("backoff(%d) = %s, want %s", n, got, want)
+	for attempt, want := range map[int]time.Duration{0: time.Second, 2: time.Second, 3: 2 * time.Second, 6: 15 * time.Second, 1000: 15 * time.Second} {
+		if got := backoff(attempt); got != want {
+			t.Errorf("backoff(%d) = %s, want %s", attempt, got, want)
 		}
 	}
 }

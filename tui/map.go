@@ -8,11 +8,11 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A chart is the layout of the map.
+// A chart is the layout of the map. A stop is a peer of the query order that fits on the map.
 type chart struct {
 	a       area
-	s       *scene
-	rows    []int // of each lane
+	scene   *scene
+	rows    []int // the line of each lane
 	left    int   // width of the lane labels
 	stops   []*adminpb.Place
 	at      []int  // columns of the stops, and of the end
@@ -53,9 +53,9 @@ const (
 	restWidth    = 4  // for the number of a lane's peers that do not fit
 )
 
-// newChart places as many stops as fit.
+// newChart lays out the map, with as many stops as fit.
 func newChart(in area, s *scene, lanes []lane, order []*adminpb.Place) *chart {
-	c := &chart{a: in, s: s, left: wideLabels, prefix: commonPrefix(s.snap.GetPeers())}
+	c := &chart{a: in, scene: s, left: wideLabels, prefix: commonPrefix(s.snap.GetPeers())}
 	if in.w < 70 {
 		c.left = narrowLabels
 	}
@@ -64,6 +64,7 @@ func newChart(in area, s *scene, lanes []lane, order []*adminpb.Place) *chart {
 	c.place(order, avail)
 	c.skipped = c.at[len(c.stops)] + 1
 	if len(c.stops) < len(order) {
+		// Not all peers fit, so place them again with space for the number of the others.
 		c.place(order, avail-restWidth)
 		c.skipped = c.at[len(c.stops)] + 1 + restWidth
 	}
@@ -81,25 +82,29 @@ func (c *chart) place(order []*adminpb.Place, avail int) {
 		if sum > avail {
 			break
 		}
-		widths, widest = append(widths, w), max(widest, w)
+		widths = append(widths, w)
+		widest = max(widest, w)
 	}
 	n := len(widths)
 	if n > 0 && widest*n <= avail {
-		widths, sum = slices.Repeat([]int{widest}, n), widest*n
+		widths = slices.Repeat([]int{widest}, n)
+		sum = widest * n
 	}
-	c.stops, c.at = order[:n], []int{c.left}
+	c.stops = order[:n]
+	c.at = []int{c.left}
 	for i, w := range widths {
-		c.at = append(c.at, c.at[i]+w+min(max(avail-sum, 0)/n, 3))
+		spacing := min(max(avail-sum, 0)/n, 3) // this stop's share of the spare width
+		c.at = append(c.at, c.at[i]+w+spacing)
 	}
 }
 
-// rowsOf assigns each lane to one of n lines. If there are too few, the middle lanes share one.
-func rowsOf(lanes, n int) []int {
+// rowsOf assigns each lane to one of the given number of lines. If there are too few lines, the middle lanes share one.
+func rowsOf(lanes, lines int) []int {
 	rows := make([]int, lanes)
 	for i := range rows {
 		rows[i] = i
-		if over := lanes - n; over > 0 && i > n/2 {
-			rows[i] = max(n/2, i-over)
+		if excess := lanes - lines; excess > 0 && i > lines/2 {
+			rows[i] = max(lines/2, i-excess)
 		}
 	}
 	return rows
@@ -107,7 +112,7 @@ func rowsOf(lanes, n int) []int {
 
 // label returns a peer's name. A name that is too long loses the prefix that it shares with others.
 func (c *chart) label(id string) string {
-	full := c.s.snap.named(id)
+	full := c.scene.snap.named(id)
 	if rest, ok := strings.CutPrefix(full, c.prefix); ok && c.prefix != "" && width(full) > longestLabel {
 		return "…" + rest
 	}
@@ -116,24 +121,25 @@ func (c *chart) label(id string) string {
 
 // skippedWidth returns the width for the peers that are not queried, at most a third of a lane.
 func (c *chart) skippedWidth(lanes []lane) int {
-	most := 0
+	widest := 0
 	for _, l := range lanes {
-		n := 0
+		laneWidth := 0
 		for _, p := range l.skipped {
-			n += width(c.label(p.GetId())) + 2
+			laneWidth += width(c.label(p.GetId())) + 2
 		}
-		most = max(most, n)
+		widest = max(widest, laneWidth)
 	}
-	if most > 0 {
-		most = max(most, len("skipped")) + 1
+	if widest > 0 {
+		widest = max(widest, len("skipped")) + 1
 	}
-	return min(most, (c.a.w-c.left)/3)
+	return min(widest, (c.a.w-c.left)/3)
 }
 
+// drawLabels draws the letter, label and RTT of each lane. Lanes that share a line get one label for all.
 func (c *chart) drawLabels(lanes []lane) {
 	for i, l := range lanes {
 		y := c.rows[i]
-		if i > 0 && c.rows[i-1] == y { // they share a line
+		if i > 0 && c.rows[i-1] == y { // this lane shares a line with the previous one
 			c.a.at(0, y, c.left, 1).clear()
 			first, label := slices.Index(c.rows, y), "…"
 			if lanes[first].letter != "" && l.letter != "" {
@@ -144,15 +150,19 @@ func (c *chart) drawLabels(lanes []lane) {
 			c.a.put(c.left-1, y, faint, "│")
 			continue
 		}
-		word := laneWord(lanes, i)
+		text := laneWord(lanes, i)
 		x := max(2, c.a.put(0, y, bold, fit(l.letter, 2))+1)
-		if word == "down" {
+		if text == "down" {
 			c.a.put(0, y, bold|bad, "✗")
 		}
 		if c.left < wideLabels {
-			word = strings.NewReplacer("farthest", "far", "nearest", "near").Replace(word)
+			text = strings.NewReplacer("farthest", "far", "nearest", "near").Replace(text)
 		}
-		c.a.put(x, y, map[bool]style{true: bad, false: plain}[word == "down"], word)
+		st := plain
+		if text == "down" {
+			st = bad
+		}
+		c.a.put(x, y, st, text)
 		if l.ms > 0 {
 			c.a.right(c.left-2, y, plain, latency(l.ms))
 		}
@@ -162,31 +172,33 @@ func (c *chart) drawLabels(lanes []lane) {
 
 // row returns the line of an entry in the query order.
 func (c *chart) row(p *adminpb.Place) int {
-	return c.rows[c.s.snap.laneOf[p.GetId()]]
+	return c.rows[c.scene.snap.laneOf[p.GetId()]]
 }
 
+// drawPath draws the stops, and the line that leads from each to the next.
 func (c *chart) drawPath() {
 	for i, stop := range c.stops {
 		x, y := c.at[i], c.row(stop)
-		end := c.drawPeer(x, y, c.s.snap.byID[stop.GetId()], c.label(stop.GetId()), c.at[i+1]-x-1)
+		end := c.drawPeer(x, y, c.scene.snap.byID[stop.GetId()], c.label(stop.GetId()), c.at[i+1]-x-1)
 		if i+1 == len(c.stops) {
 			break
 		}
-		joint, next := c.at[i+1]-1, c.row(c.stops[i+1])
+		joint := c.at[i+1] - 1 // the column in which the line changes lanes
+		nextY := c.row(c.stops[i+1])
 		c.a.fill(end, y, joint-end, good, '━')
 		c.a.put(joint, y, good, "━")
-		if next == y {
+		if nextY == y {
 			continue
 		}
 		leave, arrive := "┓", "┗"
-		if next < y {
+		if nextY < y {
 			leave, arrive = "┛", "┏"
 		}
-		for between := min(y, next) + 1; between < max(y, next); between++ {
+		for between := min(y, nextY) + 1; between < max(y, nextY); between++ {
 			c.a.put(joint, between, good, "┃")
 		}
 		c.a.put(joint, y, good, leave)
-		c.a.put(joint, next, good, arrive)
+		c.a.put(joint, nextY, good, arrive)
 	}
 }
 
@@ -201,43 +213,48 @@ func (c *chart) drawRest(rest []*adminpb.Place) {
 	}
 }
 
-// drawPeer draws a peer's glyph and name, in reverse video if it is selected. Without colors, an
-// arrow replaces the glyph of a selected peer that is healthy.
+// drawPeer draws a peer's glyph and name in width w, and returns the column after them. A selected peer is
+// in reverse video. Without colors, an arrow replaces its glyph if it is healthy.
 func (c *chart) drawPeer(x, y int, p *adminpb.Peer, label string, w int) int {
-	m := mark{glyph: "●", s: dim}
+	m := mark{glyph: "●", style: dim}
 	if p != nil {
 		m = markOf(p)
 	}
 	st, glyph := plain, m.glyph
-	if p != nil && p.GetId() == c.s.ui.cursor {
+	if p != nil && p.GetId() == c.scene.ui.cursor {
 		st = reverse
-		if !c.s.renderer.colored() && m.s == good {
+		if !c.scene.renderer.colored() && m.style == good {
 			glyph = "▸"
 		}
 	}
-	x = c.a.put(x, y, m.s|bold, glyph)
+	x = c.a.put(x, y, m.style|bold, glyph)
 	return c.a.put(x, y, st, fit(label, w-1))
 }
 
 // drawSkipped draws the peers that are not queried at the end of their lanes.
 func (c *chart) drawSkipped(lanes []lane) {
-	some := false
-	free := make([]int, c.a.h)
+	anySkipped := false
+	nextFreeX := make([]int, c.a.h)
 	for i, l := range lanes {
 		y := c.rows[i]
-		x := max(c.skipped, free[y])
+		x := max(c.skipped, nextFreeX[y])
 		for k, p := range l.skipped {
-			some = true
+			anySkipped = true
 			label := c.label(p.GetId())
-			if rest := len(l.skipped) - k; x+width(label)+1 > c.a.w-map[bool]int{true: 4}[rest > 1] {
+			rest := len(l.skipped) - k
+			reserved := 0 // for the number of the peers after this one
+			if rest > 1 {
+				reserved = restWidth
+			}
+			if x+width(label)+1 > c.a.w-reserved {
 				c.a.put(x, y, dim, fmt.Sprintf("+%d", rest))
 				break
 			}
 			x = c.drawPeer(x, y, p, label, c.a.w-x) + 1
 		}
-		free[y] = x
+		nextFreeX[y] = x
 	}
-	if some {
+	if anySkipped {
 		c.a.put(c.skipped, c.footerRow(), dim, fit("skipped", c.a.w-c.skipped))
 	}
 }
@@ -245,15 +262,17 @@ func (c *chart) drawSkipped(lanes []lane) {
 // footerRow returns the line below the lanes.
 func (c *chart) footerRow() int { return slices.Max(c.rows) + 1 }
 
-func (c *chart) drawFooter(all int) {
-	y, free := c.footerRow(), 0
+// drawFooter numbers the stops where the numbers fit. It adds an ellipsis if the query order has more peers than stops.
+func (c *chart) drawFooter(orderLength int) {
+	y := c.footerRow()
+	nextFreeX := 0
 	for i := range c.stops {
 		text := ordinal(i + 1)
-		if x := c.at[i]; x >= free && x+width(text) < c.skipped {
-			free = c.a.put(x, y, dim, text) + 1
+		if x := c.at[i]; x >= nextFreeX && x+width(text) < c.skipped {
+			nextFreeX = c.a.put(x, y, dim, text) + 1
 		}
 	}
-	if len(c.stops) < all {
+	if len(c.stops) < orderLength {
 		c.a.put(c.at[len(c.stops)], y, dim, "…")
 	}
 	c.a.right(c.left-1, y, dim, "queried")

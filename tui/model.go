@@ -41,14 +41,14 @@ func newModel(opt Options, renderer *renderer) *model {
 	m.fullHistory = newHistory()
 	m.past = m.fullHistory
 	m.ui.hidden = hiddenByDefault
-	m.ui.every = opt.Interval
+	m.ui.interval = opt.Interval
 	m.ui.actions = opt.AllowActions
-	m.ui.try = opt.Try
+	m.ui.hint = opt.Try
 	m.ui.keys = newKeys(opt.AllowActions, opt.Controls)
 	for _, c := range opt.Controls {
 		m.ui.briefs = append(m.ui.briefs, c.Brief)
 	}
-	m.link = link{name: opt.Name, replay: opt.Replay != nil, try: 1}
+	m.link = link{name: opt.Name, replay: opt.Replay != nil, attempt: 1}
 	m.reconnect = func() {}
 	m.skip = func(time.Duration) {}
 	m.call = func(call) tea.Cmd { return nil }
@@ -82,19 +82,19 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
 		m.w, m.h = msg.Width, msg.Height
-		m.follow()
+		m.scrollToCursor()
 	case tickMsg:
 		if !m.clockOf().Before(m.noteEnd) {
 			m.ui.note = ""
 		}
 		return m, tea.Batch(tick(), m.refreshWhy())
 	case snapshotMsg:
-		m.addSnapshot(msg.s)
+		m.addSnapshot(msg.snapshot)
 	case eventsMsg:
 		m.addEvents(msg.events)
 	case tokensMsg:
 		m.latestTokens = msg
-		if m.ui.paused.IsZero() {
+		if m.ui.pausedAt.IsZero() {
 			m.tokens = msg
 		}
 	case whyMsg:
@@ -107,8 +107,8 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		msg.to.finish(msg.text, msg.err)
 	case lostMsg:
 		m.link.down = msg.why
-		m.link.try = msg.try
-		m.link.next = msg.next
+		m.link.attempt = msg.attempt
+		m.link.retryAt = msg.next
 	case endedMsg:
 		m.link.ended = true
 		if msg.err != nil {
@@ -133,23 +133,25 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 // addSnapshot stores a snapshot, and displays it unless the screen is paused.
 func (m *model) addSnapshot(s *adminpb.Snapshot) {
 	m.fullHistory.add(s)
-	s.History = nil
+	s.History = nil // fullHistory has it now, so the archive need not store it
 	m.archive.add(s)
 	if m.link.replay {
 		m.now = time.UnixMilli(s.GetTimeMs()).In(m.now.Location())
 	}
-	m.link.at, m.link.down = m.now, ""
-	p := newSnapshot(s)
+	m.link.updatedAt = m.now
+	m.link.down = ""
+	snap := newSnapshot(s)
 	m.cancelIfReplaced(s.GetSelf().GetId())
-	if !m.ui.paused.IsZero() {
-		m.latest = p
+	if !m.ui.pausedAt.IsZero() {
+		m.latest = snap
 		m.ui.waiting++
 		return
 	}
 	if m.snap != nil {
-		p.previousStats, p.sincePrevious = m.snap.GetSelf().GetServiceStats(), millis(s.GetTimeMs()-m.snap.GetTimeMs())
+		snap.previousStats = m.snap.GetSelf().GetServiceStats()
+		snap.sincePrevious = millis(s.GetTimeMs() - m.snap.GetTimeMs())
 	}
-	m.snap = p
+	m.snap = snap
 	m.keepCursorInTable()
 }
 
@@ -169,24 +171,24 @@ func (m *model) keepCursorInTable() {
 }
 
 func (m *model) addEvents(events []*adminpb.Event) {
-	m.allEvents = latest(append(m.allEvents, events...))
-	if m.ui.paused.IsZero() {
+	m.allEvents = trimEvents(append(m.allEvents, events...))
+	if m.ui.pausedAt.IsZero() {
 		m.events = m.allEvents
 	}
 }
 
-// pause freezes the screen, or resumes it with the data that arrived in the meantime.
-func (m *model) pause() {
-	if m.ui.paused.IsZero() {
-		m.ui.paused = m.now
+// togglePause freezes the screen, or resumes it with the data that arrived in the meantime.
+func (m *model) togglePause() {
+	if m.ui.pausedAt.IsZero() {
+		m.ui.pausedAt = m.now
 		m.ui.waiting = 0
 		m.latest = m.snap
 		// The capacity is clipped, so that an append to the frozen list cannot overwrite newer events.
 		m.events = m.allEvents[:len(m.allEvents):len(m.allEvents)]
 		return
 	}
-	m.ui.paused = time.Time{}
-	m.ui.ago = 0
+	m.ui.pausedAt = time.Time{}
+	m.ui.rewound = 0
 	m.snap = m.latest
 	m.latest = nil
 	m.past = m.fullHistory
@@ -200,25 +202,27 @@ const (
 	holdTime = 2 * time.Second
 )
 
+// note shows text in the footer for noteTime.
 func (m *model) note(text string) {
 	m.ui.note = text
 	m.ui.noteBad = false
 	m.noteEnd = m.clockOf().Add(noteTime)
 }
 
+// fail shows text in the footer as an error.
 func (m *model) fail(text string) {
 	m.note(text)
 	m.ui.noteBad = true
 }
 
-// hold keeps the rows in their order while the cursor moves.
-func (m *model) hold() {
+// holdRowOrder keeps the rows in their order while the cursor moves.
+func (m *model) holdRowOrder() {
 	rows := m.rows()
 	m.ui.held = m.ui.held[:0]
 	for _, p := range rows {
 		m.ui.held = append(m.ui.held, p.GetId())
 	}
-	m.ui.until = m.now.Add(holdTime)
+	m.ui.heldUntil = m.now.Add(holdTime)
 }
 
 // move moves the selection by a number of rows. The selection is an ID, so it follows its peer when
@@ -237,18 +241,18 @@ func (m *model) move(by int) {
 }
 
 func (m *model) movePeer(by int) {
-	m.hold()
+	m.holdRowOrder()
 	rows := m.rows()
 	if len(rows) == 0 {
 		return
 	}
 	at := peerIndex(rows, m.ui.cursor) + by
 	m.ui.cursor = rows[min(max(at, 0), len(rows)-1)].GetId()
-	m.follow()
+	m.scrollToCursor()
 }
 
-// follow scrolls the table to the cursor.
-func (m *model) follow() {
+// scrollToCursor scrolls the table to the cursor.
+func (m *model) scrollToCursor() {
 	m.keepCursorInTable()
 	rows := m.rows()
 	_, visible := m.tableArea()

@@ -34,7 +34,7 @@ func view(s *scene) string {
 	switch {
 	case s.ui.dialog != nil:
 		drawDialog(body, s.ui.dialog)
-	case s.ui.help > 0:
+	case s.ui.helpPage > 0:
 		drawHelp(body, s)
 	case s.ui.choosing:
 		drawChooser(body, s)
@@ -81,54 +81,68 @@ type placedPanel struct {
 // The heights of framed panels, and the number of rows that the peer table keeps in any case.
 const dataHeight, minEventsHeight, minPeerRows = 5, 4, 4
 
-// overview divides the screen among the panels. The map comes first. The peers, and the services,
-// relays and roles that are in use, share the rest. What they leave goes to the other panels.
+// overview divides the area a among the panels. The map gets its space first. The peer table and the usage
+// panel (services, relays and roles) share the rest, and the other panels get what is left.
 func overview(s *scene, a area) (out []placedPanel) {
 	if s.ui.zoom != noPanel {
 		return []placedPanel{{s.ui.zoom, a}}
 	}
+	// take gives the top h lines of an area to a panel, and removes them from the area.
 	take := func(from *area, h int, kind panelKind) {
-		out, *from = append(out, placedPanel{kind, from.at(0, 0, from.w, h)}), from.at(0, h, from.w, from.h)
+		out = append(out, placedPanel{kind, from.at(0, 0, from.w, h)})
+		*from = from.at(0, h, from.w, from.h)
 	}
 	framed := s.framed()
 	border := tableBorder(framed)
-	take(&a, min(max(1, len(s.snap.lanes)), max(2, a.h/3))+1+border, mapPanel)
-	side, events := []panelKind{certsPanel}, 0
+	laneLines := min(max(1, len(s.snap.lanes)), max(2, a.h/3))
+	take(&a, laneLines+1+border, mapPanel)
+	pending := []panelKind{certsPanel} // the optional panels that have no place yet
+	eventsHeight := 0
 	if s.snap.hasData {
-		side = []panelKind{dataPanel, certsPanel}
+		pending = []panelKind{dataPanel, certsPanel}
 	}
 	if framed {
-		events = minEventsHeight
+		eventsHeight = minEventsHeight
 	}
+	// A wide screen has a right column with the optional panels and the details of the selected peer.
 	if framed && a.w >= 150 {
 		right := a.at(a.w-a.w*2/5, 0, a.w, a.h)
-		for _, kind := range side {
+		for _, kind := range pending {
 			take(&right, dataHeight, kind)
 		}
 		out = append(out, placedPanel{peerPanel, right.at(1, 0, right.w-2, right.h)})
-		a.w, side = a.w-right.w, nil
+		a.w -= right.w
+		pending = nil
 	}
-	peers := border + tableHead + max(1, len(s.snap.GetPeers()))
-	middle := min(usageHeight(s, a.w), max(a.h-events-peers, min(a.h/3, a.h-border-tableHead-minPeerRows)))
-	var row []panelKind
-	if middle > border {
-		row, side = []panelKind{usagePanel}, slices.DeleteFunc(side, func(kind panelKind) bool { return kind == certsPanel })
+	peersHeight := border + tableHead + max(1, len(s.snap.GetPeers()))
+	// The middle row, below the peers, gets the spare lines. It may also take up to a third of the height
+	// from the peer table, which keeps minPeerRows.
+	spare := a.h - eventsHeight - peersHeight
+	guaranteed := min(a.h/3, a.h-border-tableHead-minPeerRows)
+	middleHeight := min(usageHeight(s, a.w), max(spare, guaranteed))
+	var middleRow []panelKind
+	if middleHeight > border {
+		// The usage panel takes the place of the certificates.
+		middleRow = []panelKind{usagePanel}
+		pending = slices.DeleteFunc(pending, func(kind panelKind) bool { return kind == certsPanel })
 	} else {
-		middle = 0
+		middleHeight = 0
 	}
-	if framed && len(side) > 0 && (middle > 0 || a.h >= min(24, peers+dataHeight+events)) {
-		row, middle = append(row, side...), max(middle, dataHeight)
+	if framed && len(pending) > 0 && (middleHeight > 0 || a.h >= min(24, peersHeight+dataHeight+eventsHeight)) {
+		middleRow = append(middleRow, pending...)
+		middleHeight = max(middleHeight, dataHeight)
 	}
-	if !framed && a.h-middle-peers < 2 {
-		peers = a.h
+	// The events need a title and one line. If those do not fit, the peers get the space.
+	if !framed && a.h-middleHeight-peersHeight < 2 {
+		peersHeight = a.h
 	}
-	take(&a, min(peers, a.h-middle-events), peersPanel)
-	if len(row) == 2 {
-		right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, middle)
-		out = append(out, placedPanel{row[0], a.at(0, 0, a.w-right.w, middle)}, placedPanel{row[1], right})
-		a = a.at(0, middle, a.w, a.h)
-	} else if len(row) == 1 {
-		take(&a, middle, row[0])
+	take(&a, min(peersHeight, a.h-middleHeight-eventsHeight), peersPanel)
+	if len(middleRow) == 2 {
+		right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, middleHeight)
+		out = append(out, placedPanel{middleRow[0], a.at(0, 0, a.w-right.w, middleHeight)}, placedPanel{middleRow[1], right})
+		a = a.at(0, middleHeight, a.w, a.h)
+	} else if len(middleRow) == 1 {
+		take(&a, middleHeight, middleRow[0])
 	}
 	take(&a, a.h, eventsPanel)
 	return out
@@ -186,7 +200,7 @@ func drawSmall(a area, s *scene) {
 	}
 	title = fmt.Sprintf("g2g top %s (size %dx%d, min %dx%d)", title, s.w, s.h, minWidth, minHeight)
 	if s.stale() {
-		title = "STALE (" + seconds(s.now.Sub(s.link.at)) + ") " + title
+		title = "STALE (" + seconds(s.now.Sub(s.link.updatedAt)) + ") " + title
 	}
 	a.put(0, 0, plain, fit(title, a.w))
 	switch {

@@ -30,6 +30,7 @@ func panel(a area, framed bool, title string, right []word) area {
 	return a.at(1, 1, a.w-1, a.h-1)
 }
 
+// frame draws a full border with a title, and returns the area inside it.
 func frame(a area, title string, right []word) area {
 	a.fill(0, a.h-1, a.w, faint, '─')
 	for y := 1; y < a.h-1; y++ {

@@ -43,6 +43,7 @@ func TestPanicOnATerminal(t *testing.T) {
 	if after := term.Mode(); after != before {
 		t.Errorf("terminal mode after the panic: got %+v, want %+v", after, before)
 	}
+	// The output leaves the alternate screen and shows the cursor, in either order.
 	const leave, cursor = `\x1b\[\?1049l`, `\x1b\[\?25h`
 	term.Until("(?s)"+leave+".*"+cursor+"|"+cursor+".*"+leave, 30*time.Second)
 }

@@ -15,31 +15,33 @@ var spans = []int{minute, 3 * minute, historySize}
 func drawPeer(a area, s *scene, p *adminpb.Peer) {
 	m := markOf(p)
 	title := "Peer " + name(p)
-	right := []word{{m.s | bold, m.glyph + " " + m.word}}
+	right := []word{{m.style | bold, m.glyph + " " + m.word}}
 	if !s.framed() || a.w < 100 {
 		drawPeerStacked(a, s, p, title, right)
 		return
 	}
 	const idWidth, chartWidth, border = labelWidth + 64 + 4, 36, 2
-	left := max(a.w/2, min(idWidth, a.w-chartWidth))
-	fields := peerFields(s, p, left-4)
-	identity := min(len(wrapFields(fields, left-4))+border, a.h-10)
-	drawFields(panel(a.at(0, 0, left, identity), true, title, right), fields)
-	drawChart(panel(a.at(left, 0, a.w-left, identity), true, "Round-trip time", spanWords(s)), s, p, latencies)
-	y := identity
+	leftWidth := max(a.w/2, min(idWidth, a.w-chartWidth))
+	fields := peerFields(s, p, leftWidth-4)
+	fieldsHeight := min(len(wrapFields(fields, leftWidth-4))+border, a.h-10)
+	// The top row holds the peer's details and its RTT chart.
+	drawFields(panel(a.at(0, 0, leftWidth, fieldsHeight), true, title, right), fields)
+	drawChart(panel(a.at(leftWidth, 0, a.w-leftWidth, fieldsHeight), true, "Round-trip time", spanWords(s)), s, p, latencies)
+	y := fieldsHeight
 	if why := s.whyLines(p.GetId(), a.w-4); why != nil {
 		h := min(len(why)+border, 7)
 		drawWhy(a.at(0, y, a.w, h), why, true)
 		y += h
 	}
-	middle := min(9, max(3, a.h-y-4))
+	// The middle row holds the staleness and, if there are data, the divergence chart.
+	middleHeight := min(9, max(3, a.h-y-4))
 	if s.snap.hasData {
-		drawChart(panel(a.at(left, y, a.w-left, middle), true, "Data divergence", spanWords(s)), s, p, distances)
+		drawChart(panel(a.at(leftWidth, y, a.w-leftWidth, middleHeight), true, "Data divergence", spanWords(s)), s, p, distances)
 	} else {
-		left = a.w
+		leftWidth = a.w
 	}
-	drawStaleness(a.at(0, y, left, middle), s, p, true)
-	y += middle
+	drawStaleness(a.at(0, y, leftWidth, middleHeight), s, p, true)
+	y += middleHeight
 	if a.h-y > border {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, true, "Events for "+name(p), p.GetId())
 	}
@@ -47,25 +49,27 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 
 // drawPeerStacked draws the panels in one column, as many as fit, for small screens.
 func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []word) {
-	const staleness = 2
-	fields, why := peerFields(s, p, a.w-1), s.whyLines(p.GetId(), a.w-1)
+	const stalenessHeight = 2
+	fields := peerFields(s, p, a.w-1)
+	why := s.whyLines(p.GetId(), a.w-1)
 	whyHeight := 0
 	if why != nil {
 		whyHeight = min(len(why)+1, a.h/4+1)
 	}
-	y := min(len(wrapFields(fields, a.w-1))+1, a.h-staleness-whyHeight)
+	y := min(len(wrapFields(fields, a.w-1))+1, a.h-stalenessHeight-whyHeight)
 	drawFields(panel(a.at(0, 0, a.w, y), false, title, right), fields)
-	drawStaleness(a.at(0, y, a.w, staleness), s, p, false)
-	y += staleness
+	drawStaleness(a.at(0, y, a.w, stalenessHeight), s, p, false)
+	y += stalenessHeight
 	if why != nil {
+		// The explanation may also use the lines that the details have left.
 		whyHeight = min(len(why)+1, a.h-y)
 		drawWhy(a.at(0, y, a.w, whyHeight), why, false)
 		y += whyHeight
 	}
 	if rest := a.h - y; rest >= 7 {
-		chart := min(rest-3, 6)
-		drawChart(panel(a.at(0, y, a.w, chart), false, "Round-trip time", spanWords(s)), s, p, latencies)
-		y += chart
+		chartHeight := min(rest-3, 6)
+		drawChart(panel(a.at(0, y, a.w, chartHeight), false, "Round-trip time", spanWords(s)), s, p, latencies)
+		y += chartHeight
 	}
 	if a.h-y > 1 {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, false, "Events for "+name(p), p.GetId())
@@ -74,7 +78,8 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 
 // drawStaleness draws the staleness panel. It shortens the title if the statistics would not fit otherwise.
 func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
-	self, title := s.snap.GetSelf(), "Signature staleness"
+	self := s.snap.GetSelf()
+	title := "Signature staleness"
 	stats := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
 	if p.GetOwnMs() > 0 {
 		stats = "interval " + span(millis(p.GetOwnMs())) + "  " + stats
@@ -85,8 +90,9 @@ func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
 	drawAge(panel(a, framed, title, []word{{dim, stats}}), s, p)
 }
 
+// spanWords returns the time span of the charts, for the border of a chart's panel.
 func spanWords(s *scene) []word {
-	return []word{{dim, span(time.Duration(spans[s.ui.back])*step) + ", +/- to zoom"}}
+	return []word{{dim, span(time.Duration(spans[s.ui.chartZoom])*step) + ", +/- to zoom"}}
 }
 
 // floatMillis converts fractional milliseconds to a duration.
@@ -119,21 +125,21 @@ func drawAge(a area, s *scene, p *adminpb.Peer) {
 		a.right(a.w, 0, dim, text)
 	}
 	if a.h >= 4 {
-		plot(a.at(0, 1, a.w, a.h-1), s.past.window(p.GetId(), ages, s.slot(), spans[s.ui.back]), float64(limit),
+		plot(a.at(0, 1, a.w, a.h-1), s.past.window(p.GetId(), ages, s.slot(), spans[s.ui.chartZoom]), float64(limit),
 			func(ms float64) string { return span(floatMillis(ms)) })
 	}
 }
 
 // drawChart plots one metric of a peer over time.
 func drawChart(a area, s *scene, p *adminpb.Peer, m metric) {
-	w := s.past.window(p.GetId(), m, s.slot(), spans[s.ui.back])
-	label, now := latency, latencyOf(p)
+	samples := s.past.window(p.GetId(), m, s.slot(), spans[s.ui.chartZoom])
+	format, current := latency, latencyOf(p)
 	if m == distances {
-		label, now = distance, s.snap.currentDistance(p)
+		format, current = distance, s.snap.currentDistance(p)
 	}
-	lo, hi := bounds(w)
+	lo, hi := bounds(samples)
 	x := a.put(0, 0, plain, "now ")
-	x = a.put(x, 0, bold, label(now))
-	a.put(x, 0, dim, "  min "+label(lo)+"  max "+label(hi))
-	plot(a.at(0, 1, a.w, a.h-1), w, 0, label)
+	x = a.put(x, 0, bold, format(current))
+	a.put(x, 0, dim, "  min "+format(lo)+"  max "+format(hi))
+	plot(a.at(0, 1, a.w, a.h-1), samples, 0, format)
 }

@@ -56,6 +56,7 @@ func linkOf(p *adminpb.Peer) word {
 		link = word{warn, "via " + health.RelayName(p.GetVia()) + " (throttled)"}
 	case p.GetVia() != nil:
 		link = word{plain, "via " + health.RelayName(p.GetVia())}
+	// A peer outside the active view is still shown as direct if it has relays and the node reaches it without them.
 	case !p.GetActive() && (len(p.GetRelays()) == 0 || !health.Direct(p)):
 		link = word{dim, "not an active peer"}
 	}
@@ -82,12 +83,14 @@ func (p *snapshot) offerList(peer *adminpb.Peer) string {
 	var offers []string
 	for _, svc := range p.services {
 		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.peer == peer }); i >= 0 {
-			offers = append(offers, fmt.Sprintf("%s (%s, %s)", svc.name, svc.protocol, cmp.Or(svc.providers[i].obstacle, svc.providers[i].health)))
+			state := cmp.Or(svc.providers[i].obstacle, svc.providers[i].health)
+			offers = append(offers, fmt.Sprintf("%s (%s, %s)", svc.name, svc.protocol, state))
 		}
 	}
 	return commaList(offers)
 }
 
+// positionOf describes a peer's position in the query order and its latency group.
 func positionOf(s *scene, p *adminpb.Peer) string {
 	position, group := "not queried", "no latency group"
 	if p.GetPosition() > 0 {
@@ -99,22 +102,23 @@ func positionOf(s *scene, p *adminpb.Peer) string {
 	return position + ", " + group
 }
 
-// certificateWords shows the used part of a certificate's lifetime as a bar.
-func certificateWords(s *scene, l *adminpb.Leaf, w int) (words []word) {
-	end := expiryOf("", l, s.snap.GetTimeMs())
-	if !end.ok {
-		return []word{{dim, fmt.Sprintf("epoch %d, expiry not known yet", l.GetEpoch())}}
+// certificateWords describes when a certificate expires. If width w allows, it starts with a bar that
+// shows the used part of the lifetime.
+func certificateWords(s *scene, cert *adminpb.Leaf, w int) (words []word) {
+	expiry := expiryOf("", cert, s.snap.GetTimeMs())
+	if !expiry.known {
+		return []word{{dim, fmt.Sprintf("epoch %d, expiry not known yet", cert.GetEpoch())}}
 	}
-	if bar, life := min(16, w-64), lifeOf(l); life > 0 && bar > 3 {
-		used := int((1 - min(max(end.left.Seconds()/life.Seconds(), 0), 1)) * float64(bar))
-		words = []word{{end.s, strings.Repeat("█", used)}, {dim, strings.Repeat("░", bar-used) + " "}}
+	if barWidth, life := min(16, w-64), lifeOf(cert); life > 0 && barWidth > 3 {
+		used := int((1 - min(max(expiry.left.Seconds()/life.Seconds(), 0), 1)) * float64(barWidth))
+		words = []word{{expiry.style, strings.Repeat("█", used)}, {dim, strings.Repeat("░", barWidth-used) + " "}}
 	}
-	remaining := end.text()
-	if end.left > 0 {
+	remaining := expiry.text()
+	if expiry.left > 0 {
 		remaining += " left"
 	}
-	until := s.clock(secondsToMillis(l.GetNotAfter()), "01-02 15:04")
-	return append(words, word{end.s | bold, remaining}, word{dim, fmt.Sprintf("  until %s, epoch %d", until, l.GetEpoch())})
+	until := s.clock(secondsToMillis(cert.GetNotAfter()), "01-02 15:04")
+	return append(words, word{expiry.style | bold, remaining}, word{dim, fmt.Sprintf("  until %s, epoch %d", until, cert.GetEpoch())})
 }
 
 // chainOf lists the admissions from a peer back to the founder key.
@@ -124,6 +128,7 @@ func chainOf(s *scene, p *adminpb.Peer) string {
 		return "not reported by the node"
 	}
 	names := []string{name(p)}
+	// The nominator of the last link is the founder key, which has no name.
 	for _, link := range chain[:len(chain)-1] {
 		names = append(names, s.snap.named(link.GetNominator()))
 	}

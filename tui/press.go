@@ -25,10 +25,11 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		return nil
 	case key.Matches(k, keys.Help):
 		pages, _ := helpPages(&m.scene)
-		m.ui.help = (m.ui.help + 1) % (len(pages) + 1)
+		// Show the next page of the help, or close it after the last.
+		m.ui.helpPage = (m.ui.helpPage + 1) % (len(pages) + 1)
 		return nil
 	}
-	m.ui.help, m.ui.note = 0, ""
+	m.ui.helpPage, m.ui.note = 0, ""
 	if m.pressMove(k) || m.pressView(k) {
 		return nil
 	}
@@ -38,8 +39,8 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 // back goes one step back. It never quits.
 func (m *model) back() {
 	switch {
-	case m.ui.help > 0:
-		m.ui.help = 0
+	case m.ui.helpPage > 0:
+		m.ui.helpPage = 0
 	case m.ui.choosing:
 		m.ui.choosing = false
 	case m.ui.page.isList() && m.ui.search != "":
@@ -50,34 +51,37 @@ func (m *model) back() {
 		m.ui.zoom = noPanel
 	case m.ui.filter.text != "":
 		m.setFilter("")
-	case m.ui.ago > 0:
-		m.pause()
+	case m.ui.rewound > 0:
+		m.togglePause()
 	}
-	m.follow()
+	m.scrollToCursor()
 }
 
+// pressMove handles the keys that move the selection, and reports whether k is one of them.
 func (m *model) pressMove(k tea.KeyMsg) bool {
 	_, rows := m.tableArea()
-	keys, screen := m.ui.keys, max(1, rows-1)
+	keys := m.ui.keys
+	pageRows := max(1, rows-1)
 	if m.ui.page == eventsPage {
-		screen = max(1, m.h-6)
+		pageRows = max(1, m.h-6)
 	}
-	const all = 1 << 30
-	for _, of := range []struct {
+	const allRows = 1 << 30 // more than any list has
+	for _, move := range []struct {
 		b  key.Binding
 		by int
 	}{
-		{keys.Up, -1}, {keys.Down, 1}, {keys.Previous, -1}, {keys.Next, 1}, {keys.PageUp, -screen}, {keys.PageDown, screen},
-		{keys.First, -all}, {keys.Last, all},
+		{keys.Up, -1}, {keys.Down, 1}, {keys.Previous, -1}, {keys.Next, 1}, {keys.PageUp, -pageRows}, {keys.PageDown, pageRows},
+		{keys.First, -allRows}, {keys.Last, allRows},
 	} {
-		if key.Matches(k, of.b) {
-			m.move(of.by)
+		if key.Matches(k, move.b) {
+			m.move(move.by)
 			return true
 		}
 	}
 	return false
 }
 
+// pressView handles the keys that change what the screen shows, and reports whether k is one of them.
 func (m *model) pressView(k tea.KeyMsg) bool {
 	keys, ui := m.ui.keys, &m.ui
 	switch {
@@ -88,7 +92,7 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	case key.Matches(k, keys.Pages...):
 		m.open(page(k.Runes[0] - '1'))
 	case key.Matches(k, keys.Pause):
-		m.pause()
+		m.togglePause()
 	case key.Matches(k, keys.Earlier):
 		m.rewind()
 	case key.Matches(k, keys.Later):
@@ -99,30 +103,31 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 		m.askFilter()
 	case key.Matches(k, keys.Sort):
 		ui.sort = (ui.sort + 1) % sortKeys
-		ui.until = time.Time{}
+		ui.heldUntil = time.Time{}
 	case key.Matches(k, keys.Reverse):
 		ui.backward = !ui.backward
-		ui.until = time.Time{}
+		ui.heldUntil = time.Time{}
 	case key.Matches(k, keys.Columns):
 		ui.choosing = true
 	case key.Matches(k, keys.Zoom):
 		ui.zoom = (ui.zoom + 1) % panelKinds
+		// Skip the data panel if there are no data.
 		if ui.zoom == dataPanel && m.snap != nil && !m.snap.hasData {
 			ui.zoom++
 		}
 		ui.page = overviewPage
 	case key.Matches(k, keys.In):
-		ui.back = max(0, ui.back-1)
+		ui.chartZoom = max(0, ui.chartZoom-1)
 	case key.Matches(k, keys.Out):
-		ui.back = min(len(spans)-1, ui.back+1)
+		ui.chartZoom = min(len(spans)-1, ui.chartZoom+1)
 	case key.Matches(k, keys.Serious):
-		ui.serious = !ui.serious
+		ui.hideInfo = !ui.hideInfo
 	case key.Matches(k, keys.Kind):
 		m.nextKind()
 	default:
 		return false
 	}
-	m.follow()
+	m.scrollToCursor()
 	return true
 }
 
@@ -131,20 +136,22 @@ func (m *model) open(p page) {
 	m.ui.page = p
 	m.ui.search = ""
 	m.ui.eventTop = 0
-	m.ui.help = 0
-	m.follow()
+	m.ui.helpPage = 0
+	m.scrollToCursor()
 }
 
 // nextKind advances the event filter to the next kind, or to all kinds after the last.
 func (m *model) nextKind() {
-	all := append(kinds(m.events), "")
-	if i := slices.Index(all, m.ui.kind); i >= 0 {
-		m.ui.kind, m.ui.eventTop = all[(i+1)%len(all)], 0
+	choices := append(kinds(m.events), "") // "" stands for all kinds
+	if i := slices.Index(choices, m.ui.eventKind); i >= 0 {
+		m.ui.eventKind = choices[(i+1)%len(choices)]
+		m.ui.eventTop = 0
 		return
 	}
-	m.ui.kind = ""
+	m.ui.eventKind = ""
 }
 
+// askFilter opens a prompt for the filter of the current view. The filter applies as the user types.
 func (m *model) askFilter() {
 	text := m.ui.filter.text
 	if m.ui.page.isList() {
@@ -162,8 +169,9 @@ func (m *model) setFilter(text string) {
 		m.ui.search = text
 		return
 	}
-	m.ui.filter, m.ui.until = newPeerFilter(text, m.opt.ParseFilter), time.Time{}
-	m.follow()
+	m.ui.filter = newPeerFilter(text, m.opt.ParseFilter)
+	m.ui.heldUntil = time.Time{}
+	m.scrollToCursor()
 }
 
 // choose handles a key while the column chooser is open. It returns false for other keys, which
@@ -201,6 +209,7 @@ func (m *model) click(e tea.MouseMsg) {
 	}
 }
 
+// clickAt handles a click on a tab, on the header of the peer table or on one of its rows.
 func (m *model) clickAt(x, y int) {
 	if m.w < minWidth || m.h < minHeight {
 		return
@@ -209,27 +218,31 @@ func (m *model) clickAt(x, y int) {
 		m.open(p)
 	}
 	table, visible := m.tableArea()
-	switch row, rows := y-table.y-1-tableHead, m.rows(); {
-	case m.ui.page != overviewPage, x < table.x, x >= table.x+table.w:
+	row := y - table.y - 1 - tableHead // counted from the first visible peer
+	rows := m.rows()
+	switch {
+	case m.ui.page != overviewPage, x < table.x, x >= table.x+table.w: // outside the table
 	case row == -1:
 		m.clickHeader(x, table)
 	case row >= 0 && row < min(visible, len(rows)-m.ui.top):
-		m.hold()
+		m.holdRowOrder()
 		m.ui.cursor = rows[m.ui.top+row].GetId()
 	}
 }
 
-// clickHeader sorts by the column under the mouse, or reverses the order if it already does.
-func (m *model) clickHeader(x int, a area) {
+// clickHeader sorts by the column under the mouse, or reverses the order if the table is already sorted by it.
+func (m *model) clickHeader(x int, table area) {
 	if m.framed() {
-		a = a.at(1, 0, a.w-3, a.h)
+		// Leave out the frame, but keep the cursor's column, as drawPeers does.
+		table = table.at(1, 0, table.w-3, table.h)
 	}
-	for _, sl := range layout(&m.scene, m.rows(), a.w) {
+	for _, col := range layout(&m.scene, m.rows(), table.w) {
 		for by := range sortKeys {
-			if sorts[by].column == sl.kind && x >= a.x+sl.x && x < a.x+sl.x+sl.w {
+			if sorts[by].column == col.kind && x >= table.x+col.x && x < table.x+col.x+col.w {
 				m.ui.backward = by == m.ui.sort && !m.ui.backward
-				m.ui.sort, m.ui.until = by, time.Time{}
-				m.follow()
+				m.ui.sort = by
+				m.ui.heldUntil = time.Time{}
+				m.scrollToCursor()
 			}
 		}
 	}

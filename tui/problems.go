@@ -12,7 +12,7 @@ import (
 // A problem is a set of peers in the same bad state, or one cause that explains many. Its texts go
 // from longest to shortest.
 type problem struct {
-	s     style
+	style style
 	texts [wordings]string
 }
 
@@ -27,9 +27,11 @@ func (p *snapshot) problems() []problem {
 		out = append(out, lossProblem(p.lost))
 		rest = slices.DeleteFunc(rest, func(peer *adminpb.Peer) bool { return slices.Contains(p.lost.Peers, peer) })
 	}
+	// The remaining peers form one problem per mark.
 	for len(rest) > 0 {
 		m := markOf(rest[0])
-		out = append(out, problemOf(slices.DeleteFunc(slices.Clone(rest), func(p *adminpb.Peer) bool { return markOf(p) != m })))
+		alike := slices.DeleteFunc(slices.Clone(rest), func(p *adminpb.Peer) bool { return markOf(p) != m })
+		out = append(out, problemOf(alike))
 		rest = slices.DeleteFunc(rest, func(p *adminpb.Peer) bool { return markOf(p) == m })
 	}
 	return out
@@ -38,25 +40,27 @@ func (p *snapshot) problems() []problem {
 // failing returns the peers that are dead, late or unreachable, sorted by state and then with the
 // most recent failure first.
 func (p *snapshot) failing() []*adminpb.Peer {
-	out := slices.DeleteFunc(slices.Clone(p.GetPeers()), func(p *adminpb.Peer) bool { return p.GetMode() == "client" || stateRank(p) >= 3 })
+	out := slices.DeleteFunc(slices.Clone(p.GetPeers()), func(p *adminpb.Peer) bool { return p.GetMode() == "client" || stateRank(p) >= rankAlive })
 	slices.SortStableFunc(out, func(a, b *adminpb.Peer) int {
 		return cmp.Or(stateRank(a)-stateRank(b), cmp.Compare(a.GetAgeMs(), b.GetAgeMs()))
 	})
 	return out
 }
 
+// problemOf describes peers that have the same mark. For dead or late peers, the longest text also says
+// how long the first has been silent.
 func problemOf(peers []*adminpb.Peer) problem {
 	m := markOf(peers[0])
-	one, two := m.glyph+" "+listed(peers, 1), m.glyph+" "+listed(peers, 2)
-	t := problem{s: m.s, texts: [wordings]string{two + " " + m.word, two + " " + m.word, one + " " + m.word, one}}
-	if stateRank(peers[0]) < 2 {
-		t.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
+	oneName, twoNames := m.glyph+" "+somePeers(peers, 1), m.glyph+" "+somePeers(peers, 2)
+	result := problem{style: m.style, texts: [wordings]string{twoNames + " " + m.word, twoNames + " " + m.word, oneName + " " + m.word, oneName}}
+	if stateRank(peers[0]) < rankUnreachable {
+		result.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
 	}
-	return t
+	return result
 }
 
-// listed names some peers and counts the others.
-func listed(peers []*adminpb.Peer, most int) string {
+// somePeers names some peers and counts the others.
+func somePeers(peers []*adminpb.Peer, most int) string {
 	names := make([]string, len(peers))
 	for i, p := range peers {
 		names[i] = name(p)
@@ -67,20 +71,26 @@ func listed(peers []*adminpb.Peer, most int) string {
 // hasSingleCause reports whether a partition or the failure of a region explains a loss.
 func hasSingleCause(l health.Loss) bool { return l.Majority || l.Region() }
 
+// lossProblem describes a loss as a possible partition if it is a majority, and otherwise as the failure of a region.
 func lossProblem(l health.Loss) problem {
-	n, since := len(l.Peers), seconds(millis(l.Peers[0].GetAgeMs()-l.Peers[0].GetDelayMs()))
+	n := len(l.Peers)
+	since := seconds(millis(l.Peers[0].GetAgeMs() - l.Peers[0].GetDelayMs()))
 	if l.Majority {
-		of, who := fmt.Sprintf("%d of %d silent", n, l.Known), ""
+		share := fmt.Sprintf("%d of %d silent", n, l.Known)
+		who := ""
 		if n <= 3 {
-			who = " (" + listed(l.Peers, 3) + ")"
+			who = " (" + somePeers(l.Peers, 3) + ")"
 		}
 		return problem{bad, [wordings]string{
-			"◐ POSSIBLE PARTITION: " + of + " for " + since + who, "◐ possible partition: " + of + who, "◐ partition? " + of + who,
+			"◐ POSSIBLE PARTITION: " + share + " for " + since + who, "◐ possible partition: " + share + who, "◐ partition? " + share + who,
 			fmt.Sprintf("◐ partition? %d/%d silent", n, l.Known),
 		}}
 	}
-	gone := "✗ region at " + latency(l.RegionMS) + " down"
+	regionDown := "✗ region at " + latency(l.RegionMS) + " down"
 	return problem{bad, [wordings]string{
-		gone + ": " + listed(l.Peers, 3) + " silent " + since, gone + ": " + listed(l.Peers, 3), fmt.Sprintf("%s: %d silent", gone, n), gone,
+		regionDown + ": " + somePeers(l.Peers, 3) + " silent " + since,
+		regionDown + ": " + somePeers(l.Peers, 3),
+		fmt.Sprintf("%s: %d silent", regionDown, n),
+		regionDown,
 	}}
 }

@@ -34,6 +34,7 @@ func (p *prompt) draw(a area) {
 		x = a.put(x+1, 0, bold|warn, "y")
 		x = a.put(x, 0, plain, choices)
 	} else {
+		// If the input is too long, show its end.
 		visible := p.text
 		for len(visible) > 0 && x+width(string(visible)) >= a.w {
 			visible = visible[1:]

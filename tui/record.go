@@ -20,7 +20,7 @@ import (
 // maxRecord limits a line of a recording, in bytes. Any admin API message fits as JSON.
 const maxRecord = 64 << 20
 
-// tailSnapshots is how many snapshots, a minute or more, a recording's last screen is drawn from.
+// tailSnapshots is how many snapshots a recording's last screen is drawn from. They cover a minute or more.
 const tailSnapshots = 100
 
 // A record is one line of a recording: a snapshot, an event or the list of tokens.
@@ -46,40 +46,40 @@ type Recording struct {
 // disk or a killed recorder can truncate it.
 func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording, error) {
 	rec := &Recording{name: name, open: open}
-	var snapshots []int
-	var bad error
+	var tailLines []int // line numbers of the last tailSnapshots snapshots
+	var malformed error
 	err := rec.lines(func(n int, line []byte) error {
-		if bad != nil {
-			return bad
+		if malformed != nil {
+			return malformed
 		}
 		// Parse only up to the first snapshot, and then only the lines that do not look like a complete record.
 		isSnapshot := bytes.HasPrefix(line, []byte(`{"snapshot":{`))
 		isEvent := bytes.HasPrefix(line, []byte(`{"event":{`))
 		looksComplete := (isSnapshot || isEvent) && bytes.HasSuffix(line, []byte("}}"))
-		if len(snapshots) == 0 || !looksComplete {
+		if len(tailLines) == 0 || !looksComplete {
 			msg, err := readRecord(line)
 			if err != nil {
-				bad = fmt.Errorf("%s: line %d: %w", name, n, err)
+				malformed = fmt.Errorf("%s: line %d: %w", name, n, err)
 				return nil // an error only if another line follows
 			}
 			_, isSnapshot = msg.(snapshotMsg)
 		}
 		rec.last = n
 		if isSnapshot {
-			snapshots = append(snapshots[max(0, len(snapshots)+1-tailSnapshots):], n)
+			tailLines = append(tailLines[max(0, len(tailLines)+1-tailSnapshots):], n)
 		}
 		return nil
 	})
 	switch {
 	case err != nil:
 		return nil, err
-	case len(snapshots) == 0 && bad != nil:
-		return nil, bad
-	case len(snapshots) == 0:
+	case len(tailLines) == 0 && malformed != nil:
+		return nil, malformed
+	case len(tailLines) == 0:
 		return nil, fmt.Errorf("%s: not a g2g top recording: no snapshots found", name)
 	}
-	rec.Cut = bad != nil
-	rec.tail = snapshots[0]
+	rec.Cut = malformed != nil
+	rec.tail = tailLines[0]
 	return rec, nil
 }
 
@@ -109,21 +109,21 @@ func (r *Recording) lines(yield func(n int, line []byte) error) error {
 // errStopReading ends the scan of a recording early.
 var errStopReading = errors.New("enough")
 
-// read calls yield with the message of each record until it returns false. It skips snapshots
-// before line from.
-func (r *Recording) read(from int, yield func(one any) bool) error {
+// read calls yield with the message of each record until yield returns false. It skips the snapshots
+// before firstLine, but not the other records.
+func (r *Recording) read(firstLine int, yield func(msg any) bool) error {
 	err := r.lines(func(n int, line []byte) error {
 		if n > r.last {
 			return errStopReading
 		}
-		if n < from && bytes.HasPrefix(line, []byte(`{"snapshot":{`)) {
+		if n < firstLine && bytes.HasPrefix(line, []byte(`{"snapshot":{`)) {
 			return nil
 		}
-		one, err := readRecord(line)
+		msg, err := readRecord(line)
 		if err != nil {
 			return fmt.Errorf("%s: line %d: %w", r.name, n, err)
 		}
-		if !yield(one) {
+		if !yield(msg) {
 			return errStopReading
 		}
 		return nil
@@ -134,6 +134,7 @@ func (r *Recording) read(from int, yield func(one any) bool) error {
 	return err
 }
 
+// readRecord parses a line of a recording into a snapshotMsg, an eventsMsg or a tokensMsg.
 func readRecord(line []byte) (any, error) {
 	var r record
 	if err := json.Unmarshal(line, &r); err != nil {
@@ -155,13 +156,13 @@ func readRecord(line []byte) (any, error) {
 }
 
 // writeRecord appends a line with a snapshot, an event or the tokens to a recording.
-func writeRecord(w io.Writer, one proto.Message) error {
-	encoded, err := protojson.Marshal(one)
+func writeRecord(w io.Writer, msg proto.Message) error {
+	encoded, err := protojson.Marshal(msg)
 	if err != nil {
 		return err
 	}
 	var r record
-	switch one.(type) {
+	switch msg.(type) {
 	case *adminpb.Snapshot:
 		r.Snapshot = encoded
 	case *adminpb.Event:
@@ -186,14 +187,16 @@ func export(w io.Writer, s *scene) error {
 func (h *history) upTo(slot int64, peers []*adminpb.Peer) *adminpb.History {
 	out := &adminpb.History{StepMs: step.Milliseconds()}
 	for _, p := range peers {
-		of := func(m metric) []float32 {
-			w := h.window(p.GetId(), m, slot, historySize)
-			for len(w) > 0 && math.IsNaN(float64(w[0])) {
-				w = w[1:]
+		samplesOf := func(m metric) []float32 {
+			samples := h.window(p.GetId(), m, slot, historySize)
+			for len(samples) > 0 && math.IsNaN(float64(samples[0])) {
+				samples = samples[1:]
 			}
-			return w
+			return samples
 		}
-		out.Peers = append(out.Peers, &adminpb.Series{Id: p.GetId(), LatencyMs: of(latencies), AgeMs: of(ages), Distance: of(distances)})
+		out.Peers = append(out.Peers, &adminpb.Series{
+			Id: p.GetId(), LatencyMs: samplesOf(latencies), AgeMs: samplesOf(ages), Distance: samplesOf(distances),
+		})
 	}
 	return out
 }
@@ -203,14 +206,14 @@ const longestPause = 5 * time.Second
 
 // run replays a recording at its original pace, minus the durations received from skip.
 func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, send func(any)) {
-	ahead := time.Duration(0)
+	ahead := time.Duration(0) // time that the user has skipped and that no pause has used up yet
 	r.play(send, func(pause time.Duration) bool {
 		for pause > ahead {
 			select {
 			case <-time.After(pause - ahead):
 				pause = ahead
-			case more := <-skip:
-				ahead += more
+			case skipped := <-skip:
+				ahead += skipped
 			case <-ctx.Done():
 				return false
 			}
@@ -220,23 +223,23 @@ func (r *Recording) run(ctx context.Context, skip <-chan time.Duration, send fun
 	})
 }
 
-// play sends every record as a message. It calls wait before each snapshot but the first, and stops
-// if that returns false.
+// play sends every record as a message, and then an endedMsg. Before each snapshot but the first, it calls
+// wait with the time since the previous one. If wait returns false, play stops without an endedMsg.
 func (r *Recording) play(send func(any), wait func(time.Duration) bool) {
-	before := int64(0)
-	on := true
+	previousMs := int64(0)
+	playing := true
 	err := r.read(1, func(msg any) bool {
 		if snapshot, ok := msg.(snapshotMsg); ok {
-			on = before == 0 || wait(min(max(millis(snapshot.s.GetTimeMs()-before), 0), longestPause))
-			if !on {
+			playing = previousMs == 0 || wait(min(max(millis(snapshot.snapshot.GetTimeMs()-previousMs), 0), longestPause))
+			if !playing {
 				return false
 			}
-			before = snapshot.s.GetTimeMs()
+			previousMs = snapshot.snapshot.GetTimeMs()
 		}
 		send(msg)
 		return true
 	})
-	if on {
+	if playing {
 		send(endedMsg{err})
 	}
 }

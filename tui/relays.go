@@ -40,6 +40,7 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 			add(name(p), p.GetRelays())
 		}
 	}
+	// If this node is a relay, its own list of members replaces the one derived from its peers.
 	if own := self.GetRelay().GetRelaying(); len(own.GetMembers()) > 0 {
 		use := get(self.GetName())
 		use.name += " (this node)"
@@ -65,7 +66,8 @@ func relayVerdict(s *scene) phrase {
 // relayFields describes the first two relays, and counts the others.
 func (p *snapshot) relayFields() (fields []field) {
 	for i, r := range p.relays[:min(len(p.relays), 2)] {
-		st, text := plain, r.name+" for "+someOf(r.members, 3)
+		st := plain
+		text := r.name + " for " + someOf(r.members, 3)
 		switch {
 		case r.own.GetThrottled():
 			st, text = warn, text+", throttled to "+rate(r.own.GetLimit())

@@ -14,8 +14,8 @@ import (
 // anyRole stands for all roles in a list of those that may be granted.
 const anyRole = "*"
 
-// hasRoles reports whether a snapshot shows that roles are in use. The first member may grant all
-// roles even if they are not.
+// hasRoles reports whether a snapshot shows that roles are in use. The right to grant all roles is no sign
+// of that, because the first member always has it.
 func hasRoles(s *adminpb.Snapshot) bool {
 	self := s.GetSelf()
 	grantsSome := len(self.GetMayGrant()) > 0 && !slices.Contains(self.GetMayGrant(), anyRole)
@@ -64,21 +64,22 @@ func standingToken(chain []*adminpb.ChainLink) string {
 // editRoles asks for the roles of the selected token or peer. For a member of a standing token, it
 // asks for those of the token.
 func (m *model) editRoles() {
-	p, t := m.target(), m.selectedToken()
-	switch token := standingToken(p.GetChain()); {
-	case p == nil && (t == nil || m.ui.page != tokensPage):
+	peer := m.target()
+	token := m.selectedToken()
+	switch standingID := standingToken(peer.GetChain()); {
+	case peer == nil && (token == nil || m.ui.page != tokensPage):
 		m.fail("no peer or token is selected")
 	case m.snap.GetSelf().GetRolesState() == "":
 		m.fail("the running node is too old for roles; restart it with this version of g2g")
-	case p == nil:
-		m.askRoles(RoleChange{Token: t.GetTokenId(), Roles: t.GetRoles()}, m.tokenName(t.GetTokenId()),
+	case peer == nil: // a token is selected
+		m.askRoles(RoleChange{Token: token.GetTokenId(), Roles: token.GetRoles()}, m.tokenName(token.GetTokenId()),
 			"This changes the roles of all members that joined with this token, and of those that join later.\n\n")
-	case token != "":
-		m.askRoles(RoleChange{Token: token, Roles: p.GetRoles()}, m.tokenName(token), fmt.Sprintf(
+	case standingID != "":
+		m.askRoles(RoleChange{Token: standingID, Roles: peer.GetRoles()}, m.tokenName(standingID), fmt.Sprintf(
 			"warning: %s joined with a standing token and has no roles of its own. This changes the roles of ALL members of %s, "+
-				"and of those that join later.\n\n", name(p), m.tokenName(token)))
+				"and of those that join later.\n\n", name(peer), m.tokenName(standingID)))
 	default:
-		m.askRoles(RoleChange{Peer: p.GetId(), Roles: p.GetRoles()}, name(p), "")
+		m.askRoles(RoleChange{Peer: peer.GetId(), Roles: peer.GetRoles()}, name(peer), "")
 	}
 }
 
@@ -92,12 +93,15 @@ func (s *scene) tokenName(id string) string {
 	return "token " + id
 }
 
-// askRoles lets the user edit the roles in a change, and then previews it.
+// askRoles lets the user edit the roles in a change, and then previews it. subject names whose roles
+// change, and scope is text that precedes the instructions.
 func (m *model) askRoles(c RoleChange, subject, scope string) {
 	text := scope + fmt.Sprintf("Edit the list of roles, separated by spaces, and press enter for a preview.\n"+
 		"An empty list also removes the right to grant roles.\n\nCurrent roles: %s\nThis node may grant %s.",
 		cmp.Or(strings.Join(c.Roles, ", "), "none"), roleList(m.snap.GetSelf().GetMayGrant()))
-	p, console := newPrompt("Roles: ", strings.TrimLeft(strings.Join(c.Roles, " ")+" ", " ")), m.opt.Console
+	// Any current roles are followed by a space, so that the user can type another at once.
+	p := newPrompt("Roles: ", strings.TrimLeft(strings.Join(c.Roles, " ")+" ", " "))
+	console := m.opt.Console
 	m.edit("Set the roles of "+subject, text, p, func(ctx context.Context, typed string) (Plan, error) {
 		c.Roles = strings.Fields(strings.ReplaceAll(typed, ",", " "))
 		return console.SetRoles(ctx, c)

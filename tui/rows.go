@@ -13,7 +13,7 @@ import (
 type sortKey int
 
 const (
-	byTrouble sortKey = iota
+	byWorst sortKey = iota
 	byAge
 	byLatency
 	byPlace
@@ -39,7 +39,7 @@ var sorts = [sortKeys]struct {
 	column columnKind
 	rank   func(p *adminpb.Peer) row
 }{
-	byTrouble:  {"worst first", stateColumn, troubleRank},
+	byWorst:    {"worst first", stateColumn, worstFirstRank},
 	byAge:      {"age", ageColumn, func(p *adminpb.Peer) row { return row{key: float64(p.GetAgeMs())} }},
 	byLatency:  {"rtt", latencyColumn, func(p *adminpb.Peer) row { return row{key: latencyOf(p)} }},
 	byPlace:    {"order", placeColumn, func(p *adminpb.Peer) row { return row{key: -orMissing(int64(p.GetPosition()))} }},
@@ -49,9 +49,10 @@ var sorts = [sortKeys]struct {
 	byName:     {"name", nameColumn, func(*adminpb.Peer) row { return row{} }},
 }
 
-func troubleRank(p *adminpb.Peer) row {
+// worstFirstRank ranks failing peers first, then the healthy peers whose data have diverged, and then all others.
+func worstFirstRank(p *adminpb.Peer) row {
 	switch {
-	case stateRank(p) < 3: // most recent failure first, as in the summary line
+	case stateRank(p) < rankAlive: // most recent failure first, as in the summary line
 		return row{rank: stateRank(p), key: -float64(p.GetAgeMs())}
 	case diverged(p):
 		return row{rank: stateRank(p), key: letterOf(p.GetGroup())}
@@ -59,6 +60,7 @@ func troubleRank(p *adminpb.Peer) row {
 	return row{rank: stateRank(p) + 1, key: letterOf(p.GetGroup())} // not by age, which would reorder healthy peers every second
 }
 
+// orMissing converts n to a sort key, in which 0 becomes NaN for unknown.
 func orMissing(n int64) float64 {
 	if n == 0 {
 		return math.NaN()
@@ -66,7 +68,7 @@ func orMissing(n int64) float64 {
 	return float64(n)
 }
 
-// letterOf converts a group's letters to a number, so that Z sorts before AA.
+// letterOf converts a group's letters to a number, so that Z sorts before AA. It returns NaN for no group.
 func letterOf(group string) float64 {
 	n := math.NaN()
 	for i, r := range group {
@@ -78,11 +80,11 @@ func letterOf(group string) float64 {
 	return n
 }
 
-// natural compares names so that node-2 sorts before node-10.
-func natural(a, b string) int {
-	digits := func(r rune) bool { return r >= '0' && r <= '9' }
-	headA, headB := strings.TrimRightFunc(a, digits), strings.TrimRightFunc(b, digits)
-	if headA == headB && len(a) != len(b) {
+// compareNames compares names so that node-2 sorts before node-10.
+func compareNames(a, b string) int {
+	isDigit := func(r rune) bool { return r >= '0' && r <= '9' }
+	stemA, stemB := strings.TrimRightFunc(a, isDigit), strings.TrimRightFunc(b, isDigit)
+	if stemA == stemB && len(a) != len(b) {
 		return cmp.Compare(len(a), len(b))
 	}
 	return strings.Compare(a, b)
@@ -103,9 +105,9 @@ func (r row) compare(other row, backward bool) int {
 	case r.key != other.key && !unknown:
 		return sign * cmp.Compare(other.key, r.key)
 	case r.key == 0 && other.key == 0: // by name only
-		return sign * natural(r.text, other.text)
+		return sign * compareNames(r.text, other.text)
 	}
-	return natural(r.text, other.text)
+	return compareNames(r.text, other.text)
 }
 
 // rows returns the table's filtered and sorted peers. Their order is frozen while the cursor moves.
@@ -128,24 +130,24 @@ func (s *scene) rows() []*adminpb.Peer {
 	for i, r := range sorted {
 		rows[i] = r.peer
 	}
-	if s.now.Before(s.ui.until) {
-		return held(rows, s.ui.held)
+	if s.now.Before(s.ui.heldUntil) {
+		return inHeldOrder(rows, s.ui.held)
 	}
 	return rows
 }
 
-// held sorts rows into the earlier order given by ids. New rows come last.
-func held(rows []*adminpb.Peer, ids []string) []*adminpb.Peer {
-	place := make(map[string]int, len(ids))
+// inHeldOrder sorts rows into the earlier order given by ids. New rows come last.
+func inHeldOrder(rows []*adminpb.Peer, ids []string) []*adminpb.Peer {
+	position := make(map[string]int, len(ids))
 	for i, id := range ids {
-		place[id] = i + 1
+		position[id] = i + 1 // 0 is left for new rows
 	}
 	slices.SortStableFunc(rows, func(a, b *adminpb.Peer) int {
-		pa, pb := place[a.GetId()], place[b.GetId()]
-		if pa == 0 || pb == 0 {
-			return cmp.Compare(pb, pa)
+		posA, posB := position[a.GetId()], position[b.GetId()]
+		if posA == 0 || posB == 0 {
+			return cmp.Compare(posB, posA)
 		}
-		return cmp.Compare(pa, pb)
+		return cmp.Compare(posA, posB)
 	})
 	return rows
 }
@@ -155,11 +157,11 @@ func peerIndex(rows []*adminpb.Peer, id string) int {
 	return max(0, slices.IndexFunc(rows, func(p *adminpb.Peer) bool { return p.GetId() == id }))
 }
 
-// scroll returns the first row to show so that the cursor is among the n visible rows.
-func scroll(top, cursor, n, total int) int {
-	if cursor < n { // keep the top rows, which have the worst peers, visible as long as possible
+// scroll returns the first row to show, as close to top as possible, so that the cursor is among the visible rows.
+func scroll(top, cursor, visible, total int) int {
+	if cursor < visible { // keep the top rows, which have the worst peers, visible as long as possible
 		return 0
 	}
-	top = max(min(top, cursor), cursor-n+1)
-	return max(0, min(top, total-n))
+	top = max(min(top, cursor), cursor-visible+1)
+	return max(0, min(top, total-visible))
 }

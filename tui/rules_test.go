@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// line returns line n of a screen, counting from 0.
 func line(screen string, n int) string { return strings.Split(screen, "\n")[n] }
 
 // The summary line names the failed peers in every view and at every size.
@@ -36,6 +37,7 @@ func TestSummaryIsInEveryView(t *testing.T) {
 	}
 }
 
+// At every size, the overview labels its panels and names the farthest group, the first peer to query and the stalest peer.
 func TestOverviewIsLabeled(t *testing.T) {
 	for _, size := range []Size{{200, 60}, {160, 48}, {120, 36}, {100, 30}, {80, 24}, {60, 16}} {
 		wantOnScreen(t, replayed(t, synthetic("late-and-dead"), size),
@@ -49,14 +51,14 @@ func liveModel(t testing.TB, name string, size Size) *model {
 	t.Helper()
 	m := replayed(t, synthetic(name), size)
 	m.link.replay, m.link.ended = false, false
-	now := start
+	now := worldEnd
 	m.clockOf = func() time.Time { return now }
-	m.link.at = now
+	m.link.updatedAt = now
 	return m
 }
 
-// later advances the model's clock by d and delivers a tick.
-func (m *model) later(d time.Duration) {
+// advanceClock advances the model's clock by d and delivers a tick.
+func (m *model) advanceClock(d time.Duration) {
 	now := m.clockOf().Add(d)
 	m.clockOf = func() time.Time { return now }
 	m.Update(tickMsg{})
@@ -68,28 +70,32 @@ func TestUnreachableNodeKeepsLastData(t *testing.T) {
 	m := liveModel(t, "well", Size{120, 36})
 	m.renderer = colored(t)
 	before := ansi.Strip(m.View())
-	m.Update(lostMsg{why: "the node has stopped", try: 3, next: start.Add(4 * time.Second)})
-	m.later(2 * time.Second)
+	m.Update(lostMsg{why: "the node has stopped", attempt: 3, next: worldEnd.Add(4 * time.Second)})
+	m.advanceClock(2 * time.Second)
 	got := m.View()
 	if title := ansi.Strip(line(got, 0)); !strings.Contains(title, "✗ NODE UNREACHABLE, data 2s old, attempt 3 in 2s") {
 		t.Errorf("the title is %q, want NODE UNREACHABLE with the age of the data and the next attempt", title)
 	}
-	if a, b := strings.Split(before, "\n")[1:], strings.Split(ansi.Strip(got), "\n")[1:]; !reflect.DeepEqual(a, b) {
-		t.Errorf("the data changed when the connection was lost: got %q, want %q", b, a)
+	// Everything below the title keeps its text and loses its color.
+	if wantLines, gotLines := strings.Split(before, "\n")[1:], strings.Split(ansi.Strip(got), "\n")[1:]; !reflect.DeepEqual(wantLines, gotLines) {
+		t.Errorf("the data changed when the connection was lost: got %q, want %q", gotLines, wantLines)
 	}
 	if strings.Contains(strings.Join(strings.Split(got, "\n")[1:35], "\n"), m.renderer.open[good]) {
 		t.Error("stale data is still shown in green, want gray")
 	}
+	// A new snapshot shows that the node is back.
 	m.Update(snapshotMsg{proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)})
 	if title := ansi.Strip(line(m.View(), 0)); !strings.Contains(title, "● live 1s") {
 		t.Errorf("after reconnecting, the title is %q, want live", title)
 	}
-	m.later(11 * time.Second)
+	// After more than 10 s without a snapshot, the node counts as silent.
+	m.advanceClock(11 * time.Second)
 	if title := ansi.Strip(line(m.View(), 0)); !strings.Contains(title, "✗ NODE SILENT, last data 11s old") {
 		t.Errorf("after 11s without a snapshot, the title is %q, want NODE SILENT", title)
 	}
 }
 
+// Before the first snapshot, no key breaks the screen. A failed connection shows its cause and the time of the next attempt.
 func TestDashboardStartsWithoutNode(t *testing.T) {
 	m := newModel(Options{Name: "/var/lib/g2g", Interval: time.Second}, &renderer{})
 	m.w, m.h = 80, 24
@@ -100,7 +106,7 @@ func TestDashboardStartsWithoutNode(t *testing.T) {
 		}
 	}
 	press(m, "esc 1")
-	m.Update(lostMsg{why: "no node runs in /var/lib/g2g", try: 2, next: m.now.Add(time.Second)})
+	m.Update(lostMsg{why: "no node runs in /var/lib/g2g", attempt: 2, next: m.now.Add(time.Second)})
 	if got := m.View(); !strings.Contains(got, "no node runs in /var/lib/g2g") || !strings.Contains(got, "UNREACHABLE in 1s") {
 		t.Errorf("the screen does not say why the node is unreachable and when the next attempt is:\n%s", got)
 	}
@@ -111,10 +117,13 @@ func TestActionsNeedFlagAndConfirmation(t *testing.T) {
 	m := liveModel(t, "well", Size{120, 36})
 	var ran []string
 	m.call = func(c call) tea.Cmd { ran = append(ran, c.command); return nil }
+	// Without the flag, the action keys do nothing.
 	press(m, "p R y N y e F V T 5 D 1 enter")
 	if len(ran) != 0 || m.ui.prompt != nil || m.ui.dialog != nil {
 		t.Errorf("a read-only dashboard opened a prompt or a dialog, or ran commands: %q", ran)
 	}
+
+	// With the flag, rotating (R) and nominating (N) need y, and a ping (p) needs no confirmation.
 	m.ui.page = overviewPage
 	m.opt.Dir = "d"
 	m.ui.keys, m.ui.actions = newKeys(true, nil), true
@@ -128,14 +137,16 @@ func TestActionsNeedFlagAndConfirmation(t *testing.T) {
 			t.Errorf("%q ran %q, want %q", c.keys, got, c.command)
 		}
 	}
+
+	// The footer, on line 35, shows the equivalent command with the question and with the result.
 	press(m, "R")
-	if foot := line(m.View(), 35); !strings.Contains(foot, "g2g cert rotate --dir d") || !strings.Contains(foot, "y = yes, other keys = no") {
-		t.Errorf("the prompt is %q, want the command and the keys that answer it", foot)
+	if footer := line(m.View(), 35); !strings.Contains(footer, "g2g cert rotate --dir d") || !strings.Contains(footer, "y = yes, other keys = no") {
+		t.Errorf("the prompt is %q, want the command and the keys that answer it", footer)
 	}
 	press(m, "esc")
 	m.Update(doneMsg{command: "g2g cert rotate", text: "certificate rotated to epoch 7"})
-	if foot := line(m.View(), 35); !strings.Contains(foot, "epoch 7   = g2g cert rotate") {
-		t.Errorf("the footer is %q, want the result and the command", foot)
+	if footer := line(m.View(), 35); !strings.Contains(footer, "epoch 7   = g2g cert rotate") {
+		t.Errorf("the footer is %q, want the result and the command", footer)
 	}
 }
 
@@ -144,11 +155,12 @@ func TestPause(t *testing.T) {
 	original := replayed(t, synthetic("late-and-dead"), Size{120, 36}).View()
 	m := liveModel(t, "late-and-dead", Size{120, 36})
 	t.Chdir(t.TempDir())
+	// Pause with 14 peers. 42 s later, a snapshot with only 3 peers and a new event arrive.
 	press(m, "space")
 	next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	next.TimeMs += 1000
 	next.Peers = next.Peers[:3]
-	m.later(42 * time.Second)
+	m.advanceClock(42 * time.Second)
 	m.Update(snapshotMsg{next})
 	m.Update(eventsMsg{[]*adminpb.Event{{Seq: 99, Kind: "alive", Name: "new-1", TimeMs: next.TimeMs}}})
 	got := m.View()
@@ -158,10 +170,11 @@ func TestPause(t *testing.T) {
 	if !strings.Contains(got, " of 14") || strings.Contains(got, "new-1") {
 		t.Errorf("new data changed the paused screen:\n%s", got)
 	}
-	press(m, "/ syd enter s s")
+	press(m, "/ syd enter s s") // filter by name, and sort by RTT
 	if got := m.View(); !strings.Contains(got, "1-2 of 2 (14 total)") || !strings.Contains(got, "sorted by rtt ▾") {
 		t.Errorf("the paused screen is not filtered and sorted:\n%s", got)
 	}
+	// Export a recording and save a text file. The recording replays as the screen from before the pause.
 	press(m, "E ctrl+s")
 	files, _ := filepath.Glob("g2g-top-*")
 	if len(files) != 2 {
@@ -176,7 +189,7 @@ func TestPause(t *testing.T) {
 	if got := replayed(t, r, Size{120, 36}).View(); got != original {
 		t.Errorf("the export shows\n%s\nwant\n%s", got, original)
 	}
-	press(m, "esc space")
+	press(m, "esc space") // clear the filter, and resume
 	if got := m.View(); !strings.Contains(got, "of 3") || !strings.Contains(got, "new-1") {
 		t.Errorf("after resuming, the screen lacks the data that arrived during the pause:\n%s", got)
 	}
@@ -185,9 +198,10 @@ func TestPause(t *testing.T) {
 // Rows keep their order while the cursor moves, and the selection stays on the same peer when they are sorted again.
 func TestOrderIsHeldWhileTheCursorMoves(t *testing.T) {
 	m := liveModel(t, "well", Size{120, 36})
-	press(m, "s s down down") // by latency
+	press(m, "s s down down") // sort by RTT, and move the cursor
 	selected := m.ui.cursor
 	before := idsOf(m.rows())
+	// New RTTs would give the rows another order.
 	next := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	for i, p := range next.Peers {
 		v := float64(i)
@@ -197,7 +211,7 @@ func TestOrderIsHeldWhileTheCursorMoves(t *testing.T) {
 	if got := idsOf(m.rows()); !reflect.DeepEqual(got, before) || m.ui.cursor != selected {
 		t.Errorf("the rows or the selection changed right after the cursor moved: got rows %q, want %q", got, before)
 	}
-	m.later(3 * time.Second)
+	m.advanceClock(3 * time.Second) // longer than holdTime
 	if got := idsOf(m.rows()); reflect.DeepEqual(got, before) || m.ui.cursor != selected {
 		t.Errorf("3s later, the rows are still not sorted, or the selection changed: got cursor %s, want %s", m.ui.cursor, selected)
 	}
@@ -230,18 +244,21 @@ func TestScreenIsReadableWithoutColor(t *testing.T) {
 	if strings.Contains(got, "\x1b") {
 		t.Error("the plain renderer wrote escape sequences")
 	}
+	// The symbols remain when there are colors.
 	m.renderer = colored(t)
 	if strip := ansi.Strip(m.View()); !strings.Contains(strip, "✗ stalled") || !strings.Contains(m.View(), "\x1b[") {
 		t.Error("the color renderer wrote no colors, or dropped the symbols")
 	}
 }
 
+// On every page, each glyph has an ASCII replacement, and ASCII mode writes only printable ASCII.
 func TestASCII(t *testing.T) {
 	for _, name := range []string{"late-and-dead", "diverging"} {
 		m := replayed(t, synthetic(name), Size{120, 36})
 		m.renderer = &renderer{ascii: true}
 		for _, keys := range []string{"", "enter", "?", "esc 3", "4", "5", "1 c", "esc z"} {
 			press(m, keys)
+			// Draw with glyphs first, to check that each has a replacement.
 			m.renderer = &renderer{}
 			for _, r := range m.View() {
 				if _, known := asASCII[r]; r >= utf8.RuneSelf && !known {
@@ -265,45 +282,47 @@ func TestASCII(t *testing.T) {
 func TestEveryKeyHasHelp(t *testing.T) {
 	controls := []Control{{Key: "X", Help: "stop it"}}
 	k := newKeys(true, controls)
-	used := map[string]string{}
-	listed := map[string]int{}
+	fieldByKey := map[string]string{}
+	timesListed := map[string]int{}
 	for _, g := range k.groups() {
 		for _, b := range g.keys {
-			listed[b.Help().Key+"|"+b.Help().Desc]++
+			timesListed[b.Help().Key+"|"+b.Help().Desc]++
 		}
 	}
-	each := func(field string, b key.Binding) {
+	checkBinding := func(field string, b key.Binding) {
 		if b.Help().Key == "" || b.Help().Desc == "" {
 			t.Errorf("%s has no help", field)
 		}
-		if n := listed[b.Help().Key+"|"+b.Help().Desc]; n != 1 {
+		if n := timesListed[b.Help().Key+"|"+b.Help().Desc]; n != 1 {
 			t.Errorf("%s appears %d times in the help, want once", field, n)
 		}
 		for _, name := range b.Keys() {
-			if other, taken := used[name]; taken {
+			if other, taken := fieldByKey[name]; taken {
 				t.Errorf("%s and %s are both bound to %q", field, other, name)
 			}
-			used[name] = field
+			fieldByKey[name] = field
 		}
 	}
+	// Reflection also finds the bindings that groups omits.
 	v := reflect.ValueOf(k)
 	for i := range v.NumField() {
 		switch f := v.Field(i).Interface().(type) {
 		case key.Binding:
-			each(v.Type().Field(i).Name, f)
+			checkBinding(v.Type().Field(i).Name, f)
 		case []key.Binding:
 			for _, b := range f {
-				each("control "+b.Help().Key, b)
+				checkBinding("control "+b.Help().Key, b)
 			}
 		default:
 			t.Errorf("%s is not a key binding", v.Type().Field(i).Name)
 		}
 	}
+	// At each size, paging through the help shows every binding.
 	for _, size := range []Size{{120, 44}, {80, 24}, {60, 16}} {
 		m := replayed(t, synthetic("well"), size)
 		m.ui.keys = k
 		help := ""
-		for press(m, "?"); m.ui.help > 0; press(m, "?") {
+		for press(m, "?"); m.ui.helpPage > 0; press(m, "?") {
 			help += m.View()
 		}
 		for _, g := range k.groups() {
@@ -316,6 +335,7 @@ func TestEveryKeyHasHelp(t *testing.T) {
 	}
 }
 
+// esc goes back but never quits. q quits unless a filter is being typed, and ctrl+c always does.
 func TestNavigationAndQuitKeys(t *testing.T) {
 	m := liveModel(t, "well", Size{120, 36})
 	quits := func(k string) bool {
@@ -348,7 +368,8 @@ func TestNavigationAndQuitKeys(t *testing.T) {
 	if m.ui.page != eventsPage {
 		t.Error("3 does not open the events page")
 	}
-	if press(m, "/ b"); quits("q") {
+	press(m, "/ b")
+	if quits("q") {
 		t.Error("q quits while a filter is typed")
 	}
 	if m.ui.filter.text != "bq" {
@@ -357,7 +378,8 @@ func TestNavigationAndQuitKeys(t *testing.T) {
 	if !quits("ctrl+c") {
 		t.Error("ctrl+c does not quit from a prompt")
 	}
-	if press(m, "esc esc"); !quits("q") || !quits("ctrl+c") {
+	press(m, "esc esc")
+	if !quits("q") || !quits("ctrl+c") {
 		t.Error("q or ctrl+c does not quit")
 	}
 }
@@ -367,6 +389,7 @@ func TestClickOnAHeader(t *testing.T) {
 	for _, size := range []Size{{120, 36}, {80, 24}} {
 		m := liveModel(t, "well", size)
 		m.mouse = true
+		// Find the line of the header, and the column of the title RTT in it.
 		screen := strings.Split(m.View(), "\n")
 		y := 0
 		for !strings.Contains(screen[y], "STATE") {
@@ -390,6 +413,7 @@ func TestRecordAndReplay(t *testing.T) {
 	m := newModel(Options{Replay: r}, &renderer{})
 	m.now = m.now.UTC()
 	m.w, m.h = 120, 36
+	// Show a session, and record each of its messages.
 	r.play(func(msg any) {
 		if err := recordTo(&b, msg); err != nil {
 			t.Fatal(err)
@@ -407,16 +431,17 @@ func TestRecordAndReplay(t *testing.T) {
 
 // A truncated line is tolerated only at the end of a recording.
 func TestTruncatedRecording(t *testing.T) {
-	whole := "{\"snapshot\":{\"timeMs\":\"1\"}}\r\n"
-	r, err := ReadRecording("x", openString(whole+whole[:15]))
+	wholeLine := "{\"snapshot\":{\"timeMs\":\"1\"}}\r\n"
+	r, err := ReadRecording("x", openString(wholeLine+wholeLine[:15]))
 	if err != nil || !r.Cut || r.last != 1 {
 		t.Errorf("truncated last line: got %+v, %v; want a recording that is marked as cut", r, err)
 	}
-	if _, err := ReadRecording("x", openString(whole+whole[:15]+"\n"+whole)); err == nil {
+	if _, err := ReadRecording("x", openString(wholeLine+wholeLine[:15]+"\n"+wholeLine)); err == nil {
 		t.Error("a truncated line in the middle was accepted")
 	}
 }
 
+// A file that is not a recording is rejected with its name and, if a line is malformed, the line number.
 func TestInvalidRecordingsAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                  "x: not a g2g top recording: no snapshots found",
@@ -452,15 +477,15 @@ func TestViewIsPure(t *testing.T) {
 // thousandPeers returns a recording with a thousand peers. The latency groups hold all of them, and the table shows a part.
 func thousandPeers() *Recording {
 	w := newWorld()
-	w.now = start.Add(-20 * time.Second)
-	chance := rand.New(rand.NewPCG(1, 2))
-	for i := range 986 {
+	w.now = worldEnd.Add(-20 * time.Second)
+	random := rand.New(rand.NewPCG(1, 2))
+	for i := range 986 { // newWorld has 14 already
 		w.nodes = append(w.nodes, &member{
-			name: "node-" + string(rune('a'+i%26)) + short(idOf(string(rune(i))))[6:], mode: "server", ms: 0.2 + 300*chance.Float64(), state: "alive", factor: 1,
-			certExpiry: start.Add(9 * time.Hour),
+			name: "node-" + string(rune('a'+i%26)) + short(idOf(string(rune(i))))[6:], mode: "server", ms: 0.2 + 300*random.Float64(), state: "alive", factor: 1,
+			certExpiry: worldEnd.Add(9 * time.Hour),
 		})
 	}
-	w.run(start.Add(-time.Second))
+	w.run(worldEnd.Add(-time.Second))
 	w.records = append(w.records, w.snapshot(true))
 	return recordingOf(w.records)
 }

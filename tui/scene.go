@@ -40,56 +40,56 @@ type scene struct {
 
 // A link is the state of the connection to the node.
 type link struct {
-	name   string    // the node's data directory, or the name of a recording
-	replay bool      // snapshots come from a recording
-	ended  bool      // the recording has ended
-	at     time.Time // when the last snapshot arrived, by the dashboard's clock
-	down   string    // why there is no connection; empty while there is one
-	try    int       // number of the next attempt
-	next   time.Time // time of the next attempt
+	name      string    // the node's data directory, or the name of a recording
+	replay    bool      // snapshots come from a recording
+	ended     bool      // the recording has ended
+	updatedAt time.Time // when the last snapshot arrived, by the dashboard's clock
+	down      string    // why there is no connection; empty while there is one
+	attempt   int       // number of the next attempt
+	retryAt   time.Time // time of the next attempt
 }
 
 // ui holds the user's choices.
 type ui struct {
-	page     page
-	help     int    // the open help page, from 1; 0 for none
-	cursor   string // ID of the selected peer
-	top      int    // first row of the table that is shown
-	sort     sortKey
-	backward bool
-	filter   peerFilter
-	search   string // filter of the services or tokens view
-	service  string // name of the selected service
-	token    string // ID of the selected token
-	dialog   *dialog
-	hidden   [columnKinds]bool
-	zoom     panelKind
-	back     int  // zoom level of the charts, as an index into spans
-	serious  bool // only events that are warnings or errors
-	kind     string
-	eventTop int // how many events the list is scrolled back
-	held     []string
-	until    time.Time     // when held stops fixing the order of the rows
-	paused   time.Time     // when the screen was paused; zero if it is not
-	waiting  int           // snapshots received while paused
-	ago      time.Duration // how far the screen is rewound; 0 if it is not
-	note     string
-	noteBad  bool
-	prompt   *prompt
-	choosing bool // the column chooser is open
-	choice   int
-	keys     keyMap
-	briefs   []string // footer labels of the demo's controls
-	try      string
-	actions  bool
-	every    time.Duration
+	page      page
+	helpPage  int    // the open help page, from 1; 0 for none
+	cursor    string // ID of the selected peer
+	top       int    // first row of the table that is shown
+	sort      sortKey
+	backward  bool
+	filter    peerFilter
+	search    string // filter of the services or tokens view
+	service   string // name of the selected service
+	token     string // ID of the selected token
+	dialog    *dialog
+	hidden    [columnKinds]bool
+	zoom      panelKind
+	chartZoom int           // zoom level of the charts, as an index into spans
+	hideInfo  bool          // show only events that are warnings or errors
+	eventKind string        // show only events of this kind; empty for all
+	eventTop  int           // how many events the list is scrolled back
+	held      []string      // IDs of the peers, in the order that the rows keep while the cursor moves
+	heldUntil time.Time     // when held stops fixing the order of the rows
+	pausedAt  time.Time     // when the screen was paused; zero if it is not
+	waiting   int           // snapshots received while paused
+	rewound   time.Duration // how far the screen is rewound; 0 if it is not
+	note      string
+	noteBad   bool
+	prompt    *prompt
+	choosing  bool // the column chooser is open
+	choice    int  // the selected row of the column chooser
+	keys      keyMap
+	briefs    []string      // footer labels of the demo's controls
+	hint      string        // see Options.Try
+	actions   bool          // actions on the node are allowed
+	interval  time.Duration // minimum time between snapshots
 }
 
 // A snapshot is an admin API snapshot with the indexes and summaries that views need.
 type snapshot struct {
 	*adminpb.Snapshot
 	byID     map[string]*adminpb.Peer
-	alive    int              // peers in server mode
+	alive    int              // number of alive peers in server mode
 	groups   []*adminpb.Group // empty until the node has grouped its peers
 	lanes    []lane
 	laneOf   map[string]int // by the peer's ID
@@ -107,25 +107,26 @@ type snapshot struct {
 }
 
 func newSnapshot(s *adminpb.Snapshot) *snapshot {
-	p := &snapshot{Snapshot: s, byID: make(map[string]*adminpb.Peer, len(s.GetPeers()))}
+	snap := &snapshot{Snapshot: s, byID: make(map[string]*adminpb.Peer, len(s.GetPeers()))}
 	for _, peer := range s.GetPeers() {
-		p.byID[peer.GetId()] = peer
+		snap.byID[peer.GetId()] = peer
 		if peer.GetMode() != "client" && peer.GetState() == "alive" {
-			p.alive++
+			snap.alive++
 		}
 	}
-	p.groups = groupsOf(s)
-	p.lanes, p.laneOf = lanesOf(s, p.groups)
-	p.lost = health.LossOf(s)
-	p.expiries = expiriesOf(s)
-	p.services = servicesOf(p)
-	p.relays = relaysOf(s)
-	p.hasRoles = hasRoles(s)
-	p.hasData = hasData(s)
+	snap.groups = groupsOf(s)
+	snap.lanes, snap.laneOf = lanesOf(s, snap.groups)
+	snap.lost = health.LossOf(s)
+	snap.expiries = expiriesOf(s)
+	snap.services = servicesOf(snap)
+	snap.relays = relaysOf(s)
+	snap.hasRoles = hasRoles(s)
+	snap.hasData = hasData(s)
 	// Alerts depend on the loss and the services, so they come after both.
-	p.alerts = alertsOf(p)
-	p.provisional = health.ProvisionalGroups(s) || len(p.groups) < len(s.GetSelf().GetGroups())
-	return p
+	snap.alerts = alertsOf(snap)
+	// The groups are also provisional if groupsOf has discarded the node's single initial group.
+	snap.provisional = health.ProvisionalGroups(s) || len(snap.groups) < len(s.GetSelf().GetGroups())
+	return snap
 }
 
 // slot returns the history slot of the snapshot.
@@ -137,14 +138,14 @@ func (s *scene) slot() int64 {
 }
 
 // staleAfter returns how old the snapshot may be before the node counts as silent.
-func (s *scene) staleAfter() time.Duration { return max(10*time.Second, 3*s.ui.every) }
+func (s *scene) staleAfter() time.Duration { return max(10*time.Second, 3*s.ui.interval) }
 
 // stale reports whether the screen is out of date.
 func (s *scene) stale() bool {
 	if s.snap == nil || s.link.replay {
 		return false
 	}
-	return s.link.down != "" || s.now.Sub(s.link.at) > s.staleAfter()
+	return s.link.down != "" || s.now.Sub(s.link.updatedAt) > s.staleAfter()
 }
 
 // A mark is the glyph, word and color that represent a peer's state.
@@ -152,27 +153,37 @@ type mark struct {
 	glyph string
 	word  string
 	brief string // of at most four letters
-	s     style
-	rank  int // see stateRank
+	style style
+	rank  int
 }
+
+// The ranks of peer states. Lower ranks need more attention.
+const (
+	rankDead = iota
+	rankLate
+	rankUnreachable
+	rankAlive
+	rankEvicted
+	rankLeft // also for unknown states
+)
 
 func markOf(p *adminpb.Peer) mark {
 	switch p.GetState() {
 	case "alive":
 		if p.GetUnreachable() {
-			return mark{"◐", "no link", "link", warn, 2}
+			return mark{"◐", "no link", "link", warn, rankUnreachable}
 		}
-		return mark{"●", "alive", "ok", good, 3}
+		return mark{"●", "alive", "ok", good, rankAlive}
 	case "late":
-		return mark{"▲", "late", "late", warn, 1}
+		return mark{"▲", "late", "late", warn, rankLate}
 	case "dead":
-		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad, 0}
+		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad, rankDead}
 	case "left":
-		return mark{"○", "left", "left", dim, 5}
+		return mark{"○", "left", "left", dim, rankLeft}
 	case "evicted":
-		return mark{"⊘", "evicted", "evic", bad, 4}
+		return mark{"⊘", "evicted", "evic", bad, rankEvicted}
 	}
-	return mark{"?", p.GetState(), "?", dim, 5}
+	return mark{"?", p.GetState(), "?", dim, rankLeft}
 }
 
 // stateRank ranks a peer by its state. Lower ranks need more attention.
@@ -207,7 +218,8 @@ func (p *snapshot) named(id string) string {
 	return short(id)
 }
 
-// highest returns the server-mode peer with the highest value, or nil if all values are NaN.
+// highest returns the server-mode peer with the highest value, among those that have not left and were not
+// evicted. It returns nil if all their values are NaN.
 func (p *snapshot) highest(value func(*adminpb.Peer) float64) (best *adminpb.Peer) {
 	for _, peer := range p.GetPeers() {
 		if v := value(peer); peer.GetMode() != "client" && !gone(peer) && !math.IsNaN(v) && (best == nil || v > value(best)) {

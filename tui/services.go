@@ -43,20 +43,23 @@ type serviceStats struct {
 
 // servicesOf returns the services in a snapshot, sorted by name.
 func servicesOf(s *snapshot) []*service {
-	self, byName := s.GetSelf(), map[string]*service{}
-	get := func(selector, protocol string) *service {
+	self := s.GetSelf()
+	byName := map[string]*service{}
+	findOrAdd := func(selector, protocol string) *service {
 		name := serviceName(selector)
 		if byName[name] == nil {
 			byName[name] = &service{name: name, protocol: protocol, stats: statsOf(self.GetServiceStats(), name)}
 		}
 		return byName[name]
 	}
+	// The forwards come first, because addProvider needs them.
 	for _, f := range self.GetForwards() {
-		svc := get(f.GetService(), f.GetProtocol())
-		svc.forwards, svc.checks = append(svc.forwards, f), append(svc.checks, health.ChecksOf(self.GetId(), f)...)
+		svc := findOrAdd(f.GetService(), f.GetProtocol())
+		svc.forwards = append(svc.forwards, f)
+		svc.checks = append(svc.checks, health.ChecksOf(self.GetId(), f)...)
 	}
 	for _, r := range self.GetRoutes() {
-		svc := get(r.GetService(), r.GetProtocol())
+		svc := findOrAdd(r.GetService(), r.GetProtocol())
 		svc.route = r
 		for _, id := range r.GetDenied() {
 			svc.denied = append(svc.denied, s.named(id))
@@ -64,12 +67,12 @@ func servicesOf(s *snapshot) []*service {
 	}
 	throttled := slices.ContainsFunc(self.GetRelay().GetRelays(), (*adminpb.Relay).GetThrottled)
 	for _, o := range health.OwnOffers(self) {
-		svc := get(o.GetService(), o.GetProtocol())
+		svc := findOrAdd(o.GetService(), o.GetProtocol())
 		svc.providers = append(svc.providers, provider{name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled})
 	}
 	for _, p := range slices.DeleteFunc(slices.Clone(s.GetPeers()), gone) {
 		for _, o := range health.Offers(p) {
-			get(o.GetService(), o.GetProtocol()).addProvider(p, o)
+			findOrAdd(o.GetService(), o.GetProtocol()).addProvider(p, o)
 		}
 	}
 	for _, b := range self.GetBalancers() {
@@ -80,6 +83,7 @@ func servicesOf(s *snapshot) []*service {
 	return slices.SortedFunc(maps.Values(byName), func(a, b *service) int { return strings.Compare(a.name, b.name) })
 }
 
+// setBalancer records the service's balancer, and attaches its figures to the providers that it lists.
 func (svc *service) setBalancer(b *adminpb.Balancer) {
 	svc.balancer = b
 	for _, load := range b.GetProviders() {
@@ -93,13 +97,15 @@ func (svc *service) setBalancer(b *adminpb.Balancer) {
 func (svc *service) addProvider(peer *adminpb.Peer, o *adminpb.Offer) {
 	p := provider{peer: peer, name: name(peer), health: health.OfProvider(peer.GetState(), peer.GetUnreachable(), o), roles: peer.GetRoles()}
 	if p.available() {
-		p.obstacle, p.throttled = svc.obstacleTo(peer), peer.GetVia().GetThrottled()
+		p.obstacle = svc.obstacleTo(peer)
+		p.throttled = peer.GetVia().GetThrottled()
 	}
-	p.inUse = p.usable() && slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return slices.Contains(f.GetInUse(), peer.GetId()) })
+	callsPeer := func(f *adminpb.ProxyRule) bool { return slices.Contains(f.GetInUse(), peer.GetId()) }
+	p.inUse = p.usable() && slices.ContainsFunc(svc.forwards, callsPeer)
 	svc.providers = append(svc.providers, p)
 }
 
-// obstacles words the causes of a failing forward, to follow the provider's name.
+// obstacles holds, for each cause of a failing forward, the text that follows the provider's name.
 var obstacles = map[health.Cause]string{
 	health.CauseDenied: "denies this node", health.CauseExcluded: "is not allowed", health.CauseProtocol: "uses another protocol",
 	health.CauseUnreachable: "is unreachable", health.CauseRelay: "has no working relay", health.CauseBackend: "cannot reach its backend",
@@ -107,28 +113,28 @@ var obstacles = map[health.Cause]string{
 
 // obstacleTo returns why the forwards cannot use a peer, or "".
 func (svc *service) obstacleTo(peer *adminpb.Peer) string {
-	var allowed, roles []string
+	var allowList, allowedRoles []string
 	for _, f := range svc.forwards {
-		allowed = append(allowed, f.GetAllow()...)
+		allowList = append(allowList, f.GetAllow()...)
 	}
-	admits := len(svc.forwards) == 0
-	for _, entry := range allowed {
+	isAllowed := len(svc.forwards) == 0
+	for _, entry := range allowList {
 		role, isRole := strings.CutPrefix(entry, "role:")
-		if isRole && !slices.Contains(roles, role) {
-			roles = append(roles, role)
+		if isRole && !slices.Contains(allowedRoles, role) {
+			allowedRoles = append(allowedRoles, role)
 		}
 		holdsRole := isRole && slices.Contains(peer.GetRoles(), role)
 		if entry == "*" || entry == peer.GetId() || holdsRole {
-			admits = true
+			isAllowed = true
 		}
 	}
-	switch i := slices.IndexFunc(svc.checks, func(c health.Check) bool { return c.Provider == peer.GetId() }); {
-	case !admits && len(roles) > 0:
-		return "lacks the role " + strings.Join(roles, " or ")
-	case !admits:
+	switch failedCheck := slices.IndexFunc(svc.checks, func(c health.Check) bool { return c.Provider == peer.GetId() }); {
+	case !isAllowed && len(allowedRoles) > 0:
+		return "lacks the role " + strings.Join(allowedRoles, " or ")
+	case !isAllowed:
 		return obstacles[health.CauseExcluded]
-	case i >= 0:
-		return obstacles[svc.checks[i].Cause]
+	case failedCheck >= 0:
+		return obstacles[svc.checks[failedCheck].Cause]
 	}
 	return ""
 }
@@ -139,11 +145,14 @@ func serviceName(selector string) string {
 	return name
 }
 
+// statsOf sums the statistics of the named service, over both sides and all selectors.
 func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 	for _, s := range all {
 		if serviceName(s.GetService()) == name {
-			sum.calls, sum.errors = sum.calls+s.GetCalls(), sum.errors+s.GetErrors()
-			sum.denied, sum.running = sum.denied+s.GetDenied()+s.GetRefused(), sum.running+uint64(s.GetRunning())
+			sum.calls += s.GetCalls()
+			sum.errors += s.GetErrors()
+			sum.denied += s.GetDenied() + s.GetRefused()
+			sum.running += uint64(s.GetRunning())
 		}
 	}
 	return sum
@@ -166,6 +175,7 @@ func (svc *service) stranded() bool {
 	return slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return f.GetProviders() == 0 })
 }
 
+// status returns the most serious condition of the service, with its glyph and color.
 func (svc *service) status() word {
 	switch available := len(svc.names(provider.available)); {
 	case available == 0:
@@ -186,14 +196,15 @@ func (svc *service) status() word {
 	return word{good, "● up"}
 }
 
-// problem describes the failure of the service and its node, or returns "". In a partial view, a
-// provider may exist that this node does not see.
+// problem describes why the service fails and on which node, or returns "". In a partial view, the lack of
+// a usable provider is no problem by itself, because one may exist that this node does not see.
 func (svc *service) problem(partialView bool) string {
 	var failure health.Check
 	if len(svc.checks) > 0 {
 		failure = svc.checks[0]
 	}
 	unhealthy := svc.names(func(p provider) bool { return p.health == health.Unhealthy })
+	// Find a provider with an obstacle. If the failed check names a provider, only that one counts.
 	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
 		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.peer.GetId())
 	})
@@ -222,7 +233,8 @@ func (svc *service) problem(partialView bool) string {
 func (p *snapshot) worstFirst() []*service {
 	rank := make(map[*service]int, len(p.services))
 	for _, svc := range p.services {
-		rank[svc] = 2 * int(svc.status().s&colorMask)
+		// The colors are ordered good, warn, bad. Doubling leaves the lowest bit to break ties.
+		rank[svc] = 2 * int(svc.status().style&colorMask)
 		if svc.route != nil || len(svc.forwards) > 0 {
 			rank[svc]++
 		}
@@ -245,8 +257,8 @@ func serviceVerdict(s *scene) phrase {
 	status, problem := svc.status(), svc.problem(s.snap.GetSelf().GetPartialView())
 	glyph, state, _ := strings.Cut(status.text, " ")
 	return phrase{
-		say(3, word{status.s, glyph + " " + fit(svc.name, 24) + ": " + problem + others}),
-		say(1, word{status.s, glyph + " " + fit(svc.name, 12) + ": " + problem + others}),
-		say(0, word{status.s, glyph + " " + fit(svc.name, 12) + " " + state + others}),
+		say(3, word{status.style, glyph + " " + fit(svc.name, 24) + ": " + problem + others}),
+		say(1, word{status.style, glyph + " " + fit(svc.name, 12) + ": " + problem + others}),
+		say(0, word{status.style, glyph + " " + fit(svc.name, 12) + " " + state + others}),
 	}
 }

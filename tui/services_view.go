@@ -29,14 +29,17 @@ func (s *scene) serviceRows() []listRow {
 	return search(s.snap.rowsOf(s.snap.services), s.ui.search)
 }
 
+// rowsOf returns a row for each service, with the cells of serviceHeader.
 func (p *snapshot) rowsOf(services []*service) (rows []listRow) {
 	for _, svc := range services {
 		errors := word{plain, fmt.Sprint(svc.stats.errors)}
-		if svc.stats.errors > statsOf(p.previousStats, svc.name).errors && (p.sincePrevious > 0 || svc.status().s != good) {
-			errors.s = warn
+		// Highlight errors that are new. Without a previous snapshot, they count as new only if the service is not up.
+		if svc.stats.errors > statsOf(p.previousStats, svc.name).errors && (p.sincePrevious > 0 || svc.status().style != good) {
+			errors.style = warn
 		}
 		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, p.callRate(svc)}, errors}
 		if !p.GetSelf().GetHasRules() {
+			// The node is too old to report its calls.
 			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
 		}
 		var roles []string
@@ -77,7 +80,7 @@ func (p *snapshot) callRate(svc *service) string {
 // and this node's roles.
 func (p *snapshot) usageFields() (fields []field) {
 	if failing := p.failingServices(); len(failing) > 0 {
-		fields = failing[0].faultFields()
+		fields = failing[0].failureFields()
 	}
 	return slices.Concat(fields, p.relayFields(), p.ownRoles())
 }
@@ -90,7 +93,7 @@ func usageHeight(s *scene, w int) int {
 	if n := len(s.snap.services); n > 0 {
 		h += 1 + min(n, mostServices)
 	}
-	return h + min(h, 1)*border
+	return h + min(h, 1)*border // an empty panel has no border either
 }
 
 // drawUsage draws the overview's panel of services, relays and roles. Its title names those in use.
@@ -102,8 +105,10 @@ func drawUsage(a area, s *scene) {
 			titles = append(titles, []string{"Services", "Relays", "Roles"}[i])
 		}
 	}
-	in, fields := panel(a, s.framed(), strings.Join(titles, " / "), nil), s.snap.usageFields()
+	in := panel(a, s.framed(), strings.Join(titles, " / "), nil)
+	fields := s.snap.usageFields()
 	if n > 0 {
+		// The list has a header, and the rows that fit above the fields. It keeps two rows even if that cuts the fields.
 		h := 1 + min(n, max(2, in.h-1-len(wrapFields(fields, in.w))))
 		drawServiceList(withCursorColumn(in.at(0, 0, in.w, h)), s.snap.rowsOf(s.snap.worstFirst()), noCursor)
 		in = in.at(0, h, in.w, in.h)
@@ -117,6 +122,7 @@ func drawServices(a area, s *scene) {
 	cursor := rowIndex(rows, s.ui.service)
 	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor)
 	drawServiceList(list, rows, cursor)
+	// caveat shows a warning on the last free line.
 	caveat := func(text string) {
 		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
 		rest = rest.at(0, 0, rest.w, rest.h-1)
@@ -138,20 +144,21 @@ func drawServices(a area, s *scene) {
 	}
 }
 
+// drawService draws the details of a service, followed by the table of its providers.
 func drawService(a area, s *scene, svc *service) {
 	var hint []word
 	if svc.balancer != nil {
 		hint = []word{{dim, "details: g2g why " + svc.name}}
 	}
 	in := panel(a, s.framed(), "Providers of "+svc.name, hint)
-	above := in
-	if svc.balancer != nil && len(svc.faultFields()) == 0 {
-		above = in.at(0, 0, in.w, max(3, in.h-4)) // leave space for some providers
+	fieldsArea := in
+	if svc.balancer != nil && len(svc.failureFields()) == 0 {
+		fieldsArea = in.at(0, 0, in.w, max(3, in.h-4)) // leave space for some providers
 	}
-	y := drawFields(above, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.faultFields(), s.snap.ownRoles()))
+	y := drawFields(fieldsArea, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.failureFields(), s.snap.ownRoles()))
 	providers := slices.Clone(svc.providers)
 	slices.SortStableFunc(providers, func(a, b provider) int {
-		return cmp.Or(compareLoad(a, b), compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), natural(a.name, b.name))
+		return cmp.Or(compareLoad(a, b), compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), compareNames(a.name, b.name))
 	})
 	rows := make([]listRow, len(providers))
 	for i, p := range providers {
@@ -162,21 +169,23 @@ func drawService(a area, s *scene, svc *service) {
 		header = addRolesColumn(header, rows)
 	}
 	if svc.balancer != nil {
+		// The balancer's three figures replace the CALLS column.
 		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED")
 		for i, p := range providers {
 			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2])...)
 		}
 		// Drop the tags, roles and group rather than cut the names or the health.
-		whole := listWidths(header[:2], rows, in.w)
-		for slices.Contains(header, "GROUP") && !slices.Equal(listWidths(header, rows, in.w)[:2], whole) {
+		fullWidths := listWidths(header[:2], rows, in.w)
+		for slices.Contains(header, "GROUP") && !slices.Equal(listWidths(header, rows, in.w)[:2], fullWidths) {
 			header = header[:len(header)-1]
 		}
 	}
 	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
 }
 
-// compareLoad puts the providers that have figures first: those with a condition, and then the nearest.
-// An order by share would change with every snapshot.
+// compareLoad orders providers by their balancer's figures: first those with a condition, then the others
+// with figures, each by RTT, and last those without figures. An order by share would change with every
+// snapshot.
 func compareLoad(a, b provider) int {
 	if a.load == nil || b.load == nil {
 		return compareBool(a.load == nil, b.load == nil)
@@ -184,15 +193,15 @@ func compareLoad(a, b provider) int {
 	return cmp.Or(compareBool(a.load.GetCondition() == "", b.load.GetCondition() == ""), cmp.Compare(a.peer.GetLatencyMs(), b.peer.GetLatencyMs()))
 }
 
-// loadCells returns a provider's share, response time and failure rate. Without figures, use replaces
-// the share, because another balancer may be calling the provider.
-func (p provider) loadCells(use word) []word {
+// loadCells returns a provider's share, response time and failure rate. If the balancer has no figures for
+// it, callsCell replaces the share, because another balancer may be calling the provider.
+func (p provider) loadCells(callsCell word) []word {
 	if p.load == nil {
-		return []word{use, {dim, "-"}, {dim, "-"}}
+		return []word{callsCell, {dim, "-"}, {dim, "-"}}
 	}
 	failed := word{plain, percent(p.load.GetFailureRate())}
 	if p.load.GetFailureRate() >= 0.01 {
-		failed.s = warn
+		failed.style = warn
 	}
 	return []word{{bold, percent(p.load.GetShare())}, {plain, latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))}, failed}
 }
@@ -209,10 +218,11 @@ func (svc *service) balancerFields() (fields []field) {
 	return fields
 }
 
+// providerRow returns a provider's row: its name, health, use by this node, RTT, latency group and tags.
 func providerRow(p provider) listRow {
 	state := word{good, "● " + p.health}
 	calls := word{dim, "-"}
-	trip := "-"
+	rttText := "-"
 	switch {
 	case !p.available():
 		state = word{bold | bad, "✗ " + p.health}
@@ -228,12 +238,12 @@ func providerRow(p provider) listRow {
 	}
 	switch {
 	case p.peer == nil:
-		trip = thisNode
+		rttText = thisNode
 	case p.health != "dead":
-		trip = rtt(p.peer)
+		rttText = rtt(p.peer)
 	}
 	return listRow{roles: p.roles, cells: []word{
-		{plain, p.name}, state, calls, {plain, trip}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
+		{plain, p.name}, state, calls, {plain, rttText}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
 	}}
 }
 
@@ -252,8 +262,8 @@ func (svc *service) ruleFields() (fields []field) {
 	return fields
 }
 
-// faultFields explains why this node's route or forwards for a service fail, and what to do.
-func (svc *service) faultFields() (fields []field) {
+// failureFields explains why this node's route or forwards for a service fail, and what to do.
+func (svc *service) failureFields() (fields []field) {
 	if text := svc.route.GetError(); text != "" {
 		fields = append(fields, textField("error", bad, text), textField("fix", plain, "start the backend or correct its address"))
 	}

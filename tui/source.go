@@ -23,13 +23,13 @@ type Dial func(ctx context.Context) (Conn, error)
 
 // Messages that a source sends to the model.
 type (
-	snapshotMsg struct{ s *adminpb.Snapshot }
+	snapshotMsg struct{ snapshot *adminpb.Snapshot }
 	eventsMsg   struct{ events []*adminpb.Event }
 	// lostMsg reports that the node is unreachable, and when it will be tried again.
 	lostMsg struct {
-		why  string
-		try  int
-		next time.Time
+		why     string
+		attempt int
+		next    time.Time
 	}
 	endedMsg struct{ err error } // of a recording
 )
@@ -41,10 +41,10 @@ const (
 	quietTime = 5 * time.Second
 )
 
-// backoff returns the wait before attempt n, which starts at 2.
-func backoff(n int) time.Duration {
+// backoff returns the wait before a connection attempt. The first attempt has no wait, so the waits start at attempt 2.
+func backoff(attempt int) time.Duration {
 	waits := []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 15 * time.Second}
-	return waits[min(max(n-2, 0), len(waits)-1)]
+	return waits[min(max(attempt-2, 0), len(waits)-1)]
 }
 
 // A live source watches a node, and reconnects whenever it loses the connection.
@@ -61,16 +61,16 @@ func newLive(dial Dial, every time.Duration) *live {
 
 // run sends snapshots, events and connection errors until ctx is done.
 func (l *live) run(ctx context.Context, send func(any)) {
-	for try := 2; ; try++ {
+	for attempt := 2; ; attempt++ {
 		reached, err := l.session(ctx, send)
 		if ctx.Err() != nil {
 			return
 		}
 		if reached {
-			try = 2
+			attempt = 2
 		}
-		wait := backoff(try)
-		send(lostMsg{why: reason(err), try: try, next: time.Now().Add(wait)})
+		wait := backoff(attempt)
+		send(lostMsg{why: errorText(err), attempt: attempt, next: time.Now().Add(wait)})
 		select {
 		case <-time.After(wait):
 		case <-l.reconnect:
@@ -80,7 +80,8 @@ func (l *live) run(ctx context.Context, send func(any)) {
 	}
 }
 
-func reason(err error) string {
+// errorText describes an error from the admin API for the user. A nil error or EOF means that the node has stopped.
+func errorText(err error) string {
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
 		return "the node has stopped"
@@ -102,6 +103,7 @@ func (l *live) session(ctx context.Context, send func(any)) (reached bool, err e
 		return false, err
 	}
 	defer conn.Close()
+	// Check that the node responds, because a hung node would still accept the streams.
 	if _, err := poll(ctx, conn); err != nil {
 		return false, err
 	}
@@ -112,28 +114,30 @@ func (l *live) session(ctx context.Context, send func(any)) (reached bool, err e
 	snapshots, failed := make(chan *adminpb.Snapshot), make(chan error, 2)
 	go receive(ctx, stream.Recv, snapshots, failed)
 	incoming := make(chan *adminpb.Event, 256)
+	// Errors of the event stream are ignored. The snapshot stream detects a lost connection.
 	if follow, err := conn.Events(ctx, &adminpb.EventsRequest{Follow: true}); err == nil {
 		go receive(ctx, follow.Recv, incoming, make(chan error, 1))
 	}
 	return l.watch(ctx, conn, snapshots, incoming, failed, send)
 }
 
-// receive copies a stream to a channel until the stream or ctx ends.
+// receive copies a stream to a channel until the stream or ctx ends. It sends the stream's error to failed.
 func receive[T any](ctx context.Context, recv func() (T, error), to chan<- T, failed chan<- error) {
 	for {
-		one, err := recv()
+		msg, err := recv()
 		if err != nil {
 			failed <- err
 			return
 		}
 		select {
-		case to <- one:
+		case to <- msg:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
+// poll requests one snapshot. After requestTimeout, it returns the context's error rather than a gRPC status.
 func poll(ctx context.Context, conn Conn) (*adminpb.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -155,29 +159,30 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 	defer due.Stop()
 	tokens := make(chan tokensMsg)
 	go pollTokens(ctx, conn, tokens)
-	var waiting *adminpb.Snapshot
-	ready := false
+	var pending *adminpb.Snapshot // received, but not sent yet
+	intervalOver := false
 	show := func() {
-		send(snapshotMsg{waiting})
-		waiting = nil
-		ready = false
+		send(snapshotMsg{pending})
+		pending = nil
+		intervalOver = false
 		reached = true
 		due.Reset(l.every * 9 / 10) // limits only older nodes; newer ones keep to the interval themselves
 	}
 	for {
 		select {
 		case s := <-snapshots:
-			if waiting != nil && s.GetHistory() == nil {
-				s.History = waiting.GetHistory()
+			// The new snapshot replaces the pending one, whose history must not be lost.
+			if pending != nil && s.GetHistory() == nil {
+				s.History = pending.GetHistory()
 			}
-			waiting = s
+			pending = s
 			quiet.Reset(quietTime)
-			if ready {
+			if intervalOver {
 				show()
 			}
 		case <-due.C:
-			ready = true
-			if waiting != nil {
+			intervalOver = true
+			if pending != nil {
 				show()
 			}
 		case e := <-incoming:
@@ -191,7 +196,7 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 			if err != nil {
 				return reached, err
 			}
-			waiting = s
+			pending = s
 			show()
 			quiet.Reset(quietTime)
 		case err := <-failed:
@@ -229,8 +234,8 @@ type SeenEvents [10_000]int64
 // Duplicate records the event with the given sequence number and timestamp, and reports whether that
 // event was already seen.
 func (t *SeenEvents) Duplicate(seq uint64, ms int64) bool {
-	at := &t[seq%uint64(len(t))]
-	before := *at
-	*at = ms + 1 // 0 means unused
-	return before == *at
+	slot := &t[seq%uint64(len(t))]
+	previous := *slot
+	*slot = ms + 1 // 0 means unused
+	return previous == *slot
 }

@@ -8,8 +8,8 @@ import (
 
 // A word is text in one style.
 type word struct {
-	s    style
-	text string
+	style style
+	text  string
 }
 
 // A phrase lists the variants of one statement, from longest to shortest. The last must always fit.
@@ -21,6 +21,7 @@ type variant struct {
 	words []word
 }
 
+// say returns a variant of a phrase. Variants with lower ranks get space first.
 func say(rank int, words ...word) variant { return variant{rank, words} }
 
 func wordsWidth(words []word) int {
@@ -31,9 +32,10 @@ func wordsWidth(words []word) int {
 	return n
 }
 
+// words writes words at x, y, and returns the column after them.
 func (a area) words(x, y int, words []word) int {
 	for _, w := range words {
-		x = a.put(x, y, w.s, w.text)
+		x = a.put(x, y, w.style, w.text)
 	}
 	return x
 }
@@ -50,32 +52,34 @@ func drawSummary(a area, s *scene) {
 	}
 }
 
-// healthVerdicts returns what is wrong, followed by more. If anything is, no phrase says that all is well.
-func healthVerdicts(s *scene, more ...phrase) []phrase {
+// healthVerdicts returns the phrases of the summary line: the problems, followed by the extra phrases.
+// Without any problem or alert, the line starts by saying that all peers are alive. Otherwise the extra
+// phrases are subdued, so that the line does not look healthy.
+func healthVerdicts(s *scene, extra ...phrase) []phrase {
 	verdicts := slices.DeleteFunc([]phrase{peersVerdict(s), serviceVerdict(s), relayVerdict(s), tokenVerdict(s)}, func(p phrase) bool { return p == nil })
 	long, brief := count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
 	if len(verdicts)+len(s.snap.alerts) == 0 {
 		all := word{bold | good, "● " + long}
-		return append([]phrase{{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.s, "● " + brief})}}, more...)
+		return append([]phrase{{say(9, all, word{plain, ", none late or dead"}), say(5, all), say(0, word{all.style, "● " + brief})}}, extra...)
 	}
 	if peersVerdict(s) == nil {
-		more = slices.Insert(more, 0, phrase{say(5, word{plain, long}), say(0, word{plain, brief})})
+		extra = slices.Insert(extra, 0, phrase{say(5, word{plain, long}), say(0, word{plain, brief})})
 	}
-	for _, p := range more {
+	for _, p := range extra {
 		verdicts = append(verdicts, p.subdued())
 	}
 	return verdicts
 }
 
-// subdued changes a phrase for a line that reports a problem. Unless it is a warning itself, it loses
-// its color, and its place if the problem needs that.
+// subdued adapts a phrase for a line that reports a problem. Unless the phrase is a warning itself, it
+// loses its color and gains an empty variant, so that it disappears if the problem needs the space.
 func (p phrase) subdued() phrase {
 	for _, v := range p {
 		for i, w := range v.words {
-			if w.s&colorMask > good {
+			if w.style&colorMask > good {
 				return p
 			}
-			v.words[i].s = plain
+			v.words[i].style = plain
 		}
 	}
 	if len(p) > 0 {
@@ -99,6 +103,7 @@ func (s *scene) nonMemberReason() string {
 // ones by rank as long as all fit. It skips nil phrases.
 func drawPhrases(a area, phrases ...phrase) {
 	phrases = slices.DeleteFunc(phrases, func(p phrase) bool { return p == nil })
+	// line joins the current variant of each phrase, which is the last of those that remain.
 	line := func() (words []word) {
 		for _, p := range phrases {
 			shortest := p[len(p)-1].words
@@ -110,6 +115,7 @@ func drawPhrases(a area, phrases ...phrase) {
 		return words
 	}
 	for {
+		// Among the phrases whose next longer variant fits, find the one where that variant has the lowest rank.
 		next, rank := -1, math.MaxInt
 		for i, p := range phrases {
 			if len(p) == 1 || p[len(p)-2].rank >= rank {
@@ -153,16 +159,18 @@ func peersVerdict(s *scene) phrase {
 			if k > 0 {
 				words = append(words, word{plain, " "})
 			}
-			words = append(words, word{bold | t.s, t.texts[i]})
+			words = append(words, word{bold | t.style, t.texts[i]})
 		}
-		if counted := [wordings]int{9, 6}[i]; counted > 0 && !s.snap.lost.Majority {
-			out = append(out, say(counted, append(words[:len(words):len(words)], word{plain, fmt.Sprintf(", %d alive", alive)})...))
+		// The two longest wordings also have a variant that counts the alive peers, unless a majority is lost.
+		if countedRank := [wordings]int{9, 6}[i]; countedRank > 0 && !s.snap.lost.Majority {
+			out = append(out, say(countedRank, append(words[:len(words):len(words)], word{plain, fmt.Sprintf(", %d alive", alive)})...))
 		}
 		out = append(out, say(rank, words...))
 	}
 	return out
 }
 
+// farVerdict names the latency group of the farthest reachable peer, or the peer itself if it has no group.
 func farVerdict(s *scene) phrase {
 	far := s.snap.highest(currentLatency)
 	if far == nil {
@@ -176,6 +184,7 @@ func farVerdict(s *scene) phrase {
 	return phrase{say(4, label, word{bold, who + " " + latency(far.GetLatencyMs())}), say(0, label, word{bold, who})}
 }
 
+// orderVerdict names the peer that is queried first.
 func orderVerdict(s *scene) phrase {
 	order := s.snap.GetSelf().GetOrder()
 	if len(order) == 0 {
@@ -185,12 +194,14 @@ func orderVerdict(s *scene) phrase {
 	return phrase{say(3, first, word{plain, " queried first"}), say(0, first, word{plain, " first"})}
 }
 
+// dataVerdict says how this node's data compare with those of its peers. It returns nil if no data are in use.
 func dataVerdict(s *scene) phrase {
 	if !s.snap.hasData {
 		return nil
 	}
 	mean := meanDistance(s.snap.Snapshot)
-	if self := s.snap.GetSelf(); percentReceived(self) != "" && (math.IsNaN(mean) || mean < driftThreshold) { // a part can look like the whole
+	if self := s.snap.GetSelf(); percentReceived(self) != "" && (math.IsNaN(mean) || mean < driftThreshold) {
+		// A part of the data can look in sync with the whole, so show the progress instead.
 		brief := word{bold | warn, "receiving " + percentReceived(self)}
 		return phrase{say(8, word{bold | warn, "receiving " + progressText(self)}), say(3, word{plain, "data "}, brief), say(0, brief)}
 	}
@@ -198,7 +209,7 @@ func dataVerdict(s *scene) phrase {
 		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
 	}
 	if outliers := s.snap.outliers(); len(outliers) > 0 {
-		who := listed(outliers, 1)
+		who := somePeers(outliers, 1)
 		value := distance(distanceOf(outliers[0]))
 		long := "▲ data outlier: " + who + " diverges by " + value
 		if len(outliers) > 1 {
@@ -211,42 +222,44 @@ func dataVerdict(s *scene) phrase {
 		}
 	}
 	level := levelOf(mean)
-	t := s.trend(mean)
+	direction := s.trend(mean)
 	value := distance(mean)
-	st := bold | level.s
-	brief := phrase{say(0, word{st, level.text + " " + value + t.arrow}), say(0, word{st, "data " + value + t.arrow})}
+	st := bold | level.style
+	brief := phrase{say(0, word{st, level.text + " " + value + direction.arrow}), say(0, word{st, "data " + value + direction.arrow})}
 	lost := s.snap.lost
-	with := lost.Known - len(lost.Peers) // the current data of the lost peers is unknown
-	part := say(0, word{st, fmt.Sprintf("%s (%d/%d)", level.text, with, lost.Known)})
+	compared := lost.Known - len(lost.Peers) // the current data of the lost peers is unknown
+	partial := say(0, word{st, fmt.Sprintf("%s (%d/%d)", level.text, compared, lost.Known)})
 	switch {
-	case t == settled && with == lost.Known:
+	case direction == settled && compared == lost.Known:
 		return phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}
-	case t == settled:
-		return phrase{say(4, word{st, fmt.Sprintf("data in sync with %d of %d", with, lost.Known)}), part}
+	case direction == settled:
+		return phrase{say(4, word{st, fmt.Sprintf("data in sync with %d of %d", compared, lost.Known)}), partial}
 	case lost.Majority:
-		value += fmt.Sprintf(" (%d of %d)", with, lost.Known)
-		brief = phrase{part}
+		value += fmt.Sprintf(" (%d of %d)", compared, lost.Known)
+		brief = phrase{partial}
 	}
 	return append(phrase{
-		say(12, word{plain, "data "}, word{st, level.text + " " + value + ", " + t.word}),
-		say(4, word{plain, "data "}, word{st, level.text + " " + value + " " + t.arrow}),
+		say(12, word{plain, "data "}, word{st, level.text + " " + value + ", " + direction.word}),
+		say(4, word{plain, "data "}, word{st, level.text + " " + value + " " + direction.arrow}),
 	}, brief...)
 }
 
+// expiryVerdict names the certificate that expires next.
 func expiryVerdict(s *scene) phrase {
 	if len(s.snap.expiries) == 0 {
 		return phrase{say(8, word{dim, "cert expiry unknown"}), say(0, word{dim, "cert -"})}
 	}
-	end := s.snap.expiries[0]
-	st := bold | end.s
-	who := fit(end.name, 16)
-	in := " in "
+	expiry := s.snap.expiries[0]
+	st := bold | expiry.style
+	who := fit(expiry.name, 16)
+	separator := " in "
 	rank := 9
-	if end.s != plain {
-		in, rank = " ", 2
+	if expiry.style != plain { // it expires soon, so the name gets space early
+		separator, rank = " ", 2
 	}
 	return phrase{
-		say(10, word{plain, "next cert expiry "}, word{st, who + in + end.text()}), say(rank, word{plain, "cert "}, word{st, who + " " + end.text()}),
-		say(0, word{plain, "cert "}, word{st, end.text()}),
+		say(10, word{plain, "next cert expiry "}, word{st, who + separator + expiry.text()}),
+		say(rank, word{plain, "cert "}, word{st, who + " " + expiry.text()}),
+		say(0, word{plain, "cert "}, word{st, expiry.text()}),
 	}
 }

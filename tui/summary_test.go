@@ -33,19 +33,20 @@ func TestSummaryNamesTheProblem(t *testing.T) {
 // Several failed peers are summarized as one regional outage or partition only if they failed at about the same time. They are
 // not a region if a peer with a similar RTT is alive.
 func TestRelatedFailuresAreSummarizedAsOne(t *testing.T) {
-	peer := func(name, state string, age time.Duration, ms float64) *adminpb.Peer {
-		p := &adminpb.Peer{Id: name, Name: name, State: state, AgeMs: age.Milliseconds(), LatencyMs: &ms}
+	peer := func(name, state string, age time.Duration, rttMs float64) *adminpb.Peer {
+		p := &adminpb.Peer{Id: name, Name: name, State: state, AgeMs: age.Milliseconds(), LatencyMs: &rttMs}
 		if state == "dead" {
 			p.Reason = "silent"
 		}
 		return p
 	}
-	noLink := func(name string, age time.Duration) *adminpb.Peer {
+	unreachable := func(name string, age time.Duration) *adminpb.Peer {
 		p := peer(name, "alive", age, 90)
 		p.Unreachable, p.LimitMs = true, 5000
 		return p
 	}
 	near := []*adminpb.Peer{peer("a", "alive", 0, 2), peer("b", "alive", 0, 3), peer("c", "alive", 0, 2)}
+	// want is the shortest text of the only problem. "d +1" lists two peers without a common cause.
 	for name, c := range map[string]struct {
 		peers []*adminpb.Peer
 		want  string
@@ -54,8 +55,8 @@ func TestRelatedFailuresAreSummarizedAsOne(t *testing.T) {
 		"failed at different times":         {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", time.Minute, 95)), "✗ d +1"},
 		"one peer of the region is alive":   {append(near, peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 95), peer("f", "alive", 0, 93)), "✗ d +1"},
 		"majority dead":                     {append(near[:1:1], peer("d", "dead", 20*time.Second, 90), peer("e", "dead", 25*time.Second, 5)), "◐ partition? 2/3 silent"},
-		"majority unreachable":              {append(near[:1:1], noLink("d", 6*time.Second), noLink("e", 7*time.Second)), "◐ partition? 2/3 silent"},
-		"unreachable with fresh heartbeats": {append(near[:1:1], noLink("d", time.Second), noLink("e", time.Second)), "◐ d +1"},
+		"majority unreachable":              {append(near[:1:1], unreachable("d", 6*time.Second), unreachable("e", 7*time.Second)), "◐ partition? 2/3 silent"},
+		"unreachable with fresh heartbeats": {append(near[:1:1], unreachable("d", time.Second), unreachable("e", time.Second)), "◐ d +1"},
 		"only peer dead":                    {[]*adminpb.Peer{peer("d", "dead", 20*time.Second, 90)}, "✗ d"},
 		"majority dead, an hour apart":      {append(near[:1:1], peer("d", "dead", time.Hour, 90), peer("e", "dead", 2*time.Hour, 5)), "✗ d +1"},
 	} {
@@ -70,6 +71,7 @@ func TestRelatedFailuresAreSummarizedAsOne(t *testing.T) {
 func TestSummaryWithOneGroupNamesFarthestPeer(t *testing.T) {
 	m := liveModel(t, "well", Size{50, 12})
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
+	// Merge the groups into one, with the nearest member first.
 	var all adminpb.Group
 	for _, g := range slices.Backward(s.Self.Groups) {
 		all.Members = append(all.Members, g.Members...)
@@ -96,6 +98,7 @@ func TestOutlierIsNamed(t *testing.T) {
 func TestTrendComparesTheSamePeers(t *testing.T) {
 	m := liveModel(t, "diverging", Size{80, 24})
 	last := m.snap.Snapshot
+	// No divergence changes for 30 s. The two nyc peers, which diverge most, are dead in the last 9 s.
 	for i := range 30 {
 		s := proto.Clone(last).(*adminpb.Snapshot)
 		s.TimeMs += int64(i+1) * 1000

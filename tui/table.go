@@ -105,11 +105,11 @@ var columns = [columnKinds]column{
 	}},
 	expiryColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := expiryOf("", p.GetLeaf(), s.snap.GetTimeMs())
-		st := end.s
+		st := end.style
 		if st != plain {
 			st |= bold
 		}
-		if end.ok && end.left <= 0 {
+		if end.known && end.left <= 0 {
 			return word{st, "0s!"} // "expired" is wider than the column
 		}
 		return word{st, end.text()}
@@ -148,10 +148,11 @@ func rtt(p *adminpb.Peer) string {
 
 func orDash(text string) string { return cmp.Or(text, "-") }
 
+// ageStyle returns the style of a peer's heartbeat age, which is highlighted if the peer's state is a problem.
 func ageStyle(p *adminpb.Peer) style {
-	switch m := markOf(p); m.s {
+	switch m := markOf(p); m.style {
 	case warn, bad:
-		return m.s | bold
+		return m.style | bold
 	}
 	return plain
 }
@@ -178,6 +179,7 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 		widths[k] = columns[k].width
 	}
 	widths[nameColumn] = 4
+	// Names, roles and tags get the width of their longest value, up to a fraction of the table.
 	for _, p := range rows {
 		widths[nameColumn] = max(widths[nameColumn], width(name(p)))
 		widths[rolesColumn] = max(widths[rolesColumn], min(width(roleCell(p.GetRoles()).text), w/6))
@@ -196,31 +198,32 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 // layout positions the columns. It drops those that do not fit, and gives spare width to the bar.
 func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	widths := minWidths(rows, w)
-	on := [columnKinds]bool{}
+	shown := [columnKinds]bool{}
 	unused := map[columnKind]bool{
 		rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
 		tagsColumn: !slices.ContainsFunc(s.snap.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetTags()) > 0 }),
 	}
 	total := margin
 	for _, k := range priority {
-		on[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w
-		if on[k] {
+		shown[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w
+		if shown[k] {
 			total += widths[k] + gap
 		}
 	}
+	// Widen the heartbeat strip as long as the bar can still grow to wideBar.
 	for _, wider := range strips {
-		if grow := wider - widths[heartbeatColumn]; on[heartbeatColumn] && grow > 0 && total+grow+wideBar-minBar <= w {
+		if grow := wider - widths[heartbeatColumn]; shown[heartbeatColumn] && grow > 0 && total+grow+wideBar-minBar <= w {
 			widths[heartbeatColumn] = wider
 			total += grow
 		}
 	}
-	if on[barColumn] && total < w {
+	if shown[barColumn] && total < w {
 		widths[barColumn] += min(w-total, 60)
 	}
 	var slots []placedColumn
 	x := margin
-	for k := range on {
-		if on[k] {
+	for k := range shown {
+		if shown[k] {
 			slots = append(slots, placedColumn{columnKind(k), x, widths[k]})
 			x += widths[k] + gap
 		}
@@ -231,10 +234,11 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 // drawPeers draws the peer table: a header, and the rows around the selected one.
 func drawPeers(a area, s *scene) {
 	rows := s.rows()
-	n := max(0, a.h-tableBorder(s.framed())-tableHead)
+	visible := max(0, a.h-tableBorder(s.framed())-tableHead)
 	cursor := peerIndex(rows, s.ui.cursor)
-	top := scroll(s.ui.top, cursor, n, len(rows))
-	title, right := tableTitle(s), tableRight(s, top, min(top+n, len(rows)), len(rows))
+	top := scroll(s.ui.top, cursor, visible, len(rows))
+	title := tableTitle(s)
+	right := tableRight(s, top, min(top+visible, len(rows)), len(rows))
 	if width(title)+wordsWidth(right)+titlePadding > a.w {
 		right = right[:1] // the row count matters more than the sort order
 	}
@@ -258,7 +262,7 @@ func drawPeers(a area, s *scene) {
 	case len(rows) == 0:
 		in.put(margin, 1, dim, "no peers yet")
 	}
-	for y, p := range rows[top:min(top+n, len(rows))] {
+	for y, p := range rows[top:min(top+visible, len(rows))] {
 		drawRow(in, y+1, s, p, slots, top+y == cursor && s.ui.cursor != "")
 	}
 }
@@ -266,6 +270,7 @@ func drawPeers(a area, s *scene) {
 // tableHead is the number of lines above the rows: the staleness summary and the column titles.
 const tableHead = 2
 
+// tableBorder returns the number of lines that a panel's border takes.
 func tableBorder(framed bool) int {
 	if framed {
 		return 2
@@ -284,6 +289,8 @@ func tableTitle(s *scene) string {
 	return title
 }
 
+// tableRight returns the range of visible rows and the sort order, for the right end of the table's
+// border. from counts from 0, and to is exclusive.
 func tableRight(s *scene, from, to, total int) []word {
 	if total > 0 {
 		from++
@@ -292,28 +299,28 @@ func tableRight(s *scene, from, to, total int) []word {
 	if s.ui.backward {
 		direction = "▴"
 	}
-	of := fmt.Sprintf("%d-%d of %d", from, to, total)
+	rowRange := fmt.Sprintf("%d-%d of %d", from, to, total)
 	if all := len(s.snap.GetPeers()); all != total {
-		of += fmt.Sprintf(" (%d total)", all)
+		rowRange += fmt.Sprintf(" (%d total)", all)
 	}
 	sorted := "  sorted by "
-	if s.ui.sort == byTrouble {
+	if s.ui.sort == byWorst {
 		sorted = "  "
 	}
-	return []word{{plain, of}, {dim, sorted}, {plain, sorts[s.ui.sort].name + " " + direction}}
+	return []word{{plain, rowRange}, {dim, sorted}, {plain, sorts[s.ui.sort].name + " " + direction}}
 }
 
 func drawHeader(a area, s *scene, slots []placedColumn) {
-	for _, sl := range slots {
-		c := columns[sl.kind]
+	for _, slot := range slots {
+		c := columns[slot.kind]
 		st := dim
-		if sorts[s.ui.sort].column == sl.kind {
+		if sorts[s.ui.sort].column == slot.kind {
 			st = bold
 		}
-		if c.left && sl.kind != barColumn {
-			a.put(sl.x, 0, st, fit(c.title, sl.w))
+		if c.left && slot.kind != barColumn {
+			a.put(slot.x, 0, st, fit(c.title, slot.w))
 		} else {
-			a.right(sl.x+sl.w, 0, st, c.title)
+			a.right(slot.x+slot.w, 0, st, c.title)
 		}
 	}
 }
@@ -323,46 +330,46 @@ func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []placedColumn, sel
 		a.put(0, y, bold, "▸")
 	}
 	m := markOf(p)
-	for _, sl := range slots {
-		switch sl.kind {
+	for _, slot := range slots {
+		switch slot.kind {
 		case stateColumn:
-			x := a.put(sl.x, y, m.s|bold, m.glyph)
-			st := m.s
-			if m.s == good {
+			x := a.put(slot.x, y, m.style|bold, m.glyph)
+			st := m.style
+			if m.style == good {
 				st = plain
 			}
 			text := m.word
-			if sl.w < columns[stateColumn].width {
+			if slot.w < columns[stateColumn].width {
 				text = m.brief
 			}
-			a.put(x+1, y, st, fit(text, sl.w-2))
+			a.put(x+1, y, st, fit(text, slot.w-2))
 		case heartbeatColumn:
-			drawHeartbeats(a.at(sl.x, y, sl.w, 1), s, p)
+			drawHeartbeats(a.at(slot.x, y, slot.w, 1), s, p)
 		case barColumn:
-			drawBar(a.at(sl.x, y, sl.w, 1), s, p)
+			drawBar(a.at(slot.x, y, slot.w, 1), s, p)
 		default:
-			drawCell(a, y, s, p, sl, selected)
+			drawCell(a, y, s, p, slot, selected)
 		}
 	}
 }
 
-func drawCell(a area, y int, s *scene, p *adminpb.Peer, sl placedColumn, selected bool) {
-	c := columns[sl.kind]
-	w := c.cell(s, p)
-	text := fit(w.text, sl.w)
-	if sl.kind == nameColumn {
-		text = fitName(w.text, sl.w)
+func drawCell(a area, y int, s *scene, p *adminpb.Peer, slot placedColumn, selected bool) {
+	col := columns[slot.kind]
+	value := col.cell(s, p)
+	text := fit(value.text, slot.w)
+	if slot.kind == nameColumn {
+		text = fitName(value.text, slot.w)
 	}
-	st := w.s
+	st := value.style
 	if gone(p) {
 		st = dim
 	}
-	if c.left {
-		if selected && sl.kind == nameColumn {
-			st, text = st|reverse|bold, pad(text, sl.w)
+	if col.left {
+		if selected && slot.kind == nameColumn {
+			st, text = st|reverse|bold, pad(text, slot.w)
 		}
-		a.put(sl.x, y, st, text)
+		a.put(slot.x, y, st, text)
 		return
 	}
-	a.right(sl.x+sl.w, y, st, text)
+	a.right(slot.x+slot.w, y, st, text)
 }

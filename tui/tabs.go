@@ -21,7 +21,7 @@ func drawTabs(a area, s *scene) {
 // tabAt returns the page whose tab covers column x.
 func tabAt(x int) (page, bool) {
 	for p, label := range tabs {
-		x -= len(label) + 2
+		x -= len(label) + 2 // a space or a bracket on each side
 		if x < 0 {
 			return page(p), true
 		}

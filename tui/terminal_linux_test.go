@@ -33,8 +33,8 @@ func onTerminal(t *testing.T) (*ptytest.Terminal, <-chan error) {
 func TestPaletteFollowsTerminalBackground(t *testing.T) {
 	term, ended := onTerminal(t)
 	term.Until(`\x1b\[38;5;75m(?s:.*)`, time.Minute) // blue on dark
-	term.Type("\x1b]11;rgb:ffff/fafa/f0f0\x1b\\")
-	term.Until(`\x1b\[38;5;25m`, time.Minute)
+	term.Type("\x1b]11;rgb:ffff/fafa/f0f0\x1b\\")    // the terminal reports an almost white background
+	term.Until(`\x1b\[38;5;25m`, time.Minute)        // blue on light
 	term.Type("q")
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -51,7 +51,7 @@ func TestClosedTerminalEndsDashboard(t *testing.T) {
 	}
 }
 
-// A read that coincides with the hangup fails with EIO instead of reporting end of file.
+// A read that coincides with a hangup fails with EIO instead of EOF. The dashboard reports that as a closed terminal too.
 func TestReadDuringHangup(t *testing.T) {
 	in := iotest.ErrReader(&os.PathError{Op: "read", Path: "/dev/pts/0", Err: syscall.EIO})
 	if err := Run(t.Context(), Options{Replay: openRecording(t, "well"), In: in, Out: io.Discard}); !errors.Is(err, errTerminalClosed) {

@@ -9,15 +9,18 @@ import (
 func wrap(text string, w int) (lines []string) {
 	for width(text) > w && w > 1 {
 		end := prefixEnd(text, w)
+		// Break at the last space that fits, unless only indentation precedes it.
 		if space := strings.LastIndexByte(text[:end+1], ' '); space > 0 && strings.TrimSpace(text[:space]) != "" {
 			end = space
 		}
-		lines, text = append(lines, text[:end]), strings.TrimLeft(text[end:], " ")
+		lines = append(lines, text[:end])
+		text = strings.TrimLeft(text[end:], " ")
 	}
 	return append(lines, text)
 }
 
-// wrapRow is like wrap, but indents the further lines of a table row to its second column.
+// wrapRow is like wrap, but indents the further lines of a table row to its second column, which begins
+// after the first run of two spaces.
 func wrapRow(row string, w int) []string {
 	label, rest, _ := strings.Cut(row, "  ")
 	rest = strings.TrimLeft(rest, " ")
@@ -27,7 +30,8 @@ func wrapRow(row string, w int) []string {
 	}
 	lines := wrap(rest, w-indent)
 	for i := range lines {
-		lines[i], label = pad(label, indent)+lines[i], ""
+		lines[i] = pad(label, indent) + lines[i]
+		label = "" // only the first line has the label
 	}
 	return lines
 }
@@ -44,7 +48,8 @@ func textField(label string, s style, text string) field { return field{label, [
 // labelWidth is the width of a field's label.
 const labelWidth = 11
 
-// wrapFields continues a field on further lines if its single word does not fit in width w.
+// wrapFields returns one field per line. It wraps a value that has a single style and does not fit in
+// width w, and leaves values with several styles as they are.
 func wrapFields(fields []field, w int) (lines []field) {
 	for _, f := range fields {
 		if len(f.words) != 1 {
@@ -52,7 +57,8 @@ func wrapFields(fields []field, w int) (lines []field) {
 			continue
 		}
 		for _, part := range wrap(f.words[0].text, w-labelWidth) {
-			lines, f.label = append(lines, field{f.label, []word{{f.words[0].s, part}}}), ""
+			lines = append(lines, field{f.label, []word{{f.words[0].style, part}}})
+			f.label = "" // only the first line has the label
 		}
 	}
 	return lines
@@ -66,6 +72,7 @@ func drawFields(a area, fields []field) int {
 		kept, start := a.h-1, 0
 		for _, f := range fields {
 			end := start + len(wrapFields([]field{f}, a.w))
+			// If the cut falls inside a field with a command, drop the whole field.
 			if start < kept && kept < end && strings.Contains(f.words[0].text, "g2g ") {
 				kept = start
 			}
@@ -83,13 +90,13 @@ func drawFields(a area, fields []field) int {
 // commaList joins items, or returns "-" if there are none.
 func commaList(items []string) string { return orDash(strings.Join(items, ", ")) }
 
-// someOf lists some names and counts the others.
-func someOf(names []string, most int) string {
+// someOf lists the first names, up to limit, and counts the others.
+func someOf(names []string, limit int) string {
 	var some []string
-	for _, name := range names[:min(len(names), most)] {
+	for _, name := range names[:min(len(names), limit)] {
 		some = append(some, fit(name, 16))
 	}
-	return strings.Join(some, ", ") + andMore(len(names)-most)
+	return strings.Join(some, ", ") + andMore(len(names)-limit)
 }
 
 // andMore counts the items that a summary leaves out.
@@ -103,6 +110,7 @@ func andMore(n int) string {
 // ordinal returns 1st, 2nd and so on.
 func ordinal(n int) string {
 	suffix := "th"
+	// 11th, 12th and 13th are exceptions.
 	if last := n % 10; last >= 1 && last <= 3 && n%100/10 != 1 {
 		suffix = []string{"st", "nd", "rd"}[last-1]
 	}

@@ -36,9 +36,9 @@ type renderer struct {
 // reset is the escape sequence that ends every style.
 const reset = "\x1b[0m"
 
-// newRenderer detects the terminal's color support from the environment, unless the theme overrides
-// it. The background is g, unless the theme names one.
-func newRenderer(opt Options, g background) (*renderer, error) {
+// newRenderer detects the terminal's color support from the environment, unless the theme overrides it. It
+// uses the background bg, unless the theme names one.
+func newRenderer(opt Options, bg background) (*renderer, error) {
 	theme := cmp.Or(opt.Theme, "auto")
 	if !slices.Contains(Themes, theme) {
 		return nil, fmt.Errorf("unknown theme %q; valid values: %s", theme, strings.Join(Themes, ", "))
@@ -49,7 +49,7 @@ func newRenderer(opt Options, g background) (*renderer, error) {
 	case theme == "none" || termenv.EnvNoColor():
 		profile = termenv.Ascii
 	case theme == "dark", theme == "light": // an explicit theme applies even without a terminal
-		g = map[string]background{"dark": onDark, "light": onLight}[theme]
+		bg = map[string]background{"dark": onDark, "light": onLight}[theme]
 		if profile == termenv.Ascii {
 			profile = termenv.TrueColor
 		}
@@ -59,34 +59,36 @@ func newRenderer(opt Options, g background) (*renderer, error) {
 			profile = termenv.ANSI
 		}
 	}
-	l := rendererOf(profile, g, opt.ASCII)
-	l.query = query
-	return l, nil
+	r := rendererOf(profile, bg, opt.ASCII)
+	r.query = query
+	return r, nil
 }
 
-func rendererOf(profile termenv.Profile, g background, ascii bool) *renderer {
-	l := &renderer{ascii: ascii, profile: profile}
+// rendererOf returns a renderer with the escape sequences for a color profile and a background.
+func rendererOf(profile termenv.Profile, bg background, ascii bool) *renderer {
+	r := &renderer{ascii: ascii, profile: profile}
 	if profile == termenv.Ascii {
-		return l
+		return r
 	}
-	r := lipgloss.NewRenderer(io.Discard)
-	r.SetColorProfile(profile)
-	for i := range l.open {
+	styler := lipgloss.NewRenderer(io.Discard)
+	styler.SetColorProfile(profile)
+	for i := range r.open {
 		s := style(i)
-		sgr := lipgloss.NewStyle().Renderer(r).Bold(s&bold != 0).Reverse(s&reverse != 0)
-		if c := s & colorMask; int(c) < len(palette) && palette[c][g][0] != "" {
-			shade := palette[c][g]
+		sgr := lipgloss.NewStyle().Renderer(styler).Bold(s&bold != 0).Reverse(s&reverse != 0)
+		if c := s & colorMask; int(c) < len(palette) && palette[c][bg][0] != "" {
+			shade := palette[c][bg]
 			sgr = sgr.Foreground(lipgloss.CompleteColor{TrueColor: shade[0], ANSI256: shade[1], ANSI: shade[2]})
 		}
-		l.open[i], _, _ = strings.Cut(sgr.Render("x"), "x")
+		// Render a placeholder, and keep the escape sequence in front of it.
+		r.open[i], _, _ = strings.Cut(sgr.Render("x"), "x")
 	}
-	return l
+	return r
 }
 
 // colored reports whether styles are visible. If not, glyphs must carry all the information.
 func (l *renderer) colored() bool { return l.open[reverse] != "" }
 
-// change returns the escape sequences that switch between two styles.
+// change returns the escape sequences that switch from one style to another.
 func (l *renderer) change(from, to style) string {
 	if l.open[from] == "" {
 		return l.open[to]

@@ -12,12 +12,14 @@ func drawTitle(a area, s *scene) {
 	x = a.words(x+1, 0, titleWords(s, a.w))
 	x = a.words(x+2, 0, s.liveness(a.w >= 100))
 	right := s.titleRight(a.w)
+	// Drop words from the start of the right part until it fits.
 	for len(right) > 0 && x+2+wordsWidth(right) > a.w-1 {
 		right = right[1:]
 	}
 	a.words(a.w-1-wordsWidth(right), 0, right)
 }
 
+// titleWords names the network and the node, in less detail if the width w is small.
 func titleWords(s *scene, w int) []word {
 	if s.snap == nil {
 		return []word{{plain, " " + fit(s.link.name, w/3)}}
@@ -33,19 +35,19 @@ func titleWords(s *scene, w int) []word {
 	}
 }
 
-// liveness describes whether the snapshot is current, and is highlighted if it is not.
+// liveness describes whether the snapshot is current. The text is highlighted if it is not.
 func (s *scene) liveness(wide bool) []word {
 	switch {
-	case s.ui.ago > 0:
-		text := " ◀ " + s.clock(s.snap.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.ago) + " ago "
+	case s.ui.rewound > 0:
+		text := " ◀ " + s.clock(s.snap.GetTimeMs(), "15:04:05") + ", " + seconds(s.ui.rewound) + " ago "
 		if wide {
 			text += "(< > step, space resume) "
 		}
 		return []word{{reverse | bold | warn, text}}
-	case !s.ui.paused.IsZero():
-		text := "▮▮ PAUSED " + s.ui.paused.In(s.now.Location()).Format("15:04:05")
+	case !s.ui.pausedAt.IsZero():
+		text := "▮▮ PAUSED " + s.ui.pausedAt.In(s.now.Location()).Format("15:04:05")
 		if s.ui.waiting > 0 && wide {
-			text += fmt.Sprintf(" (+%s buffered)", seconds(s.link.at.Sub(s.ui.paused)))
+			text += fmt.Sprintf(" (+%s buffered)", seconds(s.link.updatedAt.Sub(s.ui.pausedAt)))
 		}
 		return []word{{reverse | bold | warn, " " + text + " "}}
 	case s.link.replay && s.link.ended:
@@ -57,9 +59,9 @@ func (s *scene) liveness(wide bool) []word {
 	case s.snap == nil:
 		return []word{{dim, "connecting"}}
 	case s.stale():
-		return []word{{bold | bad, "✗ NODE SILENT, last data " + seconds(s.now.Sub(s.link.at)) + " old"}}
+		return []word{{bold | bad, "✗ NODE SILENT, last data " + seconds(s.now.Sub(s.link.updatedAt)) + " old"}}
 	}
-	return []word{{good, "● live "}, {dim, intervalText(s.ui.every)}}
+	return []word{{good, "● live "}, {dim, intervalText(s.ui.interval)}}
 }
 
 // downText reports the age of the data and the time of the next connection attempt.
@@ -69,13 +71,13 @@ func (s *scene) downText(wide bool) string {
 		text = "✗ UNREACHABLE"
 	}
 	if s.snap != nil {
-		text += ", data " + seconds(s.now.Sub(s.link.at)) + " old"
+		text += ", data " + seconds(s.now.Sub(s.link.updatedAt)) + " old"
 	}
 	if wide {
-		text += fmt.Sprintf(", attempt %d", s.link.try)
+		text += fmt.Sprintf(", attempt %d", s.link.attempt)
 	}
-	if wait := s.link.next.Sub(s.now); wait > 0 {
-		return text + " in " + seconds(wait+time.Second-1)
+	if wait := s.link.retryAt.Sub(s.now); wait > 0 {
+		return text + " in " + seconds(wait+time.Second-1) // rounded up
 	}
 	return text + " now"
 }
@@ -85,6 +87,8 @@ func intervalText(d time.Duration) string {
 	return strings.TrimSuffix(strings.TrimSuffix(d.String(), "0s"), "m0")
 }
 
+// titleRight returns the right end of the title bar: the hint if there is one, and otherwise the uptime,
+// whether actions are allowed, and the time.
 func (s *scene) titleRight(w int) []word {
 	mode := "read-only"
 	if s.ui.actions {
@@ -94,9 +98,9 @@ func (s *scene) titleRight(w int) []word {
 	if s.snap != nil && w >= 100 {
 		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
-	if s.ui.try != "" && s.snap != nil {
-		try := s.snap.named(s.ui.cursor)
-		return []word{{good, strings.ReplaceAll(s.ui.try, "%s", fit(try, 16))}}
+	if s.ui.hint != "" && s.snap != nil {
+		selected := s.snap.named(s.ui.cursor)
+		return []word{{good, strings.ReplaceAll(s.ui.hint, "%s", fit(selected, 16))}}
 	}
 	return append(words, word{dim, mode + "  "}, word{plain, s.now.Format("15:04:05")})
 }

@@ -66,7 +66,7 @@ func (s *scene) timeLeft(unix int64) time.Duration {
 
 // shownTokens returns the tokens, or nil while the screen is rewound, because they have no history.
 func (s *scene) shownTokens() *adminpb.TokensResponse {
-	if s.ui.ago > 0 {
+	if s.ui.rewound > 0 {
 		return nil
 	}
 	return s.tokens.list
@@ -116,8 +116,10 @@ func (s *scene) tokenRows() (rows []listRow) {
 	return search(rows, s.ui.search)
 }
 
+// tokenRow returns a token's row, with the cells of tokenHeader. A token that is not usable is dimmed.
 func (s *scene) tokenRow(t *adminpb.Nomination, expiring bool) listRow {
-	state, st := health.StateOfToken(t, s.nodeTime()), dim
+	state := health.StateOfToken(t, s.nodeTime())
+	st := dim
 	expires := word{dim, "-"}
 	if state.Usable() {
 		st, expires = plain, word{plain, "in " + seconds(s.timeLeft(t.GetNotAfter()))}
@@ -137,6 +139,7 @@ func (s *scene) tokenRow(t *adminpb.Nomination, expiring bool) listRow {
 
 // selectedToken returns the token under the cursor of the tokens view, or nil.
 func (s *scene) selectedToken() *adminpb.Nomination {
+	// Moving by 0 rows gives the selected row, or the first one if the selected token is not listed.
 	id := moveRow(s.tokenRows(), s.ui.token, 0)
 	for _, t := range s.shownTokens().GetNominations() {
 		if id != "" && t.GetTokenId() == id {
@@ -160,10 +163,10 @@ func drawTokens(a area, s *scene) {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
 		drawFields(in, append(s.tokenFields(t), s.snap.ownRoles()...))
-	case s.ui.ago > 0:
+	case s.ui.rewound > 0:
 		list.put(margin, 1, dim, "tokens have no history; press space to resume")
 	case s.tokens.err != nil:
-		list.put(margin, 1, bad, fit("cannot list the tokens: "+reason(s.tokens.err), list.w-margin))
+		list.put(margin, 1, bad, fit("cannot list the tokens: "+errorText(s.tokens.err), list.w-margin))
 	case s.tokens.list == nil && s.link.replay:
 		list.put(margin, 1, dim, "this recording has no tokens")
 	case s.tokens.list == nil:
@@ -175,18 +178,19 @@ func drawTokens(a area, s *scene) {
 	}
 }
 
+// tokenFields returns the details of a token.
 func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
 	add := func(label string, st style, text string) { fields = append(fields, textField(label, st, text)) }
-	at := func(unix int64) string { return s.clock(secondsToMillis(unix), "2006-01-02 15:04") }
+	formatTime := func(unix int64) string { return s.clock(secondsToMillis(unix), "2006-01-02 15:04") }
 	if slices.Contains(s.expiringTokens(), t) {
 		add("warning", bold|warn, "replace this token: run g2g nominate --standing with the same label, and give the new token to its members")
 	}
 	if t.GetRevokedAt() != 0 {
-		add("revoked", plain, at(t.GetRevokedAt()))
+		add("revoked", plain, formatTime(t.GetRevokedAt()))
 	}
-	expiry := at(t.GetNotAfter())
+	expiry := formatTime(t.GetNotAfter())
 	if t.GetEnds() != 0 {
-		expiry += "; memberships last until " + at(t.GetEnds())
+		expiry += "; memberships last until " + formatTime(t.GetEnds())
 	}
 	add("expiry", plain, expiry)
 	if t.GetFor() != "" {

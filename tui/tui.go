@@ -66,12 +66,13 @@ var Views = []string{"overview", "events", "services", "tokens"}
 var viewPages = map[string]page{"events": eventsPage, "services": servicesPage, "tokens": tokensPage}
 
 // checkedModel returns a new model, or an error if the options conflict or the initial filter is invalid.
-func checkedModel(opt Options, g background) (*model, error) {
-	renderer, err := newRenderer(opt, g)
+func checkedModel(opt Options, bg background) (*model, error) {
+	renderer, err := newRenderer(opt, bg)
 	if err != nil {
 		return nil, err
 	}
 	m := newModel(opt, renderer)
+	// The events view searches for the filter as text, so it need not be a valid peer filter there.
 	if err := m.ui.filter.err; err != nil && m.ui.page == overviewPage {
 		return nil, err
 	}
@@ -94,29 +95,29 @@ func (m *model) run(ctx context.Context) error {
 	source := m.source(ctx)
 	p := tea.NewProgram(m, options...)
 	sourceDone := make(chan struct{})
-	var recorded error
+	var recordErr error
 	go func() {
 		defer close(sourceDone)
 		source(ctx, func(msg any) {
-			if err := recordTo(opt.Record, msg); err != nil && recorded == nil {
-				recorded = fmt.Errorf("write recording: %w", err)
+			if err := recordTo(opt.Record, msg); err != nil && recordErr == nil {
+				recordErr = fmt.Errorf("write recording: %w", err)
 			}
 			p.Send(msg)
 		})
 	}()
 	_, err := p.Run()
-	canceled := ctx.Err() != nil
+	canceled := ctx.Err() != nil // by the caller; this must be read before cancel
 	cancel()
 	<-sourceDone
 	switch {
 	case err != nil && canceled:
-		return errors.Join(context.Cause(ctx), recorded)
+		return errors.Join(context.Cause(ctx), recordErr)
 	case errors.Is(err, errTerminalClosed), errors.Is(err, syscall.EIO): // Linux reports a hangup as either EOF or EIO
-		return errors.Join(errTerminalClosed, recorded)
+		return errors.Join(errTerminalClosed, recordErr)
 	case errors.Is(err, tea.ErrProgramPanic):
 		return fmt.Errorf("internal dashboard error: %w", err)
 	}
-	return errors.Join(err, recorded)
+	return errors.Join(err, recordErr)
 }
 
 // source returns the function that sends snapshots and events to the model, from a recording or
@@ -133,7 +134,7 @@ func (m *model) source(ctx context.Context) func(ctx context.Context, send func(
 	return l.run
 }
 
-// offer sends a request without blocking. It drops the request if enough are pending.
+// offer sends a request without blocking. It drops the request if the channel is full.
 func offer[T any](to chan<- T, request T) {
 	select {
 	case to <- request:
@@ -158,7 +159,7 @@ func (k keyboard) Read(b []byte) (int, error) {
 
 // input wraps in as a keyboard if it is a terminal.
 func input(in io.Reader) io.Reader {
-	if file, is := in.(*os.File); is && term.IsTerminal(int(file.Fd())) {
+	if file, isFile := in.(*os.File); isFile && term.IsTerminal(int(file.Fd())) {
 		return keyboard{file}
 	}
 	return in
@@ -171,7 +172,7 @@ func recordTo(w io.Writer, msg any) error {
 	}
 	switch msg := msg.(type) {
 	case snapshotMsg:
-		return writeRecord(w, msg.s)
+		return writeRecord(w, msg.snapshot)
 	case tokensMsg:
 		if msg.list != nil {
 			return writeRecord(w, msg.list)

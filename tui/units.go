@@ -28,7 +28,7 @@ func latency(ms float64) string {
 func span(d time.Duration) string {
 	switch {
 	case d < 0:
-		return "-" + span(-max(d, -math.MaxInt64))
+		return "-" + span(-max(d, -math.MaxInt64)) // the lowest duration cannot be negated
 	case d < 9950*time.Millisecond:
 		return fmt.Sprintf("%.1fs", d.Seconds())
 	case d < 3*time.Minute:
@@ -64,6 +64,7 @@ func uptime(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", d/day, d/time.Hour%24)
 }
 
+// millis converts milliseconds to a duration, clamped so that it does not overflow.
 func millis(ms int64) time.Duration {
 	return time.Duration(min(max(ms, -maxMillis), maxMillis)) * time.Millisecond
 }
@@ -81,7 +82,7 @@ func distance(d float64) string {
 	return fmt.Sprintf("%.2f", d)
 }
 
-// percent formats a fraction. A small one does not look like zero.
+// percent formats a fraction as a percentage. A positive fraction below 1% is "<1%", so that it does not look like zero.
 func percent(f float64) string {
 	if f > 0 && f < 0.01 {
 		return "<1%"

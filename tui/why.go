@@ -19,9 +19,10 @@ type whyMsg struct {
 
 // refreshWhy fetches the explanation for the peer page if it is due. One call runs at a time.
 func (m *model) refreshWhy() tea.Cmd {
-	id, console := m.ui.cursor, m.opt.Console
-	current := m.why.id == id && m.now.Sub(m.whyAt) < whyInterval
-	if console == nil || m.ui.page != peerPage || m.selected() == nil || !m.ui.paused.IsZero() || m.askingWhy || current {
+	id := m.ui.cursor
+	console := m.opt.Console
+	upToDate := m.why.id == id && m.now.Sub(m.whyAt) < whyInterval
+	if console == nil || m.ui.page != peerPage || m.selected() == nil || !m.ui.pausedAt.IsZero() || m.askingWhy || upToDate {
 		return nil
 	}
 	m.askingWhy = true
@@ -31,9 +32,10 @@ func (m *model) refreshWhy() tea.Cmd {
 	})
 }
 
+// setWhy ends the call that refreshWhy started, and shows its result unless the screen is paused.
 func (m *model) setWhy(msg whyMsg) {
 	m.askingWhy = false
-	if m.ui.paused.IsZero() {
+	if m.ui.pausedAt.IsZero() {
 		m.why, m.whyAt = msg, m.now
 	}
 }
@@ -49,7 +51,7 @@ func (m *model) openWhy() tea.Cmd {
 		m.fail(noPeerSelected)
 		return nil
 	}
-	d := &dialog{title: "Why " + name(p), command: m.at("g2g why " + m.snap.argument(p)), phase: loading}
+	d := &dialog{title: "Why " + name(p), command: m.withDir("g2g why " + m.snap.argument(p)), phase: loading}
 	m.ui.dialog = d
 	return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 		e, err := console.Why(ctx, p.GetId())
@@ -60,11 +62,11 @@ func (m *model) openWhy() tea.Cmd {
 // whyLines returns the explanation of a peer, wrapped to width w. It returns nil if the explanation
 // is not known for the snapshot on the screen. Only the peer page keeps it current.
 func (s *scene) whyLines(id string, w int) (lines []string) {
-	if s.why.id != id || s.ui.ago > 0 || s.ui.page != peerPage {
+	if s.why.id != id || s.ui.rewound > 0 || s.ui.page != peerPage {
 		return nil
 	}
 	if s.why.err != nil {
-		return wrap(reason(s.why.err), w)
+		return wrap(errorText(s.why.err), w)
 	}
 	for _, text := range s.why.reasons {
 		lines = append(lines, wrap(text, w)...)
@@ -72,6 +74,7 @@ func (s *scene) whyLines(id string, w int) (lines []string) {
 	return lines
 }
 
+// drawWhy draws the panel with the explanation of a peer. An ellipsis marks lines that do not fit.
 func drawWhy(a area, lines []string, framed bool) {
 	in := panel(a, framed, "Why", []word{{dim, "w shows all measurements"}})
 	for y, line := range lines {

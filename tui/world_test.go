@@ -32,26 +32,26 @@ type world struct {
 }
 
 type member struct {
-	name, mode         string
-	ms                 float64 // RTT from the watching node
-	state, reason      string
-	since              time.Time // when its heartbeat stopped; zero while it runs
-	unreachable        bool
-	factor             float64 // its divergence as a multiple of the mean
-	certExpiry         time.Time
-	latencies, ages, d []float32
+	name, mode                 string
+	ms                         float64 // RTT from the watching node
+	state, reason              string
+	since                      time.Time // when its heartbeat stopped; zero while it runs
+	unreachable                bool
+	factor                     float64 // its divergence as a multiple of the mean
+	certExpiry                 time.Time
+	latencies, ages, distances []float32 // one sample per second
 }
 
-// start is when all recordings end.
-var start = time.Date(2026, 11, 22, 12, 4, 31, 0, time.UTC)
+// worldEnd is when all synthetic recordings end.
+var worldEnd = time.Date(2026, 11, 22, 12, 4, 31, 0, time.UTC)
 
 func idOf(name string) string { return pki.ID(sha256.Sum256([]byte(name))).String() }
 
-// newWorld returns a network of four regions, as seen from ams-1.
+// newWorld returns a network of 14 peers in four regions, as seen from ams-1.
 func newWorld() *world {
-	w := &world{rand: rand.New(rand.NewPCG(6, 22)), now: start.Add(-70 * time.Second), self: "ams-1", mean: 0.35, drift: -0.004}
+	w := &world{rand: rand.New(rand.NewPCG(6, 22)), now: worldEnd.Add(-70 * time.Second), self: "ams-1", mean: 0.35, drift: -0.004}
 	w.ends = []float64{2, 40, 150, math.Inf(1)}
-	for _, of := range []struct {
+	for _, peer := range []struct {
 		name string
 		ms   float64
 	}{
@@ -59,8 +59,8 @@ func newWorld() *world {
 		{"nyc-1", 82}, {"nyc-2", 85}, {"chi-1", 108}, {"akl-1", 305}, {"syd-1", 287}, {"syd-2", 267},
 	} {
 		w.nodes = append(w.nodes, &member{
-			name: of.name, mode: "server", ms: of.ms, state: "alive", factor: 0.4 + 1.2*w.rand.Float64(),
-			certExpiry: start.Add(8*time.Hour + time.Duration(w.rand.IntN(15*3600))*time.Second),
+			name: peer.name, mode: "server", ms: peer.ms, state: "alive", factor: 0.4 + 1.2*w.rand.Float64(),
+			certExpiry: worldEnd.Add(8*time.Hour + time.Duration(w.rand.IntN(15*3600))*time.Second),
 		})
 	}
 	return w
@@ -76,7 +76,7 @@ func (w *world) node(name string) *member {
 }
 
 // stop stops a node's heartbeat at the given time before the end of the recording.
-func (w *world) stop(name string, ago time.Duration) { w.node(name).since = start.Add(-ago) }
+func (w *world) stop(name string, ago time.Duration) { w.node(name).since = worldEnd.Add(-ago) }
 
 // run advances the world to until, and samples every node once per second.
 func (w *world) run(until time.Time) {
@@ -97,7 +97,7 @@ func (w *world) run(until time.Time) {
 			}
 			m.latencies = append(m.latencies, float32(latency))
 			m.ages = append(m.ages, float32(math.Round(age)))
-			m.d = append(m.d, float32(w.mean*m.factor*(0.95+w.rand.Float64()/10)))
+			m.distances = append(m.distances, float32(w.mean*m.factor*(0.95+w.rand.Float64()/10)))
 		}
 	}
 	w.now = until
@@ -141,7 +141,8 @@ func (w *world) groups() []*adminpb.Group {
 	return groups
 }
 
-// order returns the virtual query order of the groups (M17).
+// order returns the virtual query order. In each round it takes one alive peer from every group, alternating between the
+// far and the near end of the groups.
 func (w *world) order(groups []*adminpb.Group) []*adminpb.Place {
 	stacks := make([][]*adminpb.Member, len(groups))
 	for i, g := range groups {
@@ -176,23 +177,23 @@ func (w *world) order(groups []*adminpb.Group) []*adminpb.Place {
 	return order
 }
 
-// snapshot returns the current snapshot. The first one of a recording includes the history.
-func (w *world) snapshot(history bool) *adminpb.Snapshot {
+// snapshot returns the current snapshot, with the last minute of history if withHistory is set.
+func (w *world) snapshot(withHistory bool) *adminpb.Snapshot {
 	groups := w.groups()
 	order := w.order(groups)
 	mean := w.past[len(w.past)-1]
 	s := &adminpb.Snapshot{TimeMs: w.now.UnixMilli(), Self: &adminpb.Self{
 		Id: idOf(w.self), Name: w.self, Network: "g2gnet", NetworkName: "demo", Mode: "server", Version: "0.1",
-		UptimeMs: (76*time.Hour + w.now.Sub(start)).Milliseconds(), GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",
+		UptimeMs: (76*time.Hour + w.now.Sub(worldEnd)).Milliseconds(), GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",
 		LimitMs: limitMs, LimitN: uint32(len(order)), MeanMs: 780, SdMs: 390, Stretch: 1.4, FloorMs: 2500, Groups: groups, Order: order,
-		Leaf:      &adminpb.Leaf{Epoch: 1780000000, NotBefore: start.Add(-5 * time.Hour).Unix(), NotAfter: start.Add(19 * time.Hour).Unix()},
+		Leaf:      &adminpb.Leaf{Epoch: 1780000000, NotBefore: worldEnd.Add(-5 * time.Hour).Unix(), NotAfter: worldEnd.Add(19 * time.Hour).Unix()},
 		Signature: &adminpb.Signature{Sequence: 48211, AgeMs: 420, Count: 12000, MeanDistance: &mean}, Converged: true,
 	}}
 	for _, m := range w.nodes {
 		s.Peers = append(s.Peers, w.peer(m, groups, order))
 	}
 	slices.SortFunc(s.Peers, func(a, b *adminpb.Peer) int { return strings.Compare(a.Name, b.Name) })
-	if history {
+	if withHistory {
 		s.History = w.history()
 	}
 	return s
@@ -200,17 +201,17 @@ func (w *world) snapshot(history bool) *adminpb.Snapshot {
 
 func (w *world) peer(m *member, groups []*adminpb.Group, order []*adminpb.Place) *adminpb.Peer {
 	id := idOf(m.name)
-	d := float64(last(m.d))
+	d := float64(last(m.distances))
 	p := &adminpb.Peer{
 		Id: id, Name: m.name, Mode: m.mode, State: m.stateOf(), Reason: m.reason, Unreachable: m.unreachable, AgeMs: int64(last(m.ages)),
 		LimitMs: limitMs, Sequence: 4800, Active: true, Trusted: m.stateOf() == "alive", OwnMs: 510, Depth: 2, Distance: &d,
 		Addresses: []string{"127.0.0.1:" + fmt.Sprint(20000+int(m.ms*17)%9000)}, NominatedBy: idOf("ams-2"),
-		FirstSeenMs: start.Add(-75 * time.Hour).UnixMilli(), LastExchangeMs: w.now.Add(-time.Second).UnixMilli(),
+		FirstSeenMs: worldEnd.Add(-75 * time.Hour).UnixMilli(), LastExchangeMs: w.now.Add(-time.Second).UnixMilli(),
 		Leaf: &adminpb.Leaf{Epoch: uint64(m.certExpiry.Unix() - 86400), NotBefore: m.certExpiry.Add(-24 * time.Hour).Unix(), NotAfter: m.certExpiry.Unix()},
 		Chain: []*adminpb.ChainLink{
-			{Subject: id, Nominator: idOf("ams-2"), Mode: "server", Depth: 2, IssuedAt: start.Add(-75 * time.Hour).Unix()},
-			{Subject: idOf("ams-2"), Nominator: idOf("ams-1"), Mode: "server", Depth: 1, IssuedAt: start.Add(-76 * time.Hour).Unix()},
-			{Subject: idOf("ams-1"), Nominator: idOf("founder"), Mode: "server", IssuedAt: start.Add(-77 * time.Hour).Unix()},
+			{Subject: id, Nominator: idOf("ams-2"), Mode: "server", Depth: 2, IssuedAt: worldEnd.Add(-75 * time.Hour).Unix()},
+			{Subject: idOf("ams-2"), Nominator: idOf("ams-1"), Mode: "server", Depth: 1, IssuedAt: worldEnd.Add(-76 * time.Hour).Unix()},
+			{Subject: idOf("ams-1"), Nominator: idOf("founder"), Mode: "server", IssuedAt: worldEnd.Add(-77 * time.Hour).Unix()},
 		},
 	}
 	ms, median, p99 := m.ms, m.ms*1.02, m.ms*1.3
@@ -238,7 +239,7 @@ func (w *world) history() *adminpb.History {
 		h.MeanDistance = append(h.MeanDistance, float32(v))
 	}
 	for _, m := range w.nodes {
-		h.Peers = append(h.Peers, &adminpb.Series{Id: idOf(m.name), LatencyMs: tail(m.latencies), AgeMs: tail(m.ages), Distance: tail(m.d)})
+		h.Peers = append(h.Peers, &adminpb.Series{Id: idOf(m.name), LatencyMs: tail(m.latencies), AgeMs: tail(m.ages), Distance: tail(m.distances)})
 	}
 	return h
 }
@@ -246,7 +247,7 @@ func (w *world) history() *adminpb.History {
 // event adds an event at the given time before the end of the recording.
 func (w *world) event(ago time.Duration, kind, severity, name, detail string) {
 	w.seq++
-	e := &adminpb.Event{Seq: w.seq, TimeMs: start.Add(-ago).UnixMilli(), Kind: kind, Severity: severity, Name: name, Detail: detail}
+	e := &adminpb.Event{Seq: w.seq, TimeMs: worldEnd.Add(-ago).UnixMilli(), Kind: kind, Severity: severity, Name: name, Detail: detail}
 	if name != "" {
 		e.Peer = idOf(name)
 	}
@@ -255,10 +256,10 @@ func (w *world) event(ago time.Duration, kind, severity, name, detail string) {
 
 // record runs the world to its end and returns a recording with the last three snapshots.
 func (w *world) record() *Recording {
-	w.run(start.Add(-2 * time.Second))
+	w.run(worldEnd.Add(-2 * time.Second))
 	w.records = append(w.records, w.snapshot(true))
 	for _, ago := range []time.Duration{time.Second, 0} {
-		w.run(start.Add(-ago))
+		w.run(worldEnd.Add(-ago))
 		w.records = append(w.records, w.snapshot(false))
 	}
 	return recordingOf(w.records)
@@ -336,7 +337,7 @@ var situations = map[string]func() *Recording{
 	},
 	"certificate": func() *Recording {
 		w := newWorld()
-		w.node("fra-2").certExpiry = start.Add(47 * time.Minute)
+		w.node("fra-2").certExpiry = worldEnd.Add(47 * time.Minute)
 		w.event(7*time.Hour, "rotated", "info", "", "epoch 1780000000")
 		return w.record()
 	},

@@ -36,6 +36,7 @@ func Open(t testing.TB, columns, rows uint16) *Terminal {
 		testenv.Missing(t, "cannot open a pseudo-terminal: %v", err)
 	}
 	term := &Terminal{t: t, outer: outer, more: make(chan struct{})}
+	// Get the number of the inner end, unlock it, set the size and open it.
 	fd := int(outer.Fd())
 	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
 	if err == nil {
@@ -63,6 +64,7 @@ func Open(t testing.TB, columns, rows uint16) *Terminal {
 	return term
 }
 
+// read collects the program's output until reading fails, and wakes Until after each read.
 func (t *Terminal) read() {
 	b := make([]byte, 1<<16)
 	for {
@@ -102,7 +104,7 @@ func (t *Terminal) Hang() {
 func (t *Terminal) Until(pattern string, limit time.Duration) {
 	t.t.Helper()
 	want := regexp.MustCompile(pattern)
-	over := time.After(limit)
+	timeout := time.After(limit)
 	for {
 		t.mu.Lock()
 		seen, more := ansi.Strip(string(t.text)), t.more
@@ -116,7 +118,7 @@ func (t *Terminal) Until(pattern string, limit time.Duration) {
 		}
 		select {
 		case <-more:
-		case <-over:
+		case <-timeout:
 			t.t.Fatalf("%q not seen within %s on\n%s", pattern, limit, seen)
 		}
 	}

@@ -16,8 +16,9 @@ import "os"
 
 const name = "TERM"
 
-var before, was = hide()
+var original, wasSet = hide()
 
+// hide sets TERM to "dumb" if it is set. It returns the original value, and whether there was one.
 func hide() (string, bool) {
 	value, set := os.LookupEnv(name)
 	if set {
@@ -29,7 +30,7 @@ func hide() (string, bool) {
 // Restore resets TERM to its original value. Call it after bubbletea is initialized, from an init
 // function in a package that imports bubbletea.
 func Restore() {
-	if was {
-		_ = os.Setenv(name, before)
+	if wasSet {
+		_ = os.Setenv(name, original)
 	}
 }
