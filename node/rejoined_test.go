@@ -89,20 +89,20 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 func TestFormerNamesAreFound(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
-		root, thief := nodes[0], nodes[1]
+		root, renamed := nodes[0], nodes[1]
 		for _, letter := range "abcdefghijkl" {
-			thief.cfg.Name = "build-" + string(letter)
-			thief.reload(thief.cfg)
+			renamed.cfg.Name = "build-" + string(letter)
+			renamed.reload(renamed.cfg)
 			nw.advance(2 * time.Second)
 		}
 		root.stop()
 		root.start()
-		decoy := nw.joinServer(2, root, func(tn *testNode) { tn.cfg.Name = thief.name })
+		decoy := nw.joinServer(2, root, func(tn *testNode) { tn.cfg.Name = renamed.name })
 		nodes = append(nodes, decoy)
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
 		for _, a := range nodes {
-			got := a.admissions(thief.name).Members // thief.name is still the first name
-			if len(got) != 2 || got[0].Name != "build-l" || !slices.Contains(got[0].Former(), thief.name) || got[1].ID != decoy.ID() {
+			got := a.admissions(renamed.name).Members // renamed.name is still the first name
+			if len(got) != 2 || got[0].Name != "build-l" || !slices.Contains(got[0].Former(), renamed.name) || got[1].ID != decoy.ID() {
 				t.Errorf("%s finds %+v, want the renamed node by its former name, and then the decoy", a.cfg.Name, got)
 			}
 		}

@@ -299,7 +299,8 @@ func (e *Eviction) Error() string {
 func (r *Rulings) Judge(c Chain) (ends int64, err error) {
 	var authorities []Key // the keys that may evict the current link, starting with the founder key
 	// A record can evict an ancestor and exempt one of its descendants. exemptFrom is the index of the
-	// deepest such descendant's link so far. The subjects before that link gain no authority.
+	// deepest such descendant's link so far. The subjects from the evicted ancestor up to, but not
+	// including, that link gain no authority.
 	exemptFrom := 0
 	for i, link := range c.links {
 		if i == 0 {

@@ -163,7 +163,7 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 	return nil
 }
 
-// save creates a file in the working directory, named after the displayed time, and fills it by calling
+// save creates a file in the working directory, named after the dashboard's clock, and fills it by calling
 // write. It reports the outcome in the footer.
 func (m *model) save(ext string, write func(io.Writer) error) {
 	if m.snap == nil {

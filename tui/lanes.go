@@ -91,7 +91,7 @@ func (l lane) down() bool {
 }
 
 // laneWord returns the label of lane i: "new", "gone" or "down" if it is not in use, "farthest" or
-// "nearest" if it is at one end of those in use, and otherwise "".
+// "nearest" if it is at one end of several that are in use, and otherwise "".
 func laneWord(lanes []lane, i int) string {
 	inUse := func(l lane) bool { return !math.IsNaN(l.ms) && !l.down() }
 	farther, nearer := slices.ContainsFunc(lanes[:i], inUse), slices.ContainsFunc(lanes[i+1:], inUse)

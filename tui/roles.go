@@ -15,7 +15,7 @@ import (
 const anyRole = "*"
 
 // hasRoles reports whether a snapshot shows that roles are in use. The right to grant all roles is no sign
-// of that, because the first member always has it.
+// of that, because the first member has it by default.
 func hasRoles(s *adminpb.Snapshot) bool {
 	self := s.GetSelf()
 	grantsSome := len(self.GetMayGrant()) > 0 && !slices.Contains(self.GetMayGrant(), anyRole)

@@ -231,7 +231,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	return slots
 }
 
-// drawPeers draws the peer table: a header, and the rows around the selected one.
+// drawPeers draws the peer table: a line about the stalest peer, a header, and the rows around the selected one.
 func drawPeers(a area, s *scene) {
 	rows := s.rows()
 	visible := max(0, a.h-tableBorder(s.framed())-tableHead)

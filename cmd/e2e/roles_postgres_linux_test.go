@@ -45,7 +45,7 @@ func TestPodsUsePostgresByRole(t *testing.T) {
 		}
 	}()
 
-	// With this fourth server, some pods do not gossip with db, which then knows them only by their connections.
+	// The laptop is a fourth server-mode member. A pod gossips with three, so db knows some pods only by their connections.
 	laptop, laptopPort := startCaller(t, "laptop", admin.run("nominate", "-q"))
 	file := filepath.Join(t.TempDir(), "token")
 	// issue atomically writes a new standing token to the file that the pods read.

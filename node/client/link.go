@@ -30,7 +30,7 @@ type link struct {
 	used    atomic.Int64 // Unix nanoseconds at the last call's end
 }
 
-// newLink returns a link for the branch, which holds the lease. It does not connect before dial is called.
+// newLink returns a link for the branch. The link holds the lease, and does not connect before dial is called.
 func newLink(b *branch, lease Loan) *link {
 	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.ID, lease: lease}
 	l.presenter, _ = b.policy.node.(presenter)

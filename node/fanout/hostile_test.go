@@ -104,11 +104,9 @@ func TestFirsthandAnswerOverridesRelayedOnes(t *testing.T) {
 // Whatever answers arrive in whatever order, a response stays within its size limit, and dropped answers are counted.
 func TestResponsesAreBounded(t *testing.T) {
 	set := answerSet{maxCount: MaxAnswers, maxBytes: MaxBytes} // the limits for a request without Room
-	n := 0
 	for i := range 3000 {
 		a := Answer{ID: pki.ID{2, byte(i >> 8), byte(i)}, Name: "x", Hops: 1, Body: make([]byte, (i*37)%200)}
 		set.add(a, relayed)
-		n++
 		if i%3 == 0 {
 			// Replace every third answer with a larger one of higher rank.
 			a.Body = make([]byte, ShortAnswer)

@@ -70,8 +70,8 @@ func (s *staging) remove(match func(*stagedBatch) bool) []*stagedBatch {
 	return removed
 }
 
-// endPull removes and returns the batch that waited for c. If there is none, c was the first pull of its
-// series, and the result is a new, empty batch.
+// endPull removes and returns the batch that waited for the pull c. A table that exceeds one response takes
+// a series of pulls. If c was the first, nothing has waited, and the result is an empty batch to collect into.
 func (s *staging) endPull(now time.Time, c *call) *stagedBatch {
 	if waited := s.remove(func(b *stagedBatch) bool { return b.call == c }); len(waited) > 0 {
 		return waited[0]

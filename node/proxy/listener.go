@@ -44,8 +44,8 @@ func (c *Accepted) Caller() (pki.Member, pki.Roles) {
 	return c.caller, c.listener.members.CurrentRoles(c.caller.Chain)
 }
 
-// Read reads from the connection. After the caller has stopped writing, Read fails if the caller has lost access, so
-// that the program does not get the data that is still buffered.
+// Read reads from the connection. After the remote member has stopped writing, Read fails if that member has lost
+// access, so that the data that is still buffered is not delivered.
 func (c *Accepted) Read(b []byte) (int, error) {
 	if c.ended() && !c.allowed() { // while the tunnel is open, the route's rule enforces the allow list
 		return 0, c.failure("read", fmt.Errorf("%w: the caller has lost access", syscall.ECONNRESET))

@@ -18,7 +18,6 @@ func TestQueueKeepsTheOrder(t *testing.T) {
 			q.put(e)
 			want = append(want, event{at: e.at, order: uint64(i)})
 		}
-		q.events[0].node = nil
 	}
 	for q.next() != nil {
 		got = append(got, q.take())

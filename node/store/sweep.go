@@ -108,8 +108,8 @@ func (s *Samples) settleDecided(now time.Time) error {
 	return nil
 }
 
-// settle finishes the changes that were decided, and rolls back a load that was not. No load may be
-// in progress.
+// settle finishes an interrupted sweep, and an interrupted load whose commit record was written. It rolls back
+// any other load. No load may be in progress.
 func (s *Samples) settle(now time.Time) error {
 	var sweepPending, loadBegun, loadDecided bool
 	err := s.read(func(t *sampleTx) error {

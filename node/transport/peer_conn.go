@@ -41,8 +41,8 @@ type peerConn struct {
 	generation int    // incremented to force a reconnect
 	warm       string // identifies the connection of the last RTT measurement
 
-	freshened time.Time // when it was last replaced after a failed call
-	keptUntil time.Time // a fallback is not closed before this time
+	freshened time.Time // when it was last replaced, redialed or promoted from fallback
+	keptUntil time.Time // a fallback counts as needed until this time
 	doubted   time.Time // when it became the fallback, if it was established then
 
 	slowPath  atomic.Bool  // its dials get slowConnectTimeout

@@ -212,7 +212,7 @@ func (e *Entry) rateLimits(now time.Time, c *Contact) bool {
 	switch {
 	case c.Left && e.State != Left: // one graceful leave per accepted record is exempt
 		return false
-	case c.Incarnation > e.Incarnation: // a restarted peer may borrow a token, because its heartbeats need c
+	case c.Incarnation > e.Incarnation: // a new hash chain may borrow a token, because its heartbeats need c
 		return tokens < 0
 	}
 	return tokens < 1

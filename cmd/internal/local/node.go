@@ -30,7 +30,8 @@ func StartForJoin(ctx context.Context, dir string, c config.Config) (*Running, e
 // StartWith opens the data directory and runs its node until Stop is called or the node fails. It
 // returns once the ports are open; ctx limits only that wait.
 func StartWith(ctx context.Context, dir string, c config.Config, o node.Options) (*Running, error) {
-	o.Unjoined, o.Log = true, cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.Unjoined = true // commands start the node before it has a network, to create or join one
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	n, err := node.Start(ctx, dir, c, o)
 	if err != nil {
 		return nil, PortHint(BusyHint(err), dir, c)

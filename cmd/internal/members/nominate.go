@@ -137,6 +137,7 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 	}
 	membershipTTL := n.TTL
 	if issued.Ends != nil && issued.NotAfter != nil {
+		// Memberships end a while after the token itself has expired at NotAfter.
 		membershipTTL += issued.Ends.Sub(*issued.NotAfter)
 	}
 	a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s%s", issued.TokenID,

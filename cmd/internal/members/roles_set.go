@@ -156,7 +156,7 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	req.Peer = peer.ID
 	changesOwnRoles := peer.ID == p.Self.ID && founder == nil
 	if changesOwnRoles && !r.keepRoles && len(r.mayGrant) == 0 {
-		// A node cannot change what it may grant itself, but --none must still remove the roles that it holds.
+		// A node cannot change which roles it may grant, but --none must still remove those that it holds.
 		req.KeepMayGrant = true
 	}
 	preview, err := node.PreviewRoles(ctx, req)

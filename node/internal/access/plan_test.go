@@ -77,14 +77,14 @@ func TestRecordsOfTheEvictedAreCarriedOver(t *testing.T) {
 		w.do(b, revoke(token))
 
 		// Evict b, and either keep c at once or vouch for it afterward.
-		if how == "keep, chain unknown" {
+		if how == "keep, chain unknown" { // root has never seen stolen
 			w.Admissions = slices.DeleteFunc(w.Admissions, func(r admissions.Record) bool { return r.Name == "stolen" })
 		}
 		w.do(root, Request{Peer: b.ID(), KeepOthers: how != "vouch"})
 		if how == "vouch" {
 			w.do(root, vouchFor(c))
 		}
-		w.wantAccess("root", "c", "pod") // not stolen; the revocation of the token has kept pod
+		w.wantAccess("root", "c", "pod") // stolen stays evicted, and revoking a token never removed its pod
 		if _, ok := w.verify(w.newcomer(token)); ok {
 			t.Errorf("%s: the revoked token admits nodes again", how)
 		}

@@ -236,8 +236,8 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	departed := map[pki.Key]bool{}
 	for _, r := range lists.Filter(absent, shortLived) {
 		at := r.Absence.Since
-		// Count the live servers that were not young pods when r went absent, and those that were members at all by
-		// then.
+		// Count the live servers that were not young pods when r went absent. The second count omits only the
+		// pods that joined later.
 		lasting := lists.Count(live, func(o Record) bool { return !youngPodAt(o, at, shortLife) })
 		outlived := lists.Count(live, func(o Record) bool { return !youngPodAt(o, at, 0) })
 		soleSurvivor := lasting == 1 && outlived == 1

@@ -135,8 +135,8 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		return fanout.Records{}, err
 	}
 	read := d.admissionReader(l, local)
-	records := fanout.Records{Rank: func(addAnswer fanout.Answer) (uint64, bool) {
-		a, ok := read(addAnswer)
+	records := fanout.Records{Rank: func(answer fanout.Answer) (uint64, bool) {
+		a, ok := read(answer)
 		return admissionRank(a), ok
 	}}
 	servers := uint64(len(s.Peers) + 1)

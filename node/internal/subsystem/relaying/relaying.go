@@ -306,7 +306,9 @@ func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 		var dials admin.Dials
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)
-			if relayed && address == history.Via && !peer.Unreachable && !peer.State.Fallen() {
+			// The relay of the latest connection is reported only while the peer can still be called.
+			callable := !peer.Unreachable && !peer.State.Fallen()
+			if relayed && address == history.Via && callable {
 				dials.Via, dials.Reason = address, history.Outcome.Reason()
 			}
 			if f, failed := history.Failures[path]; failed {
