@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -93,9 +92,11 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		return s.UnimplementedAdminServer.CheckService(ctx, pb)
 	}
 	selector, err := pki.ParseSelector(pb.GetService())
-	invalidService := err != nil && pb.GetService() != "" // an empty name selects all services
-	if invalidService || pb.GetPeer() != "" {
-		return nil, invalidf("check service: %w", cmp.Or(err, errors.New("a peer cannot be specified")))
+	if err != nil && pb.GetService() != "" { // an empty name selects all services
+		return nil, invalidf("check service: %w", err)
+	}
+	if pb.GetPeer() != "" {
+		return nil, invalidf("check service: a peer cannot be specified")
 	}
 	routes, forwards, err := node.CheckService(ctx, pb.GetService())
 	if err != nil {

@@ -329,3 +329,17 @@ func TestCounters(t *testing.T) {
 		t.Errorf("got counters %v, want the node's two", c)
 	}
 }
+
+// A checkingNode is a fake node that can check its services.
+type checkingNode struct{ *fakeNode }
+
+func (checkingNode) CheckService(context.Context, string) (routes, forwards []Rule, err error) {
+	return nil, nil, nil
+}
+
+// An empty service name is valid, so the error names the peer as the cause.
+func TestCheckServiceRefusesAPeer(t *testing.T) {
+	client, _ := serve(t, checkingNode{&fakeNode{}})
+	_, err := client.CheckService(t.Context(), &adminpb.FindRequest{Peer: "node-b"})
+	wantStatus(t, err, codes.InvalidArgument, "check service: a peer cannot be specified")
+}
