@@ -115,3 +115,53 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 		m.seekActive(now) // without waiting for the next check
 	}
 }
+
+// join introduces this node to a peer.
+func (m *Machine) join(now time.Time, id pki.ID) {
+	state := m.peerState(id)
+	state.joining = true
+	state.tried = now
+	m.send(now, id, m.Greeting(now))
+	if m.busy(now) {
+		m.effects.lastSend().Timeout = busyTimeout
+	}
+}
+
+// Introduce stores the member records that an acceptor gave this joining node. They are saved at
+// once, because a node that crashed without any address would stay isolated.
+func (m *Machine) Introduce(now time.Time, from pki.ID, contacts []*view.Contact) {
+	m.learnAll(now, from, contacts)
+	m.saveCache(now)
+	if m.left { // the acceptor has no other record of a node that joins with a standing token
+		m.send(now, from, JoinRequest{Contact: m.ownRecord, Urgent: true})
+		return
+	}
+	m.seekActive(now)
+}
+
+// Withdraw keeps a new machine out of gossip: it answers requests, but makes no heartbeats, calls
+// only its acceptor and does not announce a leave. Peers record its admission but never list it.
+func (m *Machine) Withdraw() { m.left = true }
+
+// Meet adds a joining node that this acceptor has dialed back, given its member record and its
+// response. Its addresses are not gossiped before this.
+func (m *Machine) Meet(now time.Time, record *view.Contact, resp JoinResponse) {
+	m.absent.recordMember(now, record, true)
+	if resp.Beat.Sequence == 0 && !resp.Active {
+		m.awaitNewcomer(now, record) // it is withdrawn and about to exit
+		return
+	}
+	m.learn(now, record.ID, record)
+	m.joined(now, &call{to: record.ID}, resp)
+}
+
+// Greeting returns the request with which this node introduces itself.
+func (m *Machine) Greeting(now time.Time) JoinRequest {
+	return JoinRequest{Contact: m.ownRecord, Beat: m.Beat(now), Active: m.mode() == pki.Server, Urgent: len(m.active.ids) < fewActive}
+}
+
+// Introduction returns the member records for a joining node: this node's and some random peers'.
+func (m *Machine) Introduction(joiner pki.ID) []*view.Contact {
+	others := m.introduce(joiner)
+	return append([]*view.Contact{m.ownRecord}, others[:min(len(others), MaxIntroduced-1)]...)
+}
