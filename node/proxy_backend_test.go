@@ -257,7 +257,7 @@ func TestBusyBackendStaysAndHungBackendGoes(t *testing.T) {
 		}
 		p.waitFor(5*time.Second, "the route is back", func() bool { return len(p.own.Serving(backendName)) == 1 })
 		p.advance(10 * time.Second)
-		worker <- struct{}{} // occupy the worker for good
+		worker <- struct{}{} // occupy the worker permanently
 		p.waitFor(8*time.Second, "an idle backend that hangs is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })
 	})
 }

@@ -122,7 +122,7 @@ func (w *world) endPause(n *node, a Action, pause func(*node)) {
 }
 
 // repeatPause stops or blocks a flapping node again, and schedules the end of that pause. It does
-// nothing if the node has been resumed for good or is no longer running.
+// nothing if the node has been resumed permanently or is no longer running.
 func (w *world) repeatPause(n *node, a Action, pause func(*node)) {
 	if n.flapping && n.machine != nil {
 		pause(n)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Losses describes the records that a data directory has lost for good.
+// Losses describes the records that a data directory has lost permanently.
 type Losses struct {
 	Tables    []string // the files with signed records of which no copy is intact
 	WasMember bool     // the node has seen members; without a membership, it must have lost state.db

@@ -94,7 +94,7 @@ func (m *sampleModel) step() {
 		m.change(n, n.own, func() error { _, err := s.Clear(m.now, receivedSamples); return err })
 	case op < 37 && n != peer: // the peer keeps running, so it overrides the purge
 		m.change(n, n.own, func() error { _, err := s.Purge(m.now, peer.id); return err })
-	case op < 39 && n != peer && len(nodes) > 3: // the peer stops for good, so its purge stands
+	case op < 39 && n != peer && len(nodes) > 3: // the peer stops permanently, so its purge stands
 		peer.retired = true
 		m.now = m.now.Add(time.Second)
 		testutil.Must(s.Purge(m.now, peer.id))

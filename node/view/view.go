@@ -293,7 +293,7 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 		e.BeatSequence = 0
 		e.heartbeats.link = c.Anchor
 	}
-	// The new record may have another mode or admission chain, so e is counted anew.
+	// The new record may have another mode or admission chain, so e is counted again.
 	v.account(e, -1)
 	e.Instead = false
 	e.setRecord(c)

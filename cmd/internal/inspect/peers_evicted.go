@@ -42,7 +42,7 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
 }
 
-// signerOf returns the name or short ID of whoever signed a revocation record.
+// signerOf returns the name or short ID of the signer of a revocation record.
 func signerOf(r api.RevocationView) string {
 	if r.By == "" {
 		return "the founder key"

@@ -165,7 +165,7 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		if err != nil {
 			return nil, err
 		}
-		// Poll again only while no member has responded and a probe is still under way.
+		// Poll again only while no member has responded and a probe is still in flight.
 		pending = pending && len(live) == 0 && time.Since(began) < confirmTime
 		if pending && !sleep(ctx, confirmPoll) {
 			return nil, ctx.Err()
