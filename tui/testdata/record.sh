@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Records the situations in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
-# It needs jq and takes about ten minutes. Afterwards, `go test ./tui ./docs -update` redraws the screens and pictures.
-# released.jsonl was recorded by 3a0db46 and must stay as it is.
+# Records the scenarios in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
+# It needs jq and takes about ten minutes. Afterward, `go test ./tui ./docs -update` regenerates the screens and images.
+# released.jsonl tests replay of a recording from an older version, so it must not be recorded again.
 # The recordings in faults/ are of four separate processes; see TestFourNodeFaults.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -29,7 +29,7 @@ echo '' | tee well.jsonl >"$work/record"
 until grep -q '^node node-12 ' "$work/out"; do sleep 1; done
 well
 while "$g2g" groups 2>&1 | grep provisional >/dev/null; do sleep 5; done
-# Repeat if the machine paused meanwhile.
+# Record again if a pause of the machine made any peer late, dead or stale.
 until grep -q '"state":"alive"' well.jsonl && ! grep -Eq '"state":"(late|dead)"|"ageMs":"[0-9]{5,}"' well.jsonl; do
 	sleep 10
 	well
@@ -86,7 +86,7 @@ sleep 20
 record backend
 act heal all
 
-# Each node gets different data, which lasts only until they have exchanged it.
+# Each node loads different data, so the nodes diverge until replication finishes.
 for node in $(seq 12); do
 	awk -v seed="$node" -v mean="$((node % 4))" 'BEGIN {
 		srand(seed)
