@@ -227,8 +227,8 @@ func (j *Detector) repeat(now time.Time, e *view.Entry, h Hint) {
 		return
 	}
 	v := verdict{h, now.Add(repeatFor)}
-	others := slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID })
-	j.outbox.verdicts = append(others, v)
+	j.outbox.verdicts = slices.DeleteFunc(j.outbox.verdicts, func(v verdict) bool { return v.hint.ID == e.ID })
+	j.outbox.verdicts = append(j.outbox.verdicts, v)
 	if len(j.outbox.verdicts) > view.MaxServers {
 		j.outbox.verdicts = j.outbox.verdicts[1:]
 	}
