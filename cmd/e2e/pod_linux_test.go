@@ -280,7 +280,7 @@ func (s *pods) move(p *pod) {
 	go func() { _ = s.backend.Serve(l) }()
 }
 
-// updateDNS writes the current addresses of all pods to the hosts file, which stands in for the cluster's DNS.
+// updateDNS writes the current addresses of all pods to the hosts file, which simulates the cluster's DNS.
 func (s *pods) updateDNS() {
 	s.t.Helper()
 	var names strings.Builder

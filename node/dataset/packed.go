@@ -109,7 +109,7 @@ func isNumbers(texts []string) bool {
 	return found
 }
 
-// isPlaceholder reports whether text stands in for a number that is missing, not finite or abbreviated.
+// isPlaceholder reports whether text represents a number that is missing, not finite or abbreviated.
 func isPlaceholder(text string) bool {
 	text = strings.ToLower(strings.TrimSpace(text))
 	return isMissing(text) || slices.Contains([]string{"nan", "inf", "-inf", "..."}, text)

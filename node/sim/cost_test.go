@@ -36,7 +36,7 @@ func measureIdle(t testing.TB, nodes int, settle, period time.Duration) idleCost
 }
 
 // With four times as many nodes, which all fit in a view, each node does about as many steps and sends about as many
-// messages. Bytes sent and allocated grow at most fourfold. Allocation stands in for CPU time, which is too noisy to
+// messages. Bytes sent and allocated grow at most fourfold. Allocation is a proxy for CPU time, which is too noisy to
 // test.
 func TestCostGrowsNoFasterThanTheView(t *testing.T) {
 	testenv.Long(t)

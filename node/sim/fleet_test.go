@@ -102,7 +102,7 @@ func (f *fleet) observe(n *node, e gossip.Effects) {
 	}
 }
 
-// verify stands in for a signature check: it accepts the member records that some node has published.
+// verify simulates a signature check: it accepts the member records that some node has published.
 func (f *fleet) verify(e pki.Envelope) (c *view.Contact, err error) {
 	f.locked(func() { c = f.records[string(e.Payload)] })
 	if c == nil {

@@ -161,7 +161,7 @@ func (d *Detector) Direct(id pki.ID, declared time.Duration) time.Duration {
 }
 
 // atLeast returns the longest of pace, minPace and the declared interval, which a peer may always use in
-// full. Config.Period stands in for an interval that was not declared.
+// full. Config.Period is the default for an interval that was not declared.
 func (d *Detector) atLeast(pace, declared time.Duration) time.Duration {
 	if declared <= 0 {
 		declared = d.cfg.Period

@@ -41,7 +41,7 @@ func (r *restore) install(staging string) error {
 			return fmt.Errorf("cannot replace %s because it is mounted as a single file; restore without that mount", path)
 		}
 	}
-	// The marker database stands in for state.db while the files are replaced, so that no node can start.
+	// The marker database takes the place of state.db while the files are replaced, so that no node can start.
 	marker := newDir(r.staging.path, r.staging.root)
 	defer func() { _ = marker.closeState() }()
 	if err := marker.createState(markerFile, restoringSchema, []string{bucketMeta}); err != nil {

@@ -19,7 +19,7 @@ import (
 
 const mainEnv = "NEIGHBORS_TEST_MAIN"
 
-// TestMain runs the command instead of the tests if mainEnv is set, so that the test binary can stand in for it.
+// TestMain runs the command instead of the tests if mainEnv is set, so that the test binary can replace it.
 func TestMain(m *testing.M) {
 	if os.Getenv(mainEnv) != "" {
 		main()

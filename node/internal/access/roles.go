@@ -261,7 +261,7 @@ func (p *planner) checkGrants() (err error) {
 // rolesAfter returns the grants in effect once the plan is carried out.
 func (p *planner) rolesAfter() *roles.Set {
 	grants := p.Unsigned()
-	// A vouch discards the grants that its subject signed while evicted; see discardUnseen. Empty grants stand in for them.
+	// A vouch discards the grants that its subject signed while evicted; see discardUnseen. Empty grants represent them.
 	for _, r := range lists.Filter(p.Rulings, func(r pki.Ruling) bool { return !r.Out && r.Joins != 0 }) {
 		for _, g := range p.Granted.All() {
 			if g.Signer.ID() == r.Node && signedAt(pki.Ruling{Version: g.Version}) >= r.Joins && g.Version < r.Version {

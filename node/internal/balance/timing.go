@@ -89,7 +89,7 @@ func (l *lane) begin(now time.Time) (ahead int) {
 	silence := now.Sub(l.silentFrom)
 	stalled := l.unanswered > stallCalls && silence > stallTime && l.baseline.weight > 0 &&
 		(silence-stallTime).Seconds() > probeSpacing*math.Exp(l.atMost(l.baseline))
-	if stalled { // no response arrives to update the estimate, so the silence stands in for one
+	if stalled { // no response arrives to update the estimate, so the silence counts as one
 		l.recent = estimate{mean: logOf(silence), load: math.Log(float64(l.running)), weight: 1}
 		l.queued = moment{now, l.calls}
 		l.sampled = l.queued

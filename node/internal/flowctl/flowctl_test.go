@@ -309,7 +309,7 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 }
 
 // If gRPC's private fields are missing, a reader does not attach and no window is resized. This package's own wrapper
-// types stand in for the streams of such a version of gRPC.
+// types simulate the streams of such a version of gRPC.
 func TestUnknownStreamsAreLeftAlone(t *testing.T) {
 	var r Reader
 	r.attach(t.Context(), &path{budget: NewBudget(0)}, serverParser(new(serverStream)))
