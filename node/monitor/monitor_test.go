@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -240,9 +241,27 @@ func TestHealth(t *testing.T) {
 		if _, err := client.Check(t.Context(), &grpc_health_v1.HealthCheckRequest{Service: "g2g"}); status.Code(err) != codes.NotFound {
 			t.Errorf("%s: health check of an unknown service: got %v, want NotFound", c.what, err)
 		}
-		if n := s.polls.Load(); n > 5 {
-			t.Errorf("%s: five requests took %d snapshots, want at most 5", c.what, n)
-		}
+	}
+}
+
+// Requests share a recent snapshot, so that they cannot load the node. That also holds while the node does not respond.
+func TestRequestsShareASnapshot(t *testing.T) {
+	member := memberPicture()
+	for what, picture := range map[string]*admin.Picture{"a member": &member, "not responding": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &source{}
+			s.picture.Store(picture)
+			h := monitor.Handler(s)
+			for second := range int32(3) {
+				for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
+					get(t, h, path)
+				}
+				if got, want := s.polls.Load(), second+1; got != want {
+					t.Errorf("%s: got %d snapshots after %d bursts of requests, want one for each", what, got, want)
+				}
+				time.Sleep(time.Second)
+			}
+		})
 	}
 }
 
