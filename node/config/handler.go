@@ -63,9 +63,6 @@ const (
 	failureOutputKey = "failure_output"
 )
 
-// listKeys are keys within tables whose value is a list.
-var listKeys = []string{eventKey, runKey, fromKey, allowKey, sourcesKey}
-
 const (
 	handlerTimeout = 30 * time.Second
 	broadcastKind  = "broadcast"
@@ -269,7 +266,10 @@ func (c Config) Warnings() (warnings []string) {
 		if strings.Contains(rule.Sources+" ", "/0 ") {
 			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
 		}
-		if rule.Balance == BalanceConnection && c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage {
+		changedLimit := c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage
+		if changedLimit && rule.Protocol == ProtocolGRPCApp {
+			warnings = append(warnings, "proxy.max_message does not limit the messages of the grpc-app rule for "+rule.Name()+"; set the limit in its clients and backend")
+		} else if changedLimit && rule.Balance == BalanceConnection {
 			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
 		}
 		// The last octal digit applies to other users, and these digits include the write permission.

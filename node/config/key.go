@@ -246,7 +246,7 @@ var table = []Key{
 	{
 		Path: "proxy.max_message", Type: Amount, Rule: "64KiB to 256MiB, or 0 for the default",
 		Doc: "The maximum size of a gRPC message in a route, a forward or a Go service, after decompression. A " +
-			"message must fit the limit on both nodes. TCP tunnels have no such limit.",
+			"message must fit the limit on both nodes. TCP tunnels and grpc-app rules have no such limit.",
 		field: func(c *Config) any { return &c.Proxy.MaxMessage }, check: bytesWithin(64<<10, 256<<20),
 	},
 	{
@@ -312,7 +312,7 @@ var table = []Key{
 		Doc: "Exposes a local gRPC or TCP service to other members. The node accepts each call or connection on " +
 			"its gossip port and passes it to the backend address. The connection to the backend is not encrypted, " +
 			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
-			"every member can. With health_check = false, the node advertises the service even while the backend " +
+			"every member can. With protocol = \"grpc-app\", they can call every service of the backend. With health_check = false, the node advertises the service even while the backend " +
 			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
 			"balance = \"connection\", a gRPC route also accepts whole connections from forwards. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +
@@ -329,11 +329,13 @@ var table = []Key{
 			"present. By default, the node balances calls across the nearest of those peers and fails over to more " +
 			"distant ones. With pick = \"order\", it instead sends each call to the first matching peer in the query " +
 			"order. With wait = true, it holds calls while no provider is available. With balance = \"connection\", it " +
-			"sends all calls of a client connection to one provider, which is faster. The environment variable " +
+			"sends all calls of a client connection to one provider, which is faster. With local = true, it prefers " +
+			"this node's own route, as grpc-app and http-proxy forwards always do. With protocol = \"http-proxy\", the port " +
+			"is an HTTP proxy for the hosts SERVICE.g2g and SERVICE.MEMBER.g2g. The environment variable " +
 			"accepts comma-separated entries such as pkg.Service=127.0.0.1:9100 or " +
 			"postgres=127.0.0.1:15432?protocol=tcp&allow=role:db+ID.",
 		field: func(c *Config) any { return &c.Forwards },
-		check: checkPassage(checkSelector, checkForwardPort, forwardOptions), cross: crossForwards,
+		check: checkPassage(checkForwardService, checkForwardPort, forwardOptions), cross: crossForwards,
 	},
 	{
 		Path: "on", Type: Handlers, Live: true, most: MaxHandlers, Rule: onRule,

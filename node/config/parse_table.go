@@ -95,12 +95,14 @@ func (e *entry) text() (string, error) {
 	if e.key.Type != Handlers {
 		// The second required key holds the address: "backend" in a route, and "listen" in a forward.
 		p := Passage{Service: e.first(serviceKey), Address: e.first(e.key.required[1])}
+		var options []option
 		for _, name := range e.key.optional {
 			if values, ok := e.values[name]; ok {
-				if err := p.setOption(option{name, values}); err != nil {
-					return "", err
-				}
+				options = append(options, option{name, values})
 			}
+		}
+		if err := p.setOptions(options); err != nil {
+			return "", err
 		}
 		return p.text(), nil
 	}

@@ -26,12 +26,6 @@ const (
 	PickOrder = "order" // send each call to the first matching peer in the query order
 )
 
-// Valid values for [Passage.Protocol].
-const (
-	ProtocolGRPC = "grpc" // proxy each call
-	ProtocolTCP  = "tcp"  // tunnel each connection
-)
-
 // BalanceConnection is the value of [Passage.Balance] that selects connection mode.
 const BalanceConnection = "connection"
 
@@ -43,9 +37,10 @@ const BalanceConnection = "connection"
 // As a string, a rule is written as service=address, optionally followed by its other keys, as in
 // service=address?protocol=tcp&allow=ID+ID.
 type Passage struct {
-	// Service is the full name of a gRPC service, or the name chosen for a TCP service, which can
-	// contain hyphens. In a forward rule, the name can be followed by tags that select peers, as in
-	// pkg.Search?zone=eu. See [pki.ParseSelector] for the syntax.
+	// Service is the full name of a gRPC service, or the name chosen for a gRPC application or a TCP
+	// service, which can contain hyphens. With [ProtocolHTTPProxy], "*" stands for every TCP service.
+	// In a forward rule, the name can be followed by tags that select peers, as in pkg.Search?zone=eu.
+	// See [pki.ParseSelector] for the syntax.
 	Service string
 
 	// Address is host:port or unix:/path. In a route rule, it is the address of the backend. In a
@@ -56,11 +51,11 @@ type Passage struct {
 	// only to forward rules.
 	Pick string
 
-	// Protocol is [ProtocolGRPC] (the default) or [ProtocolTCP].
+	// Protocol is [ProtocolGRPC] (the default), [ProtocolGRPCApp], [ProtocolTCP] or [ProtocolHTTPProxy].
 	Protocol string
 
 	// Allow lists the members that may call a route, or that may provide the service of a forward.
-	// TCP rules require it.
+	// Every protocol but [ProtocolGRPC] requires it.
 	Allow AllowList
 
 	// ProxyProtocol makes a TCP route start each backend connection with a PROXY protocol v2 header.
@@ -82,9 +77,13 @@ type Passage struct {
 	// Balance is "call" (the default) or [BalanceConnection], with which a gRPC forward passes on whole
 	// client connections, and a gRPC route accepts them as well as single calls.
 	Balance string
+
+	// Local lets a forward use this node's own route for the service, and prefer it to other members.
+	// Forwards with [ProtocolGRPCApp] or [ProtocolHTTPProxy] always do, and must not set it.
+	Local bool
 }
 
-// TCP reports whether the rule tunnels TCP connections.
+// TCP reports whether the rule has [ProtocolTCP].
 func (p Passage) TCP() bool { return p.Protocol == ProtocolTCP }
 
 // Name returns the service name without its tags.
@@ -94,19 +93,21 @@ func (p Passage) Name() string {
 }
 
 const (
-	passageRule = `up to 64 tables. "service" is a full gRPC service name, such as pkg.Service, or any name of that ` +
-		`form for a TCP service. A TCP service name of up to 60 characters can also contain hyphens. ` +
-		`The protobuf packages g2g and g2g.* are reserved. "protocol" is "grpc" (the default) ` +
-		`or "tcp". "allow" lists up to 256 entries, each role:NAME, a node ID or "*", and is required for TCP. ` +
-		`"balance" (gRPC only) is "call" (the default) or "connection". `
+	passageRule = `up to 64 tables. "protocol" is "grpc" (the default) for one gRPC service, "grpc-app" for all services of ` +
+		`a gRPC server, or "tcp". For "grpc", "service" is the full name of the gRPC service, such as pkg.Service. Otherwise, ` +
+		`it is any name of that form, and can also contain hyphens if it has at most 60 characters. ` +
+		`The protobuf packages g2g and g2g.* are reserved. "allow" lists up to 256 entries, each role:NAME, a node ID or "*", ` +
+		`and is optional only for "grpc". "balance" (gRPC only) is "call" (the default) or "connection". `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
 		`are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
 
-	forwardRule = passageRule + `To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
+	forwardRule = passageRule + `A forward can also have the protocol "http-proxy", with the service "*" or the lowercase ` +
+		`name of a TCP service without dots. To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
 		`IP address and a port, such as 127.0.0.1:9100. Any address but loopback requires "sources", a list of IP addresses ` +
-		`and CIDR networks. "socket_mode" is a string such as "0660". Forwards that balance calls can share an address. Port 0 picks a ` +
-		`free port. "pick" is "near" or "order", and "wait" is true or false`
+		`and CIDR networks. "socket_mode" is a string such as "0660". Forwards can share an address if all have "http-proxy", or ` +
+		`if all have "grpc" and balance calls. Port 0 picks a free port. "pick" is "near" or "order". "wait" and "local" ` +
+		`("grpc" and "tcp" only) are true or false`
 )
 
 // clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
@@ -122,26 +123,12 @@ func (p Passage) clean(k Key) Passage {
 	return p
 }
 
-// checkSelector returns an error unless text is a service name with optional tags.
-func checkSelector(text string) error {
-	_, err := pki.ParseSelector(text)
-	return err
-}
-
-// checkRouteService returns an error unless text is a service name without tags.
-func checkRouteService(text string) error {
-	if strings.Contains(text, "?") {
-		return errors.New("service name " + quoted(text) + ": only a forward can select peers by tag")
-	}
-	return checkSelector(text)
-}
-
 // checkPassage returns a check for rules that may have the given options.
-func checkPassage(checkService func(string) error, checkAddress func(Passage) string, options []string) func(string) string {
+func checkPassage(checkService func(Passage) error, checkAddress func(Passage) string, options []string) func(string) string {
 	return func(text string) string {
 		p, err := parsePassage(text)
 		if err == nil {
-			err = cmp.Or(checkService(p.Service), p.checkOptions(options), p.checkLocal())
+			err = cmp.Or(checkService(p), p.checkOptions(options), p.checkLocal())
 		}
 		if err != nil {
 			return err.Error()
@@ -167,21 +154,7 @@ func (p Passage) checkOptions(valid []string) error {
 			return fmt.Errorf("%s does not apply to this kind of rule", o.name)
 		}
 	}
-	switch {
-	case p.Protocol != "" && p.Protocol != ProtocolGRPC && !p.TCP():
-		return errors.New("unsupported protocol " + quoted(p.Protocol) + ", expected grpc or tcp")
-	case !p.TCP() && strings.Contains(p.Name(), "-"):
-		return errors.New(`a gRPC service name cannot contain hyphens; for a TCP service, use --protocol tcp or protocol = "tcp"`)
-	case p.TCP() && !p.Allow.IsSet():
-		return errors.New(`TCP requires allow, with role:NAME, node IDs, or "*" for every member`)
-	case p.Balance != "" && p.Balance != "call" && p.Balance != BalanceConnection:
-		return errors.New("balance must be call or connection, not " + quoted(p.Balance))
-	case p.Balance != "" && p.TCP():
-		return errors.New("balance requires gRPC; a TCP rule always carries whole connections")
-	case p.ProxyProtocol && !p.TCP():
-		return errors.New("proxy_protocol requires TCP; a gRPC backend receives the caller's ID as metadata")
-	}
-	return p.Allow.Validate()
+	return cmp.Or(p.checkProtocol(), p.Allow.Validate())
 }
 
 func checkBackend(p Passage) string { return checkAddress(p.Address) }
@@ -224,16 +197,8 @@ func crossRoutes(k Key, c Config) (violations []violation) {
 func crossForwards(k Key, c Config) (violations []violation) {
 	for i, f := range c.Forwards {
 		for _, other := range c.Forwards[:i] {
-			switch {
-			case !samePort(f.Address, other.Address):
-			case f.TCP() || other.TCP():
-				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and a TCP forward cannot share one"))
-			case f.Balance == BalanceConnection || other.Balance == BalanceConnection:
-				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port, and one that balances connections cannot share it"))
-			case f.Name() == other.Name():
-				violations = append(violations, k.violation(i, f.text(), "another forward already uses this port for the service"))
-			case f.Sources != other.Sources || f.SocketMode != other.SocketMode:
-				violations = append(violations, k.violation(i, f.text(), "another forward uses this port with different sources or socket_mode"))
+			if reason := sharingConflict(f, other); reason != "" && samePort(f.Address, other.Address) {
+				violations = append(violations, k.violation(i, f.text(), reason))
 			}
 		}
 	}

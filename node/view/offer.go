@@ -19,6 +19,10 @@ const (
 	OfferUnhealthy                        // the backend is failing, so the name is not in Contact.Serves
 
 	OfferConnections OfferFlags = 32 // the gRPC route also accepts whole connections; package wire uses 16
+
+	// OfferApplication marks a route to all services of a gRPC server. It comes with OfferTCP, because only then do
+	// older members accept a name with hyphens. They see a TCP service that refuses tunnels.
+	OfferApplication OfferFlags = 64
 )
 
 // Has reports whether o has the flag.
