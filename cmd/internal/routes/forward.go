@@ -42,13 +42,8 @@ claim to provide a service and would then receive the client's password.` + rule
 		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100 --allow api-1
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache`,
 	}
-	var rule config.Passage
-	c.Flags().StringVar(&rule.Address, "listen", "", "address to listen on, as IP:PORT or unix:PATH")
-	c.Flags().StringSlice("source", nil, "IP addresses or CIDR networks that may connect; can be repeated")
-	c.Flags().StringVar(&rule.SocketMode, "socket-mode", "", "permissions of a Unix socket, such as 0660 (default 0600)")
-	c.Flags().StringVar(&rule.Pick, "pick", "", "how to choose among providers: near (default) or order")
-	c.Flags().BoolVar(&rule.Wait, "wait", false, "hold calls and connections until a provider is available")
-	return ruleAddCommand(a, c, config.Forward, &rule, reportForwards)
+	c.Flags().String("listen", "", "address to listen on, as IP:PORT or unix:PATH")
+	return ruleAddCommand(a, c, config.Forward, reportForwards)
 }
 
 // checkNewPorts refuses a forward that would share a port with another program. That program's clients

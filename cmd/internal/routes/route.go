@@ -51,11 +51,8 @@ call a gRPC route.` + ruleAddHelp,
 		Example: `  g2g route add hello.Greeter --backend 127.0.0.1:9000
   g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow role:web,laptop`,
 	}
-	var rule config.Passage
-	c.Flags().StringVar(&rule.Address, "backend", "", "address of the local server, as HOST:PORT or unix:PATH")
-	c.Flags().BoolVar(&rule.ProxyProtocol, "proxy-protocol", false, "send a TCP backend a PROXY v2 header with the caller's ID")
-	c.Flags().BoolVar(&rule.NoHealthCheck, "no-health-check", false, "advertise the service even while the backend is down")
-	return ruleAddCommand(a, c, config.Route, &rule, reportRoutes)
+	c.Flags().String("backend", "", "address of the local server, as HOST:PORT or unix:PATH")
+	return ruleAddCommand(a, c, config.Route, reportRoutes)
 }
 
 // reportRoutes prints the routes that were added, and warns if a backend fails its first check or a test.

@@ -37,33 +37,33 @@ const allowUsage = "members to allow, by role:NAME, node ID or name, or '*' for 
 // A ruleReport prints the rules that a running node has just accepted.
 type ruleReport func(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error
 
-// ruleAddCommand adds the shared flags and the action to c, which is route add or forward add, and returns c. The
-// command's own flags fill in rule.
-func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, rule *config.Passage, report ruleReport) *cobra.Command {
-	c.Flags().StringVar(&rule.Protocol, "protocol", "", "grpc (default) or tcp")
-	c.Flags().StringVar(&rule.Balance, "balance", "", "for gRPC: call (default), or connection, which is faster if both rules set it")
-	allow := c.Flags().StringSlice("allow", nil, allowUsage)
+// ruleAddCommand adds the options and the action to c, which is route add or forward add, and returns c. The
+// command must already have the flag for its address.
+func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report ruleReport) *cobra.Command {
+	for _, o := range optionsOf(kind) {
+		o.define(c)
+	}
 	replace := c.Flags().Bool("replace", false, "change the existing "+string(kind)+" for each service")
 	f := cli.Output(c)
 	c.Args = atLeastOneService
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
-		r := ruleRequest{kind: kind, given: *rule, isGiven: c.Flags().Changed, replace: *replace}
-		if r.isGiven("balance") && rule.Balance == "" {
-			return cli.WrongUsage("--balance must be call or connection", "")
+		r := ruleRequest{kind: kind, isGiven: c.Flags().Changed, replace: *replace}
+		r.given.Address, _ = c.Flags().GetString(addressFlag(kind))
+		for _, o := range optionsOf(kind) {
+			o.read(c, &r.given)
 		}
-		sources, _ := c.Flags().GetStringSlice("source") // a route has none
-		r.given.Sources = strings.Join(sources, " ")
-		if r.isGiven("allow") {
-			r.given.Allow = config.Allow() // a placeholder, so that usage errors come before any lookup
+		if r.isGiven("balance") && r.given.Balance == "" {
+			return cli.WrongUsage("--balance must be call or connection", "")
 		}
 		added, err := r.rules(nil, services)
 		if err != nil && !r.replace { // with --replace, the existing rule may supply what is missing
 			return err
 		}
 		if r.isGiven("allow") {
-			if r.given.Allow, err = resolveAllow(ctx, a, *allow, false); err != nil {
+			members, _ := c.Flags().GetStringSlice("allow")
+			if r.given.Allow, err = resolveAllow(ctx, a, members, false); err != nil {
 				return err
 			}
 		}

@@ -68,7 +68,7 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 			rule = r.merge(old)
 		}
 		if rule.Address == "" {
-			return nil, cli.WrongUsage("missing --"+map[config.RuleKind]string{config.Route: "backend", config.Forward: "listen"}[r.kind], "")
+			return nil, cli.WrongUsage("missing --"+addressFlag(r.kind), "")
 		}
 		checked, err := r.kind.Check(rule)
 		if err != nil {
@@ -99,19 +99,9 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	if p.TCP() {
 		old.Balance = ""
 	}
-	for flag, keep := range map[string]func(){
-		"source":          func() { p.Sources = old.Sources },
-		"socket-mode":     func() { p.SocketMode = old.SocketMode },
-		"allow":           func() { p.Allow = old.Allow },
-		"protocol":        func() { p.Protocol = old.Protocol },
-		"balance":         func() { p.Balance = old.Balance },
-		"pick":            func() { p.Pick = old.Pick },
-		"wait":            func() { p.Wait = old.Wait },
-		"proxy-protocol":  func() { p.ProxyProtocol = old.ProxyProtocol },
-		"no-health-check": func() { p.NoHealthCheck = old.NoHealthCheck },
-	} {
-		if r.replace && !r.isGiven(flag) {
-			keep()
+	for _, o := range optionsOf(r.kind) {
+		if r.replace && !r.isGiven(o.flag) {
+			o.keep(&p, old)
 		}
 	}
 	return p

@@ -1,0 +1,125 @@
+package routes
+
+import (
+	"reflect"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
+)
+
+// A ruleOption is a flag of route add or forward add that sets one field of the rule.
+type ruleOption struct {
+	flag    string
+	only    config.RuleKind // empty if both commands have the flag
+	usage   string
+	choices []string // for completion
+
+	// field returns the field of p: a *string, *bool, *wordList or *config.AllowList.
+	field func(p *config.Passage) any
+}
+
+// A wordList is a field that holds the values of a repeated flag, separated by spaces.
+type wordList string
+
+// ruleOptions has an entry for each field of config.Passage but Service and Address. It defines the flags, and what
+// --replace keeps.
+var ruleOptions = []ruleOption{
+	{
+		flag: "protocol", usage: "grpc (default) or tcp",
+		field: func(p *config.Passage) any { return &p.Protocol },
+	},
+	{
+		flag: "allow", usage: allowUsage,
+		field: func(p *config.Passage) any { return &p.Allow },
+	},
+	{
+		flag: "balance", usage: "for gRPC: call (default), or connection, which is faster if both rules set it",
+		choices: []string{"call", config.BalanceConnection},
+		field:   func(p *config.Passage) any { return &p.Balance },
+	},
+	{
+		flag: "proxy-protocol", only: config.Route, usage: "send a TCP backend a PROXY v2 header with the caller's ID",
+		field: func(p *config.Passage) any { return &p.ProxyProtocol },
+	},
+	{
+		flag: "no-health-check", only: config.Route, usage: "advertise the service even while the backend is down",
+		field: func(p *config.Passage) any { return &p.NoHealthCheck },
+	},
+	{
+		flag: "source", only: config.Forward, usage: "IP addresses or CIDR networks that may connect; can be repeated",
+		field: func(p *config.Passage) any { return (*wordList)(&p.Sources) },
+	},
+	{
+		flag: "socket-mode", only: config.Forward, usage: "permissions of a Unix socket, such as 0660 (default 0600)",
+		field: func(p *config.Passage) any { return &p.SocketMode },
+	},
+	{
+		flag: "pick", only: config.Forward, usage: "how to choose among providers: near (default) or order",
+		choices: []string{config.PickNear, config.PickOrder},
+		field:   func(p *config.Passage) any { return &p.Pick },
+	},
+	{
+		flag: "wait", only: config.Forward, usage: "hold calls and connections until a provider is available",
+		field: func(p *config.Passage) any { return &p.Wait },
+	},
+}
+
+// optionsOf returns the options of one kind of rule.
+func optionsOf(kind config.RuleKind) (options []ruleOption) {
+	for _, o := range ruleOptions {
+		if o.only == "" || o.only == kind {
+			options = append(options, o)
+		}
+	}
+	return options
+}
+
+// addressFlag returns the name of the flag that sets a rule's address.
+func addressFlag(kind config.RuleKind) string {
+	if kind == config.Route {
+		return "backend"
+	}
+	return "listen"
+}
+
+// define adds the option's flag to c.
+func (o ruleOption) define(c *cobra.Command) {
+	switch o.field(new(config.Passage)).(type) {
+	case *string:
+		c.Flags().String(o.flag, "", o.usage)
+	case *bool:
+		c.Flags().Bool(o.flag, false, o.usage)
+	default:
+		c.Flags().StringSlice(o.flag, nil, o.usage)
+	}
+	if o.choices != nil {
+		cli.MustComplete(c, o.flag, cobra.FixedCompletions(o.choices, cobra.ShellCompDirectiveNoFileComp))
+	}
+}
+
+// read sets the field of p from the flag of c. An allow list that was given becomes an empty one, because its
+// entries need a lookup, and usage errors must come first.
+func (o ruleOption) read(c *cobra.Command, p *config.Passage) {
+	// The getters cannot fail, because define has chosen the flag's type in the same way.
+	switch field := o.field(p).(type) {
+	case *string:
+		*field, _ = c.Flags().GetString(o.flag)
+	case *bool:
+		*field, _ = c.Flags().GetBool(o.flag)
+	case *wordList:
+		words, _ := c.Flags().GetStringSlice(o.flag)
+		*field = wordList(strings.Join(words, " "))
+	case *config.AllowList:
+		if c.Flags().Changed(o.flag) {
+			*field = config.Allow()
+		}
+	}
+}
+
+// keep copies the option from old to p.
+func (o ruleOption) keep(p *config.Passage, old config.Passage) {
+	reflect.ValueOf(o.field(p)).Elem().Set(reflect.ValueOf(o.field(&old)).Elem())
+}
