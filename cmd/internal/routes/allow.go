@@ -24,7 +24,7 @@ func ruleAllowCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 		Use:     "allow SERVICE MEMBER...",
 		Example: fmt.Sprintf("  g2g %s allow redis role:web node-3\n  g2g %[1]s allow redis node-1 --remove", kind),
 	}
-	selectRules := ruleSelector(c, kind)
+	selectRules := ruleSelector(a, c, kind)
 	return allowCommand(a, c, kind, func(file config.Config, service string, change func(...*config.AllowList) error) (config.Edit, error) {
 		rules, err := selectRules(file, service)
 		changed := slices.Clone(rules)

@@ -38,7 +38,11 @@ share an address. Any user on this host can connect to a loopback port, and only
 a Unix socket. Any other address requires --source.
 
 Only the members in --allow are used as providers. TCP forwards require it, because any member can
-claim to provide a service and would then receive the client's password.` + ruleAddHelp,
+claim to provide a service and would then receive the client's password.
+
+--replace also deletes the forwards with the same service and tags at other addresses, and names
+them. If one has a different allow list than the forward at --listen, the command changes nothing,
+exits with status 2, and prints a command that changes only the forward at --listen.` + ruleAddHelp,
 		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100 --allow api-1
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache`,
 	}

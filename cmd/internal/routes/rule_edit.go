@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 	c.ValidArgsFunction = cobra.NoFileCompletions
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
-		r := ruleRequest{kind: kind, isGiven: c.Flags().Changed, replace: *replace}
+		r := ruleRequest{kind: kind, isGiven: c.Flags().Changed, replace: *replace, globalFlags: globalFlags(c)}
 		r.given.Address, _ = c.Flags().GetString(addressFlag(kind))
 		for _, o := range optionsOf(kind) {
 			o.read(c, &r.given)
@@ -57,7 +58,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 		if r.isGiven("balance") && r.given.Balance == "" {
 			return cli.WrongUsage("--balance must be call or connection", "")
 		}
-		added, err := r.rules(nil, services)
+		_, err := r.rules(nil, services)
 		if err != nil && !r.replace { // with --replace, the existing rule may supply what is missing
 			return err
 		}
@@ -72,30 +73,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 				Why: errors.New("a client-mode node cannot provide services"), Hint: "rejoin with a server-mode token", Code: cli.ExitFailed,
 			}
 		}
-		var limits config.Proxy
-		_, applied, err := editRules(ctx, a, kind, func(file config.Config) (config.Edit, error) {
-			limits = file.Proxy
-			if added, err = r.rules(file.Rules(kind), services); err != nil {
-				return config.Edit{}, err
-			}
-			if kind == config.Forward {
-				if err := checkNewPorts(file.Forwards, added, admin.SharesPort); err != nil {
-					return config.Edit{}, err
-				}
-			}
-			for _, p := range added {
-				if r.replace && !p.Allow.IsSet() && !slices.ContainsFunc(file.Rules(kind), func(old config.Passage) bool { return r.replaces(p, old) }) {
-					a.Warn("there is no %s for %s to replace, so this adds one that allows every member", kind, p.Name())
-				}
-			}
-			return r.addition(file.Rules(kind), added)
-		})
-		if err == nil && kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
-			a.Warn("without --allow, any member can provide the service and receive its calls")
-		}
-		for _, warning := range (config.Config{Forwards: added, Proxy: limits}).Warnings() {
-			a.Warn("%s", warning)
-		}
+		added, applied, err := r.apply(ctx, a, services)
 		switch {
 		case err != nil:
 			return err
@@ -105,6 +83,45 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 		return writeForScripts[api.RouteView](a, f, nil, nil) // nothing is in effect
 	}
 	return c
+}
+
+// apply adds the rules for the services, and warns of effects that the user may not expect. It returns the rules, and
+// whether a running node has put them into effect.
+func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (added []config.Passage, applied bool, err error) {
+	var before config.Config
+	_, applied, err = editRules(ctx, a, r.kind, func(file config.Config) (config.Edit, error) {
+		before = file
+		existing := file.Rules(r.kind)
+		if added, err = r.rules(existing, services); err != nil {
+			return config.Edit{}, err
+		}
+		if r.kind == config.Forward {
+			if err := cmp.Or(r.checkDeletions(existing, added), checkNewPorts(existing, added, admin.SharesPort)); err != nil {
+				return config.Edit{}, err
+			}
+		}
+		return r.addition(existing, added)
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	existing := before.Rules(r.kind)
+	for _, old := range r.deletedForwards(existing, added) {
+		a.Warn("--replace deleted the forward for %s at %s", old.Service, old.Address)
+	}
+	for _, p := range added {
+		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
+		if r.replace && !p.Allow.IsSet() && len(replaced) == 0 {
+			a.Warn("there is no %s for %s to replace, so this adds one that allows every member", r.kind, p.Name())
+		}
+	}
+	if r.kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
+		a.Warn("without --allow, any member can provide the service and receive its calls")
+	}
+	for _, warning := range (config.Config{Forwards: added, Proxy: before.Proxy}).Warnings() {
+		a.Warn("%s", warning)
+	}
+	return added, applied, nil
 }
 
 // inClientMode reports whether the node is running as a client-mode member.
@@ -128,7 +145,7 @@ no %[1]s in the file.`, kind),
 		Args:              atLeastOneService,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	selectRules := ruleSelector(c, kind)
+	selectRules := ruleSelector(a, c, kind)
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, services []string) error {
 		var removed []removedView
@@ -179,8 +196,10 @@ func writeForScripts[T any](a *cli.App, f *cli.Format, rows []T, name func(T) st
 }
 
 // ruleSelector returns a function that selects the rules of a kind for some services. For forwards, it adds
-// --listen to c, which narrows the selection to one address.
-func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Config, services ...string) ([]config.Passage, error) {
+// --listen to c, which narrows the selection to one address. The function warns if a service selects several forwards.
+func ruleSelector(
+	a *cli.App, c *cobra.Command, kind config.RuleKind,
+) func(file config.Config, services ...string) ([]config.Passage, error) {
 	var listen string
 	if kind == config.Forward {
 		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address in g2g.toml")
@@ -190,7 +209,14 @@ func ruleSelector(c *cobra.Command, kind config.RuleKind) func(file config.Confi
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
 		}
-		return rulesFor(kind, file.Rules(kind), services, at.Address)
+		rules, err := rulesFor(kind, file.Rules(kind), services, at.Address)
+		for _, service := range services {
+			if found, _ := rulesFor(kind, rules, []string{service}, ""); len(found) > 1 {
+				places := cli.Map(found, func(p config.Passage) string { return p.Service + " at " + p.Address })
+				a.Warn("%s selects %d forwards: %s; --listen selects one", service, len(found), strings.Join(places, ", "))
+			}
+		}
+		return rules, err
 	}
 }
 

@@ -123,3 +123,27 @@ func (o ruleOption) read(c *cobra.Command, p *config.Passage) {
 func (o ruleOption) keep(p *config.Passage, old config.Passage) {
 	reflect.ValueOf(o.field(p)).Elem().Set(reflect.ValueOf(o.field(&old)).Elem())
 }
+
+// arguments returns the words with which a shell command sets the option as p has it, or nil if p has the default.
+func (o ruleOption) arguments(p config.Passage) []string {
+	var value string
+	switch field := o.field(&p).(type) {
+	case *string:
+		value = *field
+	case *bool:
+		if *field {
+			return []string{"--" + o.flag}
+		}
+	case *wordList:
+		value = strings.ReplaceAll(string(*field), " ", ",")
+	case *config.AllowList:
+		value = strings.Join(field.Entries(), ",")
+		if field.IsSet() && value == "" {
+			return []string{"--" + o.flag + "="}
+		}
+	}
+	if value == "" {
+		return nil
+	}
+	return []string{"--" + o.flag, cli.ShellWord(value)}
+}

@@ -17,6 +17,8 @@ type ruleRequest struct {
 	given   config.Passage
 	isGiven func(flag string) bool
 	replace bool
+
+	globalFlags []string // for a command that an error suggests
 }
 
 // replaces reports whether p takes the place of old, or conflicts with it without --replace.

@@ -1,0 +1,63 @@
+package cmd
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// When --replace would delete a forward to other members, it fails with a command that changes only the named ones.
+func TestReplaceSuggestsACommandThatKeepsOtherForwards(t *testing.T) {
+	shell, err := exec.LookPath("sh")
+	if err != nil {
+		t.Skip("no POSIX shell")
+	}
+	forward := func(service, listen, options string) string {
+		return "[[forward]]\nservice = '" + service + "'\nlisten = '" + listen + "'\n" + options + "\n"
+	}
+	const staging = "unix:/run/a b.sock"
+	dir := testenv.ShortTempDir(t)
+	file := forward("a.B?x=1&y=2", "127.0.0.1:1", "allow = ['role:prod']") + forward("a.C", "127.0.0.1:1", "allow = ['role:prod']") +
+		forward("a.B?x=1&y=2", staging, "allow = ['*', 'role:staging']\npick = 'order'") + forward("a.C", staging, "allow = []")
+	if err := clitest.WriteFile(dir, config.FileName, file); err != nil {
+		t.Fatal(err)
+	}
+	forwards := func() []config.Passage {
+		layer, err := config.LoadFile(filepath.Join(dir, config.FileName))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return layer.Config.Forwards
+	}
+	want := forwards()
+
+	got := run(t, "", nil, "forward", "add", "a.B?x=1&y=2", "a.C", "--listen", staging, "--wait", "--replace", "-q", "--dir", dir)
+	_, suggestion, found := strings.Cut(got.err, ", run: ")
+	if got.code != cli.ExitUsage || !found || !slices.Equal(forwards(), want) {
+		t.Fatalf("got %+v and %+v, want a usage error with a command, and no change", got, forwards())
+	}
+
+	// The shell splits the command into words, and prints each call of g2g on a line.
+	calls, err := exec.CommandContext(t.Context(), shell, "-c", `g2g() { printf '%s\t' "$@"; echo; }; `+suggestion).Output()
+	if err != nil {
+		t.Fatalf("%s: %v", suggestion, err)
+	}
+	for line := range strings.Lines(string(calls)) {
+		if got := run(t, "", nil, strings.Split(strings.TrimSuffix(line, "\t\n"), "\t")...); got.code != 0 {
+			t.Fatalf("g2g %s: %+v", line, got)
+		}
+	}
+	want[2].Wait = true
+	want[3].Wait = true
+	after := forwards()
+	if len(after) != len(want) || slices.ContainsFunc(want, func(p config.Passage) bool { return !slices.Contains(after, p) }) {
+		t.Errorf("after %s: got %+v, want %+v", suggestion, after, want)
+	}
+}
