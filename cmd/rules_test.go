@@ -104,6 +104,42 @@ func ruleEdits() []ruleEdit {
 	}
 }
 
+// protocolEdits returns the cases of TestRuleEdits for grpc-app, http-proxy and --local.
+func protocolEdits() []ruleEdit {
+	const (
+		onlyA   = "allow = [\"$A\"]\n"
+		both    = "allow = [\"$A\", \"$B\"]\n"
+		route   = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1'\n" + onlyA
+		forward = "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:1'\n" + onlyA
+		tcp     = "protocol = \"tcp\"\n"
+		app     = "protocol = \"grpc-app\"\n"
+		proxy   = "protocol = \"http-proxy\"\n"
+		all     = "[[forward]]\nservice = '*'\nlisten = '127.0.0.1:1'\n" + proxy
+	)
+	noOne := func(rule string) string { return strings.Replace(rule, onlyA, "allow = []\n", 1) }
+	elsewhere := strings.Replace(all, ":1", ":2", 1)
+	return []ruleEdit{
+		{forward, "forward add db --replace --local", 0, forward + "local = true\n", ""},
+		{forward + app, "forward add db --replace --local", cli.ExitUsage, "", "--local does not apply to grpc-app"},
+		{forward + app, "forward add db --replace --local=false", cli.ExitUsage, "", "--local does not apply to grpc-app"},
+		{"", "forward add * --protocol http-proxy --listen 127.0.0.1:1 --allow $A --local=false", cli.ExitUsage, "", "--local does not apply"},
+		{forward + "local = true\nbalance = 'call'\n", "forward add db --replace --protocol http-proxy", 0, forward + proxy, ""},
+		{route + tcp + "proxy_protocol = true\n", "route add db --replace --protocol grpc-app", 0, route + app, ""},
+		{route, "route add db --replace --protocol grpc-app", 0, route + app, "$A gains access to the grpc-app route for db"},
+		{route, "route add db --replace --protocol grpc-app -q", 0, route + app, "now gives access to every gRPC service"},
+		{route, "route add db --replace", 0, "", "pass --protocol grpc-app"},
+
+		// A named rule of an HTTP proxy hides its service from the rule for all services on the same port.
+		{all + both + forward + proxy, "forward remove db -q", 0, all + both, "db is still reachable at 127.0.0.1:1"},
+		{all + both + forward + proxy, "forward remove db", 0, all + both, "$B gains access to the requests for db"},
+		{forward + proxy + all + both, "forward remove *", 0, forward + proxy, "$B loses access to the http-proxy forward for *"},
+		{forward + proxy + all + onlyA, "forward allow * $B", 0, forward + proxy + all + both, "$B gains"},
+		{all + both + forward + proxy, "forward allow db $A --remove", 0, all + both + noOne(forward) + proxy, "for db at 127.0.0.1:1\n"},
+		{elsewhere + both + forward + tcp, "forward allow db $A --remove", 0, elsewhere + both + noOne(forward) + tcp,
+			"keeps access through the http-proxy forward for * at 127.0.0.1:2"},
+	}
+}
+
 // Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
 // the @TIME suffix of an entry and $P is a program. A failing command must not change the file.
 func TestRuleEdits(t *testing.T) {
@@ -113,7 +149,7 @@ func TestRuleEdits(t *testing.T) {
 	}
 	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
 		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
-	for _, c := range ruleEdits() {
+	for _, c := range append(ruleEdits(), protocolEdits()...) {
 		dir := testenv.ShortTempDir(t)
 		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {
 			t.Fatal(err)

@@ -117,6 +117,18 @@ func ListenText(address, sources, mode string) string {
 	return address
 }
 
+// describeRule names a route or forward in a report. It omits Local, which gives no access beyond the allow list.
+func describeRule(kind config.RuleKind, p config.Passage) string {
+	protocol := p.Protocol
+	switch protocol {
+	case "", config.ProtocolGRPC:
+		protocol = "gRPC"
+	case config.ProtocolTCP:
+		protocol = "TCP"
+	}
+	return fmt.Sprintf("the %s %s for %s at %s", protocol, kind, p.Service, ListenText(p.Address, p.Sources, p.SocketMode))
+}
+
 // grantsOf returns the grants of c, keyed by a description of their rule. The description includes where the rule leads,
 // so a rule with a new address, protocol or program counts as a new rule.
 func grantsOf(c config.Config) map[string]grant {
@@ -128,8 +140,7 @@ func grantsOf(c config.Config) map[string]grant {
 	}
 	for _, kind := range []config.RuleKind{config.Route, config.Forward} {
 		for _, p := range c.Rules(kind) {
-			protocol := map[bool]string{false: "gRPC", true: "TCP"}[p.TCP()]
-			add(fmt.Sprintf("the %s %s for %s at %s", protocol, kind, p.Service, ListenText(p.Address, p.Sources, p.SocketMode)), p.Allow, string(kind)+" "+p.Name())
+			add(describeRule(kind, p), p.Allow, string(kind)+" "+p.Name())
 		}
 	}
 	for _, h := range c.On {
@@ -145,9 +156,10 @@ func grantsOf(c config.Config) map[string]grant {
 func DiffAccess(before, after config.Config) []AccessChange { return diffAccess(before, after, nil) }
 
 // diffAccess is DiffAccess with the holders of roles, which may be nil. It returns the gains, then the losses, then the
-// gains of fallbackGains.
+// gains of fallbackGains and takeoverGains.
 func diffAccess(before, after config.Config, known roleHolders) (changes []AccessChange) {
-	oldGrants := grantsOf(withNarrowedListeners(before, after))
+	before = withNarrowedListeners(before, after)
+	oldGrants := grantsOf(before)
 	newGrants := grantsOf(after)
 	newRules := cli.KeysOf(newGrants)
 
@@ -178,12 +190,13 @@ func diffAccess(before, after config.Config, known roleHolders) (changes []Acces
 			}
 			_, keptRuleExisted := oldGrants[c.Keeps]
 			replaced := !remains && c.Keeps != "" && !keptRuleExisted // the new rule is listed as a gain
+			c.Keeps = cmp.Or(c.Keeps, known.wildcardKeeping(rule, id, before, after))
 			if !replaced && (c.rejoined || !current.allows(id)) {
 				changes = append(changes, known.qualify(c, current)...)
 			}
 		}
 	}
-	return append(slices.Compact(changes), fallbackGains(before, after, known)...)
+	return slices.Concat(slices.Compact(changes), fallbackGains(before, after, known), takeoverGains(before, after, known))
 }
 
 // withNarrowedListeners returns a copy of before in which each forward that after has narrowed already has its new

@@ -49,7 +49,8 @@ func forwardHint(err error, port string, forwards []config.Passage) error {
 		if strings.HasSuffix(f.Address, port) {
 			return &cli.Failure{
 				Why: err, Code: cli.ExitFailed,
-				Hint: "stop the program that uses the port, or remove the rule with g2g forward remove " + f.Name(),
+				Hint: "stop the program that uses the port, or remove the rule with g2g forward remove " + cli.ShellWord(f.Name()) +
+					" --listen " + cli.ShellWord(f.Address),
 			}
 		}
 	}

@@ -33,18 +33,29 @@ func forwardAddCommand(a *cli.App) *cobra.Command {
 		Use:   "add SERVICE... --listen ADDRESS",
 		Short: "Add or change a forward",
 		Long: `Listens on a local address and passes calls or connections to the nearest providers of SERVICE.
-To use only providers with certain tags, write 'postgres?role=primary'. Several gRPC services can
-share an address. Any user on this host can connect to a loopback port, and only the node's user to
-a Unix socket. Any other address requires --source.
+To use only providers with certain tags, write 'postgres?role=primary'.
 
-Only the members in --allow are used as providers. TCP forwards require it, because any member can
-claim to provide a service and would then receive the client's password.
+  --protocol grpc-app     every service of a gRPC server
+  --protocol tcp          a TCP service
+  --protocol http-proxy   an HTTP proxy for TCP services, named SERVICE.g2g or SERVICE.MEMBER.g2g
+  --protocol grpc         one gRPC service (default); several can share an address
+
+An HTTP proxy for the service '*' reaches every TCP service. Proxy rules for single services can share
+its address, and their lists and tags then apply instead of those of '*'.
+
+Any user on this host can connect to a loopback port, and only the node's user to a Unix socket.
+Any other address requires --source.
+
+Only the members in --allow are used as providers. Every protocol but grpc requires it, because any
+member can claim to provide a service and would then receive the client's password. This node's own
+route is a provider too if the list allows it; for tcp and grpc, that also requires --local.
 
 --replace also deletes the forwards with the same service and tags at other addresses, and names
 them. If one has a different allow list than the forward at --listen, the command changes nothing,
 exits with status 2, and prints a command that changes only the forward at --listen.` + ruleAddHelp,
-		Example: `  g2g forward add hello.Greeter --listen 127.0.0.1:9100 --allow api-1
-  g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache`,
+		Example: `  g2g forward add etcd-prod --protocol grpc-app --listen 127.0.0.1:12379 --allow role:etcd
+  g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache --local
+  g2g forward add '*' --protocol http-proxy --listen 127.0.0.1:1055 --allow role:web`,
 	}
 	c.Flags().String("listen", "", "address to listen on, as IP:PORT or unix:PATH")
 	return ruleAddCommand(a, c, config.Forward, reportForwards)
@@ -97,10 +108,14 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		if c, failed := f.Failure(); failed {
 			a.Warn("the forward for %s does not work yet: %s", f.Service, c)
 			a.Hint("%s", c.Advice)
-		} else if f.Providers == 0 {
+		} else if f.Providers == 0 && !api.IsWildcard(f.Service) {
 			a.Warn("no allowed member provides %s over %s at the moment; see g2g catalog", f.Service, f.Protocol)
 		} else if f.Fallback != "" {
 			a.Warn("the forward for %s balances single calls for now: %s", f.Service, f.Fallback)
+		}
+		// If a member provides the service, the name is right, or the advice above names the protocol.
+		if c, _ := f.Failure(); f.Providers == 0 && c.Provider == "" {
+			suggestApplication(a, config.Passage{Service: f.Service, Protocol: f.Protocol})
 		}
 	}
 	return forwardListing(ctx, node).Write(a.Out, format, forwards)
@@ -110,10 +125,10 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list",
 		Short: "List the forwards of the running node",
-		Long: `Lists the forwards that are in effect. PROVIDERS counts the available peers that this node knows
+		Long: `Lists the forwards that are in effect. PROVIDERS counts the available members that this node knows
 and a forward can use. ACTIVE counts the calls or connections in flight. While a forward is failing,
-its last error says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL is
-grpc/fallback while a provider keeps a forward with --balance connection from using that mode.
+its last error says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL ends in
+/fallback while a provider keeps a forward with --balance connection from using that mode.
 ALLOW shows members by name, or by ID with -o wide.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
@@ -144,6 +159,14 @@ func blameEviction(a *cli.App, p api.Picture) {
 	}
 }
 
+// providersCell returns the number of a forward's providers. The rule for all services has no such number.
+func providersCell(f api.ForwardView) string {
+	if api.IsWildcard(f.Service) {
+		return ""
+	}
+	return fmt.Sprint(f.Providers)
+}
+
 func lastError(f api.ForwardView) string {
 	if c, failed := f.Failure(); failed {
 		return c.String()
@@ -160,7 +183,7 @@ func forwardListing(ctx context.Context, node *api.Client) cli.Listing[api.Forwa
 			{Title: "LISTEN", Brief: func(f api.ForwardView) string { return f.Listen }, Cell: func(f api.ForwardView) string {
 				return api.ListenText(f.Listen, strings.Join(f.Sources, " "), f.SocketMode)
 			}},
-			{Title: "PROVIDERS", Spare: 1, Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Providers) }},
+			{Title: "PROVIDERS", Spare: 1, Cell: providersCell},
 			{Title: "ACTIVE", Spare: 3, Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
 			allowColumn(ctx, node, func(f api.ForwardView) []string { return f.Allow }),
 			{Title: "LAST ERROR", Optional: true, Wide: true, Cell: lastError},

@@ -41,14 +41,18 @@ func routeAddCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "add SERVICE... --backend ADDRESS",
 		Short: "Add or change a route",
-		Long: `Offers each SERVICE to other members, and passes their calls or connections to the backend. SERVICE
-is the full name of a gRPC service, or a name of your choice for a TCP service. Names consist of
-letters, digits, underscores and dots, and must not start with a digit. A TCP service name can also
-contain hyphens, as in redis-cache.
+		Long: `Offers each SERVICE to other members, and passes their calls or connections to the backend.
 
-Only the members in --allow can use the route. TCP routes require it. Without it, every member can
-call a gRPC route.` + ruleAddHelp,
-		Example: `  g2g route add hello.Greeter --backend 127.0.0.1:9000
+  --protocol grpc-app   every service of a gRPC server, under a name of your choice
+  --protocol tcp        any TCP server, under a name of your choice
+  --protocol grpc       one gRPC service, under its full name, such as hello.Greeter (default)
+
+Names consist of letters, digits, underscores and dots, and must not start with a digit. A name of
+your choice can also contain hyphens, as in redis-cache.
+
+Only the members in --allow can use the route. It is optional only for --protocol grpc, where every
+member can call a route that has no list.` + ruleAddHelp,
+		Example: `  g2g route add etcd-prod --protocol grpc-app --backend 127.0.0.1:2379 --allow role:app
   g2g route add redis --protocol tcp --backend 127.0.0.1:6379 --allow role:web,laptop`,
 	}
 	c.Flags().String("backend", "", "address of the local server, as HOST:PORT or unix:PATH")
@@ -84,15 +88,22 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 				routes[i] = r
 			}
 		}
+		var listed []string
+		if r.Health == health.Healthy && r.Protocol == config.ProtocolGRPC {
+			listed = reflectedServices(ctx, r.Backend)
+		}
+		isListed := slices.Contains(listed, r.Service)
+		notGRPC := strings.Contains(r.Error, "server preface")
 		switch {
-		case strings.Contains(r.Error, "server preface"):
+		case notGRPC:
 			a.Warn("the backend of %s does not speak plaintext gRPC; for other protocols, pass --protocol tcp", r.Service)
 		case r.Error != "":
 			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
-		case r.Health == health.Healthy:
-			if known := reflectedServices(ctx, r.Backend); len(known) > 0 && !slices.Contains(known, r.Service) {
-				a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(known))
-			}
+		case len(listed) > 0 && !isListed:
+			a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(listed))
+		}
+		if !isListed && !notGRPC {
+			suggestApplication(a, config.Passage{Service: r.Service, Protocol: r.Protocol})
 		}
 	}
 	return routeListing(ctx, node).Write(a.Out, format, routes)

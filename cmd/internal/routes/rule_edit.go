@@ -114,6 +114,12 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		if r.replace && !p.Allow.IsSet() && len(replaced) == 0 {
 			a.Warn("there is no %s for %s to replace, so this adds one that allows every member", r.kind, p.Name())
 		}
+		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
+			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
+		}
+		if !applied { // a running node's report knows more about the service
+			suggestApplication(a, p)
+		}
 	}
 	if r.kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
 		a.Warn("without --allow, any member can provide the service and receive its calls")
@@ -122,6 +128,20 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		a.Warn("%s", warning)
 	}
 	return added, applied, nil
+}
+
+// isSingleService reports whether p is a rule for one gRPC service.
+func isSingleService(p config.Passage) bool {
+	return p.Protocol == "" || p.Protocol == config.ProtocolGRPC
+}
+
+// suggestApplication prints a note if p is a rule for one gRPC service whose name has no package, because such a name
+// was probably meant for a whole server. The protocol is never inferred, since that would expose all of the backend.
+func suggestApplication(a *cli.App, p config.Passage) {
+	if isSingleService(p) && !strings.Contains(p.Name(), ".") {
+		a.Note("this rule carries only a gRPC service whose full name is %s; for all services of a gRPC server, "+
+			"pass --protocol grpc-app --replace and --allow", p.Name())
+	}
 }
 
 // inClientMode reports whether the node is running as a client-mode member.
@@ -141,9 +161,12 @@ func ruleRemoveCommand(a *cli.App, kind config.RuleKind) *cobra.Command {
 		Long: fmt.Sprintf(`Removes the %s for each SERVICE from g2g.toml and reloads the running node. Calls and connections
 in flight can continue for stop.timeout. Exits with status 5, and changes nothing, if a service has
 no %[1]s in the file.`, kind),
-		Example:           fmt.Sprintf("  g2g %s remove hello.Greeter", kind),
+		Example:           fmt.Sprintf("  g2g %s remove etcd-prod", kind),
 		Args:              atLeastOneService,
 		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	if kind == config.Forward {
+		c.Long += "\n\nThe service '*' selects only an HTTP proxy's rule of that name, not every forward."
 	}
 	selectRules := ruleSelector(a, c, kind)
 	f := cli.Output(c)
@@ -280,6 +303,11 @@ func editRules(
 	if err := file.CheckEdit(ctx, a, after.Config); err != nil {
 		return nil, false, err
 	}
+	defer func() {
+		if err == nil {
+			api.WarnOfWildcards(a, before.Config, after.Config)
+		}
+	}()
 	intended := api.DiffAccess(before.Config, after.Config)
 	err = api.Call(ctx, a, func(node *api.Client) error {
 		if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {

@@ -28,8 +28,14 @@ type wordList string
 // --replace keeps.
 var ruleOptions = []ruleOption{
 	{
-		flag: "protocol", usage: "grpc (default) or tcp",
-		field: func(p *config.Passage) any { return &p.Protocol },
+		flag: "protocol", only: config.Route, usage: "grpc-app, tcp, or grpc (default) for a single gRPC service",
+		choices: []string{config.ProtocolGRPCApp, config.ProtocolTCP, config.ProtocolGRPC},
+		field:   func(p *config.Passage) any { return &p.Protocol },
+	},
+	{
+		flag: "protocol", only: config.Forward, usage: "grpc-app, tcp, http-proxy, or grpc (default) for a single gRPC service",
+		choices: []string{config.ProtocolGRPCApp, config.ProtocolTCP, config.ProtocolHTTPProxy, config.ProtocolGRPC},
+		field:   func(p *config.Passage) any { return &p.Protocol },
 	},
 	{
 		flag: "allow", usage: allowUsage,
@@ -64,6 +70,10 @@ var ruleOptions = []ruleOption{
 	{
 		flag: "wait", only: config.Forward, usage: "hold calls and connections until a provider is available",
 		field: func(p *config.Passage) any { return &p.Wait },
+	},
+	{
+		flag: "local", only: config.Forward, usage: "for tcp and grpc: also use this node's own route, and prefer it",
+		field: func(p *config.Passage) any { return &p.Local },
 	},
 }
 

@@ -15,7 +15,7 @@ var sampleValues = map[reflect.Type]any{
 // A field without an option would have no flag, and --replace would reset it.
 func TestEveryFieldOfARuleHasAFlagAndSurvivesReplace(t *testing.T) {
 	for field := range reflect.TypeFor[config.Passage]().Fields() {
-		if slices.Contains([]string{"Service", "Address", "Local"}, field.Name) {
+		if field.Name == "Service" || field.Name == "Address" {
 			continue
 		}
 		old := config.Passage{Service: "db", Address: "127.0.0.1:1"}

@@ -72,6 +72,11 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 		if rule.Address == "" {
 			return nil, cli.WrongUsage("missing --"+addressFlag(r.kind), "")
 		}
+		// A rule cannot record --local=false, so its validation would not reject that.
+		if r.isGiven("local") && alwaysLocal(rule.Protocol) {
+			return nil, cli.WrongUsage(fmt.Sprintf("--local does not apply to %s, whose forwards always include this node's own route",
+				rule.Protocol), "omit --local; to keep calls away from this node, leave it out of --allow")
+		}
 		checked, err := r.kind.Check(rule)
 		if err != nil {
 			return nil, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", r.kind, rule.Service, rule.Address, err),
@@ -98,8 +103,8 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 	if p.Socket() == "" {
 		old.SocketMode = ""
 	}
-	if p.TCP() {
-		old.Balance = ""
+	if r.isGiven("protocol") {
+		old = withoutUnfitOptions(old, p.Protocol)
 	}
 	for _, o := range optionsOf(r.kind) {
 		if r.replace && !r.isGiven(o.flag) {
@@ -107,6 +112,24 @@ func (r ruleRequest) merge(old config.Passage) config.Passage {
 		}
 	}
 	return p
+}
+
+// withoutUnfitOptions returns p without the options that a protocol rejects.
+func withoutUnfitOptions(p config.Passage, protocol string) config.Passage {
+	if protocol == config.ProtocolTCP || protocol == config.ProtocolHTTPProxy {
+		p.Balance = ""
+	} else {
+		p.ProxyProtocol = false
+	}
+	if alwaysLocal(protocol) {
+		p.Local = false
+	}
+	return p
+}
+
+// alwaysLocal reports whether every forward with a protocol includes this node's own route.
+func alwaysLocal(protocol string) bool {
+	return protocol == config.ProtocolGRPCApp || protocol == config.ProtocolHTTPProxy
 }
 
 // addition returns the edit that adds rules, and with --replace removes the existing rules that they replace. An
