@@ -77,7 +77,7 @@ func ruleEdits() []ruleEdit {
 		{first + onlyA + second + onlyA, "forward add db --replace --listen localhost:1 -q", 0, first + onlyA, "deleted the forward for db at 127.0.0.1:2"},
 		{strings.Replace(first, "'db'", "'db?a=b'", 1), "forward add db --replace --listen localhost:1 -q", 0,
 			strings.Replace(first, "'db'", `"db"`, 1), "deleted the forward for db?a=b at 127.0.0.1:1"},
-		{first + onlyA + second + onlyB, "forward allow db $A,$B -q", 0, first + both + second + both, "db selects 2 forwards"},
+		{first + onlyA + second + both, "forward allow db $B -q", 0, first + both + second + both, "db selects 2 forwards"},
 
 		// Handlers.
 		{"", "handler add query:q -q -- $P", 0, "\n[[on]]\nevent = [\"query:q\"]\nrun = [\"$P\"]\n", "warning: every member can run"},

@@ -259,3 +259,39 @@ d\x1b[31m  -      -    -      -         -       8        -
 		`"name":"node-b","group":"B","latency_ms":0.4,"condition":"busy","share":0.75,"response_ms":85,"failure_rate":0.001,"running":4`)
 	clitest.WantContains(t, why("127.0.0.1:1", "jsonl").out, `"balancers":[]`)
 }
+
+// A testedNode answers every test of a service with result.
+type testedNode struct {
+	*clitest.FakeNode
+	result *adminpb.Snapshot
+}
+
+func (n testedNode) CheckService(context.Context, *adminpb.FindRequest) (*adminpb.Snapshot, error) {
+	return n.result, nil
+}
+
+// A proxy's rule for all services is no failure in itself, and advice about a service that it covers names that rule.
+func TestWhyOnAProxyForAllServices(t *testing.T) {
+	wildcard := &adminpb.ProxyRule{
+		Service: "*", Protocol: config.ProtocolHTTPProxy, Address: "127.0.0.1:1055", Checks: []*adminpb.PathCheck{{Message: "one by one"}},
+	}
+	why := func(service string, configured []*adminpb.ProxyRule, tested *adminpb.ProxyRule) call {
+		before, after := clitest.FakePicture(), clitest.FakePicture()
+		before.Self.Forwards = configured
+		after.Self.Forwards = []*adminpb.ProxyRule{tested}
+		fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{before}}
+		clitest.ServeAdmin(t, fake, testedNode{fake, after})
+		return run(t, "", nil, "why", "--service", service, "--dir", fake.Dir)
+	}
+	if got := why("*", []*adminpb.ProxyRule{wildcard}, wildcard); got.code != 0 || strings.Contains(got.out, "upgrade") {
+		t.Errorf("got %+v, want success without advice to upgrade", got)
+	}
+	if got := why("*", nil, wildcard); got.code != cli.ExitNobody {
+		t.Errorf("without a proxy: got %+v, want exit %d", got, cli.ExitNobody)
+	}
+	excluded := &adminpb.ProxyRule{
+		Service: "web", Protocol: config.ProtocolHTTPProxy, Address: wildcard.Address,
+		Checks: []*adminpb.PathCheck{{Cause: string(health.CauseExcluded), ProviderId: clitest.FakeID(2)}},
+	}
+	clitest.WantContains(t, why("web", []*adminpb.ProxyRule{wildcard}, excluded).err, "g2g forward allow "+cli.ShellWord("*"))
+}

@@ -62,3 +62,26 @@ func TestServiceShowsWhereCallsGo(t *testing.T) {
 		t.Errorf("an idle balancer has figures:\n%s", m.View())
 	}
 }
+
+// A proxy's rule for all services has no providers and is not down, and this node can be a provider with a share.
+func TestServicesShowAProxyAndTheLocalRoute(t *testing.T) {
+	m := replayed(t, openRecording(t, "well"), Size{80, 24})
+	press(m, "4")
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		self := s.Self
+		self.Offers = []*adminpb.Offer{{Service: "etcd-prod", Protocol: "grpc-app", Health: "healthy"}}
+		self.Forwards = []*adminpb.ProxyRule{
+			{Service: "*", Protocol: "http-proxy", Address: "127.0.0.1:1055", Allow: []string{"*"}, Local: true},
+			{
+				Service: "etcd-prod", Protocol: "grpc-app", Address: "127.0.0.1:2379", Allow: []string{"*"}, Local: true,
+				Providers: 1, InUse: []string{self.Id},
+			},
+		}
+		self.Balancers = []*adminpb.Balancer{{Service: "etcd-prod", Providers: []*adminpb.Balancer_Provider{{Id: self.Id, Share: 1}}}}
+	})
+	m.ui.service = "*"
+	wantOnScreen(t, m, "http-proxy  ● up")
+	m.ui.service = "etcd-prod"
+	wantOnScreen(t, m, "100%")
+	wantOnScreen(t, m, "local")
+}

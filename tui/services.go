@@ -26,7 +26,7 @@ type service struct {
 
 type provider struct {
 	peer             *adminpb.Peer // nil for this node
-	name, health     string
+	id, name, health string
 	obstacle         string // why this node's forwards cannot use it, although its health is good
 	roles            []string
 	inUse, throttled bool
@@ -67,8 +67,7 @@ func servicesOf(s *snapshot) []*service {
 	}
 	throttled := slices.ContainsFunc(self.GetRelay().GetRelays(), (*adminpb.Relay).GetThrottled)
 	for _, o := range health.OwnOffers(self) {
-		svc := findOrAdd(o.GetService(), o.GetProtocol())
-		svc.providers = append(svc.providers, provider{name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled})
+		findOrAdd(o.GetService(), o.GetProtocol()).addSelf(self, o, throttled)
 	}
 	for _, p := range slices.DeleteFunc(slices.Clone(s.GetPeers()), gone) {
 		for _, o := range health.Offers(p) {
@@ -87,21 +86,41 @@ func servicesOf(s *snapshot) []*service {
 func (svc *service) setBalancer(b *adminpb.Balancer) {
 	svc.balancer = b
 	for _, load := range b.GetProviders() {
-		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.peer.GetId() == load.GetId() }); i >= 0 {
+		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.id == load.GetId() }); i >= 0 {
 			svc.providers[i].load = load
 		}
 	}
 }
 
+// addSelf adds this node's own offer. Only the forwards that include the local route can call it.
+func (svc *service) addSelf(self *adminpb.Self, o *adminpb.Offer, throttled bool) {
+	p := provider{id: self.GetId(), name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled}
+	if p.available() && slices.ContainsFunc(svc.forwards, (*adminpb.ProxyRule).GetLocal) {
+		p.obstacle = svc.obstacleTo(&adminpb.Peer{Id: p.id, Roles: p.roles})
+	}
+	p.inUse = p.usable() && svc.calls(p.id)
+	svc.providers = append(svc.providers, p)
+}
+
+// calls reports whether a forward of the service is sending calls to a member.
+func (svc *service) calls(id string) bool {
+	return slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return slices.Contains(f.GetInUse(), id) })
+}
+
+// isWildcard reports whether svc stands for an HTTP proxy's rule for all services, which has no providers of its own.
+func (svc *service) isWildcard() bool { return svc.name == "*" }
+
 // addProvider adds a peer's offer, as the forwards of the service see it.
 func (svc *service) addProvider(peer *adminpb.Peer, o *adminpb.Offer) {
-	p := provider{peer: peer, name: name(peer), health: health.OfProvider(peer.GetState(), peer.GetUnreachable(), o), roles: peer.GetRoles()}
+	p := provider{
+		peer: peer, id: peer.GetId(), name: name(peer), roles: peer.GetRoles(),
+		health: health.OfProvider(peer.GetState(), peer.GetUnreachable(), o),
+	}
 	if p.available() {
 		p.obstacle = svc.obstacleTo(peer)
 		p.throttled = peer.GetVia().GetThrottled()
 	}
-	callsPeer := func(f *adminpb.ProxyRule) bool { return slices.Contains(f.GetInUse(), peer.GetId()) }
-	p.inUse = p.usable() && slices.ContainsFunc(svc.forwards, callsPeer)
+	p.inUse = p.usable() && svc.calls(p.id)
 	svc.providers = append(svc.providers, p)
 }
 
@@ -172,13 +191,13 @@ func (svc *service) names(test func(provider) bool) (names []string) {
 
 // stranded reports whether one of this node's forwards can use none of the providers.
 func (svc *service) stranded() bool {
-	return slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return f.GetProviders() == 0 })
+	return !svc.isWildcard() && slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return f.GetProviders() == 0 })
 }
 
 // status returns the most serious condition of the service, with its glyph and color.
 func (svc *service) status() word {
 	switch available := len(svc.names(provider.available)); {
-	case available == 0:
+	case available == 0 && !svc.isWildcard():
 		return word{bold | bad, "✗ down"}
 	case len(svc.checks) > 0:
 		return word{bold | bad, "✗ " + string(svc.checks[0].Cause)}
@@ -206,10 +225,10 @@ func (svc *service) problem(partialView bool) string {
 	unhealthy := svc.names(func(p provider) bool { return p.health == health.Unhealthy })
 	// Find a provider with an obstacle. If the failed check names a provider, only that one counts.
 	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
-		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.peer.GetId())
+		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.id)
 	})
 	unusable := failure.Cause != ""
-	if !unusable && !partialView {
+	if !unusable && !partialView && !svc.isWildcard() {
 		unusable = svc.stranded() || len(svc.names(provider.available)) == 0
 	}
 	switch {

@@ -47,6 +47,9 @@ func (p *snapshot) rowsOf(services []*service) (rows []listRow) {
 			roles = append(roles, p.roles...)
 		}
 		usable := fmt.Sprintf("%d of %d", len(svc.names(provider.usable)), len(svc.providers))
+		if svc.isWildcard() {
+			usable = "-"
+		}
 		cells := []word{{plain, svc.name}, {plain, svc.protocol}, svc.status(), {plain, usable}}
 		rows = append(rows, listRow{svc.name, roles, append(append(cells, traffic...), word{plain, svc.localUse()})})
 	}
@@ -147,7 +150,7 @@ func drawServices(a area, s *scene) {
 // drawService draws the details of a service, followed by the table of its providers.
 func drawService(a area, s *scene, svc *service) {
 	var hint []word
-	if svc.balancer != nil {
+	if svc.balancer != nil && !svc.isWildcard() {
 		hint = []word{{dim, "details: g2g why " + svc.name}}
 	}
 	in := panel(a, s.framed(), "Providers of "+svc.name, hint)
@@ -163,6 +166,9 @@ func drawService(a area, s *scene, svc *service) {
 	rows := make([]listRow, len(providers))
 	for i, p := range providers {
 		rows[i] = providerRow(p)
+	}
+	if svc.isWildcard() {
+		return
 	}
 	header := []string{"PROVIDER", "HEALTH", "CALLS", "RTT", "GROUP", "TAGS"}
 	if s.snap.hasRoles {
@@ -242,8 +248,12 @@ func providerRow(p provider) listRow {
 	case p.health != "dead":
 		rttText = rtt(p.peer)
 	}
+	group := p.peer.GetGroup()
+	if p.peer == nil && p.load != nil {
+		group = "local"
+	}
 	return listRow{roles: p.roles, cells: []word{
-		{plain, p.name}, state, calls, {plain, rttText}, {plain, orDash(p.peer.GetGroup())}, {plain, orDash(tagList(p.peer))},
+		{plain, p.name}, state, calls, {plain, rttText}, {plain, orDash(group)}, {plain, orDash(tagList(p.peer))},
 	}}
 }
 
@@ -254,6 +264,9 @@ func (svc *service) ruleFields() (fields []field) {
 	}
 	for _, f := range svc.forwards {
 		text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
+		if svc.isWildcard() {
+			text = fmt.Sprintf("from %s to %s, which is any TCP service that a request names", f.GetAddress(), f.GetService())
+		}
 		fields = append(fields, textField("forward", plain, text))
 	}
 	if len(fields) > 0 || svc.stats != (serviceStats{}) {

@@ -36,9 +36,12 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 	var selector pki.Selector
 	if pb.GetService() != "" {
 		var err error
-		if selector, err = pki.ParseSelector(pb.GetService()); err != nil {
+		if selector, err = parseRuleSelector(pb.GetService()); err != nil {
 			return nil, invalidf("find: %w", err)
 		}
+	}
+	if selector.Service == anyService { // a proxy looks up each service when a request names it
+		return &adminpb.FindResponse{}, nil
 	}
 	err := s.node.Find(ctx, pb.GetPeer(), selector)
 	if errors.Is(err, lookup.ErrInconclusive) {

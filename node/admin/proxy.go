@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ type Rule struct {
 	// last check failed.
 	Health, Error string
 
-	// Bound is the address that a forward listens on, and Providers counts the peers that it can use.
+	// Bound is the address that a forward listens on, and Providers counts the members that it can use.
 	Bound     string
 	Providers int
 
@@ -63,7 +64,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Allow: r.Allow.Entries(), Running: count(r.Running), Health: r.Health, Error: utf8Of(r.Error),
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
-			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied),
+			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
@@ -74,6 +75,59 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 		out = append(out, rule)
 	}
 	return out
+}
+
+// forwardsOf converts forwards. It takes the protocols of providers from the offers in s.
+func forwardsOf(rules []Rule, s *adminpb.Snapshot) []*adminpb.ProxyRule {
+	forwards := rulesOf(rules)
+	for i, f := range forwards {
+		f.Local = f.Local || f.Protocol == config.ProtocolGRPCApp || f.Protocol == config.ProtocolHTTPProxy
+		for _, c := range f.Checks {
+			if c.Cause == string(health.CauseProtocol) {
+				c.ProviderProtocol = offeredProtocol(s, c.ProviderId, rules[i].Name())
+			}
+		}
+	}
+	return forwards
+}
+
+// offeredProtocol returns the protocol with which a member offers a service, or "" if s does not say.
+func offeredProtocol(s *adminpb.Snapshot, id, service string) string {
+	var offers []*adminpb.Offer
+	if id == s.GetSelf().GetId() {
+		offers = s.GetSelf().GetOffers()
+	} else if i := slices.IndexFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetId() == id }); i >= 0 {
+		offers = health.Offers(s.GetPeers()[i])
+	}
+	if i := slices.IndexFunc(offers, func(o *adminpb.Offer) bool { return o.GetService() == service }); i >= 0 {
+		return offers[i].GetProtocol()
+	}
+	return ""
+}
+
+// anyService is the name of an HTTP proxy's rule for all services.
+const anyService = "*"
+
+// parseRuleSelector is like pki.ParseSelector, but also accepts anyService as the name.
+func parseRuleSelector(text string) (pki.Selector, error) {
+	name, query, _ := strings.Cut(text, "?")
+	if name != anyService {
+		return pki.ParseSelector(text)
+	}
+	tags, err := pki.ParseTags(query)
+	return pki.Selector{Service: name, Tags: tags}, err
+}
+
+// requireForward returns an error unless the node has a forward with the given name or selector.
+func (s *service) requireForward(ctx context.Context, service string) error {
+	p, err := s.node.Picture(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(p.Forwards, func(r Rule) bool { return r.Service == service || r.Name() == service }) {
+		return invalidf("check service: this node has no forward for %.80q", service)
+	}
+	return nil
 }
 
 func checkOf(c health.Check) *adminpb.PathCheck {
@@ -91,12 +145,18 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if !ok {
 		return s.UnimplementedAdminServer.CheckService(ctx, pb)
 	}
-	selector, err := pki.ParseSelector(pb.GetService())
+	selector, err := parseRuleSelector(pb.GetService())
 	if err != nil && pb.GetService() != "" { // an empty name selects all services
 		return nil, invalidf("check service: %w", err)
 	}
 	if pb.GetPeer() != "" {
 		return nil, invalidf("check service: a peer cannot be specified")
+	}
+	// The node tests a temporary forward for a service without a rule, which only a real name can have.
+	if selector.Service == anyService {
+		if err := s.requireForward(ctx, pb.GetService()); err != nil {
+			return nil, err
+		}
 	}
 	routes, forwards, err := node.CheckService(ctx, pb.GetService())
 	if err != nil {
@@ -107,7 +167,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		return nil, err
 	}
 	snapshot.Self.Routes = rulesOf(routes)
-	snapshot.Self.Forwards = rulesOf(forwards)
+	snapshot.Self.Forwards = forwardsOf(forwards, snapshot)
 	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
 	return fit(snapshot), nil
 }
@@ -115,7 +175,9 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 func offersOf(offers []view.Offer) (out []*adminpb.Offer) {
 	for _, o := range offers {
 		offer := &adminpb.Offer{Service: o.Name, Protocol: config.ProtocolGRPC, Health: "unchecked"}
-		if o.Has(view.OfferTCP) {
+		if o.Has(view.OfferApplication) { // it comes with OfferTCP
+			offer.Protocol = config.ProtocolGRPCApp
+		} else if o.Has(view.OfferTCP) {
 			offer.Protocol = config.ProtocolTCP
 		}
 		switch {

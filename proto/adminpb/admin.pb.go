@@ -1186,15 +1186,15 @@ func (x *DialFailure) GetTimeMs() int64 {
 // ProxyRule is a route or a forward that is in effect.
 type ProxyRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`   // A forward's may include tags.
-	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc" or "tcp".
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`   // A forward's may include tags. With "http-proxy", "*" stands for every TCP service.
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc", "grpc-app", "tcp" or, for a forward, "http-proxy".
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`   // A route's backend, or the address that a forward listens on.
 	Allow         []string               `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`       // Node IDs, or "*" for every member. Empty allows no one.
 	Running       uint32                 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`  // Calls or tunnels in flight.
 	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"`     // Of a route: "healthy", "failing", "unhealthy" or "unchecked".
 	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`       // Why a route's last health check failed.
 	ProxyProtocol bool                   `protobuf:"varint,8,opt,name=proxy_protocol,json=proxyProtocol,proto3" json:"proxy_protocol,omitempty"`
-	Providers     uint32                 `protobuf:"varint,9,opt,name=providers,proto3" json:"providers,omitempty"` // Available peers that a forward can use.
+	Providers     uint32                 `protobuf:"varint,9,opt,name=providers,proto3" json:"providers,omitempty"` // Available members that a forward can use.
 	Pick          string                 `protobuf:"bytes,10,opt,name=pick,proto3" json:"pick,omitempty"`
 	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The state of a forward's path, for up to 8 providers, with the one at which a call gets
@@ -1207,6 +1207,7 @@ type ProxyRule struct {
 	// IDs of up to 64 providers that have a call of a forward in flight, or got one in the last 30 s.
 	InUse         []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	Denied        []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
+	Local         bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1367,6 +1368,13 @@ func (x *ProxyRule) GetDenied() []string {
 	return nil
 }
 
+func (x *ProxyRule) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
 // Balancer says where the calls of one forward, dialer or Go client go. A stream or a tunnel counts
 // as one call. Recent figures cover about the last ten seconds in which there were calls.
 type Balancer struct {
@@ -1490,13 +1498,14 @@ type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
 	// "socket", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
-	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
-	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
-	ProviderName  string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
-	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                               // The error or, if the path works, what could not be tested.
-	RolesCommand  string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cause            string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	ProviderId       string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
+	ProviderName     string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
+	Message          string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                                           // The error or, if the path works, what could not be tested.
+	RolesCommand     string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"`             // If a role is missing, the command that grants it.
+	ProviderProtocol string `protobuf:"bytes,7,opt,name=provider_protocol,json=providerProtocol,proto3" json:"provider_protocol,omitempty"` // If the cause is "protocol", the one that the provider offers; empty if not known.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PathCheck) Reset() {
@@ -1567,6 +1576,13 @@ func (x *PathCheck) GetMessage() string {
 func (x *PathCheck) GetRolesCommand() string {
 	if x != nil {
 		return x.RolesCommand
+	}
+	return ""
+}
+
+func (x *PathCheck) GetProviderProtocol() string {
+	if x != nil {
+		return x.ProviderProtocol
 	}
 	return ""
 }
@@ -1700,7 +1716,7 @@ func (x *ConnectResponse) GetEof() bool {
 type Offer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
-	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc" or "tcp".
+	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc", "grpc-app" or "tcp".
 	Health        string                 `protobuf:"bytes,3,opt,name=health,proto3" json:"health,omitempty"`     // "healthy", "unhealthy" or "unchecked".
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9032,7 +9048,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xf7\x03\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\x8d\x04\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -9053,7 +9069,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\abalance\x18\x0f \x01(\tR\abalance\x12\x1a\n" +
 	"\bfallback\x18\x10 \x01(\tR\bfallback\x12\x15\n" +
 	"\x06in_use\x18\x11 \x03(\tR\x05inUse\x12\x16\n" +
-	"\x06denied\x18\x12 \x03(\tR\x06denied\"\xac\x04\n" +
+	"\x06denied\x18\x12 \x03(\tR\x06denied\x12\x14\n" +
+	"\x05local\x18\x13 \x01(\bR\x05local\"\xac\x04\n" +
 	"\bBalancer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +
@@ -9076,7 +9093,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\ffailure_rate\x18\x05 \x01(\x01R\vfailureRate\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x14\n" +
 	"\x05calls\x18\a \x01(\x04R\x05calls\x12\x1a\n" +
-	"\bfailures\x18\b \x01(\x04R\bfailures\"\xbf\x01\n" +
+	"\bfailures\x18\b \x01(\x04R\bfailures\"\xec\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9084,7 +9101,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"providerId\x12#\n" +
 	"\rprovider_name\x18\x04 \x01(\tR\fproviderName\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12#\n" +
-	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\"T\n" +
+	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\x12+\n" +
+	"\x11provider_protocol\x18\a \x01(\tR\x10providerProtocol\"T\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +

@@ -3,6 +3,8 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +58,7 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
 			RolesCommand: pb.GetRolesCommand(),
 		}
-		c.Advice = c.advice(self, service, forward.GetProtocol())
+		c.Advice = c.advice(self, forward, pb.GetProviderProtocol())
 		checks = append(checks, c)
 	}
 	return checks
@@ -66,15 +68,19 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 const granter = "the member's root, or another ancestor that may grant the role"
 
 // advice returns how to fix the cause of a failed check, or "" if the path works. self is the ID of the
-// forward's node, and service and protocol are those of the forward.
-func (c Check) advice(self, service, protocol string) string {
+// forward's node, and offered is the provider's protocol, if that is known and the cause.
+func (c Check) advice(self string, forward *adminpb.ProxyRule, offered string) string {
+	service, _, _ := strings.Cut(forward.GetService(), "?")
 	name := cmp.Or(c.Name, "the provider")
-	otherProtocol := "grpc"
 	goServiceHint := ""
-	if protocol == otherProtocol {
-		otherProtocol, goServiceHint = "tcp", " (for a Go service, change Options.Allow)"
+	if forward.GetProtocol() == "grpc" {
+		goServiceHint = " (for a Go service, change Options.Allow)"
 	}
 	switch {
+	case service == "*" && c.Cause == "":
+		return "to test one service, run g2g why --service SERVICE"
+	case c.Cause == CauseNoProvider && self != "" && c.Provider == self && !forward.GetLocal():
+		return localAdvice(forward)
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on %s: %s", name, granter, c.RolesCommand)
 	case c.RolesCommand != "":
@@ -89,7 +95,7 @@ func (c Check) advice(self, service, protocol string) string {
 	case CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
 	case CauseProtocol:
-		return fmt.Sprintf("on this node, repeat g2g forward add with --protocol %s --replace, or correct the route on %s", otherProtocol, name)
+		return protocolAdvice(forward, offered, name)
 	case CauseUnreachable:
 		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)
 	case CauseRelay:
@@ -105,6 +111,43 @@ func (c Check) advice(self, service, protocol string) string {
 		return "make a real call, or upgrade " + name
 	}
 	return ""
+}
+
+// localAdvice returns how a forward can use the route of its own node, which is the only provider.
+func localAdvice(forward *adminpb.ProxyRule) string {
+	if forward.GetAddress() == "" {
+		return "connect to the backend directly, or through a forward with --local; see g2g forward add --help"
+	}
+	return fmt.Sprintf("to use this node's own route, run g2g forward add %s --listen %s --replace --local",
+		shellWord(forward.GetService()), shellWord(forward.GetAddress()))
+}
+
+// protocolAdvice returns how to make a forward agree with the named provider, which offers another protocol.
+func protocolAdvice(forward *adminpb.ProxyRule, offered, name string) string {
+	switch {
+	case forward.GetProtocol() == "http-proxy":
+		return fmt.Sprintf("an HTTP proxy reaches only TCP services: on this node, run g2g forward add for another port "+
+			"with --protocol %s, or change the route on %s to --protocol tcp", cmp.Or(offered, "as in g2g catalog"), name)
+	case offered == "":
+		return "on this node, repeat g2g forward add with --replace and the protocol that g2g catalog shows, " +
+			"or correct the route on " + name
+	}
+	flags := "--protocol " + offered + " --replace"
+	// Only grpc works without an allow list, and a forward without one reports "*".
+	if forward.GetProtocol() == "grpc" && slices.Equal(forward.GetAllow(), []string{"*"}) {
+		flags += " and --allow"
+	}
+	return fmt.Sprintf("on this node, repeat g2g forward add with %s, or correct the route on %s", flags, name)
+}
+
+var bareWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// shellWord quotes a selector or an address for a POSIX shell, if it needs that.
+func shellWord(word string) string {
+	if bareWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
 // recentFailure is how long a failed call or test makes its forward a finding. An idle forward

@@ -37,6 +37,7 @@ type ShareView struct {
 }
 
 // balancersOf converts the node's balancers. It takes each provider's name, group and RTT from peers.
+// The node itself is alone in the group "local".
 func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 	shareOf := func(p *adminpb.Balancer_Provider) ShareView {
 		v := ShareView{
@@ -46,7 +47,10 @@ func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 		if ms := p.GetResponseMs(); ms > 0 {
 			v.ResponseMS = &ms
 		}
-		if i := slices.IndexFunc(peers, func(peer PeerView) bool { return peer.ID == v.ID }); i >= 0 {
+		if v.ID == s.GetId() {
+			v.Name = s.GetName()
+			v.Group = "local"
+		} else if i := slices.IndexFunc(peers, func(peer PeerView) bool { return peer.ID == v.ID }); i >= 0 {
 			v.Name = peers[i].Name
 			v.Group = peers[i].Group
 			v.LatencyMS = peers[i].LatencyMS

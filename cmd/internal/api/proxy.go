@@ -35,6 +35,7 @@ type ForwardView struct {
 	Allow      []string `json:"allow"`
 	Pick       string   `json:"pick"`
 	Wait       bool     `json:"wait"`
+	Local      bool     `json:"local"` // it includes this node's own route, by its setting or by its protocol
 	Providers  uint32   `json:"providers"`
 	Running    uint32   `json:"running"`
 	Sources    []string `json:"sources,omitempty"`
@@ -89,7 +90,7 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
 			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
-			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(),
+			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(),
 		})
 	}
 	return forwards
@@ -136,8 +137,12 @@ func (p Picture) lastError(service, provider string) *health.Check {
 // excludes reports whether the node has forwards for a service, and none of their allow lists matches the provider. If
 // the provider's roles are not known, any role:NAME entry counts as a match.
 func (p Picture) excludes(service string, provider ProviderView) bool {
-	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool { return f.isFor(service) })
-	if len(forwards) == 0 || provider.Self {
+	forwards := Matching(p.Self.Forwards, func(f ForwardView) bool {
+		mayCall := f.Local || !provider.Self
+		proxies := provider.Protocol == config.ProtocolTCP && p.proxiesByWildcard(f, service)
+		return mayCall && (f.isFor(service) || proxies)
+	})
+	if len(forwards) == 0 {
 		return false
 	}
 	mayHold := func(entry string) bool {

@@ -18,8 +18,8 @@ func wildcardCovers(w config.Passage, name string, forwards []config.Passage) bo
 	if !IsWildcard(w.Service) || IsWildcard(name) {
 		return false
 	}
-	named := w
-	named.Service = name
+	// The name fits in a host name if a proxy could have a rule for it.
+	named := config.Passage{Service: name, Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow()}
 	_, err := config.Forward.Check(named)
 	return err == nil && !slices.ContainsFunc(forwards, func(p config.Passage) bool { return p.Name() == name && p.Address == w.Address })
 }
@@ -78,4 +78,13 @@ func (h roleHolders) wildcardKeeping(rule, id string, before, after config.Confi
 		}
 	}
 	return ""
+}
+
+// proxiesByWildcard reports whether f is a rule for all services that reaches the named TCP service.
+func (p Picture) proxiesByWildcard(f ForwardView, name string) bool {
+	if !IsWildcard(f.Service) {
+		return false
+	}
+	rule := func(f ForwardView) config.Passage { return config.Passage{Service: f.Service, Address: f.Listen} }
+	return wildcardCovers(rule(f), name, cli.Map(p.Self.Forwards, rule))
 }

@@ -79,6 +79,10 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 // is one, and otherwise counts the providers in p.
 func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.ForwardView, p api.Picture) {
 	for i, f := range forwards {
+		if _, failed := f.Failure(); api.IsWildcard(f.Service) && !failed {
+			d.ok("forward", "the HTTP proxy for %s listens on %s; g2g why SERVICE tests one service", f.Service, f.Listen)
+			continue
+		}
 		if len(f.Checks) > 0 {
 			d.reportForwardTest(f)
 			continue

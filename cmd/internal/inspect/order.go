@@ -75,7 +75,7 @@ are balanced across the peers in the nearest group that responds.
 
 A service name can include tags, as in pkg.Search?zone=eu. With --filter, the order is computed from
 only the peers that match every filter. The command exits with status 5 if --service or --filter
-matches no peers.`
+matches no peers. It never lists this node, whose own route comes first for a forward that includes it.`
 
 // NewOrderCommand returns the order command.
 func NewOrderCommand(a *cli.App) *cobra.Command {

@@ -128,7 +128,7 @@ this node has no rule for the service.`,
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
-		if *service {
+		if *service || api.IsWildcard(args[0]) {
 			return explainService(ctx, a, node, args[0], f.Value, nil)
 		}
 		view, now, err := explain(ctx, node, args[0])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -36,37 +37,40 @@ var stepOfCause = map[health.Cause]string{
 // peer, or nil if there was no such lookup. explainService returns noPeer if the name does not turn out to be a
 // service either.
 func explainService(ctx context.Context, a *cli.App, node *api.Client, service, format string, noPeer error) error {
-	if _, err := pki.ParseSelector(service); err != nil {
+	if _, err := pki.ParseSelector(service); err != nil && !api.IsWildcard(service) {
 		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
 	}
 	p, err := node.PictureServing(ctx, service)
+	hasRule := hasRuleFor(p, service)
 	if why := p.Self.Status.Evicted; err == nil && why != "" {
-		return cmp.Or(errUnlessRule(p, service, noPeer),
-			unhealthy("this node is no longer a member: "+why, "on this node, run g2g doctor"))
+		if !hasRule && noPeer != nil {
+			return noPeer
+		}
+		return unhealthy("this node is no longer a member: "+why, "on this node, run g2g doctor")
 	}
+	if err == nil && api.IsWildcard(service) && !hasRule {
+		return &cli.Failure{
+			Why: fmt.Errorf("this node has no forward for %.80q", service), Hint: "run g2g forward list", Code: cli.ExitNobody,
+		}
+	}
+	configured := p.Self.Forwards
 	if err == nil {
 		p, err = node.CheckService(ctx, service)
 	}
 	if err != nil {
 		return cmp.Or(noPeer, err)
 	}
-	var fields []cli.Field
-	var failures []error
-	for _, r := range p.Self.Routes {
-		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
-			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, "ok")})
-		if r.Error != "" {
-			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", "on this node, start the backend or correct its address"))
-		}
-	}
+	fields, failures := routeFields(p.Self.Routes)
 	for _, f := range p.Self.Forwards {
 		if p.Self.Status.Isolated {
 			blameIsolation(f)
 		}
+		byWildcard := adviseForWildcard(f, configured)
 		check, failed := f.Failure()
-		switch {
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
-		case f.Listen == "" && noPeer != nil && check.Cause == health.CauseNoProvider:
+		unnamed := f.Listen == "" || (byWildcard && !hasRule)
+		switch {
+		case unnamed && noPeer != nil && check.Cause == health.CauseNoProvider:
 			return noPeer
 		case failed:
 			failures = append(failures, unhealthy(f.Service+": "+check.String(), check.Advice))
@@ -87,6 +91,18 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		err = writeBalancers(a.Out, p)
 	}
 	return cmp.Or(err, cmp.Or(failures...))
+}
+
+// routeFields describes the test of each route, and returns an error for each backend that is down.
+func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) {
+	for _, r := range routes {
+		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
+			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, "ok")})
+		if r.Error != "" {
+			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", "on this node, start the backend or correct its address"))
+		}
+	}
+	return fields, failures
 }
 
 // blameIsolation corrects the checks in which a provider is missing or lacks a role. An isolated node
@@ -152,13 +168,26 @@ func allowEntry(p api.Picture, id string) string {
 	return id
 }
 
-// errUnlessRule returns nil if the node has a route or forward for the service, and otherwise err.
-func errUnlessRule(p api.Picture, service string, err error) error {
-	if slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == service }) ||
-		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") }) {
-		return nil
+// hasRuleFor reports whether the node has a route or forward that names the service.
+func hasRuleFor(p api.Picture, service string) bool {
+	return slices.ContainsFunc(p.Self.Routes, func(r api.RouteView) bool { return r.Service == service }) ||
+		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") })
+}
+
+// adviseForWildcard reports whether the tested forward f stands for an HTTP proxy's rule for all services. If so, it
+// corrects the advice that would edit a rule with the service's name, because there is none.
+func adviseForWildcard(f api.ForwardView, configured []api.ForwardView) bool {
+	isConfigured := slices.ContainsFunc(configured, func(c api.ForwardView) bool { return c.Service == f.Service && c.Listen == f.Listen })
+	if f.Protocol != config.ProtocolHTTPProxy || isConfigured {
+		return false
 	}
-	return err
+	for i, c := range f.Checks {
+		if c.Cause == health.CauseExcluded && c.RolesCommand == "" {
+			f.Checks[i].Advice = fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s",
+				c.Name, cli.ShellWord("*"), c.Provider)
+		}
+	}
+	return true
 }
 
 func unhealthy(why, hint string) error {
@@ -178,7 +207,9 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 		add("  fallback", "balances single calls instead of connections: "+f.Fallback)
 	}
 	for i, c := range f.Checks {
-		add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
+		if !api.IsWildcard(f.Service) {
+			add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
+		}
 		switch {
 		case c.Cause != "":
 			add("  fails at", stepOfCause[c.Cause]+": "+c.Message)

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -96,7 +97,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, strings.TrimPrefix(f.Message, "the node is isolated: ")), Hint: f.Advice, Code: cli.ExitUnreachable}
 	}
 	if check.Cause != "" {
-		return connectFailure(check, service, peer)
+		return connectFailure(p, check, service, peer)
 	}
 	if len(peer) == 0 {
 		a.Note("connected to %s (%s)", check.Name, check.Provider)
@@ -108,7 +109,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 }
 
 // connectFailure returns the error for a check that has failed.
-func connectFailure(c health.Check, service string, peer []string) error {
+func connectFailure(p api.Picture, c health.Check, service string, peer []string) error {
 	f := &cli.Failure{Why: fmt.Errorf("%s: %s", service, c), Hint: c.Advice, Code: cli.ExitUnreachable}
 	switch named := len(peer) > 0; {
 	case c.Cause == health.CauseNoProvider && named:
@@ -120,6 +121,10 @@ func connectFailure(c health.Check, service string, peer []string) error {
 	case c.Cause == health.CauseProtocol:
 		f.Why = fmt.Errorf("%s provides %s over gRPC, not TCP", c.Name, service)
 		f.Hint = "call it through a forward; see g2g forward add"
+		if offersApplication(p, c.Provider, service) {
+			f.Why = fmt.Errorf("%s provides %s as a gRPC application, not over TCP", c.Name, service)
+			f.Hint = "call it through a forward; add one with g2g forward add and --protocol grpc-app"
+		}
 		f.Code = cli.ExitFailed
 	case c.Cause == health.CauseExcluded && named:
 		f.Why = fmt.Errorf("%s was evicted and has joined again", c.Name)
@@ -129,6 +134,16 @@ func connectFailure(c health.Check, service string, peer []string) error {
 		f.Code = cli.ExitRefused
 	}
 	return f
+}
+
+// offersApplication reports whether a member offers a service, which may have tags, with the protocol grpc-app.
+func offersApplication(p api.Picture, id, service string) bool {
+	name, _, _ := strings.Cut(service, "?")
+	return slices.ContainsFunc(p.Catalog(p.Peers), func(e api.ServiceEntry) bool {
+		return e.Service == name && slices.ContainsFunc(e.Providers, func(v api.ProviderView) bool {
+			return v.ID == id && v.Protocol == config.ProtocolGRPCApp
+		})
+	})
 }
 
 // copyStreams copies between the standard streams and a connection until the connection ends. It then returns

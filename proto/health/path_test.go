@@ -1,0 +1,35 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
+	mismatch := func(offered string) *adminpb.PathCheck {
+		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", ProviderProtocol: offered}
+	}
+	onlySelf := &adminpb.PathCheck{Cause: string(CauseNoProvider), ProviderId: "self"}
+	for _, test := range []struct {
+		service, protocol string
+		check             *adminpb.PathCheck
+		want              string
+	}{
+		{"db", "tcp", mismatch("grpc-app"), "--protocol grpc-app --replace, or"},
+		{"db", "grpc", mismatch("grpc-app"), "--protocol grpc-app --replace and --allow"},
+		{"db", "grpc-app", mismatch("tcp"), "--protocol tcp --replace"},
+		{"db", "tcp", mismatch(""), "the protocol that g2g catalog shows"},
+		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
+		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add 'db?a=1&b=2' --listen '[::1]:1' --replace --local"},
+		{"*", "http-proxy", &adminpb.PathCheck{Message: "services are tested one by one"}, "g2g why --service SERVICE"},
+	} {
+		forward := &adminpb.ProxyRule{
+			Service: test.service, Protocol: test.protocol, Address: "[::1]:1", Allow: []string{"*"}, Checks: []*adminpb.PathCheck{test.check},
+		}
+		if got := ChecksOf("self", forward)[0].Advice; !strings.Contains(got, test.want) {
+			t.Errorf("%v: got advice %q, want %q in it", forward, got, test.want)
+		}
+	}
+}
