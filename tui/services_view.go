@@ -12,10 +12,14 @@ import (
 
 var serviceHeader = []string{"SERVICE", "TYPE", "STATUS", "PROVIDERS", "CALLS", "CALLS/S", "ERRORS", "THIS NODE"}
 
-// drawServiceList draws the table of services. A narrow one lacks the last column.
+// drawServiceList draws the table of services. It drops the last column if it is narrow, or if a protocol
+// would be cut.
 func drawServiceList(a area, rows []listRow, cursor int) {
 	header := serviceHeader
-	if a.w < 72 {
+	const protocolColumn = 1
+	protocolWidth := listWidths(header, rows, a.w-margin)[protocolColumn]
+	cutsProtocol := slices.ContainsFunc(rows, func(r listRow) bool { return width(r.cells[protocolColumn].text) > protocolWidth })
+	if a.w < 72 || cutsProtocol {
 		header = header[:len(header)-1]
 	}
 	drawList(a, header, rows, cursor)
