@@ -3,6 +3,7 @@ package routes
 import (
 	"testing"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -20,6 +21,16 @@ func TestNewForwardMustNotShareAPort(t *testing.T) {
 		err := checkNewPorts(existing, []config.Passage{{Service: "db", Address: address}}, sharesPort)
 		if refused := err != nil; refused != wantRefused {
 			t.Errorf("a forward at %s: got error %v, want refused = %t", address, err, wantRefused)
+		}
+	}
+}
+
+func TestBoundAddressNamesAForwardOnPortZero(t *testing.T) {
+	existing := []config.Passage{{Service: "db", Address: "127.0.0.1:0"}}
+	running := []api.ForwardView{{Service: "db", Listen: "127.0.0.1:40000"}}
+	for address, want := range map[string]string{"127.0.0.1:40000": "127.0.0.1:0", "127.0.0.1:5432": "127.0.0.1:5432", "": ""} {
+		if got := configuredAddress(address, []string{"db"}, existing, running); got != want {
+			t.Errorf("%q: got %q, want %q", address, got, want)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package routes
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -12,6 +13,23 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 )
+
+// configuredAddress returns address, unless the system chose it for a service's forward on port 0. It then returns that
+// forward's address in the file, so that the address that g2g forward list shows also names the forward.
+func configuredAddress(address string, services []string, existing []config.Passage, running []api.ForwardView) string {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil || slices.ContainsFunc(existing, func(p config.Passage) bool { return p.Address == address }) {
+		return address
+	}
+	anyPort := net.JoinHostPort(host, "0")
+	for _, service := range services {
+		bound := slices.ContainsFunc(running, func(f api.ForwardView) bool { return f.Service == service && f.Listen == address })
+		if bound && slices.ContainsFunc(existing, func(p config.Passage) bool { return p.Service == service && p.Address == anyPort }) {
+			return anyPort
+		}
+	}
+	return address
+}
 
 // deletedForwards returns the existing forwards that the added ones replace without having their address and tags.
 func (r ruleRequest) deletedForwards(existing, added []config.Passage) []config.Passage {
