@@ -49,6 +49,8 @@ var layers = map[string]int{
 	"node/internal/inflight":    1,
 	"node/internal/handoff":     0,
 	"node/internal/patience":    0,
+	"node/internal/loopback":    0,
+	"node/internal/offers":      3,
 	"node/internal/manifest":    1,
 	"node/internal/direct":      3,
 	"node/internal/relay":       1,

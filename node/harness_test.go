@@ -700,10 +700,10 @@ func (tn *testNode) newClient(service string) *grpc.ClientConn {
 }
 
 // dialForward connects to a forward's local address with a plain gRPC client.
-func (nw *testNetwork) dialForward(address string) *grpc.ClientConn {
+func (nw *testNetwork) dialForward(address string, options ...grpc.DialOption) *grpc.ClientConn {
 	nw.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(nw.net.Host("127.0.0.1").Dial),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithContextDialer(nw.net.Host("127.0.0.1").Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		nw.t.Fatal(err)
 	}

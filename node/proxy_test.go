@@ -41,6 +41,7 @@ type backend struct {
 
 	health  *health.Server // nil if it has no health service
 	streams uint32         // per connection; 0 for no limit
+	options []grpc.ServerOption
 }
 
 const (
@@ -153,7 +154,7 @@ func (b *backend) open(nw *testNetwork, at string) {
 		nw.t.Fatal(err)
 	}
 	b.at = l.Addr().String()
-	b.server = grpc.NewServer(grpc.StaticStreamWindowSize(64<<10), grpc.MaxConcurrentStreams(b.streams))
+	b.server = grpc.NewServer(append([]grpc.ServerOption{grpc.StaticStreamWindowSize(64 << 10), grpc.MaxConcurrentStreams(b.streams)}, b.options...)...)
 	b.served = make(chan error, 1)
 	b.server.RegisterService(&grpc.ServiceDesc{ServiceName: backendName, Streams: []grpc.StreamDesc{
 		{StreamName: "Say", Handler: b.say}, {StreamName: "Count", Handler: b.count, ServerStreams: true},

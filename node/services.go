@@ -30,6 +30,9 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // NewClient returns a load-balanced connection to the peers that serve a gRPC service. The target
 // has the form "g2g:///pkg.Service". The caller must close the connection.
 //
+// The target "g2g:///grpc-app/NAME" reaches every service of the application whose routes have that
+// name. A service config then names its services in the form "NAME/pkg.Service".
+//
 // Calls are spread over a few nearby peers and fail over to more distant ones. With
 // "g2g:///pkg.Service?pick=order", each call goes to the first available peer in the query order
 // instead. Calls never go to this node itself. See package [client] for details.

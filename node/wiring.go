@@ -63,7 +63,8 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
 		Advertise: n.advertise, Maintain: n.queries.Maintain, Widen: n.queries.Widen, ListsChanged: func() { n.evictor.ListsChanged() },
-		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, AddressesOf: n.queries.AddressesOf,
+		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
+		AddressesOf: n.queries.AddressesOf,
 	})
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,

@@ -2,7 +2,8 @@
 // to a peer that serves the requested gRPC service.
 //
 // Most programs do not use this package directly. They call Node.NewClient in package node, or pass
-// the result of Node.DialOptions to grpc.NewClient, with a target such as g2g:///pkg.Service.
+// the result of Node.DialOptions to grpc.NewClient, with a target such as g2g:///pkg.Service. The target
+// g2g:///grpc-app/NAME reaches every service behind the routes of that name with the protocol grpc-app.
 //
 // # Load balancing
 //
@@ -39,6 +40,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -112,6 +114,9 @@ type doubter interface {
 
 // A widener is a Node that can look up more providers than usual. Widen must not block.
 type widener interface{ Widen(service string) }
+
+// A selfLister is a Node that may list itself as a provider. Loopback returns nil for any other provider.
+type selfLister interface{ Loopback(pki.ID) loopback.Dialer }
 
 // A tracker is a Node that shows where the calls of its balancers go.
 type tracker interface {

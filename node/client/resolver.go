@@ -16,6 +16,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
@@ -25,11 +27,14 @@ import (
 // errStopped is a status, so that it also ends calls that wait for a connection.
 var errStopped = status.Error(codes.Unavailable, "the node is stopped")
 
+// applicationPrefix precedes the name in a target for all services of an application, as in g2g:///grpc-app/NAME.
+const applicationPrefix = "grpc-app/"
+
 // NewBuilder returns a gRPC resolver builder that resolves g2g:/// targets to the peers of n.
 func NewBuilder(n Node) resolver.Builder { return builder{n} }
 
-// ServiceOf returns the gRPC service name in target, including any tag filter. It returns an error
-// if the target is malformed.
+// ServiceOf returns the name of the gRPC service or application in target, including any tag filter. It returns an
+// error if the target is malformed.
 func ServiceOf(target string) (string, error) {
 	service, _, err := parse(target)
 	return service, err
@@ -41,6 +46,7 @@ func parse(target string) (service, pick string, err error) {
 	if !ok {
 		return "", "", fmt.Errorf("target %q: expected the form %s:///pkg.Service", target, Scheme)
 	}
+	rest = strings.TrimPrefix(rest, applicationPrefix)
 	name, query, _ := strings.Cut(rest, "?")
 	parameters, err := url.ParseQuery(query)
 	if err != nil {
@@ -78,6 +84,7 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	pr := &peerResolver{node: b.node, service: service, pick: pick, cc: cc, cancel: cancel}
+	pr.application = strings.HasPrefix(target.Endpoint(), applicationPrefix)
 	var searched chan struct{}
 	if d, ok := b.node.(discoverer); ok {
 		searched = make(chan struct{})
@@ -96,6 +103,19 @@ type peerResolver struct {
 	cc      resolver.ClientConn
 	cancel  context.CancelFunc
 	watched sync.WaitGroup
+
+	application bool // only routes to an application count as providers
+}
+
+// suitable returns the places that can take the target's calls. A namesake with another protocol would refuse them.
+func (pr *peerResolver) suitable(places []gossip.Place) []gossip.Place {
+	if !pr.application {
+		return places
+	}
+	name, _, _ := strings.Cut(pr.service, "?")
+	return lists.Filter(places, func(p gossip.Place) bool {
+		return slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == name && o.Has(view.OfferApplication) })
+	})
 }
 
 // watch reports the providers whenever the order changes. It does not report an empty list, which
@@ -107,7 +127,7 @@ func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 	for {
 		replaced := pr.node.OrderReplaced()
-		if places := pr.node.Serving(pr.service); len(places) > 0 {
+		if places := pr.suitable(pr.node.Serving(pr.service)); len(places) > 0 {
 			settled, searched = nil, nil
 			pr.update(places, doubt{}, nil)
 		} else if settled == nil && searched == nil {
@@ -136,6 +156,7 @@ func (pr *peerResolver) updateWithLastResorts() {
 	if n, ok := pr.node.(doubter); ok {
 		places, d.awaited = n.LastResorts(pr.service)
 	}
+	places = pr.suitable(places)
 	d.lastResort = len(places) > 0
 	pr.update(places, d, nil)
 }
@@ -160,7 +181,7 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 	healthyCount := len(places)
 	if s, ok := pr.node.(standbyLister); ok && !errors.Is(whyNone, errStopped) {
 		// A peer can be in both lists if the order has changed since places was read.
-		places = slices.Concat(places, slices.DeleteFunc(s.Unhealthy(pr.service), func(p gossip.Place) bool {
+		places = slices.Concat(places, slices.DeleteFunc(pr.suitable(s.Unhealthy(pr.service)), func(p gossip.Place) bool {
 			return slices.ContainsFunc(places, func(q gossip.Place) bool { return q.ID == p.ID })
 		}))
 	}
@@ -172,6 +193,9 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 			addresses: view.Paths(p.Addresses, p.Relays),
 		}
 		t.route = slices.ContainsFunc(p.Offers, func(o view.Offer) bool { return o.Name == name && o.Has(view.OfferChecked) })
+		if n, ok := pr.node.(selfLister); ok {
+			t.loopback = n.Loopback(p.ID)
+		}
 		if pr.pick == PickNear {
 			t.Tier = -p.Rank // the nearest group has the highest rank
 		}
@@ -217,13 +241,18 @@ type target struct {
 	balance.Target
 	name      string
 	addresses []string
-	route     bool // the service is known to be a route, not a Go service
+	route     bool            // the service is known to be a route, not a Go service
+	loopback  loopback.Dialer // nil unless the target is the node itself
 }
 
 // endpoints returns one endpoint per address, in the order to try.
 func (t target) endpoints(generation int, owner patience.Owner) (out []resolver.Endpoint) {
 	for _, a := range t.addresses {
-		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{addressOf(a, expectation{t.ID, generation}, owner)}})
+		address := addressOf(a, expectation{t.ID, generation}, owner)
+		if t.loopback != nil {
+			address.Attributes = address.Attributes.WithValue(loopback.Key{}, t.loopback)
+		}
+		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{address}})
 	}
 	return out
 }

@@ -203,8 +203,13 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	}
 	defer conn.release()
 	client := grpc_health_v1.NewHealthClient(conn)
-	reply, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: r.Service}, rawCodec)
-	if status.Code(err) == codes.NotFound || reply.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN {
+	service := r.Service
+	if r.application() {
+		service = "" // the backend does not know the name of its route
+	}
+	reply, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: service}, rawCodec)
+	unknown := status.Code(err) == codes.NotFound || reply.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
+	if unknown && service != "" {
 		reply, err = client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}, rawCodec)
 	}
 	switch s := status.Convert(err); {
@@ -212,7 +217,7 @@ func (r *route) checkGRPC(ctx context.Context) error {
 		return errors.New(truncate(dialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
-	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && r.Service != healthService:
+	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != healthService:
 		// A route to the health service itself is exempt, so that its callers can learn of NOT_SERVING.
 		return errNotServing
 	}

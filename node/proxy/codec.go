@@ -27,9 +27,12 @@ func (f *frame) receive(from messageStream, r *flowctl.Reader, limit int) error 
 	return nil
 }
 
+// isPiece reports whether the frame is anything but a whole, uncompressed message.
+func (f *frame) isPiece() bool { return f.piece != flowctl.Piece{} }
+
 // message returns the argument for one SendMsg that passes the frame on. The caller must still free the frame.
 func (f *frame) message() any {
-	if f.piece.Total > 0 {
+	if f.isPiece() {
 		return f.piece.Prepare(f.data)
 	}
 	return f

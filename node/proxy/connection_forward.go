@@ -52,6 +52,9 @@ func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 		_ = c.SetDeadline(time.Now().Add(handshakeTime))
 		conn = newFallbackConn(f, c)
 	}
+	if d.server.application {
+		conn = newEncodingConn(conn)
+	}
 	return d.TransportCredentials.ServerHandshake(conn)
 }
 
@@ -81,7 +84,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, client.close)
-		method := tunnelMethod(f.service)
+		method := tunnelMethod(f.service, f.application())
 		observe := func(begins bool, code codes.Code) {
 			call.Observe(begins, code)
 			if seen.Observer != nil {

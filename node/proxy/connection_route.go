@@ -40,6 +40,9 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	s := newSocket(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
+	if err := r.checkLoop(ctx, rt); err != nil {
+		return r.unreachable(rt, in, err)
+	}
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
 		call.Observe(false, code)
@@ -48,7 +51,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		}
 	})
 	requests := &requestFilter{
-		responses: out.filter, service: rt.Service, authority: rt.backend.authority(),
+		responses: out.filter, service: rt.Service, application: rt.application(), authority: rt.backend.authority(),
 		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
 		judge: func() (pki.Roles, *status.Status) {
 			call.Observe(true, codes.OK)

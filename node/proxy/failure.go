@@ -113,6 +113,9 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	}
 	if len(usable)+len(checks) == 0 {
 		checks = []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}}
+		if own, ok := u.unusedOwnRoute(); ok {
+			checks[0] = checkOf(own, health.CauseNoProvider, "only this node provides the service, and the forward does not use its own route")
+		}
 	}
 	return usable, checks
 }

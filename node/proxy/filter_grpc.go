@@ -48,12 +48,13 @@ func newResponseFilter(write func(net.Buffers) error, observe func(first bool, c
 	return f
 }
 
-// A requestFilter passes on only the calls to one service, with the caller's identity. It answers other
+// A requestFilter passes on only the calls to one service or application, with the caller's identity. It answers other
 // calls itself, and the backend sees none of their frames.
 type requestFilter struct {
 	*filter
 	responses          *filter
 	service, authority string
+	application        bool // any valid service may be called
 	identity           []hpack.HeaderField
 	judge              func() (pki.Roles, *status.Status) // called once for each call
 
@@ -136,7 +137,7 @@ func (r *requestFilter) rebuild(b block) *status.Status {
 	if base != "application/grpc" || only(b.fields, ":method") != "POST" {
 		return status.New(codes.Internal, "the request is not a gRPC call")
 	}
-	if serviceOf(path) != r.service || !methodName.MatchString(path[len(r.service)+2:]) {
+	if !r.carries(path) {
 		return status.New(codes.Unimplemented, "unknown method: this connection only carries calls to "+r.service)
 	}
 	r.fields = append(r.fields[:0], field(":method", "POST"), field(":scheme", "http"), field(":path", path), field(":authority", r.authority), field("te", "trailers"))
@@ -150,6 +151,16 @@ func (r *requestFilter) rebuild(b block) *status.Status {
 		}
 	}
 	return nil
+}
+
+// carries reports whether the backend may get a call with the given path.
+func (r *requestFilter) carries(path string) bool {
+	service := serviceOf(path)
+	allowed := service == r.service
+	if r.application {
+		allowed = isApplicationMethod(path)
+	}
+	return allowed && methodName.MatchString(path[len(service)+2:])
 }
 
 // only returns the value of a field, or "" unless it appears exactly once.

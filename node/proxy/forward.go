@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -30,12 +30,16 @@ const (
 // A forward is one service on one local port. It outlives changes to its other settings.
 type forward struct {
 	service    string
+	protocol   string // never empty
 	rule       *inflight.Rule
 	upstreams  upstreams
 	maxMessage int
 	log        *slog.Logger
 	logged     rate.Sometimes
 }
+
+// application reports whether the forward carries every service of a gRPC application.
+func (f *forward) application() bool { return f.protocol == config.ProtocolGRPCApp }
 
 // An attempt offers a call to one provider. It reports whether the call may be offered to another.
 type attempt func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error)
@@ -79,9 +83,9 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		seen.picked(up.peer)
 		seen.Last.Store(true)
 		if err = seen.allowed(); err == nil {
-			_, err = try(up, up.via, seen)
+			again, err = try(up, up.via, seen)
 		}
-		return false, err
+		return again && up.Wait, err
 	}
 	conn, err := up.conn()
 	if err != nil {
@@ -95,7 +99,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		}
 	}()
 	for {
-		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.TCP()}}
+		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.tunnels()}}
 		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
 			return again, err
 		}
@@ -116,7 +120,10 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	if err != nil {
 		return err
 	}
-	relay := newRelay(in, call, method, f.maxMessage)
+	if f.application() {
+		method = "/" + f.service + method
+	}
+	relay := newRelay(in, call, method, f.maxMessage, f.application())
 	defer relay.close()
 	if size := sizeOf(relay.headers) + len(method); size > maxHeaders {
 		return call.End(headersTooLarge("request headers", size))
@@ -133,22 +140,6 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	})
 	in.SetTrailer(trailer)
 	return call.End(err)
-}
-
-// compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The encoding must be
-// chosen before the balancer picks a provider, and the balancer may also pick an unhealthy one.
-func compressionFor(ctx context.Context, up *upstream) string {
-	if inflight.Compression(ctx) != "gzip" {
-		return ""
-	}
-	lacksGzip := func(p gossip.Place) bool { return !offerOf(p, up.Name()).Has(view.OfferGzip) }
-	standbyLacksGzip := func(p gossip.Place) bool { return offerOf(p, up.Name()).Has(view.OfferUnhealthy) && lacksGzip(p) }
-	providers := up.providers()
-	if len(providers) == 0 || slices.ContainsFunc(providers, lacksGzip) ||
-		slices.ContainsFunc(up.network.Order(), standbyLacksGzip) {
-		return ""
-	}
-	return "gzip"
 }
 
 // offerOf returns a peer's offer of a service, or the zero offer.

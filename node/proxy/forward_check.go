@@ -14,7 +14,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -53,6 +52,9 @@ func (u *upstream) check(ctx context.Context) []health.Check {
 
 // test tests the path to each provider concurrently. It returns nil if ctx ends first.
 func (u *upstream) test(ctx context.Context) []health.Check {
+	if u.Name() == anyService {
+		return []health.Check{{Time: time.Now(), Message: "the rule is for every service; test one with g2g why SERVICE"}}
+	}
 	if len(u.providers()) == 0 { // connecting makes the node search for providers beyond its view
 		if conn, err := u.network.Connect(u.selection()); err == nil {
 			defer conn.Close()
@@ -93,7 +95,7 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 		return checkOf(p, "", "")
 	case !seen.handed.Load():
 		cause = health.CauseUnreachable
-	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.TCP(), isRoute && seen.unsent.Load():
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.tunnels(), isRoute && seen.unsent.Load():
 		cause = health.CauseBackend
 	case isRoute:
 		return checkOf(p, "", "") // the backend has answered that it lacks the method
@@ -130,15 +132,15 @@ func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) e
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")), probeTime)
 	defer cancel()
-	method := "/" + u.Name() + "/" + inflight.CheckMethod
-	if u.TCP() {
-		method = tunnelMethod(u.Name())
+	method := checkMethod(u.Name(), u.Protocol == config.ProtocolGRPCApp)
+	if u.tunnels() {
+		method = tunnelMethod(u.Name(), false)
 	}
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, method, rawCodec)
 	if err != nil {
 		return err
 	}
-	if u.TCP() {
+	if u.tunnels() {
 		_ = out.SendMsg(new(frame)) // a half-close; RecvMsg reports any error
 	} else {
 		_ = out.CloseSend()

@@ -269,7 +269,10 @@ func TestForwardFailsOverOnlyUnseenCalls(t *testing.T) {
 // A listener with one slot closes a second connection at once, and accepts another after the first is closed.
 func TestListenerClosesConnectionsOverTheLimit(t *testing.T) {
 	inner := listen(t)
-	l := &clientListener{Listener: inner, gate: newGate(nil), calls: inflight.NewTracker(inflight.Config{}), slots: make(chan struct{}, 1)}
+	track := func(conn net.Conn, release func()) net.Conn {
+		return newClientConn(conn, inflight.NewTracker(inflight.Config{}), inflight.Local, release)
+	}
+	l := &limitedListener{Listener: inner, gate: newGate(nil), slots: make(chan struct{}, 1), wrap: track}
 	dial := func() net.Conn {
 		c, err := net.Dial("tcp", inner.Addr().String())
 		if err != nil {

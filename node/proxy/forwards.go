@@ -31,6 +31,10 @@ type ForwardsConfig struct {
 	MaxMessage int
 	Log        *slog.Logger
 
+	// Routes holds the node's own routes, which then refuse the calls that would loop through these forwards. It may
+	// be nil, and must not have had a call yet.
+	Routes *Routes
+
 	// Peers returns all known peers, including those that are not available. It may be nil.
 	Peers func(context.Context) []gossip.Peer
 
@@ -78,6 +82,9 @@ func NewForwards(c ForwardsConfig) *Forwards {
 	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(new(port), c), forwards: map[dialKey]*dialed{}}}
 	f.dialer.closing, f.dialer.close = context.WithCancel(context.Background())
 	f.entries.Store(new([]entry))
+	if c.Routes != nil {
+		c.Routes.forwards = f
+	}
 	return f
 }
 
@@ -115,7 +122,9 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
 			}
 			file, _ := l.(socketFile)
-			available[key] = []*port{{key: key, socket: handoff.New(l), file: file, gate: newGate(f.config.Log.With("listen", rule.Address))}}
+			available[key] = []*port{{
+				key: key, socket: handoff.New(l), address: addrPortOf(l.Addr()), file: file, gate: newGate(f.config.Log.With("listen", rule.Address)),
+			}}
 			c.opened = append(c.opened, available[key][0])
 		}
 		c.ports = append(c.ports, available[key][0])
@@ -204,7 +213,7 @@ func (e entry) restrictTo(remaining []entry) {
 // forwardFor returns the port's existing forward for a rule's service, or a new one if there is none or the protocol
 // has changed.
 func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
-	if p.server != nil && p.mode.tcp == rule.TCP() {
+	if p.server != nil && p.mode.protocol == protocolOf(rule) {
 		if kept := (*p.table.Load())[rule.Name()]; kept != nil {
 			return kept
 		}
@@ -215,7 +224,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 
 func (f *Forwards) newForward(rule config.Passage) *forward {
 	return &forward{
-		service: rule.Name(), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
+		service: rule.Name(), protocol: protocolOf(rule), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
 		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
 }
@@ -233,11 +242,14 @@ func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.
 	}
 	p.table, p.mode = new(forwardTable), m
 	p.table.Store(&table)
-	if m.tcp {
+	switch m.protocol {
+	case config.ProtocolTCP:
 		tunnels := newTunnelServer(p, f.config)
 		tunnels.running.Add(1) // for Serve
 		p.server = tunnels
-	} else {
+	case config.ProtocolHTTPProxy:
+		p.server = newHTTPServer(p, f.config)
+	default:
 		p.server = newGRPCServer(p, f.config)
 	}
 	s := p.server

@@ -1,11 +1,13 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -16,11 +18,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
@@ -28,21 +29,28 @@ import (
 
 // A port is a local listening socket. Its clients are not authenticated: they call as this node.
 type port struct {
-	key    string
-	socket *handoff.Socket
-	server server // nil until the port is first served, and after it is closed
-	table  *forwardTable
-	mode   mode
-	gate   *gate
-	file   socketFile // nil for a TCP port
+	key     string
+	socket  *handoff.Socket
+	address netip.AddrPort // zero for a Unix socket
+	server  server         // nil until the port is first served, and after it is closed
+	table   *forwardTable
+	mode    mode
+	gate    *gate
+	file    socketFile // nil for a TCP port
 }
 
 // A mode is how a port serves its clients. Changing it replaces the server, which drains them.
-type mode struct{ tcp, connections bool }
+type mode struct {
+	protocol    string
+	connections bool
+}
 
 func modeOf(rule config.Passage) mode {
-	return mode{tcp: rule.TCP(), connections: rule.Balance == config.BalanceConnection}
+	return mode{protocol: protocolOf(rule), connections: rule.Balance == config.BalanceConnection}
 }
+
+// protocolOf returns the protocol of a rule, which is never empty.
+func protocolOf(rule config.Passage) string { return cmp.Or(rule.Protocol, config.ProtocolGRPC) }
 
 // A socketFile is the listener of a Unix socket.
 type socketFile interface {
@@ -84,30 +92,41 @@ type grpcServer struct {
 	ctx     context.Context //nolint:containedctx // ends the tunnels
 	stop    func()
 	stopped atomic.Bool
+
+	application bool // the port has one forward, which takes the calls to every service
 }
 
 func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
-	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log}
+	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log, application: p.mode.protocol == config.ProtocolGRPCApp}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.closing, s.close = context.WithCancel(s.ctx)
-	s.server = grpc.NewServer(append(c.Calls.Budget().ServerOptions(window, nil),
+	s.server = grpc.NewServer(append(localServerOptions(c.Calls.Budget()),
 		grpc.Creds(diverter{insecure.NewCredentials(), s}),
-		grpc.ForceServerCodecV2(Codec()),
 		grpc.UnknownServiceHandler(s.handle),
 		grpc.MaxRecvMsgSize(c.MaxMessage+messageSlack),
-		grpc.MaxHeaderListSize(decodeHeaders),
-		grpc.MaxConcurrentStreams(maxStreams),
-		grpc.StaticConnWindowSize(connWindow),
-		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ConnectionTimeout(handshakeTime),
-		// A client's pings end here, so the backend's policy does not apply and any rate will do.
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
 	)...)
 	return s
 }
 
+// localServerOptions returns the options that the gRPC servers for callers on this host share.
+func localServerOptions(budget *flowctl.Budget) []grpc.ServerOption {
+	return append(budget.ServerOptions(window, nil),
+		grpc.ForceServerCodecV2(Codec()),
+		grpc.MaxHeaderListSize(decodeHeaders),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.StaticConnWindowSize(connWindow),
+		grpc.NumStreamWorkers(streamWorkers),
+		// A client's pings end here, so the backend's policy does not apply and any rate will do.
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
+	)
+}
+
 func (s *grpcServer) Serve(l net.Listener) {
-	err := s.server.Serve(&clientListener{Listener: l, gate: s.gate, calls: s.calls, slots: make(chan struct{}, maxConns)})
+	track := func(conn net.Conn, release func()) net.Conn {
+		return newClientConn(conn, s.calls, inflight.Local, release)
+	}
+	err := s.server.Serve(&limitedListener{Listener: l, gate: s.gate, slots: make(chan struct{}, maxConns), wrap: track})
 	if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 		s.log.Error("listener failed", "port", l.Addr().String(), "error", err)
 	}
@@ -132,74 +151,21 @@ func (s *grpcServer) Stopped() bool { return s.stopped.Load() }
 func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	method, _ := grpc.Method(in.Context())
 	service, table := serviceOf(method), *s.table.Load()
-	if f := table[service]; f != nil {
-		p, _ := peer.FromContext(in.Context())
-		return f.relay(in, p.LocalAddr.(clientAddr).load, method)
+	f := table[service]
+	if s.application {
+		if !isApplicationMethod(method) {
+			return status.Errorf(codes.Unimplemented, "unknown method %s: the name is invalid or reserved", truncate(method, 300))
+		}
+		for _, only := range table {
+			f = only
+		}
+	}
+	if f != nil {
+		return f.relay(in, loadOf(in.Context()), method)
 	}
 	if service == healthService {
 		return s.health(in, method)
 	}
 	return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",
 		truncate(method, 300), strings.Join(slices.Sorted(maps.Keys(table)), ", "))
-}
-
-// A clientListener registers connections with the tracker. It closes those beyond its slots, so that
-// no client waits in a queue that it cannot see.
-type clientListener struct {
-	net.Listener
-	gate  *gate
-	calls *inflight.Tracker
-	slots chan struct{}
-}
-
-// Accept returns the next connection that the gate admits and for which a slot is free. Closing it frees the slot.
-func (l *clientListener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		leave := l.gate.admit(conn)
-		if leave == nil { // the gate has reset the connection
-			continue
-		}
-		if !chans.TrySend(l.slots, struct{}{}) {
-			leave()
-			_ = conn.Close()
-			continue
-		}
-		c := &clientConn{Conn: conn, load: l.calls.Open(inflight.Local, func() { _ = conn.Close() })}
-		c.release = sync.OnceFunc(func() {
-			leave()
-			c.load.Closed()
-			<-l.slots
-		})
-		return c, nil
-	}
-}
-
-// A clientConn is the connection of a local gRPC client. It reports the bytes that it writes to the tracker.
-type clientConn struct {
-	net.Conn
-	load    *inflight.Conn
-	release func()
-}
-
-// A clientAddr lets a handler find its connection.
-type clientAddr struct {
-	net.Addr
-	load *inflight.Conn
-}
-
-func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr(), c.load} }
-
-func (c *clientConn) Write(b []byte) (int, error) {
-	n, err := c.Conn.Write(b)
-	c.load.Written(n)
-	return n, err
-}
-
-func (c *clientConn) Close() error {
-	defer c.release()
-	return c.Conn.Close()
 }

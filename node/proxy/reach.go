@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
@@ -30,8 +31,9 @@ type reach struct {
 	heard  atomic.Bool // headers or trailers have arrived
 	unsent atomic.Bool // the trailers include inflight.Unsent
 	denied atomic.Bool // the forward's allow list excludes the chosen peer
-	gzip   atomic.Bool // the response uses gzip
 	plain  atomic.Bool // the latest message of the response is not compressed
+
+	encoding atomic.Pointer[string] // of the response; nil if it has none
 
 	// header, if not nil, gets a value once the response's header is recorded. gRPC returns the header to
 	// the caller before it reports it here.
@@ -64,7 +66,7 @@ var refusals = []string{
 // again, because a reload may have excluded the peer just before.
 func (r *reach) picked(peer pki.ID) {
 	r.peer.Store(&peer)
-	if r.call != nil && r.call.SetPeer(peer) != nil {
+	if r.call != nil && r.call.SetVerifiedPeer(peer, r.up.chainOf(peer)) != nil {
 		r.denied.Store(true)
 	}
 }
@@ -113,15 +115,19 @@ func (r *reach) verify(conn grpc.ClientConnInterface, stream grpc.ClientStream) 
 	return r.call.SetVerifiedPeer(*r.peer.Load(), chain)
 }
 
-// usesGzip reports whether a response whose header has arrived uses gzip. It blocks until that is recorded.
-func (r *reach) usesGzip(ctx context.Context) bool {
+// responseEncoding returns the encoding of a response whose header has arrived, or "" if it has none. It blocks until
+// that is recorded.
+func (r *reach) responseEncoding(ctx context.Context) string {
 	if r.handed.Load() && !r.heard.Load() { // a connection without the stats handler sets neither
 		select {
 		case <-r.header:
 		case <-ctx.Done():
 		}
 	}
-	return r.gzip.Load()
+	if name := r.encoding.Load(); name != nil {
+		return *name
+	}
+	return ""
 }
 
 // addPeerID adds the ID of the peer that may have seen the call to md, and returns md.
@@ -169,7 +175,9 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.OutHeader:
 		r.handed.Store(true)
 	case *stats.InHeader:
-		r.gzip.Store(event.Compression == "gzip")
+		if event.Compression != "" && event.Compression != encoding.Identity {
+			r.encoding.Store(&event.Compression)
+		}
 		r.answered()
 		chans.TrySend(r.header, struct{}{})
 	case *stats.OutPayload:

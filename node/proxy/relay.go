@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -25,42 +26,70 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 
 // A relay passes one gRPC call on, and its response back.
 type relay struct {
-	source  source
-	method  string
-	headers metadata.MD // of the outbound call
-	subtype string      // how the messages are encoded; usually empty, for protobuf
+	source     source
+	method     string
+	headers    metadata.MD // of the outbound call
+	subtype    string      // how the messages are encoded; usually empty, for protobuf
+	maxMessage int         // the largest message that the node holds whole
+
+	// The messages of an application can have any size, and stay compressed.
+	application bool
+	encodings   encodings
 }
 
-// newRelay prepares to relay in. The caller must close the result.
-func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int) *relay {
-	r := &relay{source: source{in: in, reader: flowctl.Inbound(in.Context()), call: call, maxMessage: maxMessage}, method: method}
+// newRelay prepares to relay in, which is a call to an application or to one gRPC service. The caller must close the
+// result.
+func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int, application bool) *relay {
+	requests := flowctl.Inbound(in.Context())
+	r := &relay{
+		source: source{in: in, reader: requests, call: call, maxMessage: maxMessage},
+		method: method, maxMessage: maxMessage, application: application,
+	}
 	r.source.attached.L = &r.source.mu
-	r.source.reader.Split()
-	call.Watch(inflight.Request, r.source.reader)
+	r.split(requests)
+	call.Watch(inflight.Request, requests)
 	r.headers, _ = metadata.FromIncomingContext(in.Context())
 	for _, value := range r.headers["content-type"] {
 		_, r.subtype, _ = strings.Cut(value, "+")
 	}
+	if application {
+		r.source.maxMessage = math.MaxInt32
+		r.encodings = encodingsOf(in.Context(), r.headers)
+		requests.KeepCompressed()
+	}
 	r.headers = strip(r.headers)
+	r.encodings.addTo(r.headers)
 	return r
+}
+
+// split lets a reader return large messages in pieces.
+func (r *relay) split(reader *flowctl.Reader) {
+	if r.application {
+		reader.SplitAbove(r.maxMessage)
+	} else {
+		reader.Split()
+	}
 }
 
 func (r *relay) close() { r.source.close() }
 
 // run makes the call on conn and relays it to its end. The trailers are for the caller, unless the
-// call is tried again.
+// call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
 func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
 	responses, readerOption := flowctl.Outbound()
-	responses.Split()
+	r.split(responses)
 	r.source.call.Watch(inflight.Response, responses)
-	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(r.source.maxMessage))
+	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(r.maxMessage))
 	if r.subtype != "" {
 		options = append(options, grpc.CallContentSubtype(r.subtype))
 	}
-	if compression != "" {
+	switch {
+	case !r.application && compression != "":
 		options = append(options, grpc.UseCompressor(compression))
+	case seen.backend && r.encodings.request != "":
+		options = append(options, grpc.PerRPCCredentials(backendEncoding(r.encodings.request)))
 	}
 	seen.header = make(chan struct{}, 1)
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, r.method, options...)
@@ -83,15 +112,17 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *reach) (metadata.MD, error) {
 	in, call := r.source.in, r.source.call
 	header, _ := out.Header() // RecvMsg reports any error
+	compression := ""
+	limited := !r.application // whether proxy.max_message can be why the call fails
 	if header != nil {
 		r.source.settle() // the call was accepted, so it will not be tried again
 		header = strip(header)
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
-		// Compress the response if it arrived compressed and the caller accepts gzip.
-		if !seen.usesGzip(in.Context()) || grpc.SetSendCompressor(in.Context(), "gzip") != nil {
-			_ = grpc.SetSendCompressor(in.Context(), encoding.Identity)
+		compression = seen.responseEncoding(in.Context())
+		if decompresses := r.setResponseEncoding(reader, compression); decompresses {
+			limited = true
 		}
 		if err := in.SendHeader(seen.addPeerID(header)); err != nil {
 			return nil, err
@@ -109,12 +140,15 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			if errors.Is(err, io.EOF) {
 				err = nil
 			}
-			return trailer, explainSize(err)
+			if limited {
+				err = explainSize(err)
+			}
+			return trailer, err
 		}
 		m := f.message()
-		// A message that arrived uncompressed in a gzip stream stays so. The backend may have left it uncompressed to
-		// protect a secret.
-		if f.piece.Total == 0 && seen.gzip.Load() && seen.plain.Load() {
+		// A message that arrived uncompressed in a compressed stream stays so. The backend may have left it uncompressed
+		// to protect a secret.
+		if !f.isPiece() && compression != "" && seen.plain.Load() {
 			prepared, err := codec.Uncompressed(&f)
 			if err != nil { // possible only with another version of gRPC
 				f.free()
@@ -128,6 +162,21 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			return nil, err
 		}
 	}
+}
+
+// setResponseEncoding chooses the encoding of the response to the caller, given the one in which it arrives. It reports
+// whether the node will decompress the messages.
+func (r *relay) setResponseEncoding(reader *flowctl.Reader, arriving string) (decompresses bool) {
+	ctx := r.source.in.Context()
+	if r.application && r.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
+		reader.KeepCompressed()
+		return false
+	}
+	// Compress the response again if the caller accepts gzip.
+	if arriving != "gzip" || grpc.SetSendCompressor(ctx, "gzip") != nil {
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
+	}
+	return arriving != ""
 }
 
 // A sizeError reports a message that exceeds proxy.max_message.
@@ -155,17 +204,3 @@ func explainSize(err error) error {
 	}
 	return err
 }
-
-// serviceOf returns the service in a method name of the form /service/method, or "" if it has
-// another form. That includes a method that a backend could resolve to another service's path.
-func serviceOf(method string) string {
-	rest, hasSlash := strings.CutPrefix(method, "/")
-	service, name, _ := strings.Cut(rest, "/")
-	if !hasSlash || name == "" || name[0] == '.' || strings.ContainsFunc(name, specialInPath) {
-		return ""
-	}
-	return service
-}
-
-// specialInPath reports whether a server may treat r as a separator, an escape or a control character in a path.
-func specialInPath(r rune) bool { return r <= ' ' || r == 0x7f || strings.ContainsRune(`/\%?#;`, r) }

@@ -40,7 +40,7 @@ func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 		seen := &reach{backend: true, header: make(chan struct{}, 1)}
 		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
 		Reach().HandleRPC(seen.watch(t.Context()), &stats.OutHeader{})
-		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1).relayResponse(answeredCall{}, nil, seen)
+		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1, false).relayResponse(answeredCall{}, nil, seen)
 		synctest.Wait()
 		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")

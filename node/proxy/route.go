@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -42,6 +43,7 @@ type Routes struct {
 	draining []*route
 	watchers sync.WaitGroup
 	self     loopback
+	forwards *Forwards       // may be nil; see checkLoop
 	running  context.Context //nolint:containedctx // see Drain
 	stop     context.CancelFunc
 
@@ -60,6 +62,7 @@ type route struct {
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
+	reached    atomic.Pointer[backendEnd]  // by the latest connection to the backend; nil if there was none
 	served     atomic.Uint64               // gRPC calls that the backend has completed, or connections that it has accepted
 	dialFailed chan error
 	checking   chan struct{}   // has an element for each test in progress
@@ -68,6 +71,9 @@ type route struct {
 	whole      sync.Map // its keys are the response filters of whole gRPC connections
 	logged     rate.Sometimes
 }
+
+// application reports whether the route carries every service of its backend.
+func (r *route) application() bool { return r.Protocol == config.ProtocolGRPCApp }
 
 // A RouteStatus is a route in effect.
 type RouteStatus struct {
@@ -137,10 +143,11 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
 	rt := &route{
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
-		backend: &backend{address: rule.Address, dial: r.config.Dial, budget: r.config.Calls.Budget()}, dialFailed: make(chan error, 1),
+		backend: &backend{address: rule.Address, budget: r.config.Calls.Budget()}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
 		listener: r.listeners[rule.Service], active: ctx,
 	}
+	rt.backend.dial = dialNoting(r.config.Dial, rule.Socket(), rt.reached.Store)
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
 	}
@@ -177,15 +184,23 @@ func (r *route) status() RouteStatus {
 func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Member) (err error) {
 	ctx := in.Context()
 	method, _ := grpc.Method(ctx)
-	service := serviceOf(method)
+	path := parsePath(method)
+	service, isTunnel := path.route, path.tunnel
 	rt := (*r.table.Load())[service]
 	if rt == nil { // the caller may not have learned yet that the route is gone
-		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", method))
+		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", truncate(method, 300)))
 	}
-	isTunnel := method == tunnelMethod(service)
+	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.
+	if path.application != rt.application() {
+		return unsent(in, status.Errorf(codes.Unimplemented, "route %s has the protocol %s", service, protocolOf(rt.Passage)))
+	}
 	// Answer a test of the path. One with the wrong protocol continues, and is refused below like a call.
-	if isTunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0 {
+	markedAsCheck := isTunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0
+	if markedAsCheck || path.check {
 		return r.answerCheck(rt, in, caller)
+	}
+	if err := r.checkLoop(ctx, rt); err != nil {
+		return r.unreachable(rt, in, err)
 	}
 	abort := conn.Aborter(ctx)
 	call, err := rt.rule.Begin(ctx, conn, caller, abort)
@@ -209,7 +224,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries TCP, not gRPC", service))
 	default:
 		call.Audit(ctx)
-		err = r.relay(rt, in, call, caller, method)
+		err = r.relay(rt, in, call, caller, path.method)
 	}
 	return call.End(err)
 }
@@ -217,7 +232,10 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 // relay passes one gRPC call to the route's backend, with the caller's identity in its headers.
 func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
 	ctx := in.Context()
-	if err := rt.admit(ctx); err != nil {
+	err := rt.admit(ctx)
+	// The clients of an application can ask its backend about its health, as they could without a route.
+	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == healthService
+	if err != nil && !asksHealth {
 		return r.unreachable(rt, in, err)
 	}
 	conn, err := rt.backend.acquire(ctx, rt.connectTimeout(ctx))
@@ -227,9 +245,13 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 		return unsent(in, err)
 	}
 	defer conn.release()
-	relay := newRelay(in, call, method, r.config.MaxMessage)
+	if err := r.checkLoop(ctx, rt); err != nil { // this may be the first connection
+		return r.unreachable(rt, in, err)
+	}
+	relay := newRelay(in, call, method, r.config.MaxMessage, rt.application())
 	defer relay.close()
-	relay.source.settle() // a route has only one backend, so it keeps no messages for a retry
+	delete(relay.headers, opaqueEncodingKey) // run gives the backend the standard header
+	relay.source.settle()                    // a route has only one backend, so it keeps no messages for a retry
 	relay.headers[PeerID] = []string{caller.ID.String()}
 	relay.headers[PeerMode] = []string{caller.Mode().String()}
 	if !call.Roles.IsZero() {
@@ -256,9 +278,12 @@ func (r *Routes) unreachable(rt *route, in grpc.ServerStream, cause error) error
 		r.config.Log.Warn("route backend is unreachable", "service", rt.Service, "backend", rt.Address, "error", cause)
 	})
 	state := "cannot be reached"
-	if cause == errNotServing { //nolint:errorlint // never wrapped
+	switch {
+	case errors.Is(cause, errNotServing):
 		state = "is not serving"
-	} else if rt.listener != nil {
+	case errors.Is(cause, errLoop):
+		state = "is one of its own forwards, so the call would loop"
+	case rt.listener != nil:
 		state = "is not accepting connections"
 	}
 	return unsent(in, status.Errorf(codes.Unavailable, "route %s: the backend behind this node %s", rt.Service, state))

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -19,7 +20,8 @@ func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member)
 	if err := rt.rule.Check(in.Context(), caller); err != nil {
 		return unsent(in, err)
 	}
-	if err := rt.checkNow(in.Context()); err != nil {
+	err := rt.checkNow(in.Context())
+	if err = cmp.Or(r.checkLoop(in.Context(), rt), err); err != nil {
 		return r.unreachable(rt, in, err)
 	}
 	return nil

@@ -67,7 +67,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 			} else if leave := s.gate.admit(conn); leave != nil {
 				s.running.Go(func() {
 					defer leave()
-					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, inflight.Local, func(*reach, error) {})
+					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, inflight.Local, nil)
 					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 						f.logFailure(err)
 					}
@@ -94,27 +94,42 @@ func (f *forward) logFailure(err error) {
 }
 
 // tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
-// It reports the outcome of each attempt to onAttempt.
+// It reports the outcome of each attempt to onAttempt, unless that is nil.
 func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, onAttempt func(*reach, error)) error {
+	defer s.close()
+	return f.track(ctx, s, calls, kind, func(ctx context.Context) error {
+		defer context.AfterFunc(ctx, s.close)()
+		return f.carry(ctx, s, onAttempt)
+	})
+}
+
+// track runs a tunnel as one call of the forward's rule, unless the rule refuses it. It sets s.call, and cancels the
+// context of run if the tracker ends the call.
+func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, run func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer s.close()
-	defer context.AfterFunc(ctx, s.close)()
 	load := calls.Open(kind, cancel)
 	defer load.Closed()
 	var err error
-	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err == nil {
-		waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
-		defer stopWaiting()
-		// The tunnel must outlive maxWait, so its context only passes that deadline on to the balancer.
-		opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait))
-		err = s.call.End(f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
-			again, err := f.connect(opening, s, conn, seen)
-			onAttempt(seen, err)
-			return again, err
-		}))
+	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err != nil {
+		return err
 	}
-	return err
+	return s.call.End(run(ctx))
+}
+
+// carry finds a provider for a tracked connection, and runs its tunnel to the end.
+func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, error)) error {
+	waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
+	defer stopWaiting()
+	// The tunnel must outlive maxWait, so its context only passes that deadline on to the balancer.
+	opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait))
+	return f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
+		again, err := f.connect(opening, s, conn, seen)
+		if onAttempt != nil {
+			onAttempt(seen, err)
+		}
+		return again, err
+	})
 }
 
 // connect runs the tunnel through one provider. It reads nothing from the client before the backend
@@ -148,7 +163,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	seen.Tunnel = true
 	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service), rawCodec, readerOption)
+	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
 		err = cmp.Or(seen.allowed(), seen.verify(conn, out))
 	}

@@ -18,10 +18,6 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// tunnelMethod returns the method whose streams carry the connections of a TCP service. Each message
-// holds bytes of the connection, and an empty one is a half-close.
-func tunnelMethod(service string) string { return "/" + service + "/g2g.Tunnel" }
-
 // tunnel connects a member's stream to the backend. The response headers signal to the caller that
 // the backend is connected.
 func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) error {
@@ -34,6 +30,10 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	cancel()
 	if err != nil {
 		rt.noteDial(ctx, err)
+		return r.unreachable(rt, in, err)
+	}
+	if err := r.checkLoop(ctx, rt); err != nil {
+		_ = conn.Close()
 		return r.unreachable(rt, in, err)
 	}
 	rt.served.Add(1)

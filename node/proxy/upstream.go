@@ -16,6 +16,8 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -29,6 +31,20 @@ type Network interface {
 
 	// Connect returns a load-balanced connection to the providers that s describes.
 	Connect(s Selection) (*grpc.ClientConn, error)
+}
+
+// withSelf returns a network in which the node itself is a provider too, if n has one. Otherwise, it returns n.
+func withSelf(n Network) Network {
+	if local, ok := n.(interface{ WithSelf() Network }); ok {
+		return local.WithSelf()
+	}
+	return n
+}
+
+// includesSelf reports whether a forward uses the node's own route. The older protocols need a setting for that, because
+// a peer-to-peer program may rely on reaching another member.
+func includesSelf(rule config.Passage) bool {
+	return rule.Local || rule.Protocol == config.ProtocolGRPCApp || rule.Protocol == config.ProtocolHTTPProxy
 }
 
 // A Selection describes the providers that a forward uses.
@@ -88,8 +104,11 @@ type upstream struct {
 	named   bool // the caller has chosen the list, so the providers outside it are of no interest
 
 	// If via is set, it leads to peer, and replaces the load-balanced connection.
-	peer pki.ID
-	via  grpc.ClientConnInterface
+	peer  pki.ID
+	chain pki.Chain // of peer, which may be outside the query order; may be zero
+	via   grpc.ClientConnInterface
+
+	services serviceCache // of a proxy's rule for every service
 
 	rolesCommand func(pki.Chain, string) string
 
@@ -97,8 +116,8 @@ type upstream struct {
 	// unrelated servers provide those, so only the servers of the siblings are asked.
 	siblings []config.Passage
 
-	users    int // guarded by the lock of upstreams
-	replaced atomic.Bool
+	users    int             // guarded by the lock of upstreams
+	replaced *atomic.Bool    // shared with the upstreams that are narrowed from this one
 	draining context.Context //nolint:containedctx // ends when the settings no longer apply to new calls
 	drain    context.CancelFunc
 
@@ -119,16 +138,31 @@ func auxiliary(service string) bool {
 // newUpstream returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.
 func newUpstream(c ForwardsConfig, rule config.Passage, portRules []config.Passage) *upstream {
 	u := &upstream{Passage: rule, network: c.Network, calls: c.Calls, list: allow.Of(rule.Allow), peers: c.Peers, rolesCommand: c.RolesCommand}
+	u.replaced = new(atomic.Bool)
+	if includesSelf(rule) {
+		u.network = withSelf(c.Network)
+	}
 	u.use = ForCalls
-	if rule.TCP() {
+	if u.tunnels() {
 		u.use = ForTunnels
 	}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	u.draining, u.drain = context.WithCancel(context.Background())
-	if auxiliary(rule.Name()) {
+	if protocolOf(rule) == config.ProtocolGRPC && auxiliary(rule.Name()) {
 		u.siblings = slices.DeleteFunc(slices.Clone(portRules), func(p config.Passage) bool { return auxiliary(p.Name()) })
 	}
 	return u
+}
+
+// tunnels reports whether the providers have TCP routes.
+func (u *upstream) tunnels() bool { return u.TCP() || u.Protocol == config.ProtocolHTTPProxy }
+
+// hasProtocol reports whether an offer has the protocol that the forward needs.
+func (u *upstream) hasProtocol(o view.Offer) bool {
+	if u.tunnels() {
+		return offers.Protocol(o) == config.ProtocolTCP
+	}
+	return offers.Protocol(o) == protocolOf(u.Passage)
 }
 
 // conn returns the load-balanced connection. It is created on first use, because the node may not have joined a
@@ -148,6 +182,7 @@ func (u *upstream) conn() (*grpc.ClientConn, error) {
 
 func (u *upstream) close() {
 	u.cancel()
+	u.services.close()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.made != nil {
@@ -189,6 +224,14 @@ func (u *upstream) selection() Selection {
 	return s
 }
 
+// chainOf returns the chain in the member record of a provider.
+func (u *upstream) chainOf(id pki.ID) pki.Chain {
+	if u.chain.IsZero() {
+		return u.calls.ChainOf(id)
+	}
+	return u.chain
+}
+
 // checkAllowed returns why the forward's allow list excludes a provider, or nil.
 func (u *upstream) checkAllowed(p gossip.Place) error { return u.list.Check(u.calls.Provider(p.ID)) }
 
@@ -198,7 +241,7 @@ func (u *upstream) keeps(p gossip.Place) bool { return u.checkAllowed(p) == nil 
 // suits reports whether a provider has the right protocol. If the forward has siblings, the provider must also be an
 // allowed provider of one of them.
 func (u *upstream) suits(p gossip.Place) bool {
-	if offerOf(p, u.Name()).Has(view.OfferTCP) != u.TCP() {
+	if !u.hasProtocol(offerOf(p, u.Name())) {
 		return false
 	}
 	return len(u.siblings) == 0 || slices.ContainsFunc(u.siblings, func(s config.Passage) bool {
@@ -210,7 +253,31 @@ func (u *upstream) suits(p gossip.Place) bool {
 
 // providers returns the peers that may get calls now.
 func (u *upstream) providers() []gossip.Place {
+	if u.Name() == anyService {
+		return lists.Filter(u.network.Order(), u.providesAny)
+	}
 	return slices.DeleteFunc(slices.Clone(u.network.Serving(u.Service)), func(p gossip.Place) bool { return !u.keeps(p) })
+}
+
+// providesAny reports whether a proxy's rule for every service can reach one at p.
+func (u *upstream) providesAny(p gossip.Place) bool {
+	_, query, _ := strings.Cut(u.Service, "?")
+	tags, _ := pki.ParseTags(query) // validated with the configuration
+	available := func(o view.Offer) bool { return u.hasProtocol(o) && !o.Has(view.OfferUnhealthy) }
+	return slices.ContainsFunc(p.Offers, available) && pki.HasTags(p.Tags, tags) && u.checkAllowed(p) == nil
+}
+
+// unusedOwnRoute returns the node itself if it would be a provider but for the setting local.
+func (u *upstream) unusedOwnRoute() (own gossip.Place, ok bool) {
+	if includesSelf(u.Passage) || u.Address == "" { // a connection without a rule has no such setting
+		return gossip.Place{}, false
+	}
+	// The node itself comes first if it is a provider.
+	all := withSelf(u.network).Serving(u.Service)
+	if len(all) <= len(u.network.Serving(u.Service)) || !u.suits(all[0]) {
+		return gossip.Place{}, false
+	}
+	return all[0], true
 }
 
 // allowsNobody reports whether the allow list is set but empty.
@@ -242,11 +309,14 @@ func (u *upstream) hint() string {
 	for _, p := range u.network.Order() {
 		switch o := offerOf(p, u.Name()); {
 		case o.Name == "" || errors.Is(u.checkAllowed(p), allow.ErrNotListed):
-		case o.Has(view.OfferTCP) != u.TCP():
+		case !u.hasProtocol(o):
 			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
 		case o.Has(view.OfferUnhealthy):
 			return fmt.Sprintf(" (the backend behind %s is unhealthy)", p.Name)
 		}
+	}
+	if _, ok := u.unusedOwnRoute(); ok {
+		return " (only this node provides it, and the forward lacks --local)"
 	}
 	return ""
 }

@@ -10,8 +10,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -104,6 +106,9 @@ const programIdle = time.Minute
 
 // dialLeased opens the raw connection for a leased slot. The address attributes in ctx identify the peer.
 func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
+	if self := loopback.DialerOf(ctx); self != nil {
+		return self.DialLoopback(ctx)
+	}
 	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes) // the handshake rejects a missing ID
 	p.mu.Lock()
 	closed, peer := p.closed, p.peers[id]
@@ -139,6 +144,9 @@ func (c expectedCredentials) Clone() credentials.TransportCredentials { return c
 // ClientHandshake rejects any node but the one expected at the address, and fails if none is
 // expected.
 func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if loopback.DialerOf(ctx) != nil { // the connection does not leave the process
+		return insecure.NewCredentials().ClientHandshake(ctx, name, dialled)
+	}
 	id, ok := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
 	if !ok || id.IsZero() {
 		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",

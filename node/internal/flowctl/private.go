@@ -144,6 +144,9 @@ func (p Piece) Prepare(bytes mem.BufferSlice) *grpc.PreparedMsg {
 	*data, *payload = bytes, bytes
 	if p.first {
 		*header = binary.BigEndian.AppendUint32(make([]byte, 1, headerSize), uint32(p.Total)) //nolint:gosec // it came from such a header
+		if p.compressed {
+			(*header)[0] = compressedFlag
+		}
 	}
 	return m
 }

@@ -15,6 +15,8 @@ const (
 	headerSize = 5        // of a gRPC message: a compression flag and a length
 	pieceSize  = 32 << 10 // of a message that is passed on in pieces
 
+	compressedFlag = 1 // the first byte of the header of a compressed message
+
 	resizeEvery = 16 << 10             // bytes; small messages do not each pay for a decision
 	readJitter  = 5 * time.Millisecond // added to the RTT, for the scheduling delays at both ends
 
@@ -38,7 +40,10 @@ type Reader struct {
 	resized         time.Time
 	readSinceResize int64 // bytes
 
-	split    bool
+	split          bool
+	wholeLimit     int64 // see SplitAbove; 0 if there is none
+	keepCompressed bool
+
 	outbound bool  // it reads responses, which count toward the budget as a backlog once they are passed on
 	previous int64 // size of the last message, if it was large and whole
 	piece    Piece
@@ -57,10 +62,27 @@ func (r *Reader) Split() {
 	}
 }
 
-// A Piece describes a part of a message. The zero value stands for a whole message.
+// SplitAbove is like [Reader.Split], and also splits every message that is larger than limit.
+func (r *Reader) SplitAbove(limit int) {
+	if r != nil {
+		r.split = true
+		r.wholeLimit = int64(limit)
+	}
+}
+
+// KeepCompressed makes a Reader that splits messages return compressed ones as they arrived, in one or more pieces.
+func (r *Reader) KeepCompressed() {
+	if r != nil {
+		r.keepCompressed = true
+	}
+}
+
+// A Piece describes bytes of a message that must be sent with [Piece.Prepare]: a part of it, or its compressed form. The
+// zero value stands for a whole message that is not compressed.
 type Piece struct {
-	Total int // size of the message
-	first bool
+	Total      int // size of the message
+	first      bool
+	compressed bool
 }
 
 // Piece describes what the last RecvMsg returned.
@@ -99,8 +121,13 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 		if !r.split {
 			return nil
 		}
-		compressed := header[0] != 0
-		if whole := r.holdWhole(size, compressed); whole {
+		r.piece.compressed = r.keepCompressed && header[0] == compressedFlag
+		if r.piece.compressed {
+			header[0] = 0 // so that gRPC does not decompress it
+			r.piece.Total = int(min(size, math.MaxInt32))
+			r.piece.first = true
+		}
+		if r.holdWhole(size, header[0] != 0) {
 			return nil
 		}
 		r.piece.Total, r.left = int(size), int(size)
@@ -132,8 +159,11 @@ func (r *Reader) holdWhole(size int64, compressed bool) bool {
 	if size <= max(pieceSize, b.initial/4) {
 		reserved = 0
 	}
-	// A compressed message cannot be split, and gRPC rejects one beyond MaxInt32 itself.
-	whole := reserved == 0 || compressed || size > math.MaxInt32 || b.Fits(r.previous+reserved-r.messages)
+	// gRPC needs all of a message to decompress it, and rejects one beyond MaxInt32 itself.
+	cannotSplit := compressed || size > math.MaxInt32
+	overLimit := r.wholeLimit > 0 && size > r.wholeLimit
+	fits := reserved == 0 || b.Fits(r.previous+reserved-r.messages)
+	whole := cannotSplit || (fits && !overLimit)
 	if !whole {
 		reserved = 0
 	}

@@ -47,7 +47,8 @@ func (c *Conn) addBacklog(n, certain int64) {
 func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 	queued, certain := int64(size), int64(size)
 	s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ SendCompress() string })
-	if ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
+	_, prepared := m.(*grpc.PreparedMsg) // gRPC sends it as it is
+	if !prepared && ok && s.SendCompress() != "" && s.SendCompress() != "identity" {
 		certain = 0 // gRPC compresses the message, so the size that it queues is unknown
 		if !c.rule.tracker.config.OwnsHeap {
 			queued = 0 // the heap includes the application's data, so its size cannot correct a guess that is too high

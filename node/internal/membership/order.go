@@ -28,10 +28,11 @@ const maxCachedServices = 64
 // A queryOrder is one published order. It is immutable except for its cache.
 type queryOrder struct {
 	places      []gossip.Place
+	own         ownState
 	lastResorts []*LastResort        // sorted by ID
 	dead        []pki.ID             // the other dead peers, sorted
 	evictedAt   map[pki.ID]int64     // of the peers in both lists that have evaded an eviction; see allow.Member
-	chains      map[pki.ID]pki.Chain // of the peers in both lists
+	chains      map[pki.ID]pki.Chain // of the peers in both lists, and of the node itself
 	before      map[pki.ID]pki.Chain // the chains of the previous order
 	replaced    chan struct{}        // closed when a newer order is published
 
@@ -69,12 +70,12 @@ func onlyServing(places []gossip.Place, service string) []gossip.Place {
 	all := lists.Map(places, func(p gossip.Place) order.Place[gossip.Place] {
 		return order.Place[gossip.Place]{Peer: p, Group: p.Rank}
 	})
-	matches := func(p gossip.Place) bool { return serves(p, want) }
+	matches := func(p gossip.Place) bool { return Serves(p, want) }
 	return lists.Map(order.Only(all, matches), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
 }
 
-// serves reports whether a peer offers the selector's service and has its tags.
-func serves(p gossip.Place, want pki.Selector) bool {
+// Serves reports whether a peer offers the selector's service and has its tags.
+func Serves(p gossip.Place, want pki.Selector) bool {
 	_, ok := slices.BinarySearch(p.Serves, want.Service)
 	return ok && pki.HasTags(p.Tags, want.Tags)
 }
@@ -104,8 +105,8 @@ func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
 // Serving returns the peers that match a service selector, in query order.
 func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
 
-// ChainOf returns the chain in the member record of a last resort or a peer in the query order, or the zero
-// chain. The previous order counts too, because a balancer can still pick from it for a moment.
+// ChainOf returns the chain in the member record of this node, a last resort or a peer in the query order, or the
+// zero chain. The previous order counts too, because a balancer can still pick from it for a moment.
 func (s *Self) ChainOf(id pki.ID) pki.Chain {
 	order := s.order.now.Load()
 	if chain, ok := order.chains[id]; ok {
@@ -141,11 +142,14 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 			}
 		}
 	}
+	next.own = ownStateOf(now, machine)
+	next.chains[s.ID()] = next.own.record.Chain
 	s.order.at = now
 	s.order.changed = false
 	previous := s.order.now.Swap(next)
 	close(previous.replaced)
-	if historyChanged || len(next.evictedAt) > 0 {
+	lostMembership := previous.own.isMember && !next.own.isMember
+	if historyChanged || len(next.evictedAt) > 0 || lostMembership {
 		s.RecheckAccess()
 	}
 	m := s.Member()

@@ -143,6 +143,11 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.enforce(machine.Trust())
 	}
 	s.order.changed = s.order.changed || effects.Order || effects.Trust
+	if !s.order.now.Load().own.describes(machine.Contact()) {
+		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing.
+		s.order.changed = true
+		s.order.at = time.Time{}
+	}
 	now := time.Now()
 	if s.order.changed && !now.Before(s.order.next()) {
 		s.publishOrder(now, machine)
@@ -174,6 +179,9 @@ func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
 	m := s.Member()
 	m.Registry.CloseOut(s.Trust(), now)
 	m.Registry.CloseSilent(int32(SilentCaller / driver.Period))
+	if isMember := machine.Evicted(now) == ""; isMember != s.order.now.Load().own.isMember {
+		s.order.changed = true
+	}
 	hosts := machine.Hosts()
 	s.hosts.Store(&hosts)
 	m.Pool.Sweep(IdleConnection, machine.Warm)

@@ -59,7 +59,7 @@ func (s *Self) LastResorts(service string) (matching []*LastResort) {
 		return nil
 	}
 	for _, r := range s.order.now.Load().lastResorts {
-		if serves(r.Place, want) {
+		if Serves(r.Place, want) {
 			matching = append(matching, r)
 		}
 	}

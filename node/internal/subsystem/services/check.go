@@ -10,8 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/proxy"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -19,8 +19,8 @@ import (
 const maxConcurrentChecks = 8
 
 // Check tests the route and the forwards of a service, given as a valid selector, or all rules if service is empty.
-// If the service has neither kind of rule, Check tests a temporary forward that has no address and allows every
-// provider.
+// If the service has neither kind of rule, Check tests the proxies that can reach it, or else a temporary
+// forward that has no address and allows every provider.
 func (s *Services) Check(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
@@ -32,17 +32,14 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
 	isOtherService := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	proxies := proxiesFor(p.Forwards, service)
 	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
-	if service != "" && len(routes)+len(forwards) == 0 {
-		forwards = []admin.Rule{{Passage: config.Passage{Service: service}}}
-		// The temporary forward uses TCP if any peer offers the service that way.
-		for _, peer := range s.peers(ctx) {
-			if slices.ContainsFunc(peer.Offers, func(o view.Offer) bool {
-				return o.Name == selector.Service && o.Has(view.OfferTCP)
-			}) {
-				forwards[0].Protocol = config.ProtocolTCP
-			}
-		}
+	// A proxy reaches only TCP services. A node that just offers a service is not expected to reach it.
+	if len(routes)+len(forwards) == 0 && len(proxies) > 0 && s.offeredProtocol(ctx, service) == config.ProtocolTCP {
+		forwards = proxies
+	}
+	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
+		forwards = []admin.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, selector.Service)}}}
 	}
 	var tests sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentChecks)
@@ -66,6 +63,31 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	}
 	tests.Wait()
 	return routes, forwards, ctx.Err()
+}
+
+// proxiesFor returns the proxies' rules for every service, as if they named the given one. It returns none if that is
+// not a name that a host can have.
+func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
+	for _, f := range forwards {
+		tags, isWildcard := strings.CutPrefix(f.Service, "*")
+		f.Service = service + tags
+		if _, err := config.Forward.Check(f.Passage); isWildcard && err == nil && !strings.Contains(service, "?") {
+			proxies = append(proxies, f)
+		}
+	}
+	return proxies
+}
+
+// offeredProtocol returns the protocol with which a peer offers a service, or "" if none does with another than gRPC.
+func (s *Services) offeredProtocol(ctx context.Context, service string) string {
+	for _, peer := range s.peers(ctx) {
+		for _, o := range peer.Offers {
+			if o.Name == service && offers.Protocol(o) != config.ProtocolGRPC {
+				return offers.Protocol(o)
+			}
+		}
+	}
+	return ""
 }
 
 // ConfirmBackends returns the routes after testing those whose health is unknown. It skips a backend

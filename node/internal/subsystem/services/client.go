@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -15,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/proxy"
@@ -29,17 +31,28 @@ type providers struct {
 	peer     pki.ID           // if set, the connection is to this peer, whatever it serves
 	list     config.AllowList // of a program's connection
 	caller   patience.Caller
+
+	includesSelf bool // the node's own routes count as providers
 }
 
-// Order returns the virtual query order.
-func (c providers) Order() []gossip.Place { return c.services.Self.Order() }
+// Order returns the virtual query order, after the node itself if the connection includes it.
+func (c providers) Order() []gossip.Place {
+	return c.withOwnPlace(c.services.Self.Order(), func(gossip.Place) bool { return true })
+}
 
 // OrderReplaced returns a channel that is closed when the query order next changes.
 func (c providers) OrderReplaced() <-chan struct{} { return c.services.Self.OrderReplaced() }
 
 // Serving returns the providers that the connection may use.
 func (c providers) Serving(service string) []gossip.Place {
-	places := c.services.Self.Serving(service)
+	places := c.withOwnPlace(c.services.Self.Serving(service), func(own gossip.Place) bool {
+		name, _, _ := strings.Cut(service, "?")
+		if !slices.Contains(own.Serves, name) { // spares most nodes the parsing
+			return false
+		}
+		selector, err := pki.ParseSelector(service)
+		return err == nil && membership.Serves(own, selector)
+	})
 	if !c.peer.IsZero() {
 		places = c.Order()
 	}
@@ -74,14 +87,21 @@ func (c providers) WhyNone(service string) error {
 	return nil
 }
 
-// Connect returns the connection of a forward. It waits while the node is starting, because the
-// forward's port opens before the node has loaded its membership.
-func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
+// awaitStart waits while the node is starting, because the port of a forward opens before the node has loaded its
+// membership.
+func (s *Services) awaitStart() {
 	select {
-	case <-c.services.Life.Ready:
-	case <-c.services.Life.Stopping:
+	case <-s.Life.Ready:
+	case <-s.Life.Stopping:
 	}
-	options, err := c.services.dialOptions(providers{services: c.services, forward: &s, caller: c.services.callerOf(s.Use)})
+}
+
+// Connect returns the connection of a forward.
+func (c providers) Connect(s proxy.Selection) (*grpc.ClientConn, error) {
+	c.services.awaitStart()
+	c.forward = &s
+	c.caller = c.services.callerOf(s.Use)
+	options, err := c.services.dialOptions(c)
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +124,9 @@ func (c providers) Lend(peer pki.ID, addresses []string, reconnect func()) (clie
 	m, err := c.services.Self.Require()
 	if err != nil {
 		return nil, err
+	}
+	if peer == c.services.Self.ID() {
+		return loopbackLease{}, nil
 	}
 	lease, err := m.Pool.Lend(peer, addresses, reconnect)
 	if err != nil {
@@ -129,6 +152,7 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 		return nil, err
 	}
 	options = append(options, s.holdCalls(len(list.Roles()) > 0)...)
+	options = append(options, grpc.WithChainUnaryInterceptor(prefixUnary), grpc.WithChainStreamInterceptor(prefixStream))
 	return append(options, proxy.Again(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
 }
 

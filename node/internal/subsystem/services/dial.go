@@ -49,10 +49,15 @@ func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, 
 // Channel returns the shared connection to a peer. This node must be a member. Known holds the peer's addresses,
 // if the caller has any.
 func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
+	return s.channel(id, known, s.Patient)
+}
+
+// channel is like Channel, for a caller that is patient or not.
+func (s *Services) channel(id pki.ID, known []string, patient bool) redialer {
 	pool := s.Self.Member().Pool
 	latestAddresses := func(ctx context.Context) []string { return s.AddressesOf(ctx, id) }
 	impatient := pool.Channel(id, known, latestAddresses)
-	if !s.Patient {
+	if !patient {
 		return impatient
 	}
 	return patientChannel{Channel: pool.PatientChannel(id, known, latestAddresses), impatient: impatient, self: s.Self, peer: id}
@@ -85,6 +90,7 @@ func (s *Services) lostMembership(ctx context.Context) (err error) {
 
 // A redialer is the shared connection to a peer; see [transport.Channel.Reconnect].
 type redialer interface {
+	grpc.ClientConnInterface
 	Reconnect(ctx context.Context, since time.Time) bool
 }
 
@@ -176,7 +182,7 @@ func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err 
 		}
 	}
 	to.Peer = id
-	if id.HasPrefix(peer) { // an ID that was evicted does not regain trust by joining again
+	if id.HasPrefix(peer) && id != to.From { // an ID that was evicted does not regain trust by joining again
 		to.Allow = config.Allow(id.String())
 	}
 	if id != to.From {
@@ -186,7 +192,7 @@ func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err 
 	if err := s.lostMembership(ctx); err != nil {
 		return err
 	}
-	to.Via, err = s.Routes.Loopback(func() pki.Member { return pki.Member{ID: id, Chain: s.Self.Member().Chain()} })
+	to.Via, err = s.Routes.Loopback(s.Self.AsCaller)
 	return err
 }
 

@@ -59,6 +59,8 @@ func (c providers) lookups(service string) []wire.Lookup {
 	if c.forward != nil {
 		searches = c.forward.Find
 	}
+	// No search is needed for the node itself.
+	searches = lists.Filter(searches, func(s proxy.Search) bool { return s.Peer != c.services.Self.ID() })
 	return lists.Map(searches, func(s proxy.Search) wire.Lookup {
 		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags), Role: s.Role}
 		if !s.Peer.IsZero() {
@@ -70,6 +72,7 @@ func (c providers) lookups(service string) []wire.Lookup {
 
 // measure keeps the RTTs to the providers measured until ctx is done.
 func (c providers) measure(ctx context.Context, service string) {
+	c.includesSelf = false // it needs no measurement to be the nearest
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		replaced := c.OrderReplaced()

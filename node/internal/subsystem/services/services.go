@@ -78,6 +78,9 @@ type Config struct {
 	Resolve     func(ctx context.Context, peer string) (pki.ID, error)
 	AddressesOf func(context.Context, pki.ID) []string
 
+	// ResolveAmong is like Resolve, but considers the members that are not allowed only if no other matches.
+	ResolveAmong func(ctx context.Context, peer string, allowed func(*view.Contact) bool) (*view.Contact, error)
+
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
 	Maintain func(ctx context.Context, l wire.Lookup, ready func())
@@ -132,7 +135,7 @@ func New(cfg Config) *Services {
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
-		RolesCommand: s.rolesCommand,
+		RolesCommand: s.rolesCommand, Routes: s.Routes,
 	})
 	return s
 }
@@ -231,6 +234,7 @@ func (s *Services) AwaitsRoles() bool {
 // Recheck ends the calls, and then the connections, that the allow lists no longer accept.
 func (s *Services) Recheck() {
 	s.Calls.Recheck()
+	s.Routes.RecheckLoopback()
 	if m := s.Self.Member(); m != nil {
 		m.Registry.CloseDisallowed()
 	}
@@ -261,6 +265,9 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 			o.Flags = view.OfferTCP
 		case r.NoHealthCheck:
 			o.Flags = gzip
+		}
+		if r.Protocol == config.ProtocolGRPCApp {
+			o.Flags |= view.OfferApplication | view.OfferTCP
 		}
 		if r.Balance == config.BalanceConnection {
 			o.Flags |= view.OfferConnections

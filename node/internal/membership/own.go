@@ -1,0 +1,58 @@
+package membership
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// ownRank puts the node itself in a latency group of its own, nearer than any peer's.
+	ownRank = math.MaxInt32
+
+	// ownAddress is never dialed. It only appears in gRPC's errors.
+	ownAddress = "this node"
+)
+
+// An ownState is the node itself, as a provider for its own forwards. It is published with each order.
+type ownState struct {
+	record   *view.Contact // nil before the first order
+	place    gossip.Place
+	isMember bool
+}
+
+func ownStateOf(now time.Time, machine *gossip.Machine) ownState {
+	c := machine.Contact()
+	return ownState{record: c, isMember: machine.Evicted(now) == "", place: gossip.Place{
+		ID: c.ID, Name: c.Name, Rank: ownRank, Addresses: []string{ownAddress}, Serves: c.Serves, Offers: c.AllOffers(), Tags: pki.TagMap(c.Tags),
+	}}
+}
+
+// describes reports whether o is up to date with the node's member record.
+func (o ownState) describes(c *view.Contact) bool {
+	if o.record == nil || o.record == c {
+		return o.record == c
+	}
+	return o.record.Name == c.Name && o.record.Chain.Hash() == c.Chain.Hash() &&
+		slices.Equal(o.record.Tags, c.Tags) && slices.Equal(o.record.AllOffers(), c.AllOffers())
+}
+
+// OwnPlace returns the node as a provider, which is never part of the query order. It reports false unless the node is a
+// server-mode member.
+func (s *Self) OwnPlace() (gossip.Place, bool) {
+	own := s.order.now.Load().own
+	return own.place, own.isMember && own.record.Mode == pki.Server
+}
+
+// AsCaller returns the node as the caller of its own routes, or the zero Member if it is not a member. It does not block.
+func (s *Self) AsCaller() pki.Member {
+	m := s.Member()
+	if m == nil || !s.order.now.Load().own.isMember || s.checkMembership(m.Chain()) != nil {
+		return pki.Member{}
+	}
+	return pki.Member{ID: s.ID(), Chain: m.Chain()}
+}

@@ -1,0 +1,81 @@
+package services
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/loopback"
+	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/proxy"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// WithSelf returns the network of a forward that also uses the node's own routes.
+func (c providers) WithSelf() proxy.Network {
+	c.includesSelf = true
+	return c
+}
+
+// withOwnPlace returns places with the node itself in front, if the connection includes it and it matches.
+func (c providers) withOwnPlace(places []gossip.Place, matches func(gossip.Place) bool) []gossip.Place {
+	if !c.includesSelf {
+		return places
+	}
+	own, ok := c.services.Self.OwnPlace()
+	if !ok || !matches(own) {
+		return places
+	}
+	return slices.Concat([]gossip.Place{own}, places)
+}
+
+// Loopback returns the dialer for a provider that is the node itself, and nil for a peer.
+func (c providers) Loopback(provider pki.ID) loopback.Dialer {
+	if provider != c.services.Self.ID() {
+		return nil
+	}
+	return c.services
+}
+
+// DialLoopback implements [loopback.Dialer].
+func (s *Services) DialLoopback(ctx context.Context) (net.Conn, error) {
+	return s.Routes.DialLoopback(ctx, s.Self.AsCaller)
+}
+
+// A loopbackLease stands for the connection of a balancer to the node itself, which takes no slot in the pool.
+type loopbackLease struct{}
+
+func (loopbackLease) Begin()                  {}
+func (loopbackLease) End(error, bool)         {}
+func (loopbackLease) Note(connectivity.State) {}
+func (loopbackLease) Return()                 {}
+
+// FindMember returns the server-mode member that has a name or ID prefix, and the connection for a proxy's tunnels to it.
+// If only members outside the list match, it returns one of them without a connection.
+func (c providers) FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error) {
+	s := c.services
+	s.awaitStart()
+	check := allow.Of(list).Check
+	allowed := func(m *view.Contact) bool { return check(s.Self.Identify(m.ID, m.Chain)) == nil }
+	member, err := s.ResolveAmong(ctx, text, allowed)
+	if err != nil || !allowed(member) {
+		return member, nil, err
+	}
+	if member.ID == s.Self.ID() {
+		conn, err := s.Routes.Loopback(s.Self.AsCaller)
+		return member, conn, err
+	}
+	conn := s.channel(member.ID, view.Paths(member.Addresses, member.Relays), s.callerOf(proxy.ForTunnels) == patience.Patient)
+	// A direct client would connect at once to a member that has restarted, so skip gRPC's backoff. The tunnel reports a
+	// failure.
+	conn.Reconnect(ctx, time.Now())
+	return member, conn, nil
+}

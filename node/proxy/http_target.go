@@ -1,0 +1,178 @@
+package proxy
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxCachedServices limits the balancers that a rule for every service keeps between requests, because clients choose the
+// names. A balancer closes its connections by itself after a minute without requests.
+const maxCachedServices = 128
+
+// A memberFinder is a Network that can connect to one member.
+type memberFinder interface {
+	// FindMember returns the server-mode member that has a name or ID prefix, which may be this node. It considers the
+	// members outside the list only if none inside matches, and returns no connection for those.
+	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error)
+}
+
+// tunnel carries a proxy client's connection to a host, as one call of the rule f. If no tunnel opens, it leaves the
+// connection untouched, so that the client can be told why.
+func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, client *socket) error {
+	err := f.track(ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
+		connected := client.connected
+		stopWatching := func() bool { return false }
+		defer func() { stopWatching() }()
+		client.connected = func(seen *reach) {
+			connected(seen)
+			stopWatching = context.AfterFunc(ctx, client.close)
+		}
+		switch {
+		case host.member != "":
+			return s.tunnelToMember(ctx, f, host, client)
+		case f.service == anyService:
+			return s.tunnelToService(ctx, f, host.service, client)
+		}
+		return f.carry(ctx, client, nil)
+	})
+	if code := status.Code(err); code != codes.OK && code != codes.Canceled {
+		f.logFailure(err)
+	}
+	return err
+}
+
+// tunnelToService carries a connection to the nearest provider of a service, under the rule f for every service.
+func (s *httpServer) tunnelToService(ctx context.Context, f *forward, service string, client *socket) error {
+	up := f.upstreams.acquire()
+	defer f.upstreams.release(up)
+	target, release := up.services.acquire(service, func() *upstream { return up.narrow(s.config, service) })
+	defer func() { release(client.established) }()
+	return f.through(target).carry(ctx, client, nil)
+}
+
+// tunnelToMember carries a connection to one member, if the rule f accepts that member. It uses the connection that all
+// callers of the member share, so hundreds of targets need no balancers.
+func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyHost, client *socket) error {
+	up := f.upstreams.current()
+	finder, ok := up.network.(memberFinder)
+	if !ok {
+		return status.Error(codes.Unimplemented, "this node cannot look up members")
+	}
+	finding, cancel := context.WithTimeout(ctx, connectTime)
+	defer cancel()
+	member, conn, err := finder.FindMember(finding, host.member, up.Allow)
+	if err != nil {
+		return status.Errorf(codes.Unavailable, "member %s: %v", host.member, err)
+	}
+	if err := client.call.SetVerifiedPeer(member.ID, member.Chain); err != nil {
+		return err
+	}
+	target := up.narrow(s.config, host.service)
+	defer target.close()
+	wanted, _ := pki.ParseSelector(target.Service) // the tags were validated with the configuration
+	if conn == nil || !pki.HasTags(pki.TagMap(member.Tags), wanted.Tags) {
+		return status.Errorf(codes.PermissionDenied, "forward %s does not select the member %s", up.Service, host.member)
+	}
+	target.peer = member.ID
+	target.chain = member.Chain
+	target.via = conn
+	err = f.through(target).carry(metadata.AppendToOutgoingContext(ctx, inflight.Last, "true"), client, nil)
+	if status.Code(err) == codes.Unimplemented && !client.established {
+		return status.Errorf(codes.Unimplemented, "member %s has no TCP route named %s", host.member, host.service)
+	}
+	return err
+}
+
+// through returns a forward for the service of up whose tunnels count under the rule of f, and obey its allow list.
+func (f *forward) through(up *upstream) *forward {
+	return &forward{service: up.Name(), protocol: f.protocol, rule: f.rule, upstreams: upstreams{now: up}}
+}
+
+// narrow returns an upstream with the settings of u for one service. No status shows it, so it runs no retests.
+func (u *upstream) narrow(c ForwardsConfig, service string) *upstream {
+	rule := u.Passage
+	rule.Service = service + strings.TrimPrefix(u.Service, u.Name()) // with the tags
+	narrowed := newUpstream(c, rule, nil)
+	narrowed.replaced = u.replaced
+	narrowed.retesting.Do(func() {})
+	return narrowed
+}
+
+// A serviceCache holds the upstreams of the services that clients have asked a rule for every service for.
+type serviceCache struct {
+	mu      sync.Mutex
+	entries map[string]*cachedService
+}
+
+type cachedService struct {
+	*upstream
+	tunnels  int
+	lastUsed time.Time
+}
+
+// acquire returns the upstream for a service, and creates it if necessary. After its last release, the upstream is closed
+// unless keep is set, so that a failed connection does not delay the next attempt, and unknown names take no space.
+func (c *serviceCache) acquire(service string, create func() *upstream) (up *upstream, release func(keep bool)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.entries[service]
+	if entry == nil {
+		if c.entries == nil {
+			c.entries = map[string]*cachedService{}
+		}
+		entry = &cachedService{upstream: create()}
+		c.entries[service] = entry
+	}
+	entry.tunnels++
+	return entry.upstream, func(keep bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		entry.tunnels--
+		entry.lastUsed = time.Now()
+		if entry.tunnels == 0 && !keep {
+			c.remove(service)
+		}
+		if len(c.entries) > maxCachedServices { // the rule's limit on tunnels bounds the entries in use
+			c.remove(c.leastRecentlyUsed())
+		}
+	}
+}
+
+// leastRecentlyUsed returns the service that has had no tunnel for longest, or "". The caller holds the lock.
+func (c *serviceCache) leastRecentlyUsed() (oldest string) {
+	for service, entry := range c.entries {
+		if entry.tunnels == 0 && (oldest == "" || entry.lastUsed.Before(c.entries[oldest].lastUsed)) {
+			oldest = service
+		}
+	}
+	return oldest
+}
+
+// remove closes the upstream of a service, if it has one. The caller holds the lock.
+func (c *serviceCache) remove(service string) {
+	if entry := c.entries[service]; entry != nil {
+		delete(c.entries, service)
+		go entry.close() // in a goroutine, because it waits for the resolver
+	}
+}
+
+// close closes all upstreams.
+func (c *serviceCache) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for service := range c.entries {
+		c.remove(service)
+	}
+}
