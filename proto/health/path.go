@@ -77,8 +77,8 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule, offered string) s
 		goServiceHint = " (for a Go service, change Options.Allow)"
 	}
 	switch {
-	case service == "*" && c.Cause == "":
-		return "to test one service, run g2g why --service SERVICE"
+	case service == "*" && c.Cause == "": // the message says that services are tested one by one
+		return ""
 	case c.Cause == CauseNoProvider && self != "" && c.Provider == self && !forward.GetLocal():
 		return localAdvice(forward)
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:

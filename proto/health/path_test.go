@@ -23,7 +23,6 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		{"db", "tcp", mismatch(""), "the protocol that g2g catalog shows"},
 		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
 		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add 'db?a=1&b=2' --listen '[::1]:1' --replace --local"},
-		{"*", "http-proxy", &adminpb.PathCheck{Message: "services are tested one by one"}, "g2g why --service SERVICE"},
 	} {
 		forward := &adminpb.ProxyRule{
 			Service: test.service, Protocol: test.protocol, Address: "[::1]:1", Allow: []string{"*"}, Checks: []*adminpb.PathCheck{test.check},
@@ -31,5 +30,12 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		if got := ChecksOf("self", forward)[0].Advice; !strings.Contains(got, test.want) {
 			t.Errorf("%v: got advice %q, want %q in it", forward, got, test.want)
 		}
+	}
+}
+
+func TestProxyForAllServicesNeedsNoAdvice(t *testing.T) {
+	forward := &adminpb.ProxyRule{Service: "*?zone=eu", Checks: []*adminpb.PathCheck{{Message: "services are tested one by one"}}}
+	if got := ChecksOf("self", forward)[0].Advice; got != "" {
+		t.Errorf("got advice %q, want none", got)
 	}
 }
