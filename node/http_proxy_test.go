@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A website is an HTTP backend that answers with its name and the request's path and query.
@@ -179,6 +180,9 @@ func TestHTTPProxyReachesMembers(t *testing.T) {
 		if body, _ := io.ReadAll(response.Body); string(body) != "web2 /a%2Fb/../c?x=1;y=%zz,body,client" || response.Header["Content-Type"] != nil {
 			t.Errorf("got %q with the headers %v", body, response.Header)
 		}
+
+		// The path is tested through the rule for every service, although the node has a route of its own.
+		p.own.expectChecks("site", "", "", "", health.CauseExcluded)
 
 		// A member is reached at once after its restart.
 		p.web2.stop()

@@ -62,6 +62,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		f.forward(stock)
 		f.tunnel(stock[2])
 		f.listen(stock[1])
+		f.proxy(stock[0])
 		f.listings(stock[0])
 		f.tokenRevocation(tokenToRevoke)
 		f.roles()

@@ -47,11 +47,13 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 
 	// ReverseProxy panics if the response breaks off. An HTTP/1.0 client would take a normal close for its end.
 	completed := false
+	reset := func() { newSocket(r.Context().Value(proxyConnKey{}).(*proxyConn).Conn).close() }
 	defer func() {
 		if !completed {
-			newSocket(r.Context().Value(proxyConnKey{}).(*proxyConn).Conn).close()
+			reset()
 		}
 	}()
+	defer context.AfterFunc(s.ctx, reset)() // net/http does not close a connection that has switched protocols
 	proxy.ServeHTTP(w, r)
 	completed = true
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/pki"
@@ -34,8 +36,11 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	isOtherService := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
 	proxies := proxiesFor(p.Forwards, service)
 	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
-	// A proxy reaches only TCP services. A node that just offers a service is not expected to reach it.
-	if len(routes)+len(forwards) == 0 && len(proxies) > 0 && s.offeredProtocol(ctx, service) == config.ProtocolTCP {
+	if len(routes) > 0 {
+		// A node that offers a service itself need not reach it, unless a proxy's list suggests that it does.
+		proxies = lists.Filter(proxies, s.allowsAProvider)
+	}
+	if len(forwards) == 0 && len(proxies) > 0 && s.offeredProtocol(ctx, service) == config.ProtocolTCP {
 		forwards = proxies
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
@@ -76,6 +81,12 @@ func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
 		}
 	}
 	return proxies
+}
+
+// allowsAProvider reports whether the list of a forward accepts a peer that provides its service.
+func (s *Services) allowsAProvider(f admin.Rule) bool {
+	list := allow.Of(f.Allow)
+	return slices.ContainsFunc(s.Self.Serving(f.Service), func(p gossip.Place) bool { return list.Check(s.Calls.Provider(p.ID)) == nil })
 }
 
 // offeredProtocol returns the protocol with which a peer offers a service, or "" if none does with another than gRPC.
