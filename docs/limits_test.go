@@ -48,10 +48,10 @@ var userLimits = []limitGroup{
 		{"Length of a node or network name", pki.MaxName, "characters"},
 		{"Length of an address", pki.MaxAddress, "characters"},
 		{"Length of a gRPC service name", pki.MaxServiceName, "characters"},
-		{"Length of a TCP service name that contains a hyphen", 60, "characters"},
+		{"Length of a TCP service or gRPC application name that contains a hyphen", 60, "characters"},
 		{"Advertised addresses per node", view.MaxAddresses, ""},
 		{"Seed addresses per node", view.MaxServices, ""},
-		{"gRPC services per node", view.MaxServes, ""},
+		{"Services per node, where a gRPC application counts as one", view.MaxServes, ""},
 	}},
 	{"Tags, broadcasts and handlers", []limit{
 		{"Tags per node", pki.MaxTags, ""},
@@ -285,8 +285,8 @@ func TestLimitsPagesAreCurrent(t *testing.T) {
 	for page, want := range map[string]string{
 		"reference/limits.md": limitsPage("Limits",
 			"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n"+
-				"[Services](services.md#limits) for calls and tunnels, and [Protocol limits](../internals/protocol-limits.md) for\n"+
-				"the sizes of messages.", userLimits) + growingCounts,
+				"[Services](services.md#limits) for calls and tunnels, [HTTP proxy](http-proxy.md#limits) for proxy ports, and\n"+
+				"[Protocol limits](../internals/protocol-limits.md) for the sizes of messages.", userLimits) + growingCounts,
 		"internals/protocol-limits.md": limitsPage("Protocol limits",
 			"An implementation of the [protocol](protocol.md) must observe these limits, in addition to\n"+
 				"[those that users meet](../reference/limits.md). The protocol says how a node handles a message that exceeds one.",

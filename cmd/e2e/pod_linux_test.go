@@ -219,7 +219,9 @@ exec setpriv --reuid 65532 --regid 65532 --groups 65532 --no-new-privs --boundin
 func (s *pods) start() *pod {
 	s.t.Helper()
 	p := s.newPod(fmt.Sprint("g2g-", len(s.pods)), statefulSetContainer(s.t))
-	p.spec.env = append(p.spec.env, "G2G_ROUTE=lab.Tallied=127.0.0.1:9000?allow=role:cart+role:stock", "G2G_FORWARD=lab.Tallied="+podForward)
+	// The first route is for the other pods' forwards, and the second for the manual's sidecar.
+	const routes = "lab.Tallied=127.0.0.1:9000?allow=role:stock,stock-api=127.0.0.1:9000?protocol=grpc-app&allow=role:cart"
+	p.spec.env = append(p.spec.env, "G2G_ROUTE="+routes, "G2G_FORWARD=lab.Tallied="+podForward)
 	s.pods = append(s.pods, p)
 	s.move(p)
 	s.updateDNS()
@@ -486,9 +488,6 @@ func (s *pods) dial(h *host) *grpc.ClientConn {
 func (s *pods) startCalls() (end func() int) {
 	s.t.Helper()
 	caller := s.newPod("cart-7d4b9c-x2x9p", sidecarContainer(s.t))
-	for i, variable := range caller.spec.env {
-		caller.spec.env[i] = strings.Replace(variable, "shop.Stock", "lab.Tallied", 1)
-	}
 	s.caller, caller.secret = caller, s.pods[0].exec("nominate --standing --label cart")
 	s.move(caller)
 	caller.launch()

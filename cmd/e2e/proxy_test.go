@@ -145,13 +145,14 @@ func TestServicesPageInPython(t *testing.T) {
 	program, script := python(t), "testdata/python/hello.py"
 	far, near := newSite(t, "far"), newSite(t, "near")
 	far.found()
-	far.configure("[[route]]\nservice = \"hello.Greeter\"\nbackend = \"" + startPythonServer(t, program, script, "serve", "127.0.0.1:0") + "\"\n")
+	const rule = "service = \"hello\"\nprotocol = \"grpc-app\"\nallow = [\"*\"]\n"
+	far.configure("[[route]]\n" + rule + "backend = \"" + startPythonServer(t, program, script, "serve", "127.0.0.1:0") + "\"\n")
 	far.start()
 	near.join(far)
-	near.configure("[[forward]]\nservice = \"hello.Greeter\"\nlisten = \"127.0.0.1:0\"\n")
+	near.configure("[[forward]]\n" + rule + "listen = \"127.0.0.1:0\"\n")
 	near.start()
-	near.awaitProviders("hello.Greeter", 1)
-	c := exec.Command(program, script, "call", near.forwards("hello.Greeter"))
+	near.awaitProviders("hello", 1)
+	c := exec.Command(program, script, "call", near.forwards("hello"))
 	bench.KillWithParent(c)
 	out, err := c.CombinedOutput()
 	if want := "hello world, calling by " + near.ready["id"] + "\n"; err != nil || string(out) != want {

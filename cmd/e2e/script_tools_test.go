@@ -25,7 +25,7 @@ var scriptTools = strings.Fields(`g2g awk base64 cat chmod cp cut diff env find 
 // rareTools are further programs that scripts may run. A script that runs the manual's commands gets all scriptTools, but a
 // rare tool only if it mentions that tool, for example in a comment. The other scripts can thus run on a machine without the
 // tool.
-var rareTools = strings.Fields(`cmp df haproxy jq nice`)
+var rareTools = strings.Fields(`cmp curl df haproxy jq nice`)
 
 // programLine matches the lines of a script that run a program, and the files at its end.
 var programLine = regexp.MustCompile(`(?m)^(\[\S+\] )?(! )?(exec|exits|until) .*|^-- (?s:.*)`)

@@ -28,7 +28,8 @@ A node started with ` + "`g2g serve --monitor 127.0.0.1:7403`" + ` serves these 
 along with the standard Go runtime and process metrics. Counters reset when the node restarts. The metrics for peers,
 relays, isolation, convergence and certificates appear once the node has joined a network. The service metrics exist only
 for the node's own routes, forwards and Go services, so no caller can add a label value. They do not cover the calls
-that a Go program makes itself.
+that a Go program makes itself. The service label is the name of the rule, so all services of a gRPC application share
+one value, and the requests under an HTTP proxy's rule for every service have the value ` + "`*`" + `.
 
 See [Monitoring](../monitoring.md) for alert rules and health checks, and [Events](events.md) for the event kinds.
 
