@@ -324,3 +324,27 @@ func TestHTTPProxyEndsExcludedTunnels(t *testing.T) {
 		}
 	})
 }
+
+// A port keeps working when its rule changes to and from an HTTP proxy, and the proxy's tunnels end after stop.timeout.
+func TestHTTPProxyChangesProtocol(t *testing.T) {
+	runHTTPProxy(t, func(p *httpFixture) {
+		response, _, conn := p.send("CONNECT site.web2.g2g:80 HTTP/1.1\r\n\r\n")
+		defer conn.Close()
+		defer response.Body.Close()
+		p.own.cfg.Forwards = []config.Passage{{Service: "site", Protocol: config.ProtocolTCP, Address: proxyPort, Allow: Allow(p.web1.ID().String())}}
+		p.own.reload(p.own.cfg)
+		began := time.Now()
+		_, _ = io.Copy(io.Discard, response.Body)
+		if took := time.Since(began); took != p.own.cfg.Stop.Timeout {
+			t.Errorf("a tunnel of the removed rule ended after %s, want %s", took, p.own.cfg.Stop.Timeout)
+		}
+		direct, _, conn := p.send("GET / HTTP/1.0\r\n\r\n")
+		defer conn.Close()
+		defer direct.Body.Close()
+		if body, _ := io.ReadAll(direct.Body); string(body) != "web1.example /" {
+			t.Errorf("through the TCP forward: got %q", body)
+		}
+		p.setForwards([2]string{"*", "*"})
+		p.expect("site.outsider.g2g", http.StatusOK, "outsider")
+	})
+}

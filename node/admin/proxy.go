@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -77,32 +78,13 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 	return out
 }
 
-// forwardsOf converts forwards. It takes the protocols of providers from the offers in s.
-func forwardsOf(rules []Rule, s *adminpb.Snapshot) []*adminpb.ProxyRule {
+// forwardsOf is like rulesOf for forwards, some of whose protocols include the local route without a setting.
+func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
 	forwards := rulesOf(rules)
-	for i, f := range forwards {
+	for _, f := range forwards {
 		f.Local = f.Local || f.Protocol == config.ProtocolGRPCApp || f.Protocol == config.ProtocolHTTPProxy
-		for _, c := range f.Checks {
-			if c.Cause == string(health.CauseProtocol) {
-				c.ProviderProtocol = offeredProtocol(s, c.ProviderId, rules[i].Name())
-			}
-		}
 	}
 	return forwards
-}
-
-// offeredProtocol returns the protocol with which a member offers a service, or "" if s does not say.
-func offeredProtocol(s *adminpb.Snapshot, id, service string) string {
-	var offers []*adminpb.Offer
-	if id == s.GetSelf().GetId() {
-		offers = s.GetSelf().GetOffers()
-	} else if i := slices.IndexFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetId() == id }); i >= 0 {
-		offers = health.Offers(s.GetPeers()[i])
-	}
-	if i := slices.IndexFunc(offers, func(o *adminpb.Offer) bool { return o.GetService() == service }); i >= 0 {
-		return offers[i].GetProtocol()
-	}
-	return ""
 }
 
 // anyService is the name of an HTTP proxy's rule for all services.
@@ -167,19 +149,14 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		return nil, err
 	}
 	snapshot.Self.Routes = rulesOf(routes)
-	snapshot.Self.Forwards = forwardsOf(forwards, snapshot)
+	snapshot.Self.Forwards = forwardsOf(forwards)
 	snapshot.Self.Balancers = s.balancers(time.Now(), selector.String())
 	return fit(snapshot), nil
 }
 
-func offersOf(offers []view.Offer) (out []*adminpb.Offer) {
-	for _, o := range offers {
-		offer := &adminpb.Offer{Service: o.Name, Protocol: config.ProtocolGRPC, Health: "unchecked"}
-		if o.Has(view.OfferApplication) { // it comes with OfferTCP
-			offer.Protocol = config.ProtocolGRPCApp
-		} else if o.Has(view.OfferTCP) {
-			offer.Protocol = config.ProtocolTCP
-		}
+func offersOf(all []view.Offer) (out []*adminpb.Offer) {
+	for _, o := range all {
+		offer := &adminpb.Offer{Service: o.Name, Protocol: offers.Protocol(o), Health: "unchecked"}
 		switch {
 		case o.Has(view.OfferUnhealthy):
 			offer.Health = "unhealthy"

@@ -8,8 +8,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/view"
-	"github.com/g2g-net/g2g/proto/adminpb"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
@@ -29,15 +27,12 @@ func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
 	}
 }
 
-func TestForwardReportsTheProtocolOfAnApplication(t *testing.T) {
-	offers := offersOf([]view.Offer{{Name: "etcd", Flags: view.OfferTCP | view.OfferApplication}})
-	s := &adminpb.Snapshot{Peers: []*adminpb.Peer{{Id: "a", Offers: offers}}}
-	got := forwardsOf([]Rule{{
-		Passage: config.Passage{Service: "etcd?zone=eu", Protocol: config.ProtocolHTTPProxy},
-		Checks:  &[]health.Check{{Cause: health.CauseProtocol, Provider: "a"}},
-	}}, s)[0]
-	if !got.GetLocal() || got.GetChecks()[0].GetProviderProtocol() != config.ProtocolGRPCApp {
-		t.Errorf("got %v, want a local forward whose provider offers grpc-app", got)
+func TestAPIReportsApplicationsAndProxies(t *testing.T) {
+	if got := offersOf([]view.Offer{{Name: "etcd", Flags: view.OfferTCP | view.OfferApplication}})[0]; got.GetProtocol() != config.ProtocolGRPCApp {
+		t.Errorf("got the offer %v, want the protocol grpc-app", got)
+	}
+	if got := forwardsOf([]Rule{{Passage: config.Passage{Service: "*", Protocol: config.ProtocolHTTPProxy}}})[0]; !got.GetLocal() {
+		t.Errorf("got the forward %v, want one that includes the local route", got)
 	}
 }
 

@@ -37,7 +37,6 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}
 	}
-	s.Self.Forwards = forwardsOf(p.Forwards, s)
 	s.Self.Findings = health.Diagnose(s, local)
 	s.Self.Diagnosed = true
 	return fit(s)
@@ -98,6 +97,7 @@ func selfOf(p Picture) *adminpb.Self {
 	}
 	self.HasRules = true
 	self.Routes = rulesOf(p.Routes)
+	self.Forwards = forwardsOf(p.Forwards)
 	self.ServiceStats = statsOf(p.ServiceStats)
 	g := p.Gossip
 	if g == nil {

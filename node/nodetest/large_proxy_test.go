@@ -44,7 +44,6 @@ func (f *fleet) proxy(provider *node.Node) {
 		{Service: "stock-app", Address: application.Addr().String(), Protocol: config.ProtocolGRPCApp, Allow: everyone},
 	}, nil)
 	defer reload(provider, nil, nil)
-	time.Sleep(4 * time.Second)
 
 	for _, name := range []string{"stock-site." + f.configs[provider].Name + ".g2g", "stock-site.g2g"} {
 		n := f.nodesNotListing(1, provider)[0]

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -97,7 +98,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 				checks[len(checks)-1].RolesCommand = u.rolesCommand(chain, roles[0])
 			}
 		case !u.suits(p):
-			fail(health.CauseProtocol, "it provides the service with another protocol")
+			fail(health.CauseProtocol, "it provides the service with another protocol: "+offers.Protocol(offer))
 		case denial != nil:
 			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
 		case offer.Has(view.OfferUnhealthy):

@@ -1498,14 +1498,13 @@ type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
 	// "socket", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
-	Cause            string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
-	ProviderId       string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
-	ProviderName     string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
-	Message          string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                                           // The error or, if the path works, what could not be tested.
-	RolesCommand     string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"`             // If a role is missing, the command that grants it.
-	ProviderProtocol string `protobuf:"bytes,7,opt,name=provider_protocol,json=providerProtocol,proto3" json:"provider_protocol,omitempty"` // If the cause is "protocol", the one that the provider offers; empty if not known.
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
+	ProviderName  string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                               // The error or, if the path works, what could not be tested.
+	RolesCommand  string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PathCheck) Reset() {
@@ -1576,13 +1575,6 @@ func (x *PathCheck) GetMessage() string {
 func (x *PathCheck) GetRolesCommand() string {
 	if x != nil {
 		return x.RolesCommand
-	}
-	return ""
-}
-
-func (x *PathCheck) GetProviderProtocol() string {
-	if x != nil {
-		return x.ProviderProtocol
 	}
 	return ""
 }
@@ -9093,7 +9085,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\ffailure_rate\x18\x05 \x01(\x01R\vfailureRate\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x14\n" +
 	"\x05calls\x18\a \x01(\x04R\x05calls\x12\x1a\n" +
-	"\bfailures\x18\b \x01(\x04R\bfailures\"\xec\x01\n" +
+	"\bfailures\x18\b \x01(\x04R\bfailures\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9101,8 +9093,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"providerId\x12#\n" +
 	"\rprovider_name\x18\x04 \x01(\tR\fproviderName\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12#\n" +
-	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\x12+\n" +
-	"\x11provider_protocol\x18\a \x01(\tR\x10providerProtocol\"T\n" +
+	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\"T\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +

@@ -58,7 +58,7 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
 			RolesCommand: pb.GetRolesCommand(),
 		}
-		c.Advice = c.advice(self, forward, pb.GetProviderProtocol())
+		c.Advice = c.advice(self, forward)
 		checks = append(checks, c)
 	}
 	return checks
@@ -68,8 +68,8 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 const granter = "the member's root, or another ancestor that may grant the role"
 
 // advice returns how to fix the cause of a failed check, or "" if the path works. self is the ID of the
-// forward's node, and offered is the provider's protocol, if that is known and the cause.
-func (c Check) advice(self string, forward *adminpb.ProxyRule, offered string) string {
+// forward's node.
+func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	service, _, _ := strings.Cut(forward.GetService(), "?")
 	name := cmp.Or(c.Name, "the provider")
 	goServiceHint := ""
@@ -95,6 +95,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule, offered string) s
 	case CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
 	case CauseProtocol:
+		_, offered, _ := strings.Cut(c.Message, ": ") // the forward's node ends the message with the provider's protocol
 		return protocolAdvice(forward, offered, name)
 	case CauseUnreachable:
 		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)

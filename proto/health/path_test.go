@@ -9,7 +9,7 @@ import (
 
 func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 	mismatch := func(offered string) *adminpb.PathCheck {
-		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", ProviderProtocol: offered}
+		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", Message: "another protocol: " + offered}
 	}
 	onlySelf := &adminpb.PathCheck{Cause: string(CauseNoProvider), ProviderId: "self"}
 	for _, test := range []struct {

@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"net"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -27,8 +28,9 @@ func TestNewForwardMustNotShareAPort(t *testing.T) {
 
 func TestBoundAddressNamesAForwardOnPortZero(t *testing.T) {
 	existing := []config.Passage{{Service: "db", Address: "127.0.0.1:0"}}
-	running := []api.ForwardView{{Service: "db", Listen: "127.0.0.1:40000"}}
-	for address, want := range map[string]string{"127.0.0.1:40000": "127.0.0.1:0", "127.0.0.1:5432": "127.0.0.1:5432", "": ""} {
+	bound := net.JoinHostPort("127.0.0.1", "40000") // nothing listens there
+	running := []api.ForwardView{{Service: "db", Listen: bound}}
+	for address, want := range map[string]string{bound: "127.0.0.1:0", "127.0.0.1:5432": "127.0.0.1:5432", "": ""} {
 		if got := configuredAddress(address, []string{"db"}, existing, running); got != want {
 			t.Errorf("%q: got %q, want %q", address, got, want)
 		}
