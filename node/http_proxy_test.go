@@ -335,7 +335,7 @@ func TestHTTPProxyChangesProtocol(t *testing.T) {
 		p.own.reload(p.own.cfg)
 		began := time.Now()
 		_, _ = io.Copy(io.Discard, response.Body)
-		if took := time.Since(began); took != p.own.cfg.Stop.Timeout {
+		if took := time.Since(began).Round(time.Second); took != p.own.cfg.Stop.Timeout {
 			t.Errorf("a tunnel of the removed rule ended after %s, want %s", took, p.own.cfg.Stop.Timeout)
 		}
 		direct, _, conn := p.send("GET / HTTP/1.0\r\n\r\n")

@@ -234,3 +234,11 @@ func TestLocalRouteWhileStopping(t *testing.T) {
 		<-stopped
 	})
 }
+
+// A Go service of the node is not one of its routes, so a test of the path must not pass because of it.
+func TestLocalRouteExcludesGoServices(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		own := nw.startFounder(withEcho, withForward("test.Echo", ""), func(tn *testNode) { tn.cfg.Forwards[0].Local = true })
+		own.expectChecks("test.Echo", health.CauseNoProvider)
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/proxy"
@@ -31,6 +32,10 @@ func (c providers) withOwnPlace(places []gossip.Place, matches func(gossip.Place
 		return places
 	}
 	own, ok := c.services.Self.OwnPlace()
+	if registered := c.services.Rules; len(registered) > 0 { // the loopback reaches routes and listeners, but no Go services
+		own.Serves = lists.Filter(own.Serves, func(name string) bool { return registered[name] == nil })
+		own.Offers = lists.Filter(own.Offers, func(o view.Offer) bool { return registered[o.Name] == nil })
+	}
 	if !ok || !matches(own) {
 		return places
 	}
