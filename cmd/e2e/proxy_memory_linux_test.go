@@ -39,10 +39,9 @@ type loadServer struct {
 }
 
 // startLoadServer starts a backend that serves loadService until the test ends.
-func startLoadServer(t testing.TB) *loadServer {
-	l := listenLoopback(t)
-	s := &loadServer{address: l.Addr().String()}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+func startLoadServer(t testing.TB, options ...grpc.ServerOption) *loadServer {
+	s := new(loadServer)
+	handler := grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		switch method, _ := grpc.Method(stream.Context()); method {
 		case echoMethod:
 			for m := new(wrapperspb.BytesValue); stream.RecvMsg(m) == nil; {
@@ -56,9 +55,8 @@ func startLoadServer(t testing.TB) *loadServer {
 		default:
 			return status.Error(codes.Unimplemented, "unknown method")
 		}
-	}))
-	go func() { _ = server.Serve(l) }()
-	t.Cleanup(server.Stop)
+	})
+	s.address = serveGRPC(t, grpc.NewServer(append(options, handler)...))
 	return s
 }
 
