@@ -89,13 +89,21 @@ func (p *proxyPair) cpu() (total time.Duration) {
 }
 
 // A workload is a number of connections, the concurrent calls on each, and the size of a request.
-type workload struct{ conns, callsPerConn, bytes int }
+type workload struct {
+	conns, callsPerConn, bytes int
+	gzip                       bool // requests and responses are compressed text
+}
 
 // measure applies the workload for d. It returns the calls per second, and the proxies' CPU microseconds per call.
 func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, micros float64) {
 	request := wrapperspb.Bytes(make([]byte, w.bytes))
+	var options []grpc.CallOption
+	if w.gzip {
+		request = wrapperspb.Bytes(jsonRecords(w.bytes))
+		options = append(options, grpc.UseCompressor("gzip"))
+	}
 	call := func(conn *grpc.ClientConn) {
-		if err := conn.Invoke(context.Background(), echoMethod, request, new(wrapperspb.BytesValue)); err != nil {
+		if err := conn.Invoke(context.Background(), echoMethod, request, new(wrapperspb.BytesValue), options...); err != nil {
 			b.Errorf("%s: %v", p.name, err)
 		}
 	}
@@ -125,7 +133,8 @@ func (p *proxyPair) measure(b *testing.B, w workload, d time.Duration) (rate, mi
 }
 
 func median(values []float64) float64 {
-	return slices.Sorted(slices.Values(values))[len(values)/2]
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // BenchmarkProxy compares two nodes with two HAProxy processes for unary gRPC calls. The pairs take
