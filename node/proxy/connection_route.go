@@ -40,9 +40,6 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	s := newSocket(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
-	if err := r.checkLoop(ctx, rt); err != nil {
-		return r.unreachable(rt, in, err)
-	}
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
 		call.Observe(false, code)

@@ -123,16 +123,13 @@ func (s *httpServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // connect serves a CONNECT request, and returns when its tunnel has ended.
 func (s *httpServer) connect(w http.ResponseWriter, f *forward, host proxyHost) {
-	hijacked, buffered, err := http.NewResponseController(w).Hijack()
+	hijacked, _, err := hijack(w)
 	if err != nil {
 		refuse(w, err)
 		return
 	}
 	defer hijacked.Close()
-	conn := hijacked.(*proxyConn).Conn
-	if early, _ := buffered.Peek(buffered.Reader.Buffered()); len(early) > 0 { // the client has not waited for the response
-		conn = &prefixedConn{Conn: conn, prefix: early}
-	}
+	conn := hijacked.Conn
 	client := newSocket(conn)
 	client.connected = func(*reach) { _, _ = io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\n") } // the tunnel notices a failure
 	if err := s.tunnel(s.ctx, f, host, client); err != nil && !client.established {
@@ -175,43 +172,3 @@ func refuseConnect(client *socket, err error) {
 	client.closeWrite()
 	_, _ = io.Copy(io.Discard, client.conn) // unread data would cause a reset, which can destroy the response
 }
-
-type proxyConnKey struct{}
-
-// A proxyConn is the connection of a proxy's client, which holds a slot of the port until it is closed.
-type proxyConn struct {
-	net.Conn
-	release func()
-}
-
-func newProxyConn(conn net.Conn, release func()) net.Conn {
-	return &proxyConn{Conn: conn, release: sync.OnceFunc(release)}
-}
-
-func (c *proxyConn) Close() error {
-	defer c.release()
-	return c.Conn.Close()
-}
-
-// CloseWrite lets net/http deliver a refusal before it closes a connection with unread data.
-func (c *proxyConn) CloseWrite() error {
-	(&socket{conn: c.Conn}).closeWrite()
-	return nil
-}
-
-// A prefixedConn is a connection of which the first bytes have been read already.
-type prefixedConn struct {
-	net.Conn
-	prefix []byte
-}
-
-func (c *prefixedConn) Read(b []byte) (int, error) {
-	if len(c.prefix) == 0 {
-		return c.Conn.Read(b)
-	}
-	n := copy(b, c.prefix)
-	c.prefix = c.prefix[n:]
-	return n, nil
-}
-
-func (c *prefixedConn) Unwrap() net.Conn { return c.Conn }

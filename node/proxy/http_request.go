@@ -1,12 +1,16 @@
 package proxy
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,12 +29,14 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 		return
 	}
 	defer tunnel.Close()
+	backend := &backendTunnel{Tunnel: tunnel}
+	body := &requestBody{from: r.Body}
 	proxy := httputil.ReverseProxy{
-		// This transport can use nothing but the tunnel, so no name is ever resolved.
+		// This transport can use nothing but the tunnel, so no name is ever resolved. It does not ask the backend to close
+		// the connection, because a backend that responds early would then reset it, which can destroy the response.
 		Transport: &http.Transport{
-			DialContext:       func(context.Context, string, string) (net.Conn, error) { return tunnel, nil },
-			DisableKeepAlives: true, DisableCompression: true,
-			ExpectContinueTimeout: continueTime, MaxResponseHeaderBytes: maxResponseHeaders,
+			DialContext:        func(context.Context, string, string) (net.Conn, error) { return backend, nil },
+			DisableCompression: true, ExpectContinueTimeout: continueTime, MaxResponseHeaderBytes: maxResponseHeaders,
 		},
 		Rewrite:       restoreRequest,
 		FlushInterval: -1, // after each write
@@ -38,12 +44,19 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			refuse(w, fmt.Errorf("%s sent no HTTP response: %w", host.service, err))
 		},
-		ModifyResponse: func(*http.Response) error {
+		ModifyResponse: func(response *http.Response) error {
 			w.Header()["Content-Type"] = nil // keeps net/http from guessing a type that the backend has not sent
+			if response.StatusCode == http.StatusSwitchingProtocols {
+				backend.switchProtocols()
+			} else if r.ContentLength != 0 && !body.ended.Load() {
+				w.Header().Set("Connection", "close") // the rest of the body may never be read, so no request can follow it
+			}
 			return nil
 		},
 	}
 	_ = http.NewResponseController(w).EnableFullDuplex() // a backend may respond while it reads; fails only for HTTP/2
+	outbound := r.WithContext(r.Context())               // a copy, because net/http still needs the original body
+	outbound.Body = body
 
 	// ReverseProxy panics if the response breaks off. An HTTP/1.0 client would take a normal close for its end.
 	completed := false
@@ -54,19 +67,79 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 		}
 	}()
 	defer context.AfterFunc(s.ctx, reset)() // net/http does not close a connection that has switched protocols
-	proxy.ServeHTTP(w, r)
+	proxy.ServeHTTP(switchingWriter{w}, outbound)
 	completed = true
 }
 
 // restoreRequest undoes the changes that ReverseProxy makes for a proxy at the edge of a site. The backend gets what it
 // would get over a direct connection.
 func restoreRequest(r *httputil.ProxyRequest) {
+	r.Out.Trailer = r.In.Trailer // its values arrive after the body, so a copy would lack them
 	r.Out.URL.RawQuery = r.In.URL.RawQuery
+	// If a path has a character that should have been escaped, net/url encodes all of it again, which turns %2F into /.
+	if raw := r.In.URL.RawPath; raw != "" && raw != r.In.URL.EscapedPath() {
+		r.Out.URL.Opaque = raw
+		if strings.HasPrefix(raw, "//") { // only an absolute URL can express this
+			r.Out.URL.Opaque = "//" + r.In.URL.Host + raw
+		}
+	}
 	for _, key := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if values, ok := r.In.Header[key]; ok {
 			r.Out.Header[key] = values
 		}
 	}
+}
+
+// A requestBody notes when a client's body has been read to its end.
+type requestBody struct {
+	from  io.Reader
+	ended atomic.Bool
+}
+
+func (b *requestBody) Read(p []byte) (int, error) {
+	n, err := b.from.Read(p)
+	if err != nil {
+		b.ended.Store(true)
+	}
+	return n, err
+}
+
+// Close leaves the body to net/http, which closes it after the response. Closing it here would wait for the client.
+func (*requestBody) Close() error { return nil }
+
+// A backendTunnel is the transport's connection to a backend. It hides failed writes, because the transport would give up
+// on the response of a backend that has answered and closed before the end of the request. Reads report any real failure.
+type backendTunnel struct {
+	*Tunnel
+	switched atomic.Bool
+}
+
+func (t *backendTunnel) Write(b []byte) (int, error) {
+	n, err := t.Tunnel.Write(b)
+	if t.switched.Load() {
+		return n, err
+	}
+	return len(b), nil
+}
+
+// switchProtocols makes the tunnel behave like any other: writes can fail, and only a half-close ends it normally.
+func (t *backendTunnel) switchProtocols() {
+	t.switched.Store(true)
+	_ = t.SetLinger(0) // cannot fail
+}
+
+// A switchingWriter hands the client's connection to ReverseProxy in the state that a tunnel needs.
+type switchingWriter struct{ http.ResponseWriter }
+
+func (w switchingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// Hijack returns a connection that has the bytes which followed the request, and that only a half-close ends normally.
+func (w switchingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := hijack(w.ResponseWriter)
+	if err == nil {
+		newSocket(conn.Conn).linger(0)
+	}
+	return conn, buffered, err
 }
 
 // openTunnel returns a tunnel to a host, which the caller must close. The tunnel outlives ctx once it is open, so that it

@@ -45,8 +45,8 @@ func addrPortOf(a net.Addr) netip.AddrPort {
 }
 
 // checkLoop returns errLoop if the call of ctx comes from this node, and the route's latest connection to its backend has
-// ended at a forward that could send the call here again. It is also called before connecting, because a forward treats
-// every connection as a new tunnel, which would connect again.
+// ended at a forward that could send the call here again. A check after connecting would be too late, because a forward
+// treats every connection as a new tunnel, which would connect again. The first call therefore comes back once.
 func (r *Routes) checkLoop(ctx context.Context, rt *route) error {
 	to, forwards := rt.reached.Load(), r.forwards
 	if to == nil || forwards == nil {

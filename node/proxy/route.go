@@ -245,9 +245,6 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 		return unsent(in, err)
 	}
 	defer conn.release()
-	if err := r.checkLoop(ctx, rt); err != nil { // this may be the first connection
-		return r.unreachable(rt, in, err)
-	}
 	relay := newRelay(in, call, method, r.config.MaxMessage, rt.application())
 	defer relay.close()
 	delete(relay.headers, opaqueEncodingKey) // run gives the backend the standard header

@@ -32,10 +32,6 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		rt.noteDial(ctx, err)
 		return r.unreachable(rt, in, err)
 	}
-	if err := r.checkLoop(ctx, rt); err != nil {
-		_ = conn.Close()
-		return r.unreachable(rt, in, err)
-	}
 	rt.served.Add(1)
 	s := newSocket(conn)
 	s.call = call
