@@ -214,7 +214,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	clitest.WantContains(t, found,
 		"ok route backend "+backend.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
 		"problem route cannot connect to the backend for a.B: ",
-		"ok forward 1 peer available for a.C",
+		"ok forward 1 provider available for a.C",
 		"warning forward no available peer serves a.D",
 		"ok node node-a is running, uptime 1m05s",
 		"warning config g2g.toml was modified after the node started, so some settings may not be in effect",

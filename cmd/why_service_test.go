@@ -108,7 +108,7 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 		cause                health.Cause
 		step, advice, doctor string
 	}{
-		{"works", "", "passes  both allow lists", "", "ok forward 1 peer available for works"},
+		{"works", "", "passes  both allow lists", "", "ok forward 1 provider available for works"},
 		{"denies", health.CauseDenied, "provider's allow list: this node is not", "on db, run g2g route allow denies g2gn1_", "problem forward denies: denied (db)"},
 		{"untrusted", health.CauseExcluded, "this node's allow list:", "this node: g2g forward allow untrusted g2gn1_", "problem forward untrusted: excluded (db)"},
 		{"stopped", health.CauseBackend, "backend:", "on db, start the backend", "problem forward stopped: backend (db)"},
