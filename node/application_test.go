@@ -193,7 +193,7 @@ func TestApplicationNamesakes(t *testing.T) {
 		var providers []*testNode
 		for i, protocol := range protocols {
 			b := nw.backend()
-			defer b.close()
+			nw.t.Cleanup(b.close)
 			backends = append(backends, b)
 			providers = append(providers, nw.joinServer(i+1, caller, withRoute(backendName, protocol, b.at)))
 		}
