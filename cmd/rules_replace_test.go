@@ -61,3 +61,29 @@ func TestReplaceSuggestsACommandThatKeepsOtherForwards(t *testing.T) {
 		t.Errorf("after %s: got %+v, want %+v", suggestion, after, want)
 	}
 }
+
+// A proxy's rule changes in one step, and neither deletes nor is deleted by a forward at another address.
+func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
+	dir := testenv.ShortTempDir(t)
+	if err := clitest.WriteFile(dir, config.FileName, ""); err != nil {
+		t.Fatal(err)
+	}
+	want := []config.Passage{
+		{Service: "*", Address: "unix:/run/proxy", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
+		{Service: "site", Address: "unix:/run/proxy", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("role:web")},
+		{Service: "site", Address: "unix:/run/site", Protocol: config.ProtocolTCP, Allow: config.Allow("role:other")},
+	}
+	for _, p := range want {
+		if got := run(t, "", nil, "forward", "add", p.Service, "--listen", p.Address, "--protocol", p.Protocol, "--allow", p.Allow.Entries()[0], "--dir", dir); got.code != 0 {
+			t.Fatalf("add %+v: %+v", p, got)
+		}
+	}
+	for i := 1; i < len(want); i++ {
+		want[i].Wait = true
+		got := run(t, "", nil, "forward", "add", "site", "--listen", want[i].Address, "--wait", "--replace", "--dir", dir)
+		after, err := config.LoadFile(filepath.Join(dir, config.FileName))
+		if got.code != 0 || err != nil || !slices.Equal(after.Config.Forwards, want) {
+			t.Fatalf("got %+v and %+v, %v; want %+v", got, after.Config.Forwards, err, want)
+		}
+	}
+}

@@ -89,8 +89,12 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	target.chain = member.Chain
 	target.via = conn
 	err = f.through(target).carry(metadata.AppendToOutgoingContext(ctx, inflight.Last, "true"), client, nil)
-	if status.Code(err) == codes.Unimplemented && !client.established {
-		return status.Errorf(codes.Unimplemented, "member %s has no TCP route named %s", host.member, host.service)
+	switch code := status.Code(err); {
+	case client.established:
+	case code == codes.Unimplemented:
+		return status.Errorf(code, "member %s has no TCP route named %s", host.member, host.service)
+	case code == codes.Unavailable:
+		return status.Errorf(code, "member %s: %s", host.member, dialError(err))
 	}
 	return err
 }

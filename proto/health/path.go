@@ -81,6 +81,9 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		return ""
 	case c.Cause == CauseNoProvider && self != "" && c.Provider == self && !forward.GetLocal():
 		return localAdvice(forward)
+	case c.Cause == CauseDenied && self != "" && c.Provider == self:
+		// The role that the route requires would also open the routes of other members.
+		return fmt.Sprintf("to let this node use its own route, run g2g route allow %s %s", service, self)
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
 		return fmt.Sprintf("if you trust %s, run on %s: %s", name, granter, c.RolesCommand)
 	case c.RolesCommand != "":

@@ -22,6 +22,7 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		{"db", "grpc-app", mismatch("tcp"), "--protocol tcp --replace"},
 		{"db", "tcp", mismatch(""), "the protocol that g2g catalog shows"},
 		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
+		{"db", "grpc-app", &adminpb.PathCheck{Cause: string(CauseDenied), ProviderId: "self", RolesCommand: "x"}, "g2g route allow db self"},
 		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add 'db?a=1&b=2' --listen '[::1]:1' --replace --local"},
 	} {
 		forward := &adminpb.ProxyRule{

@@ -92,6 +92,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 	_, applied, err = editRules(ctx, a, r.kind, func(file config.Config) (config.Edit, error) {
 		before = file
 		existing := file.Rules(r.kind)
+		r.existing = existing
 		if r.kind == config.Forward && r.replace {
 			p, _ := api.Fetch(ctx, a) // a node that is not running has no bound addresses
 			r.given.Address = configuredAddress(r.given.Address, services, existing, p.Self.Forwards)

@@ -18,7 +18,8 @@ type ruleRequest struct {
 	isGiven func(flag string) bool
 	replace bool
 
-	globalFlags []string // for a command that an error suggests
+	existing    []config.Passage // the rules of the kind in the file; nil until it has been read
+	globalFlags []string         // for a command that an error suggests
 }
 
 // replaces reports whether p takes the place of old, or conflicts with it without --replace.
@@ -26,7 +27,11 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	if p.Name() != old.Name() {
 		return false
 	}
-	replacesService := r.replace && p.Service == old.Service
+	// A change to or beside an HTTP proxy's rule stays at its address. Removing the rule to make that change would let the
+	// rule for all services take over in the meantime.
+	named, exists := forwardAt(r.existing, p)
+	inPlace := exists && (named.Protocol == config.ProtocolHTTPProxy || old.Protocol == config.ProtocolHTTPProxy)
+	replacesService := r.replace && p.Service == old.Service && !inPlace
 	return r.kind == config.Route || p.Address == old.Address || replacesService
 }
 
