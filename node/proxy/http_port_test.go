@@ -142,10 +142,11 @@ func TestHTTPProxyKeepsPathsAndTrailers(t *testing.T) {
 // connection cannot take another request.
 func TestHTTPProxyPassesAnEarlyResponse(t *testing.T) {
 	u := newHTTPProxy(t, "")
-	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = http.NewResponseController(w).EnableFullDuplex()
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength < 100 {
+			w.Header().Set("Connection", "close") // net/http would otherwise read a small body before it responds
+		}
 		http.Error(w, "no", http.StatusUnauthorized)
-		_ = http.NewResponseController(w).Flush()
 	})}
 	go func() { _ = server.Serve(u.backend) }()
 	defer server.Close()
