@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -344,5 +345,31 @@ func TestHTTPProxyChangesProtocol(t *testing.T) {
 		}
 		p.setForwards([2]string{"*", "*"})
 		p.expect("site.outsider.g2g", http.StatusOK, "outsider")
+	})
+}
+
+// Concurrent requests to all kinds of hosts lose nothing while the rules change in ways that still allow them.
+func TestHTTPProxyUnderReloads(t *testing.T) {
+	testenv.Medium(t)
+	runHTTPProxy(t, func(p *httpFixture) {
+		var clients sync.WaitGroup
+		for range 2 {
+			for host, name := range map[string]string{"site.g2g": "own", "site.own.g2g": "own", "site.web2.g2g": "web2"} {
+				clients.Go(func() {
+					for range 5 {
+						p.expect(host, http.StatusOK, name)
+					}
+				})
+			}
+		}
+		// Requests arrive at whole milliseconds. One that arrives just as its rule is removed would rightly be refused.
+		const pause = 7030 * time.Microsecond
+		for range 5 {
+			p.advance(pause)
+			p.setForwards([2]string{"*", "*"}, [2]string{"site", "role:web"})
+			p.advance(pause)
+			p.setForwards([2]string{"*", "role:web"})
+		}
+		clients.Wait()
 	})
 }

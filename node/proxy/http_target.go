@@ -57,9 +57,9 @@ func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, cli
 func (s *httpServer) tunnelToService(ctx context.Context, f *forward, service string, client *socket) error {
 	up := f.upstreams.acquire()
 	defer f.upstreams.release(up)
-	target, release := up.services.acquire(service, func() *upstream { return up.narrow(s.config, service) })
+	target, release := up.services.acquire(service, func() *forward { return f.through(up.narrow(s.config, service)) })
 	defer func() { release(client.established) }()
-	return f.through(target).carry(ctx, client, nil)
+	return target.carry(ctx, client, nil)
 }
 
 // tunnelToMember carries a connection to one member, if the rule f accepts that member. It uses the connection that all
@@ -114,21 +114,21 @@ func (u *upstream) narrow(c ForwardsConfig, service string) *upstream {
 	return narrowed
 }
 
-// A serviceCache holds the upstreams of the services that clients have asked a rule for every service for.
+// A serviceCache holds a forward for each service that clients have reached through a rule for every service.
 type serviceCache struct {
 	mu      sync.Mutex
 	entries map[string]*cachedService
 }
 
 type cachedService struct {
-	*upstream
+	*forward
 	tunnels  int
 	lastUsed time.Time
 }
 
-// acquire returns the upstream for a service, and creates it if necessary. After its last release, the upstream is closed
+// acquire returns the forward for a service, and creates it if necessary. After its last release, the forward is closed
 // unless keep is set, so that a failed connection does not delay the next attempt, and unknown names take no space.
-func (c *serviceCache) acquire(service string, create func() *upstream) (up *upstream, release func(keep bool)) {
+func (c *serviceCache) acquire(service string, create func() *forward) (f *forward, release func(keep bool)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entry := c.entries[service]
@@ -136,11 +136,11 @@ func (c *serviceCache) acquire(service string, create func() *upstream) (up *ups
 		if c.entries == nil {
 			c.entries = map[string]*cachedService{}
 		}
-		entry = &cachedService{upstream: create()}
+		entry = &cachedService{forward: create()}
 		c.entries[service] = entry
 	}
 	entry.tunnels++
-	return entry.upstream, func(keep bool) {
+	return entry.forward, func(keep bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		entry.tunnels--
@@ -164,15 +164,15 @@ func (c *serviceCache) leastRecentlyUsed() (oldest string) {
 	return oldest
 }
 
-// remove closes the upstream of a service, if it has one. The caller holds the lock.
+// remove closes the forward of a service, if it has one. The caller holds the lock.
 func (c *serviceCache) remove(service string) {
 	if entry := c.entries[service]; entry != nil {
 		delete(c.entries, service)
-		go entry.close() // in a goroutine, because it waits for the resolver
+		go entry.upstreams.current().close() // in a goroutine, because it waits for the resolver
 	}
 }
 
-// close closes all upstreams.
+// close closes all forwards.
 func (c *serviceCache) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,11 +7,11 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 )
 
-// Clients choose the names of services, so the cache keeps few. It closes no upstream that has a tunnel.
+// Clients choose the names of services, so the cache keeps few. It closes no forward that has a tunnel.
 func TestServiceCacheIsBounded(t *testing.T) {
 	var cache serviceCache
 	defer cache.close()
-	create := func() *upstream { return newUpstream(ForwardsConfig{}, config.Passage{}, nil) }
+	create := func() *forward { return new(forward).through(newUpstream(ForwardsConfig{}, config.Passage{}, nil)) }
 	busy, releaseBusy := cache.acquire("busy", create)
 	oldest, release := cache.acquire("oldest", create)
 	release(true)
@@ -19,15 +19,15 @@ func TestServiceCacheIsBounded(t *testing.T) {
 		_, release := cache.acquire(fmt.Sprint("service", i), create)
 		release(true)
 	}
-	<-oldest.ctx.Done()
+	<-oldest.upstreams.current().ctx.Done()
 	failed, release := cache.acquire("unknown", create)
 	release(false)
-	<-failed.ctx.Done()
-	if len(cache.entries) > maxCachedServices || busy.ctx.Err() != nil {
-		t.Errorf("the cache has %d entries, limit %d; the one in use has the error %v", len(cache.entries), maxCachedServices, busy.ctx.Err())
+	<-failed.upstreams.current().ctx.Done()
+	if len(cache.entries) > maxCachedServices || busy.upstreams.current().ctx.Err() != nil {
+		t.Errorf("the cache has %d entries, limit %d; the one in use has the error %v", len(cache.entries), maxCachedServices, busy.upstreams.current().ctx.Err())
 	}
 	if again, _ := cache.acquire("busy", create); again != busy {
-		t.Error("two tunnels to one service have different upstreams")
+		t.Error("two tunnels to one service have different forwards")
 	}
 	releaseBusy(true)
 }
