@@ -87,3 +87,24 @@ func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
 		}
 	}
 }
+
+// The commands that g2g why suggests for one forward leave the service's other forwards alone.
+func TestSuggestedCommandsChangeOneForward(t *testing.T) {
+	dir := testenv.ShortTempDir(t)
+	const rule = "[[forward]]\nservice = 'db'\nprotocol = 'tcp'\nallow = ['role:db']\nlisten = "
+	if err := clitest.WriteFile(dir, config.FileName, rule+"'unix:/run/a'\n"+rule+"'unix:/run/b'\n"); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"add", "db", "--replace", "--local"}, {"allow", "db", "role:other"}} {
+		if got := run(t, "", nil, slices.Concat([]string{"forward"}, args, []string{"--listen", "unix:/run/b", "--dir", dir})...); got.code != 0 {
+			t.Fatalf("%q: %+v", args, got)
+		}
+	}
+	want := []config.Passage{
+		{Service: "db", Address: "unix:/run/a", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db")},
+		{Service: "db", Address: "unix:/run/b", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
+	}
+	if after, err := config.LoadFile(filepath.Join(dir, config.FileName)); err != nil || !slices.Equal(after.Config.Forwards, want) {
+		t.Errorf("got %+v, %v; want %+v", after.Config.Forwards, err, want)
+	}
+}

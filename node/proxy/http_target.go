@@ -32,6 +32,7 @@ type memberFinder interface {
 // connection untouched, so that the client can be told why.
 func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, client *socket) error {
 	err := f.track(ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
+		// The end of the call closes the client's connection, but only once the tunnel is open.
 		connected := client.connected
 		stopWatching := func() bool { return false }
 		defer func() { stopWatching() }()

@@ -96,7 +96,11 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
 			"to provide the service, run g2g route add on the node next to its backend"
 	case CauseExcluded:
-		return fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
+		advice := fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
+		if address := forward.GetAddress(); address != "" { // the service's other forwards may be for other installations
+			advice += " --listen " + shellWord(address)
+		}
+		return advice
 	case CauseProtocol:
 		_, offered, _ := strings.Cut(c.Message, ": ") // the forward's node ends the message with the provider's protocol
 		return protocolAdvice(forward, offered, name)

@@ -183,8 +183,8 @@ func adviseForWildcard(f api.ForwardView, configured []api.ForwardView) bool {
 	}
 	for i, c := range f.Checks {
 		if c.Cause == health.CauseExcluded && c.RolesCommand == "" {
-			f.Checks[i].Advice = fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s",
-				c.Name, cli.ShellWord("*"), c.Provider)
+			f.Checks[i].Advice = fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s --listen %s",
+				c.Name, cli.ShellWord("*"), c.Provider, cli.ShellWord(f.Listen))
 		}
 	}
 	return true

@@ -230,12 +230,16 @@ func ruleSelector(
 ) func(file config.Config, services ...string) ([]config.Passage, error) {
 	var listen string
 	if kind == config.Forward {
-		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address in g2g.toml")
+		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address")
 	}
 	return func(file config.Config, services ...string) ([]config.Passage, error) {
 		at, err := cleanAddress(kind, listen)
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
+		}
+		if listen != "" {
+			p, _ := api.Fetch(c.Context(), a) // a node that is not running has no bound addresses
+			at.Address = configuredAddress(at.Address, services, file.Forwards, p.Self.Forwards)
 		}
 		rules, err := rulesFor(kind, file.Rules(kind), services, at.Address)
 		for _, service := range services {

@@ -22,9 +22,10 @@ func configuredAddress(address string, services []string, existing []config.Pass
 		return address
 	}
 	anyPort := net.JoinHostPort(host, "0")
-	for _, service := range services {
-		bound := slices.ContainsFunc(running, func(f api.ForwardView) bool { return f.Service == service && f.Listen == address })
-		if bound && slices.ContainsFunc(existing, func(p config.Passage) bool { return p.Service == service && p.Address == anyPort }) {
+	for _, p := range existing {
+		selected := slices.Contains(services, p.Service) || slices.Contains(services, p.Name())
+		bound := slices.ContainsFunc(running, func(f api.ForwardView) bool { return f.Service == p.Service && f.Listen == address })
+		if selected && bound && p.Address == anyPort {
 			return anyPort
 		}
 	}

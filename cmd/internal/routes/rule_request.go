@@ -27,10 +27,12 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	if p.Name() != old.Name() {
 		return false
 	}
-	// A change to or beside an HTTP proxy's rule stays at its address. Removing the rule to make that change would let the
-	// rule for all services take over in the meantime.
+	// Some changes of an existing forward leave those at other addresses alone. One is any change to or beside an HTTP proxy's
+	// rule, because removing that rule to change it would let the rule for all services take over in the meantime. The other is
+	// --local, which g2g why suggests for one forward at a time.
 	named, exists := forwardAt(r.existing, p)
-	inPlace := exists && (named.Protocol == config.ProtocolHTTPProxy || old.Protocol == config.ProtocolHTTPProxy)
+	involvesProxy := named.Protocol == config.ProtocolHTTPProxy || old.Protocol == config.ProtocolHTTPProxy
+	inPlace := exists && (involvesProxy || r.isGiven("local"))
 	replacesService := r.replace && p.Service == old.Service && !inPlace
 	return r.kind == config.Route || p.Address == old.Address || replacesService
 }

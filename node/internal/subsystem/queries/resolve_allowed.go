@@ -27,6 +27,7 @@ type candidate struct {
 // matches, so that the caller can report a denial.
 func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*view.Contact) bool) (*view.Contact, error) {
 	var matches, others []candidate
+	exhausted := false // the last search has found nothing
 	for searches := 0; ; searches++ {
 		all, err := q.candidates(ctx, text)
 		if err != nil {
@@ -34,7 +35,7 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*v
 		}
 		matches = lists.Filter(all, func(c candidate) bool { return allowed(c.record) })
 		others = lists.Filter(all, func(c candidate) bool { return !allowed(c.record) })
-		if searches == maxSearches || slices.ContainsFunc(matches, func(c candidate) bool { return c.responsive }) {
+		if exhausted || searches == maxSearches || slices.ContainsFunc(matches, func(c candidate) bool { return c.responsive }) {
 			break
 		}
 		l := wire.Lookup{Peer: text}
@@ -45,10 +46,8 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*v
 		if err != nil && len(all) == 0 {
 			return nil, err
 		}
-		if len(found) == 0 {
-			// One more pass sees the peers that a starting node has met while lookUp waited.
-			searches = maxSearches - 1
-		}
+		// The view is read again in any case, because a starting node may have met its first peers while lookUp waited.
+		exhausted = len(found) == 0
 	}
 	if len(matches) == 0 && len(others) > 0 {
 		return others[0].record, nil

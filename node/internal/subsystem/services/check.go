@@ -75,8 +75,11 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
 	for _, f := range forwards {
 		tags, isWildcard := strings.CutPrefix(f.Service, "*")
+		if !isWildcard || strings.Contains(service, "?") { // a host cannot select tags
+			continue
+		}
 		f.Service = service + tags
-		if _, err := config.Forward.Check(f.Passage); isWildcard && err == nil && !strings.Contains(service, "?") {
+		if _, err := config.Forward.Check(f.Passage); err == nil {
 			proxies = append(proxies, f)
 		}
 	}
