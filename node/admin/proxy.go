@@ -38,6 +38,9 @@ type Rule struct {
 	// InUse lists the providers that get a forward's calls, and Denied the callers that a route has
 	// recently denied. Both hold space-separated IDs.
 	InUse, Denied string
+
+	// MostlyErrors is true if over half of at least ten recent calls ended with an error other than a cancellation.
+	MostlyErrors bool
 }
 
 // ServiceStats counts the calls or tunnels of one service since its first rule was added.
@@ -55,6 +58,16 @@ type ServiceStats struct {
 	Latency    map[float64]uint64
 	Timed      uint64
 	LatencySum time.Duration
+
+	// Methods counts the gRPC calls that have ended, sorted by method and code.
+	Methods []MethodCalls
+}
+
+// MethodCalls counts the calls to one method that ended with one status code.
+type MethodCalls struct {
+	Method string // as in "/shop.Cart/Get", or "other" for calls whose method is not tracked
+	Code   string // the name of the gRPC status code
+	Calls  uint64
 }
 
 func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
@@ -66,6 +79,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
+			Drain: r.Drain, MostlyErrors: r.MostlyErrors,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
@@ -173,6 +187,9 @@ func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
 		pb := &adminpb.ServiceStats{Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused}
 		for _, n := range s.Errors {
 			pb.Errors += n
+		}
+		for _, m := range s.Methods {
+			pb.Methods = append(pb.Methods, &adminpb.MethodCalls{Method: m.Method, Code: m.Code, Calls: m.Calls})
 		}
 		out = append(out, pb)
 	}

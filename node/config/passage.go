@@ -81,6 +81,10 @@ type Passage struct {
 	// Local lets a forward use this node's own route for the service, and prefer it to other members.
 	// Forwards with [ProtocolGRPCApp] or [ProtocolHTTPProxy] always do, and must not set it.
 	Local bool
+
+	// Drain makes a route refuse new calls and connections, so that callers use other providers. Those in flight
+	// continue for as long as they last.
+	Drain bool
 }
 
 // TCP reports whether the rule has [ProtocolTCP].

@@ -66,6 +66,7 @@ var optionSpecs = []optionSpec{
 	stringOption("socket_mode", Forward, func(p *Passage) *string { return &p.SocketMode }),
 	stringOption("balance", "", func(p *Passage) *string { return &p.Balance }),
 	boolOption(localKey, Forward, false, func(p *Passage) *bool { return &p.Local }),
+	boolOption("drain", Route, false, func(p *Passage) *bool { return &p.Drain }),
 }
 
 var (

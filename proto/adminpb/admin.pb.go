@@ -1205,9 +1205,12 @@ type ProxyRule struct {
 	Balance    string       `protobuf:"bytes,15,opt,name=balance,proto3" json:"balance,omitempty"`                         // "call" or "connection", if it is configured.
 	Fallback   string       `protobuf:"bytes,16,opt,name=fallback,proto3" json:"fallback,omitempty"`                       // Why a forward that balances connections passes on single calls instead.
 	// IDs of up to 64 providers that have a call of a forward in flight, or got one in the last 30 s.
-	InUse         []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
-	Denied        []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
-	Local         bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
+	InUse  []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
+	Denied []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
+	Local  bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
+	Drain  bool     `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`  // A route refuses new calls, and lets those in flight finish.
+	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
+	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1371,6 +1374,20 @@ func (x *ProxyRule) GetDenied() []string {
 func (x *ProxyRule) GetLocal() bool {
 	if x != nil {
 		return x.Local
+	}
+	return false
+}
+
+func (x *ProxyRule) GetDrain() bool {
+	if x != nil {
+		return x.Drain
+	}
+	return false
+}
+
+func (x *ProxyRule) GetMostlyErrors() bool {
+	if x != nil {
+		return x.MostlyErrors
 	}
 	return false
 }
@@ -1775,6 +1792,7 @@ type ServiceStats struct {
 	Denied        uint64                 `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"` // Calls that this node's allow list refused or ended.
 	Running       uint32                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
 	Refused       uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"` // Calls of a forward that failed because a provider's allow list denied them.
+	Methods       []*MethodCalls         `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`  // The gRPC calls that have ended, sorted by method and code. Tunnels have none.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1858,6 +1876,75 @@ func (x *ServiceStats) GetRefused() uint64 {
 	return 0
 }
 
+func (x *ServiceStats) GetMethods() []*MethodCalls {
+	if x != nil {
+		return x.Methods
+	}
+	return nil
+}
+
+// MethodCalls counts the calls to one method that ended with one status code.
+type MethodCalls struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in "/shop.Cart/Get", or "other" for calls whose method is not tracked. It is empty for tunnels.
+	Method        string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	Code          string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // As in "OK" or "PermissionDenied".
+	Calls         uint64 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MethodCalls) Reset() {
+	*x = MethodCalls{}
+	mi := &file_adminpb_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MethodCalls) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MethodCalls) ProtoMessage() {}
+
+func (x *MethodCalls) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MethodCalls.ProtoReflect.Descriptor instead.
+func (*MethodCalls) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *MethodCalls) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *MethodCalls) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *MethodCalls) GetCalls() uint64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
 // Finding is a problem that a node has detected.
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1873,7 +1960,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1972,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[17]
+	mi := &file_adminpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1985,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{17}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Finding) GetKind() string {
@@ -1955,7 +2042,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2054,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[18]
+	mi := &file_adminpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2067,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Group) GetLetter() string {
@@ -2016,7 +2103,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2115,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[19]
+	mi := &file_adminpb_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2128,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Member) GetId() string {
@@ -2081,7 +2168,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2180,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[20]
+	mi := &file_adminpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2193,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{20}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Place) GetPosition() uint32 {
@@ -2171,7 +2258,7 @@ type Leaf struct {
 
 func (x *Leaf) Reset() {
 	*x = Leaf{}
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2270,7 @@ func (x *Leaf) String() string {
 func (*Leaf) ProtoMessage() {}
 
 func (x *Leaf) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[21]
+	mi := &file_adminpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2283,7 @@ func (x *Leaf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaf.ProtoReflect.Descriptor instead.
 func (*Leaf) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{21}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Leaf) GetEpoch() uint64 {
@@ -2241,7 +2328,7 @@ type Signature struct {
 
 func (x *Signature) Reset() {
 	*x = Signature{}
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2340,7 @@ func (x *Signature) String() string {
 func (*Signature) ProtoMessage() {}
 
 func (x *Signature) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[22]
+	mi := &file_adminpb_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2353,7 @@ func (x *Signature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signature.ProtoReflect.Descriptor instead.
 func (*Signature) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{22}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Signature) GetSequence() uint64 {
@@ -2313,7 +2400,7 @@ type ChainLink struct {
 
 func (x *ChainLink) Reset() {
 	*x = ChainLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2412,7 @@ func (x *ChainLink) String() string {
 func (*ChainLink) ProtoMessage() {}
 
 func (x *ChainLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[23]
+	mi := &file_adminpb_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2425,7 @@ func (x *ChainLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainLink.ProtoReflect.Descriptor instead.
 func (*ChainLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{23}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChainLink) GetSubject() string {
@@ -2460,7 +2547,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2559,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[24]
+	mi := &file_adminpb_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2572,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{24}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Peer) GetId() string {
@@ -2799,7 +2886,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2898,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[25]
+	mi := &file_adminpb_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2911,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{25}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EventsRequest) GetSinceMs() int64 {
@@ -2859,7 +2946,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2958,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[26]
+	mi := &file_adminpb_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2971,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{26}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -2979,7 +3066,7 @@ type NominateRequest struct {
 
 func (x *NominateRequest) Reset() {
 	*x = NominateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3078,7 @@ func (x *NominateRequest) String() string {
 func (*NominateRequest) ProtoMessage() {}
 
 func (x *NominateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[27]
+	mi := &file_adminpb_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3091,7 @@ func (x *NominateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateRequest.ProtoReflect.Descriptor instead.
 func (*NominateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{27}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NominateRequest) GetMode() string {
@@ -3089,7 +3176,7 @@ type NominateResponse struct {
 
 func (x *NominateResponse) Reset() {
 	*x = NominateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3188,7 @@ func (x *NominateResponse) String() string {
 func (*NominateResponse) ProtoMessage() {}
 
 func (x *NominateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[28]
+	mi := &file_adminpb_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3201,7 @@ func (x *NominateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominateResponse.ProtoReflect.Descriptor instead.
 func (*NominateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{28}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NominateResponse) GetToken() string {
@@ -3146,7 +3233,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3245,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[29]
+	mi := &file_adminpb_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3258,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{29}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
 }
 
 type TokensResponse struct {
@@ -3183,7 +3270,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3282,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[30]
+	mi := &file_adminpb_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3295,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{30}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TokensResponse) GetNominations() []*Nomination {
@@ -3246,7 +3333,7 @@ type Nomination struct {
 
 func (x *Nomination) Reset() {
 	*x = Nomination{}
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3345,7 @@ func (x *Nomination) String() string {
 func (*Nomination) ProtoMessage() {}
 
 func (x *Nomination) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[31]
+	mi := &file_adminpb_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3358,7 @@ func (x *Nomination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nomination.ProtoReflect.Descriptor instead.
 func (*Nomination) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{31}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Nomination) GetTokenId() string {
@@ -3404,7 +3491,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3503,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[32]
+	mi := &file_adminpb_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3516,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{32}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TokenUse) GetId() string {
@@ -3462,7 +3549,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3561,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[33]
+	mi := &file_adminpb_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3487,7 +3574,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{33}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -3506,7 +3593,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3605,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[34]
+	mi := &file_adminpb_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3618,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{34}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RevokeTokenResponse) GetNomination() *Nomination {
@@ -3574,7 +3661,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3673,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[35]
+	mi := &file_adminpb_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3686,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{35}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EvictRequest) GetPeer() string {
@@ -3698,7 +3785,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3797,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[36]
+	mi := &file_adminpb_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3810,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VouchRequest) GetPeer() string {
@@ -3772,7 +3859,7 @@ type SetRolesRequest struct {
 
 func (x *SetRolesRequest) Reset() {
 	*x = SetRolesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3784,7 +3871,7 @@ func (x *SetRolesRequest) String() string {
 func (*SetRolesRequest) ProtoMessage() {}
 
 func (x *SetRolesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[37]
+	mi := &file_adminpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3797,7 +3884,7 @@ func (x *SetRolesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRolesRequest.ProtoReflect.Descriptor instead.
 func (*SetRolesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetRolesRequest) GetPeer() string {
@@ -3876,7 +3963,7 @@ type PreviewRequest struct {
 
 func (x *PreviewRequest) Reset() {
 	*x = PreviewRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +3975,7 @@ func (x *PreviewRequest) String() string {
 func (*PreviewRequest) ProtoMessage() {}
 
 func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[38]
+	mi := &file_adminpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +3988,7 @@ func (x *PreviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewRequest.ProtoReflect.Descriptor instead.
 func (*PreviewRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PreviewRequest) GetRequest() isPreviewRequest_Request {
@@ -3955,7 +4042,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4054,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[39]
+	mi := &file_adminpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4067,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AdmissionsRequest) GetPeer() string {
@@ -4009,7 +4096,7 @@ type AdmissionsResponse struct {
 
 func (x *AdmissionsResponse) Reset() {
 	*x = AdmissionsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4108,7 @@ func (x *AdmissionsResponse) String() string {
 func (*AdmissionsResponse) ProtoMessage() {}
 
 func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[40]
+	mi := &file_adminpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4121,7 @@ func (x *AdmissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsResponse.ProtoReflect.Descriptor instead.
 func (*AdmissionsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AdmissionsResponse) GetMembers() []*Admission {
@@ -4090,7 +4177,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +4189,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[41]
+	mi := &file_adminpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +4202,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Admission) GetId() string {
@@ -4254,7 +4341,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4353,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[42]
+	mi := &file_adminpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4366,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Grant) GetBy() string {
@@ -4366,7 +4453,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4378,7 +4465,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[43]
+	mi := &file_adminpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4391,7 +4478,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EvictResponse) GetName() string {
@@ -4501,7 +4588,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4600,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[44]
+	mi := &file_adminpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4613,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RulingsRequest) GetVerify() bool {
@@ -4549,7 +4636,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4648,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[45]
+	mi := &file_adminpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4661,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -4624,7 +4711,7 @@ type LimitWarning struct {
 
 func (x *LimitWarning) Reset() {
 	*x = LimitWarning{}
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4636,7 +4723,7 @@ func (x *LimitWarning) String() string {
 func (*LimitWarning) ProtoMessage() {}
 
 func (x *LimitWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[46]
+	mi := &file_adminpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4649,7 +4736,7 @@ func (x *LimitWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitWarning.ProtoReflect.Descriptor instead.
 func (*LimitWarning) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LimitWarning) GetCheck() string {
@@ -4697,7 +4784,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +4796,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[47]
+	mi := &file_adminpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +4809,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Ruling) GetPeer() string {
@@ -4830,7 +4917,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +4929,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[48]
+	mi := &file_adminpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +4942,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -4904,7 +4991,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4916,7 +5003,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[49]
+	mi := &file_adminpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4929,7 +5016,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JoinResponse) GetNetwork() string {
@@ -5011,7 +5098,7 @@ type FoundRequest struct {
 
 func (x *FoundRequest) Reset() {
 	*x = FoundRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5023,7 +5110,7 @@ func (x *FoundRequest) String() string {
 func (*FoundRequest) ProtoMessage() {}
 
 func (x *FoundRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[50]
+	mi := &file_adminpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5036,7 +5123,7 @@ func (x *FoundRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundRequest.ProtoReflect.Descriptor instead.
 func (*FoundRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *FoundRequest) GetNetwork() string {
@@ -5061,7 +5148,7 @@ type FoundResponse struct {
 
 func (x *FoundResponse) Reset() {
 	*x = FoundResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5073,7 +5160,7 @@ func (x *FoundResponse) String() string {
 func (*FoundResponse) ProtoMessage() {}
 
 func (x *FoundResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[51]
+	mi := &file_adminpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5086,7 +5173,7 @@ func (x *FoundResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundResponse.ProtoReflect.Descriptor instead.
 func (*FoundResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FoundResponse) GetId() string {
@@ -5147,7 +5234,7 @@ type RotateRequest struct {
 
 func (x *RotateRequest) Reset() {
 	*x = RotateRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5246,7 @@ func (x *RotateRequest) String() string {
 func (*RotateRequest) ProtoMessage() {}
 
 func (x *RotateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[52]
+	mi := &file_adminpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5259,7 @@ func (x *RotateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateRequest.ProtoReflect.Descriptor instead.
 func (*RotateRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RotateRequest) GetRevoke() bool {
@@ -5194,7 +5281,7 @@ type RotateResponse struct {
 
 func (x *RotateResponse) Reset() {
 	*x = RotateResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5293,7 @@ func (x *RotateResponse) String() string {
 func (*RotateResponse) ProtoMessage() {}
 
 func (x *RotateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[53]
+	mi := &file_adminpb_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5306,7 @@ func (x *RotateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateResponse.ProtoReflect.Descriptor instead.
 func (*RotateResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{53}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RotateResponse) GetLeaf() *Leaf {
@@ -5253,7 +5340,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5352,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[54]
+	mi := &file_adminpb_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5365,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{54}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PingRequest) GetPeer() string {
@@ -5308,7 +5395,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5320,7 +5407,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[55]
+	mi := &file_adminpb_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5333,7 +5420,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{55}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PingResponse) GetSeq() uint32 {
@@ -5372,7 +5459,7 @@ type ServicesRequest struct {
 
 func (x *ServicesRequest) Reset() {
 	*x = ServicesRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5471,7 @@ func (x *ServicesRequest) String() string {
 func (*ServicesRequest) ProtoMessage() {}
 
 func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[56]
+	mi := &file_adminpb_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5484,7 @@ func (x *ServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesRequest.ProtoReflect.Descriptor instead.
 func (*ServicesRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{56}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
 }
 
 type ServicesResponse struct {
@@ -5409,7 +5496,7 @@ type ServicesResponse struct {
 
 func (x *ServicesResponse) Reset() {
 	*x = ServicesResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5421,7 +5508,7 @@ func (x *ServicesResponse) String() string {
 func (*ServicesResponse) ProtoMessage() {}
 
 func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[57]
+	mi := &file_adminpb_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5434,7 +5521,7 @@ func (x *ServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServicesResponse.ProtoReflect.Descriptor instead.
 func (*ServicesResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{57}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ServicesResponse) GetServices() []*Service {
@@ -5462,7 +5549,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5561,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[58]
+	mi := &file_adminpb_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5574,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{58}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Service) GetAddress() string {
@@ -5562,7 +5649,7 @@ type AddServiceRequest struct {
 
 func (x *AddServiceRequest) Reset() {
 	*x = AddServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +5661,7 @@ func (x *AddServiceRequest) String() string {
 func (*AddServiceRequest) ProtoMessage() {}
 
 func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[59]
+	mi := &file_adminpb_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +5674,7 @@ func (x *AddServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServiceRequest.ProtoReflect.Descriptor instead.
 func (*AddServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{59}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AddServiceRequest) GetAddress() string {
@@ -5606,7 +5693,7 @@ type RemoveServiceRequest struct {
 
 func (x *RemoveServiceRequest) Reset() {
 	*x = RemoveServiceRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5618,7 +5705,7 @@ func (x *RemoveServiceRequest) String() string {
 func (*RemoveServiceRequest) ProtoMessage() {}
 
 func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[60]
+	mi := &file_adminpb_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5631,7 +5718,7 @@ func (x *RemoveServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServiceRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServiceRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{60}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RemoveServiceRequest) GetAddress() string {
@@ -5650,7 +5737,7 @@ type ShowSignatureRequest struct {
 
 func (x *ShowSignatureRequest) Reset() {
 	*x = ShowSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5662,7 +5749,7 @@ func (x *ShowSignatureRequest) String() string {
 func (*ShowSignatureRequest) ProtoMessage() {}
 
 func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[61]
+	mi := &file_adminpb_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5675,7 +5762,7 @@ func (x *ShowSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureRequest.ProtoReflect.Descriptor instead.
 func (*ShowSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{61}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ShowSignatureRequest) GetPeer() string {
@@ -5707,7 +5794,7 @@ type ShowSignatureResponse struct {
 
 func (x *ShowSignatureResponse) Reset() {
 	*x = ShowSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5719,7 +5806,7 @@ func (x *ShowSignatureResponse) String() string {
 func (*ShowSignatureResponse) ProtoMessage() {}
 
 func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[62]
+	mi := &file_adminpb_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5732,7 +5819,7 @@ func (x *ShowSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowSignatureResponse.ProtoReflect.Descriptor instead.
 func (*ShowSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{62}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ShowSignatureResponse) GetId() string {
@@ -5826,7 +5913,7 @@ type PublishSignatureRequest struct {
 
 func (x *PublishSignatureRequest) Reset() {
 	*x = PublishSignatureRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5838,7 +5925,7 @@ func (x *PublishSignatureRequest) String() string {
 func (*PublishSignatureRequest) ProtoMessage() {}
 
 func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[63]
+	mi := &file_adminpb_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5851,7 +5938,7 @@ func (x *PublishSignatureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureRequest.ProtoReflect.Descriptor instead.
 func (*PublishSignatureRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{63}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PublishSignatureRequest) GetMean() []float64 {
@@ -5893,7 +5980,7 @@ type PublishSignatureResponse struct {
 
 func (x *PublishSignatureResponse) Reset() {
 	*x = PublishSignatureResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5905,7 +5992,7 @@ func (x *PublishSignatureResponse) String() string {
 func (*PublishSignatureResponse) ProtoMessage() {}
 
 func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[64]
+	mi := &file_adminpb_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +6005,7 @@ func (x *PublishSignatureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishSignatureResponse.ProtoReflect.Descriptor instead.
 func (*PublishSignatureResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{64}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PublishSignatureResponse) GetSequence() uint64 {
@@ -5944,7 +6031,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5956,7 +6043,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[65]
+	mi := &file_adminpb_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5969,7 +6056,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{65}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Sample) GetValues() []float32 {
@@ -5993,7 +6080,7 @@ type LoadDataRequest struct {
 
 func (x *LoadDataRequest) Reset() {
 	*x = LoadDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6005,7 +6092,7 @@ func (x *LoadDataRequest) String() string {
 func (*LoadDataRequest) ProtoMessage() {}
 
 func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[66]
+	mi := &file_adminpb_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6018,7 +6105,7 @@ func (x *LoadDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataRequest.ProtoReflect.Descriptor instead.
 func (*LoadDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{66}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LoadDataRequest) GetSamples() []*Sample {
@@ -6054,7 +6141,7 @@ type LoadDataResponse struct {
 
 func (x *LoadDataResponse) Reset() {
 	*x = LoadDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6153,7 @@ func (x *LoadDataResponse) String() string {
 func (*LoadDataResponse) ProtoMessage() {}
 
 func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[67]
+	mi := &file_adminpb_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6166,7 @@ func (x *LoadDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadDataResponse.ProtoReflect.Descriptor instead.
 func (*LoadDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{67}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LoadDataResponse) GetAdded() uint32 {
@@ -6121,7 +6208,7 @@ type ClearDataRequest struct {
 
 func (x *ClearDataRequest) Reset() {
 	*x = ClearDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6133,7 +6220,7 @@ func (x *ClearDataRequest) String() string {
 func (*ClearDataRequest) ProtoMessage() {}
 
 func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[68]
+	mi := &file_adminpb_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6146,7 +6233,7 @@ func (x *ClearDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataRequest.ProtoReflect.Descriptor instead.
 func (*ClearDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{68}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClearDataRequest) GetReceived() bool {
@@ -6165,7 +6252,7 @@ type ClearDataResponse struct {
 
 func (x *ClearDataResponse) Reset() {
 	*x = ClearDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6177,7 +6264,7 @@ func (x *ClearDataResponse) String() string {
 func (*ClearDataResponse) ProtoMessage() {}
 
 func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[69]
+	mi := &file_adminpb_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6190,7 +6277,7 @@ func (x *ClearDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearDataResponse.ProtoReflect.Descriptor instead.
 func (*ClearDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{69}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClearDataResponse) GetRemoved() uint32 {
@@ -6210,7 +6297,7 @@ type PurgeDataRequest struct {
 
 func (x *PurgeDataRequest) Reset() {
 	*x = PurgeDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6222,7 +6309,7 @@ func (x *PurgeDataRequest) String() string {
 func (*PurgeDataRequest) ProtoMessage() {}
 
 func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[70]
+	mi := &file_adminpb_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6235,7 +6322,7 @@ func (x *PurgeDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{70}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PurgeDataRequest) GetOrigin() string {
@@ -6262,7 +6349,7 @@ type PurgeDataResponse struct {
 
 func (x *PurgeDataResponse) Reset() {
 	*x = PurgeDataResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6361,7 @@ func (x *PurgeDataResponse) String() string {
 func (*PurgeDataResponse) ProtoMessage() {}
 
 func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[71]
+	mi := &file_adminpb_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6374,7 @@ func (x *PurgeDataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDataResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDataResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{71}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PurgeDataResponse) GetRemoved() uint32 {
@@ -6312,7 +6399,7 @@ type DataOriginsRequest struct {
 
 func (x *DataOriginsRequest) Reset() {
 	*x = DataOriginsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6324,7 +6411,7 @@ func (x *DataOriginsRequest) String() string {
 func (*DataOriginsRequest) ProtoMessage() {}
 
 func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[72]
+	mi := &file_adminpb_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6337,7 +6424,7 @@ func (x *DataOriginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOriginsRequest.ProtoReflect.Descriptor instead.
 func (*DataOriginsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{72}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
 }
 
 type DataOrigin struct {
@@ -6350,7 +6437,7 @@ type DataOrigin struct {
 
 func (x *DataOrigin) Reset() {
 	*x = DataOrigin{}
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6449,7 @@ func (x *DataOrigin) String() string {
 func (*DataOrigin) ProtoMessage() {}
 
 func (x *DataOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[73]
+	mi := &file_adminpb_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6462,7 @@ func (x *DataOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataOrigin.ProtoReflect.Descriptor instead.
 func (*DataOrigin) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{73}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DataOrigin) GetId() string {
@@ -6400,7 +6487,7 @@ type DataStatRequest struct {
 
 func (x *DataStatRequest) Reset() {
 	*x = DataStatRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +6499,7 @@ func (x *DataStatRequest) String() string {
 func (*DataStatRequest) ProtoMessage() {}
 
 func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[74]
+	mi := &file_adminpb_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +6512,7 @@ func (x *DataStatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatRequest.ProtoReflect.Descriptor instead.
 func (*DataStatRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{74}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
 }
 
 type DataStatResponse struct {
@@ -6444,7 +6531,7 @@ type DataStatResponse struct {
 
 func (x *DataStatResponse) Reset() {
 	*x = DataStatResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6456,7 +6543,7 @@ func (x *DataStatResponse) String() string {
 func (*DataStatResponse) ProtoMessage() {}
 
 func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[75]
+	mi := &file_adminpb_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +6556,7 @@ func (x *DataStatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataStatResponse.ProtoReflect.Descriptor instead.
 func (*DataStatResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{75}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *DataStatResponse) GetCount() uint32 {
@@ -6523,7 +6610,7 @@ type DrawDataRequest struct {
 
 func (x *DrawDataRequest) Reset() {
 	*x = DrawDataRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6622,7 @@ func (x *DrawDataRequest) String() string {
 func (*DrawDataRequest) ProtoMessage() {}
 
 func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[76]
+	mi := &file_adminpb_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6635,7 @@ func (x *DrawDataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrawDataRequest.ProtoReflect.Descriptor instead.
 func (*DrawDataRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{76}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DrawDataRequest) GetCount() uint32 {
@@ -6577,7 +6664,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6589,7 +6676,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[77]
+	mi := &file_adminpb_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6602,7 +6689,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{77}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -6664,7 +6751,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6676,7 +6763,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[78]
+	mi := &file_adminpb_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6689,7 +6776,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{78}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -6744,7 +6831,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6756,7 +6843,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6769,7 +6856,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -6794,7 +6881,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6806,7 +6893,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6819,7 +6906,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 type SetTagsRequest struct {
@@ -6832,7 +6919,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6844,7 +6931,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6857,7 +6944,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -6883,7 +6970,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6895,7 +6982,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6908,7 +6995,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -6929,7 +7016,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6941,7 +7028,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6954,7 +7041,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Tag) GetKey() string {
@@ -6987,7 +7074,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6999,7 +7086,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7012,7 +7099,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -7034,7 +7121,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7133,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7146,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -7106,7 +7193,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7205,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7218,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -7193,7 +7280,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7292,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7305,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -7246,7 +7333,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7258,7 +7345,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7271,7 +7358,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -7298,7 +7385,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7310,7 +7397,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7410,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -7341,7 +7428,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7353,7 +7440,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7366,7 +7453,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 type JoinStatusResponse struct {
@@ -7378,7 +7465,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7390,7 +7477,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7403,7 +7490,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -7421,7 +7508,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7433,7 +7520,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7446,7 +7533,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 type ConfigResponse struct {
@@ -7460,7 +7547,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7472,7 +7559,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7485,7 +7572,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -7526,7 +7613,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7538,7 +7625,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7551,7 +7638,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Setting) GetKey() string {
@@ -7611,7 +7698,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7623,7 +7710,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7636,7 +7723,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -7651,7 +7738,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7663,7 +7750,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7676,7 +7763,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -7709,7 +7796,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7721,7 +7808,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7734,7 +7821,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -7760,7 +7847,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7772,7 +7859,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7785,7 +7872,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -7838,7 +7925,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7850,7 +7937,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7863,7 +7950,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 type LeaveResponse struct {
@@ -7874,7 +7961,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7886,7 +7973,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7899,7 +7986,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 type CountersRequest struct {
@@ -7910,7 +7997,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7922,7 +8009,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7935,7 +8022,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 type CountersResponse struct {
@@ -7948,7 +8035,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7960,7 +8047,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7973,7 +8060,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -8002,7 +8089,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8014,7 +8101,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8027,7 +8114,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Counter) GetName() string {
@@ -8072,7 +8159,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8084,7 +8171,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8097,7 +8184,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -8185,7 +8272,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8197,7 +8284,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8210,7 +8297,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -8324,7 +8411,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8336,7 +8423,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8349,7 +8436,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -8385,7 +8472,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8397,7 +8484,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8410,7 +8497,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8444,7 +8531,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8456,7 +8543,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8469,7 +8556,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8496,7 +8583,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +8595,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +8608,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -8541,7 +8628,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8553,7 +8640,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8566,7 +8653,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -8601,7 +8688,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8613,7 +8700,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8626,7 +8713,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -8680,7 +8767,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8692,7 +8779,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8705,7 +8792,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -8775,7 +8862,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8787,7 +8874,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8800,7 +8887,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -8822,20 +8909,25 @@ type Balancer_Provider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Why it gets fewer calls: "busy", "slow", "failing", "unreachable" or "unhealthy"; otherwise empty.
-	Condition     string  `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
-	Share         float64 `protobuf:"fixed64,3,opt,name=share,proto3" json:"share,omitempty"`                                // Of the balancer's recent calls, from 0 to 1.
-	ResponseMs    float64 `protobuf:"fixed64,4,opt,name=response_ms,json=responseMs,proto3" json:"response_ms,omitempty"`    // Recent mean, including the RTT; 0 if no call was timed.
-	FailureRate   float64 `protobuf:"fixed64,5,opt,name=failure_rate,json=failureRate,proto3" json:"failure_rate,omitempty"` // Of its recent calls, from 0 to 1.
-	Running       uint32  `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`                             // Calls in flight.
-	Calls         uint64  `protobuf:"varint,7,opt,name=calls,proto3" json:"calls,omitempty"`                                 // Since the balancer learned of the provider.
-	Failures      uint64  `protobuf:"varint,8,opt,name=failures,proto3" json:"failures,omitempty"`                           // Of those calls.
+	Condition   string  `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	Share       float64 `protobuf:"fixed64,3,opt,name=share,proto3" json:"share,omitempty"`                                // Of the balancer's recent calls, from 0 to 1.
+	ResponseMs  float64 `protobuf:"fixed64,4,opt,name=response_ms,json=responseMs,proto3" json:"response_ms,omitempty"`    // Recent mean, including the RTT; 0 if no call was timed.
+	FailureRate float64 `protobuf:"fixed64,5,opt,name=failure_rate,json=failureRate,proto3" json:"failure_rate,omitempty"` // Of its recent calls, from 0 to 1.
+	Running     uint32  `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`                             // Calls in flight.
+	Calls       uint64  `protobuf:"varint,7,opt,name=calls,proto3" json:"calls,omitempty"`                                 // Since the balancer learned of the provider.
+	Failures    uint64  `protobuf:"varint,8,opt,name=failures,proto3" json:"failures,omitempty"`                           // Of those calls.
+	// The fraction of the calls that ended in about the last 30 s with an error other than a cancellation.
+	// Unlike failure_rate, it includes errors such as PERMISSION_DENIED, which do not affect balancing.
+	ErrorRate     float64        `protobuf:"fixed64,9,opt,name=error_rate,json=errorRate,proto3" json:"error_rate,omitempty"`
+	Errors        []*MethodCalls `protobuf:"bytes,10,rep,name=errors,proto3" json:"errors,omitempty"`                                  // The three commonest of those errors, commonest first.
+	MostlyErrors  bool           `protobuf:"varint,11,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"` // error_rate is above one half, and covers at least ten calls.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8847,7 +8939,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8917,6 +9009,27 @@ func (x *Balancer_Provider) GetFailures() uint64 {
 		return x.Failures
 	}
 	return 0
+}
+
+func (x *Balancer_Provider) GetErrorRate() float64 {
+	if x != nil {
+		return x.ErrorRate
+	}
+	return 0
+}
+
+func (x *Balancer_Provider) GetErrors() []*MethodCalls {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+func (x *Balancer_Provider) GetMostlyErrors() bool {
+	if x != nil {
+		return x.MostlyErrors
+	}
+	return false
 }
 
 var File_adminpb_admin_proto protoreflect.FileDescriptor
@@ -9040,7 +9153,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\x8d\x04\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xc8\x04\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -9062,7 +9175,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bfallback\x18\x10 \x01(\tR\bfallback\x12\x15\n" +
 	"\x06in_use\x18\x11 \x03(\tR\x05inUse\x12\x16\n" +
 	"\x06denied\x18\x12 \x03(\tR\x06denied\x12\x14\n" +
-	"\x05local\x18\x13 \x01(\bR\x05local\"\xac\x04\n" +
+	"\x05local\x18\x13 \x01(\bR\x05local\x12\x14\n" +
+	"\x05drain\x18\x14 \x01(\bR\x05drain\x12#\n" +
+	"\rmostly_errors\x18\x15 \x01(\bR\fmostlyErrors\"\xa3\x05\n" +
 	"\bBalancer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +
@@ -9075,7 +9190,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tproviders\x18\b \x03(\v2\x1f.g2g.admin.v1.Balancer.ProviderR\tproviders\x12+\n" +
 	"\x11omitted_providers\x18\t \x01(\rR\x10omittedProviders\x12\x16\n" +
 	"\x06others\x18\n" +
-	" \x01(\rR\x06others\x1a\xde\x01\n" +
+	" \x01(\rR\x06others\x1a\xd5\x02\n" +
 	"\bProvider\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tcondition\x18\x02 \x01(\tR\tcondition\x12\x14\n" +
@@ -9085,7 +9200,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\ffailure_rate\x18\x05 \x01(\x01R\vfailureRate\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x14\n" +
 	"\x05calls\x18\a \x01(\x04R\x05calls\x12\x1a\n" +
-	"\bfailures\x18\b \x01(\x04R\bfailures\"\xbf\x01\n" +
+	"\bfailures\x18\b \x01(\x04R\bfailures\x12\x1d\n" +
+	"\n" +
+	"error_rate\x18\t \x01(\x01R\terrorRate\x121\n" +
+	"\x06errors\x18\n" +
+	" \x03(\v2\x19.g2g.admin.v1.MethodCallsR\x06errors\x12#\n" +
+	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xbf\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9105,7 +9225,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Offer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\tR\x06health\"\xb6\x01\n" +
+	"\x06health\x18\x03 \x01(\tR\x06health\"\xeb\x01\n" +
 	"\fServiceStats\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04side\x18\x02 \x01(\tR\x04side\x12\x14\n" +
@@ -9113,7 +9233,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06errors\x18\x04 \x01(\x04R\x06errors\x12\x16\n" +
 	"\x06denied\x18\x05 \x01(\x04R\x06denied\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x18\n" +
-	"\arefused\x18\a \x01(\x04R\arefused\"\x9d\x01\n" +
+	"\arefused\x18\a \x01(\x04R\arefused\x123\n" +
+	"\amethods\x18\b \x03(\v2\x19.g2g.admin.v1.MethodCallsR\amethods\"O\n" +
+	"\vMethodCalls\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\x04R\x05calls\"\x9d\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
@@ -9769,7 +9894,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -9788,121 +9913,122 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*ConnectResponse)(nil),          // 14: g2g.admin.v1.ConnectResponse
 	(*Offer)(nil),                    // 15: g2g.admin.v1.Offer
 	(*ServiceStats)(nil),             // 16: g2g.admin.v1.ServiceStats
-	(*Finding)(nil),                  // 17: g2g.admin.v1.Finding
-	(*Group)(nil),                    // 18: g2g.admin.v1.Group
-	(*Member)(nil),                   // 19: g2g.admin.v1.Member
-	(*Place)(nil),                    // 20: g2g.admin.v1.Place
-	(*Leaf)(nil),                     // 21: g2g.admin.v1.Leaf
-	(*Signature)(nil),                // 22: g2g.admin.v1.Signature
-	(*ChainLink)(nil),                // 23: g2g.admin.v1.ChainLink
-	(*Peer)(nil),                     // 24: g2g.admin.v1.Peer
-	(*EventsRequest)(nil),            // 25: g2g.admin.v1.EventsRequest
-	(*Event)(nil),                    // 26: g2g.admin.v1.Event
-	(*NominateRequest)(nil),          // 27: g2g.admin.v1.NominateRequest
-	(*NominateResponse)(nil),         // 28: g2g.admin.v1.NominateResponse
-	(*TokensRequest)(nil),            // 29: g2g.admin.v1.TokensRequest
-	(*TokensResponse)(nil),           // 30: g2g.admin.v1.TokensResponse
-	(*Nomination)(nil),               // 31: g2g.admin.v1.Nomination
-	(*TokenUse)(nil),                 // 32: g2g.admin.v1.TokenUse
-	(*RevokeTokenRequest)(nil),       // 33: g2g.admin.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),      // 34: g2g.admin.v1.RevokeTokenResponse
-	(*EvictRequest)(nil),             // 35: g2g.admin.v1.EvictRequest
-	(*VouchRequest)(nil),             // 36: g2g.admin.v1.VouchRequest
-	(*SetRolesRequest)(nil),          // 37: g2g.admin.v1.SetRolesRequest
-	(*PreviewRequest)(nil),           // 38: g2g.admin.v1.PreviewRequest
-	(*AdmissionsRequest)(nil),        // 39: g2g.admin.v1.AdmissionsRequest
-	(*AdmissionsResponse)(nil),       // 40: g2g.admin.v1.AdmissionsResponse
-	(*Admission)(nil),                // 41: g2g.admin.v1.Admission
-	(*Grant)(nil),                    // 42: g2g.admin.v1.Grant
-	(*EvictResponse)(nil),            // 43: g2g.admin.v1.EvictResponse
-	(*RulingsRequest)(nil),           // 44: g2g.admin.v1.RulingsRequest
-	(*RulingsResponse)(nil),          // 45: g2g.admin.v1.RulingsResponse
-	(*LimitWarning)(nil),             // 46: g2g.admin.v1.LimitWarning
-	(*Ruling)(nil),                   // 47: g2g.admin.v1.Ruling
-	(*JoinRequest)(nil),              // 48: g2g.admin.v1.JoinRequest
-	(*JoinResponse)(nil),             // 49: g2g.admin.v1.JoinResponse
-	(*FoundRequest)(nil),             // 50: g2g.admin.v1.FoundRequest
-	(*FoundResponse)(nil),            // 51: g2g.admin.v1.FoundResponse
-	(*RotateRequest)(nil),            // 52: g2g.admin.v1.RotateRequest
-	(*RotateResponse)(nil),           // 53: g2g.admin.v1.RotateResponse
-	(*PingRequest)(nil),              // 54: g2g.admin.v1.PingRequest
-	(*PingResponse)(nil),             // 55: g2g.admin.v1.PingResponse
-	(*ServicesRequest)(nil),          // 56: g2g.admin.v1.ServicesRequest
-	(*ServicesResponse)(nil),         // 57: g2g.admin.v1.ServicesResponse
-	(*Service)(nil),                  // 58: g2g.admin.v1.Service
-	(*AddServiceRequest)(nil),        // 59: g2g.admin.v1.AddServiceRequest
-	(*RemoveServiceRequest)(nil),     // 60: g2g.admin.v1.RemoveServiceRequest
-	(*ShowSignatureRequest)(nil),     // 61: g2g.admin.v1.ShowSignatureRequest
-	(*ShowSignatureResponse)(nil),    // 62: g2g.admin.v1.ShowSignatureResponse
-	(*PublishSignatureRequest)(nil),  // 63: g2g.admin.v1.PublishSignatureRequest
-	(*PublishSignatureResponse)(nil), // 64: g2g.admin.v1.PublishSignatureResponse
-	(*Sample)(nil),                   // 65: g2g.admin.v1.Sample
-	(*LoadDataRequest)(nil),          // 66: g2g.admin.v1.LoadDataRequest
-	(*LoadDataResponse)(nil),         // 67: g2g.admin.v1.LoadDataResponse
-	(*ClearDataRequest)(nil),         // 68: g2g.admin.v1.ClearDataRequest
-	(*ClearDataResponse)(nil),        // 69: g2g.admin.v1.ClearDataResponse
-	(*PurgeDataRequest)(nil),         // 70: g2g.admin.v1.PurgeDataRequest
-	(*PurgeDataResponse)(nil),        // 71: g2g.admin.v1.PurgeDataResponse
-	(*DataOriginsRequest)(nil),       // 72: g2g.admin.v1.DataOriginsRequest
-	(*DataOrigin)(nil),               // 73: g2g.admin.v1.DataOrigin
-	(*DataStatRequest)(nil),          // 74: g2g.admin.v1.DataStatRequest
-	(*DataStatResponse)(nil),         // 75: g2g.admin.v1.DataStatResponse
-	(*DrawDataRequest)(nil),          // 76: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 77: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 78: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 79: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 80: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 81: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 82: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 83: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 84: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 85: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 86: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 87: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 88: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 89: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 90: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 91: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 92: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 93: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 94: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 95: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 96: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 97: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 98: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 99: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 100: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 101: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 102: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 103: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 104: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 105: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 106: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 107: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 108: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 109: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 110: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 111: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 112: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 113: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 114: g2g.admin.v1.Balancer.Provider
-	nil,                              // 115: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 116: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 117: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 118: g2g.admin.v1.MembersRequest.TagsEntry
+	(*MethodCalls)(nil),              // 17: g2g.admin.v1.MethodCalls
+	(*Finding)(nil),                  // 18: g2g.admin.v1.Finding
+	(*Group)(nil),                    // 19: g2g.admin.v1.Group
+	(*Member)(nil),                   // 20: g2g.admin.v1.Member
+	(*Place)(nil),                    // 21: g2g.admin.v1.Place
+	(*Leaf)(nil),                     // 22: g2g.admin.v1.Leaf
+	(*Signature)(nil),                // 23: g2g.admin.v1.Signature
+	(*ChainLink)(nil),                // 24: g2g.admin.v1.ChainLink
+	(*Peer)(nil),                     // 25: g2g.admin.v1.Peer
+	(*EventsRequest)(nil),            // 26: g2g.admin.v1.EventsRequest
+	(*Event)(nil),                    // 27: g2g.admin.v1.Event
+	(*NominateRequest)(nil),          // 28: g2g.admin.v1.NominateRequest
+	(*NominateResponse)(nil),         // 29: g2g.admin.v1.NominateResponse
+	(*TokensRequest)(nil),            // 30: g2g.admin.v1.TokensRequest
+	(*TokensResponse)(nil),           // 31: g2g.admin.v1.TokensResponse
+	(*Nomination)(nil),               // 32: g2g.admin.v1.Nomination
+	(*TokenUse)(nil),                 // 33: g2g.admin.v1.TokenUse
+	(*RevokeTokenRequest)(nil),       // 34: g2g.admin.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),      // 35: g2g.admin.v1.RevokeTokenResponse
+	(*EvictRequest)(nil),             // 36: g2g.admin.v1.EvictRequest
+	(*VouchRequest)(nil),             // 37: g2g.admin.v1.VouchRequest
+	(*SetRolesRequest)(nil),          // 38: g2g.admin.v1.SetRolesRequest
+	(*PreviewRequest)(nil),           // 39: g2g.admin.v1.PreviewRequest
+	(*AdmissionsRequest)(nil),        // 40: g2g.admin.v1.AdmissionsRequest
+	(*AdmissionsResponse)(nil),       // 41: g2g.admin.v1.AdmissionsResponse
+	(*Admission)(nil),                // 42: g2g.admin.v1.Admission
+	(*Grant)(nil),                    // 43: g2g.admin.v1.Grant
+	(*EvictResponse)(nil),            // 44: g2g.admin.v1.EvictResponse
+	(*RulingsRequest)(nil),           // 45: g2g.admin.v1.RulingsRequest
+	(*RulingsResponse)(nil),          // 46: g2g.admin.v1.RulingsResponse
+	(*LimitWarning)(nil),             // 47: g2g.admin.v1.LimitWarning
+	(*Ruling)(nil),                   // 48: g2g.admin.v1.Ruling
+	(*JoinRequest)(nil),              // 49: g2g.admin.v1.JoinRequest
+	(*JoinResponse)(nil),             // 50: g2g.admin.v1.JoinResponse
+	(*FoundRequest)(nil),             // 51: g2g.admin.v1.FoundRequest
+	(*FoundResponse)(nil),            // 52: g2g.admin.v1.FoundResponse
+	(*RotateRequest)(nil),            // 53: g2g.admin.v1.RotateRequest
+	(*RotateResponse)(nil),           // 54: g2g.admin.v1.RotateResponse
+	(*PingRequest)(nil),              // 55: g2g.admin.v1.PingRequest
+	(*PingResponse)(nil),             // 56: g2g.admin.v1.PingResponse
+	(*ServicesRequest)(nil),          // 57: g2g.admin.v1.ServicesRequest
+	(*ServicesResponse)(nil),         // 58: g2g.admin.v1.ServicesResponse
+	(*Service)(nil),                  // 59: g2g.admin.v1.Service
+	(*AddServiceRequest)(nil),        // 60: g2g.admin.v1.AddServiceRequest
+	(*RemoveServiceRequest)(nil),     // 61: g2g.admin.v1.RemoveServiceRequest
+	(*ShowSignatureRequest)(nil),     // 62: g2g.admin.v1.ShowSignatureRequest
+	(*ShowSignatureResponse)(nil),    // 63: g2g.admin.v1.ShowSignatureResponse
+	(*PublishSignatureRequest)(nil),  // 64: g2g.admin.v1.PublishSignatureRequest
+	(*PublishSignatureResponse)(nil), // 65: g2g.admin.v1.PublishSignatureResponse
+	(*Sample)(nil),                   // 66: g2g.admin.v1.Sample
+	(*LoadDataRequest)(nil),          // 67: g2g.admin.v1.LoadDataRequest
+	(*LoadDataResponse)(nil),         // 68: g2g.admin.v1.LoadDataResponse
+	(*ClearDataRequest)(nil),         // 69: g2g.admin.v1.ClearDataRequest
+	(*ClearDataResponse)(nil),        // 70: g2g.admin.v1.ClearDataResponse
+	(*PurgeDataRequest)(nil),         // 71: g2g.admin.v1.PurgeDataRequest
+	(*PurgeDataResponse)(nil),        // 72: g2g.admin.v1.PurgeDataResponse
+	(*DataOriginsRequest)(nil),       // 73: g2g.admin.v1.DataOriginsRequest
+	(*DataOrigin)(nil),               // 74: g2g.admin.v1.DataOrigin
+	(*DataStatRequest)(nil),          // 75: g2g.admin.v1.DataStatRequest
+	(*DataStatResponse)(nil),         // 76: g2g.admin.v1.DataStatResponse
+	(*DrawDataRequest)(nil),          // 77: g2g.admin.v1.DrawDataRequest
+	(*ItemsTask)(nil),                // 78: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 79: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 80: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 81: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 82: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 83: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 84: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 85: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 86: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 87: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 88: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 89: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 90: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 91: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 92: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 93: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 94: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 95: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 96: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 97: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 98: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 99: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 100: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 101: g2g.admin.v1.LeaveResponse
+	(*CountersRequest)(nil),          // 102: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 103: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 104: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 105: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 106: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 107: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 108: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 109: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 110: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 111: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 112: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 113: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 114: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 115: g2g.admin.v1.Balancer.Provider
+	nil,                              // 116: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 117: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 118: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 119: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
-	24,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
+	25,  // 1: g2g.admin.v1.Snapshot.peers:type_name -> g2g.admin.v1.Peer
 	3,   // 2: g2g.admin.v1.Snapshot.history:type_name -> g2g.admin.v1.History
 	4,   // 3: g2g.admin.v1.History.peers:type_name -> g2g.admin.v1.Series
-	21,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
-	22,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
-	23,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
-	18,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
-	20,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	83,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
-	17,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
+	22,  // 4: g2g.admin.v1.Self.leaf:type_name -> g2g.admin.v1.Leaf
+	23,  // 5: g2g.admin.v1.Self.signature:type_name -> g2g.admin.v1.Signature
+	24,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
+	19,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
+	21,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
+	84,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	18,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
 	10,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
 	10,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
 	15,  // 13: g2g.admin.v1.Self.offers:type_name -> g2g.admin.v1.Offer
@@ -9913,145 +10039,147 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	7,   // 18: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	8,   // 19: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	12,  // 20: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	114, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	115, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	12,  // 22: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
-	19,  // 23: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
-	21,  // 24: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
-	23,  // 25: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	115, // 26: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
-	15,  // 27: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
-	7,   // 28: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
-	7,   // 29: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
-	9,   // 30: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
-	31,  // 31: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	31,  // 32: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	32,  // 33: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	31,  // 34: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	35,  // 35: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	36,  // 36: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	41,  // 37: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	42,  // 38: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
-	41,  // 39: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	42,  // 40: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
-	47,  // 41: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	46,  // 42: g2g.admin.v1.RulingsResponse.limit_warnings:type_name -> g2g.admin.v1.LimitWarning
-	21,  // 43: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	58,  // 44: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	65,  // 45: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	75,  // 46: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	116, // 47: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	83,  // 48: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	87,  // 49: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	86,  // 50: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	94,  // 51: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	94,  // 52: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	94,  // 53: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	94,  // 54: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	107, // 55: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	103, // 56: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	117, // 57: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	112, // 58: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	107, // 59: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	107, // 60: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	106, // 61: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	107, // 62: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	118, // 63: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	24,  // 64: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	107, // 65: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	113, // 66: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	0,   // 67: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 68: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	25,  // 69: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	27,  // 70: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	29,  // 71: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	33,  // 72: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	35,  // 73: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	36,  // 74: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	38,  // 75: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	37,  // 76: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	39,  // 77: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	44,  // 78: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	48,  // 79: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	90,  // 80: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	50,  // 81: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	52,  // 82: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	54,  // 83: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	104, // 84: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	108, // 85: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	110, // 86: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	56,  // 87: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	59,  // 88: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	60,  // 89: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	101, // 90: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	61,  // 91: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	63,  // 92: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	66,  // 93: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	68,  // 94: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	66,  // 95: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	70,  // 96: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	72,  // 97: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	74,  // 98: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	76,  // 99: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	79,  // 100: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	81,  // 101: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	78,  // 102: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	84,  // 103: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	108, // 104: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	13,  // 105: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	88,  // 106: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	92,  // 107: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	95,  // 108: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	97,  // 109: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	99,  // 110: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 111: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 112: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	26,  // 113: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	28,  // 114: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	30,  // 115: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	34,  // 116: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	43,  // 117: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 118: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 119: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	43,  // 120: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	40,  // 121: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	45,  // 122: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	49,  // 123: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	91,  // 124: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	51,  // 125: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	53,  // 126: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	55,  // 127: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	105, // 128: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	109, // 129: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	111, // 130: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	57,  // 131: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	57,  // 132: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	57,  // 133: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	102, // 134: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	62,  // 135: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	64,  // 136: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	67,  // 137: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	69,  // 138: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	67,  // 139: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 140: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	73,  // 141: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	75,  // 142: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	65,  // 143: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	80,  // 144: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	82,  // 145: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	77,  // 146: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	85,  // 147: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 148: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	14,  // 149: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	89,  // 150: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	93,  // 151: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	96,  // 152: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	98,  // 153: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	100, // 154: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	111, // [111:155] is the sub-list for method output_type
-	67,  // [67:111] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	17,  // 23: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
+	20,  // 24: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
+	22,  // 25: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
+	24,  // 26: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
+	116, // 27: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	15,  // 28: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
+	7,   // 29: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
+	7,   // 30: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
+	9,   // 31: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
+	32,  // 32: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	32,  // 33: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	33,  // 34: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	32,  // 35: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	36,  // 36: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	37,  // 37: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	42,  // 38: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	43,  // 39: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
+	42,  // 40: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	43,  // 41: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
+	48,  // 42: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	47,  // 43: g2g.admin.v1.RulingsResponse.limit_warnings:type_name -> g2g.admin.v1.LimitWarning
+	22,  // 44: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	59,  // 45: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	66,  // 46: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	76,  // 47: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	117, // 48: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	84,  // 49: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	88,  // 50: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	87,  // 51: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	95,  // 52: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	95,  // 53: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	95,  // 54: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	95,  // 55: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	108, // 56: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	104, // 57: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	118, // 58: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	113, // 59: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	108, // 60: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	108, // 61: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	107, // 62: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	108, // 63: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	119, // 64: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	25,  // 65: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	108, // 66: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	114, // 67: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	17,  // 68: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
+	0,   // 69: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 70: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	26,  // 71: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	28,  // 72: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	30,  // 73: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	34,  // 74: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	36,  // 75: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	37,  // 76: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	39,  // 77: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	38,  // 78: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	40,  // 79: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	45,  // 80: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	49,  // 81: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	91,  // 82: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	51,  // 83: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	53,  // 84: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	55,  // 85: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	105, // 86: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	109, // 87: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	111, // 88: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	57,  // 89: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	60,  // 90: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	61,  // 91: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	102, // 92: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	62,  // 93: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	64,  // 94: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	67,  // 95: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	69,  // 96: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	67,  // 97: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	71,  // 98: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	73,  // 99: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	75,  // 100: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	77,  // 101: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	80,  // 102: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	82,  // 103: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	79,  // 104: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	85,  // 105: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	109, // 106: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	13,  // 107: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	89,  // 108: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	93,  // 109: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	96,  // 110: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	98,  // 111: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	100, // 112: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 113: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 114: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	27,  // 115: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	29,  // 116: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	31,  // 117: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	35,  // 118: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	44,  // 119: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 120: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 121: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 122: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	41,  // 123: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	46,  // 124: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	50,  // 125: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	92,  // 126: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	52,  // 127: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	54,  // 128: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	56,  // 129: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	106, // 130: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	110, // 131: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	112, // 132: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	58,  // 133: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 134: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 135: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	103, // 136: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	63,  // 137: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	65,  // 138: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	68,  // 139: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	70,  // 140: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	68,  // 141: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	72,  // 142: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	74,  // 143: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	76,  // 144: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	66,  // 145: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	81,  // 146: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	83,  // 147: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	78,  // 148: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	86,  // 149: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 150: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	14,  // 151: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	90,  // 152: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	94,  // 153: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	97,  // 154: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	99,  // 155: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	101, // 156: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	113, // [113:157] is the sub-list for method output_type
+	69,  // [69:113] is the sub-list for method input_type
+	69,  // [69:69] is the sub-list for extension type_name
+	69,  // [69:69] is the sub-list for extension extendee
+	0,   // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -10059,22 +10187,22 @@ func file_adminpb_admin_proto_init() {
 	if File_adminpb_admin_proto != nil {
 		return
 	}
-	file_adminpb_admin_proto_msgTypes[22].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[24].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[35].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[38].OneofWrappers = []any{
+	file_adminpb_admin_proto_msgTypes[23].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[25].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[36].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[39].OneofWrappers = []any{
 		(*PreviewRequest_Evict)(nil),
 		(*PreviewRequest_Vouch)(nil),
 	}
-	file_adminpb_admin_proto_msgTypes[62].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[94].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[63].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[95].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   119,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
