@@ -40,6 +40,9 @@ var (
 	serviceRunning = describe("g2g_service_calls_in_flight", "Number of calls or tunnels in flight, by service and side.", "service", "side")
 	serviceLatency = describe("g2g_service_latency_seconds",
 		"Histogram of the duration of a gRPC call, or of a tunnel's time to connect, by service and side.", "service", "side")
+	methodCalls = describe("g2g_method_calls_total",
+		"Number of gRPC calls that have ended, by service, side, method and status code, including OK.",
+		"service", "side", "method", "code")
 	routeUp = describe("g2g_route_up", "0 while the route's backend is unhealthy, otherwise 1, by service.", "service")
 
 	forwardDenied = describe("g2g_forward_denied_total",
@@ -59,7 +62,8 @@ var (
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, certExpiry, membershipExpiry, tokenExpiry,
 		events, calls, readBytes, writtenBytes,
-		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, routeUp, forwardDenied, forwardFailing,
+		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, methodCalls,
+		routeUp, forwardDenied, forwardFailing,
 		relays, relayEdges, relayConnections, relayBytes, relayWait, natConnections,
 	}
 )
@@ -159,7 +163,8 @@ func (m metrics) addRelays(p report) {
 	}
 }
 
-// addServices reports only the services in the node's own configuration, so callers cannot add labels.
+// addServices reports only the services in the node's own configuration. The method is the only label that callers
+// choose, and the node limits its values.
 func (m metrics) addServices(p report) {
 	for _, r := range p.Routes {
 		m.flag(routeUp, r.Health != "unhealthy", r.Service)
@@ -178,6 +183,9 @@ func (m metrics) addServices(p report) {
 		m.gauge(serviceRunning, float64(s.Running), s.Service, s.Side)
 		for code, n := range s.Errors {
 			m.add(serviceErrors, prometheus.CounterValue, float64(n), s.Service, s.Side, code)
+		}
+		for _, c := range s.Methods {
+			m.add(methodCalls, prometheus.CounterValue, float64(c.Calls), s.Service, s.Side, c.Method, c.Code)
 		}
 		m.to <- prometheus.MustNewConstHistogram(serviceLatency, s.Timed, s.LatencySum.Seconds(), s.Latency, s.Service, s.Side)
 	}

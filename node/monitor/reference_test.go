@@ -27,9 +27,14 @@ const referenceHeader = `# Metrics reference
 A node started with ` + "`g2g serve --monitor 127.0.0.1:7403`" + ` serves these Prometheus metrics at ` + "`/metrics`" + `,
 along with the standard Go runtime and process metrics. Counters reset when the node restarts. The metrics for peers,
 relays, isolation, convergence and certificates appear once the node has joined a network. The service metrics exist only
-for the node's own routes, forwards and Go services, so no caller can add a label value. They do not cover the calls
-that a Go program makes itself. The service label is the name of the rule, so all services of a gRPC application share
-one value, and the requests under an HTTP proxy's rule for every service have the value ` + "`*`" + `.
+for the node's own routes, forwards and Go services. They do not cover the calls that a Go program makes itself. The
+service label is the name of the rule, so all services of a gRPC application share one value, and the requests under
+an HTTP proxy's rule for every service have the value ` + "`*`" + `.
+
+The only label whose values come from callers is the method in ` + "`g2g_method_calls_total`" + `, and the node limits it. A method
+gets its own value once a backend has answered it with a code other than ` + "`Unimplemented`" + `, up to 128 methods per service
+and 4,096 series per node. All other calls, including those of a forward that balances connections, have the method
+` + "`other`" + `. TCP tunnels have no methods, and do not appear in this metric. Codes are spelled as in ` + "`PermissionDenied`" + `.
 
 See [Monitoring](../monitoring.md) for alert rules and health checks, and [Events](events.md) for the event kinds.
 
@@ -43,6 +48,11 @@ func withServices(p admin.Picture) admin.Picture {
 	p.ServiceStats = []admin.ServiceStats{{
 		Service: "a.B", Side: "server", Calls: 7, Running: 1, Denied: 2, Errors: map[string]uint64{"PermissionDenied": 2},
 		Latency: map[float64]uint64{0.1: 3}, Timed: 4, LatencySum: 2 * time.Second,
+		Methods: []admin.MethodCalls{
+			{Method: "/a.B/Get", Code: "OK", Calls: 3},
+			{Method: "/a.B/x\"} 1\ng2g_ready 0", Code: "OK", Calls: 1},
+			{Method: "other", Code: "PermissionDenied", Calls: 2},
+		},
 	}, {Service: "a.C", Side: "client", Calls: 3, Refused: 3}}
 	p.Forwards = []admin.Rule{
 		{Passage: config.Passage{Service: "a.C"}, Bound: "127.0.0.1:9100", Checks: &[]health.Check{{Time: time.Now(), Cause: health.CauseDenied}}},
@@ -61,6 +71,9 @@ func TestServiceMetrics(t *testing.T) {
 		`g2g_forward_failing{cause="denied",listen="127.0.0.1:9100",service="a.C"} 1`,
 		`g2g_finding{kind="forward",severity="warning"} 1`,
 		`g2g_service_denied_total{service="a.C",side="client"} 0`,
+		`g2g_method_calls_total{code="OK",method="/a.B/Get",service="a.B",side="server"} 3`,
+		`g2g_method_calls_total{code="OK",method="/a.B/x\"} 1\ng2g_ready 0",service="a.B",side="server"} 1`,
+		`g2g_method_calls_total{code="PermissionDenied",method="other",service="a.B",side="server"} 2`,
 		`g2g_route_up{service="a.B"} 0`,
 		`g2g_service_calls_total{service="a.B",side="server"} 7`,
 		`g2g_service_calls_in_flight{service="a.B",side="server"} 1`,
