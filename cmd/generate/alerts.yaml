@@ -38,6 +38,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is throttling relayed traffic; raise its limit with g2g config set relay.rate RATE"
+      - alert: G2GCallsFailing
+        # The ignored codes are normal results for many applications. Add any others that yours uses that way.
+        expr: >-
+          sum without (code) (rate(g2g_service_errors_total{code!~"Canceled|NotFound|AlreadyExists"}[5m]))
+          / (rate(g2g_service_calls_total[5m]) > 0) > 0.5
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Most calls to {{ $labels.service }} fail on {{ $labels.instance }}; run g2g why '{{ $labels.service }}' there"
       - alert: G2GStandingTokenExpiring
         # With the default TTL of 90 days, this fires 10 days before new nodes can no longer join.
         expr: max by (job) (g2g_finding{kind="expiring"}) == 1
