@@ -67,6 +67,13 @@ func (h hostile) offer() *adminpb.Offer {
 	return &adminpb.Offer{Service: h.text(), Protocol: h.text(), Health: []string{"healthy", "unhealthy", h.text()}[h.IntN(3)]}
 }
 
+func (h hostile) methods() (methods []*adminpb.MethodCalls) {
+	for range h.IntN(6) {
+		methods = append(methods, &adminpb.MethodCalls{Method: h.text(), Code: h.text(), Calls: uint64(h.integer())})
+	}
+	return methods
+}
+
 func (h hostile) tokens() tokensMsg {
 	list := &adminpb.TokensResponse{}
 	for range h.IntN(30) {
@@ -85,7 +92,8 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
 		Signature: &adminpb.Signature{Count: uint64(h.integer()), MeanDistance: h.optionalNumber()},
 		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
-		Routes: []*adminpb.ProxyRule{{Service: h.text(), Error: h.text(), Denied: []string{h.text()}}},
+		Routes:       []*adminpb.ProxyRule{{Service: h.text(), Error: h.text(), Denied: []string{h.text()}, Drain: h.IntN(2) == 0}},
+		ServiceStats: []*adminpb.ServiceStats{{Service: h.text(), Side: h.text(), Methods: h.methods()}},
 		Forwards: []*adminpb.ProxyRule{{
 			Service: h.text(), Allow: []string{"role:" + h.text()}, InUse: []string{h.text()},
 			Checks: []*adminpb.PathCheck{{Cause: h.text(), ProviderId: h.text(), Message: h.text()}},
@@ -101,7 +109,10 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		for _, p := range s.Peers {
 			s.Self.Balancers = append(s.Self.Balancers, &adminpb.Balancer{
 				Service: h.text(), Pick: h.text(), Overflow: h.number(), OverflowCause: h.text(), Others: uint32(h.IntN(2)),
-				Providers: []*adminpb.Balancer_Provider{{Id: p.Id, Condition: h.text(), Share: h.number(), ResponseMs: h.number(), FailureRate: h.number()}},
+				Providers: []*adminpb.Balancer_Provider{{
+					Id: p.Id, Condition: h.text(), Share: h.number(), ResponseMs: h.number(), FailureRate: h.number(),
+					ErrorRate: h.number(), Errors: h.methods(), MostlyErrors: h.IntN(2) == 0,
+				}},
 			})
 		}
 		for range h.IntN(12) {

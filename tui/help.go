@@ -12,7 +12,8 @@ const helpKeyWidth = 7
 // A helpColumn holds lines of the help: the titles of groups, their keys, and gaps between them.
 type helpColumn [][]word
 
-// helpPages flows the key map into columns, and those into pages. It also returns the width of a column.
+// helpPages flows the key map into columns, and those into pages. On the services page, its legend follows the keys.
+// It also returns the width of a column.
 func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 	a := s.body()
 	columns := []helpColumn{nil}
@@ -35,6 +36,12 @@ func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 		add(2, word{bold, g.title})
 		for _, b := range g.keys {
 			add(1, helpLine(b)...)
+		}
+	}
+	if s.ui.page == servicesPage {
+		add(len(servicesLegend) + 1)
+		for _, line := range servicesLegend {
+			add(1, line...)
 		}
 	}
 	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/columnWidth))), columnWidth
@@ -74,6 +81,16 @@ var helpLegend = helpColumn{
 	{{bad, "✗ "}, {plain, "dead"}}, {{dim, "○ "}, {plain, "left"}}, {{bad, "⊘ "}, {plain, "evicted"}}, {{bold, "~ "}, {plain, "relayed"}},
 	{{good, "▮ "}, {plain, "heartbeat"}}, {{dim, "· "}, {plain, "no heartbeat"}}, {{bold, "┃ "}, {plain, "failure threshold"}},
 	{{bold, "! "}, {plain, "needs attention"}}, {{bold, "↓ "}, {plain, "data converging"}},
+}
+
+// servicesLegend explains the terms of the services page.
+var servicesLegend = helpColumn{
+	{{bold, "Services"}},
+	{{bad, "✗ errors"}}, {{plain, "  most calls fail"}},
+	{{warn, "▲ errors"}}, {{plain, "  only on some providers"}},
+	{{good, "○ draining"}}, {{plain, "  takes no new calls"}},
+	{{bold, "FAILED"}}, {{plain, "  errors that steer calls"}}, {{plain, "  to other providers"}},
+	{{bold, "ERRORS"}}, {{plain, "  of a provider or method:"}}, {{plain, "  all but cancellations"}},
 }
 
 // card clears and frames a centered rectangle, and returns its inside.

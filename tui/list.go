@@ -102,7 +102,7 @@ func listWidths(header []string, rows []listRow, avail int) []int {
 }
 
 // listPanels draws the panel of a list and returns its inside, with the area left over for details.
-func listPanels(a area, s *scene, title string, rows, cursor int) (list, rest area) {
+func listPanels(a area, s *scene, title string, rows, cursor, maxHeight int) (list, rest area) {
 	if s.ui.search != "" {
 		title += " [/" + s.ui.search + "]"
 	}
@@ -110,8 +110,8 @@ func listPanels(a area, s *scene, title string, rows, cursor int) (list, rest ar
 	if rows > 0 {
 		right = []word{{plain, fmt.Sprintf("%d of %d", cursor+1, rows)}}
 	}
-	// The panel holds the header and at least one row, and takes at most three fifths of the height.
-	h := min(max(rows, 1)+1+tableBorder(s.framed()), a.h*3/5)
+	// The panel holds the header and at least one row.
+	h := min(max(rows, 1)+1+tableBorder(s.framed()), maxHeight)
 	list = withCursorColumn(panel(a.at(0, 0, a.w, h), s.framed(), title, right))
 	return list, a.at(0, h, a.w, a.h)
 }

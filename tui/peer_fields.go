@@ -84,6 +84,9 @@ func (p *snapshot) offerList(peer *adminpb.Peer) string {
 	for _, svc := range p.services {
 		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.peer == peer }); i >= 0 {
 			state := cmp.Or(svc.providers[i].obstacle, svc.providers[i].health)
+			if svc.providers[i].hasErrors() {
+				state = "errors"
+			}
 			offers = append(offers, fmt.Sprintf("%s (%s, %s)", svc.name, svc.protocol, state))
 		}
 	}

@@ -101,6 +101,7 @@ type snapshot struct {
 	relays        []*relayUse
 	hasData       bool                    // samples are in use, so the views compare them
 	hasRoles      bool                    // roles are in use, so the views show them
+	countsErrors  bool                    // the node reports the error rates of providers
 	provisional   bool                    // the latency groups are likely to change
 	previousStats []*adminpb.ServiceStats // of the previous snapshot
 	sincePrevious time.Duration           // 0 if there is no previous snapshot
@@ -122,6 +123,7 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	snap.relays = relaysOf(s)
 	snap.hasRoles = hasRoles(s)
 	snap.hasData = hasData(s)
+	snap.countsErrors = countsErrors(s.GetSelf())
 	// Alerts depend on the loss and the services, so they come after both.
 	snap.alerts = alertsOf(snap)
 	// The groups are also provisional if groupsOf has discarded the node's single initial group.

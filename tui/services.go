@@ -12,6 +12,9 @@ import (
 
 const thisNode = "this node"
 
+// draining replaces the health of this node as a provider while its route drains. Other nodes see it as unhealthy.
+const draining = "draining"
+
 // A service is a gRPC or TCP service that a member provides, or that this node forwards to.
 type service struct {
 	name, protocol string
@@ -20,8 +23,9 @@ type service struct {
 	forwards       []*adminpb.ProxyRule // of this node
 	checks         []health.Check       // of the forwards that are failing
 	denied         []string             // names of the callers that the route has recently denied
-	balancer       *adminpb.Balancer    // the first of this node that is not idle, or nil
+	balancer       *adminpb.Balancer    // see prefers; nil if all are idle
 	stats          serviceStats
+	methods        []*methodStats // the worst first
 }
 
 type provider struct {
@@ -30,6 +34,7 @@ type provider struct {
 	obstacle         string // why this node's forwards cannot use it, although its health is good
 	roles            []string
 	inUse, throttled bool
+	mostlyErrors     bool                       // most of its recent calls ended with an error
 	load             *adminpb.Balancer_Provider // nil unless the service's balancer lists it
 }
 
@@ -39,6 +44,7 @@ func (p provider) usable() bool    { return p.available() && p.obstacle == "" }
 // serviceStats counts the calls that this node has forwarded or served.
 type serviceStats struct {
 	calls, errors, denied, running uint64
+	serving                        uint64 // the running calls that this node serves
 }
 
 // servicesOf returns the services in a snapshot, sorted by name.
@@ -48,7 +54,8 @@ func servicesOf(s *snapshot) []*service {
 	findOrAdd := func(selector, protocol string) *service {
 		name := serviceName(selector)
 		if byName[name] == nil {
-			byName[name] = &service{name: name, protocol: protocol, stats: statsOf(self.GetServiceStats(), name)}
+			stats := self.GetServiceStats()
+			byName[name] = &service{name: name, protocol: protocol, stats: statsOf(stats, name), methods: methodsOf(stats, name)}
 		}
 		return byName[name]
 	}
@@ -75,19 +82,38 @@ func servicesOf(s *snapshot) []*service {
 		}
 	}
 	for _, b := range self.GetBalancers() {
-		if svc := byName[serviceName(b.GetService())]; svc != nil && svc.balancer == nil && !b.GetIdle() {
-			svc.setBalancer(b)
+		if svc := byName[serviceName(b.GetService())]; svc != nil && svc.prefers(b) {
+			svc.balancer = b
 		}
+	}
+	for _, svc := range byName {
+		svc.attachLoads()
 	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b *service) int { return strings.Compare(a.name, b.name) })
 }
 
-// setBalancer records the service's balancer, and attaches its figures to the providers that it lists.
-func (svc *service) setBalancer(b *adminpb.Balancer) {
-	svc.balancer = b
-	for _, load := range b.GetProviders() {
+// prefers reports whether b should replace the service's balancer. The screen has space for one: the first that is not
+// idle, unless only a later one has a provider with mostly errors.
+func (svc *service) prefers(b *adminpb.Balancer) bool {
+	seesErrors := func(b *adminpb.Balancer) bool {
+		return slices.ContainsFunc(b.GetProviders(), (*adminpb.Balancer_Provider).GetMostlyErrors)
+	}
+	if b.GetIdle() {
+		return false
+	}
+	if svc.balancer == nil {
+		return true
+	}
+	return seesErrors(b) && !seesErrors(svc.balancer)
+}
+
+// attachLoads attaches the balancer's figures to the providers that it lists.
+func (svc *service) attachLoads() {
+	for _, load := range svc.balancer.GetProviders() {
 		if i := slices.IndexFunc(svc.providers, func(p provider) bool { return p.id == load.GetId() }); i >= 0 {
-			svc.providers[i].load = load
+			p := &svc.providers[i]
+			p.load = load
+			p.mostlyErrors = p.mostlyErrors || load.GetMostlyErrors()
 		}
 	}
 }
@@ -95,6 +121,10 @@ func (svc *service) setBalancer(b *adminpb.Balancer) {
 // addSelf adds this node's own offer. Only the forwards that include the local route can call it.
 func (svc *service) addSelf(self *adminpb.Self, o *adminpb.Offer, throttled bool) {
 	p := provider{id: self.GetId(), name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled}
+	p.mostlyErrors = svc.routeHasErrors()
+	if svc.route.GetDrain() {
+		p.health = draining
+	}
 	if p.available() && slices.ContainsFunc(svc.forwards, (*adminpb.ProxyRule).GetLocal) {
 		p.obstacle = svc.obstacleTo(&adminpb.Peer{Id: p.id, Roles: p.roles})
 	}
@@ -172,6 +202,9 @@ func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 			sum.errors += s.GetErrors()
 			sum.denied += s.GetDenied() + s.GetRefused()
 			sum.running += uint64(s.GetRunning())
+			if s.GetSide() == "server" {
+				sum.serving += uint64(s.GetRunning())
+			}
 		}
 	}
 	return sum
@@ -194,16 +227,27 @@ func (svc *service) stranded() bool {
 	return !svc.isWildcard() && slices.ContainsFunc(svc.forwards, func(f *adminpb.ProxyRule) bool { return f.GetProviders() == 0 })
 }
 
+// down reports whether the service has no available provider. It is not down if its only provider is this node,
+// which drains it on purpose and does not call it.
+func (svc *service) down() bool {
+	onlyDraining := svc.route.GetDrain() && len(svc.providers) <= 1 && len(svc.forwards) == 0
+	return !svc.isWildcard() && !onlyDraining && !slices.ContainsFunc(svc.providers, provider.available)
+}
+
 // status returns the most serious condition of the service, with its glyph and color.
 func (svc *service) status() word {
-	switch available := len(svc.names(provider.available)); {
-	case available == 0 && !svc.isWildcard():
+	switch {
+	case svc.down():
 		return word{bold | bad, "✗ down"}
 	case len(svc.checks) > 0:
 		return word{bold | bad, "✗ " + string(svc.checks[0].Cause)}
 	case svc.stranded():
 		return word{bold | bad, "✗ excluded"}
-	case available < len(svc.providers):
+	case svc.routeHasErrors() || svc.forwardHasErrors():
+		return word{bold | bad, "✗ errors"}
+	case slices.ContainsFunc(svc.providers, provider.hasErrors):
+		return word{bold | warn, "▲ errors"}
+	case slices.ContainsFunc(svc.providers, func(p provider) bool { return !p.available() && p.health != draining }):
 		return word{bold | warn, "▲ degraded"}
 	case len(svc.denied) > 0:
 		return word{bold | warn, "▲ denying"}
@@ -211,6 +255,8 @@ func (svc *service) status() word {
 		return word{bold | warn, "▲ throttled"}
 	case svc.balancer.GetOverflow() > 0:
 		return word{bold | warn, "▲ overflow"}
+	case svc.route.GetDrain():
+		return word{good, "○ " + draining}
 	}
 	return word{good, "● up"}
 }
@@ -229,15 +275,19 @@ func (svc *service) problem(partialView bool) string {
 	})
 	unusable := failure.Cause != ""
 	if !unusable && !partialView && !svc.isWildcard() {
-		unusable = svc.stranded() || len(svc.names(provider.available)) == 0
+		unusable = svc.stranded() || svc.down()
 	}
 	switch {
 	case failure.Cause == health.CauseSocket:
 		return "its socket was deleted"
 	case unusable && blocked >= 0:
 		return fit(svc.providers[blocked].name, 16) + " " + svc.providers[blocked].obstacle
+	case !unusable && svc.errorProblem() != "":
+		return svc.errorProblem()
 	case len(unhealthy) > 0:
 		return "backend unhealthy on " + someOf(unhealthy, 1)
+	case unusable && svc.route.GetDrain() && len(svc.providers) == 1:
+		return "its only provider, this node, is draining"
 	case obstacles[failure.Cause] != "":
 		return fit(cmp.Or(failure.Name, "the provider"), 16) + " " + obstacles[failure.Cause]
 	case unusable:

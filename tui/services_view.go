@@ -63,7 +63,9 @@ func (p *snapshot) rowsOf(services []*service) (rows []listRow) {
 // localUse says what this node does with the service.
 func (svc *service) localUse() string {
 	var uses []string
-	if slices.ContainsFunc(svc.providers, func(p provider) bool { return p.peer == nil }) {
+	if svc.route.GetDrain() {
+		uses = append(uses, svc.callsLeft())
+	} else if slices.ContainsFunc(svc.providers, func(p provider) bool { return p.peer == nil }) {
 		uses = append(uses, "provides")
 	}
 	if inUse := svc.names(func(p provider) bool { return p.inUse }); len(inUse) > 0 {
@@ -73,6 +75,9 @@ func (svc *service) localUse() string {
 	}
 	return commaList(uses)
 }
+
+// callsLeft counts the calls that a draining route still serves.
+func (svc *service) callsLeft() string { return count(int(svc.stats.serving), "call") + " left" }
 
 // callRate formats the calls per second since the previous snapshot.
 func (p *snapshot) callRate(svc *service) string {
@@ -87,7 +92,7 @@ func (p *snapshot) callRate(svc *service) string {
 // and this node's roles.
 func (p *snapshot) usageFields() (fields []field) {
 	if failing := p.failingServices(); len(failing) > 0 {
-		fields = failing[0].failureFields()
+		fields = append(failing[0].failureFields(), failing[0].errorFields()...)
 	}
 	return slices.Concat(fields, p.relayFields(), p.ownRoles())
 }
@@ -127,7 +132,12 @@ func drawUsage(a area, s *scene) {
 func drawServices(a area, s *scene) {
 	rows := s.serviceRows()
 	cursor := rowIndex(rows, s.ui.service)
-	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor)
+	// Methods need more space below the list. The selection has no say, or the list would change height as it moves.
+	listHeight := a.h * 3 / 5
+	if slices.ContainsFunc(s.snap.services, func(svc *service) bool { return len(svc.methods) > 0 }) {
+		listHeight = a.h * 2 / 5
+	}
+	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor, listHeight)
 	drawServiceList(list, rows, cursor)
 	// caveat shows a warning on the last free line.
 	caveat := func(text string) {
@@ -151,46 +161,61 @@ func drawServices(a area, s *scene) {
 	}
 }
 
-// drawService draws the details of a service, followed by the table of its providers.
+// drawService draws the details of a service, followed by the tables of its providers, their errors and its methods.
 func drawService(a area, s *scene, svc *service) {
 	var hint []word
-	if svc.balancer != nil && !svc.isWildcard() {
+	if (svc.balancer != nil || svc.routeHasErrors()) && !svc.isWildcard() {
 		hint = []word{{dim, "details: g2g why " + svc.name}}
 	}
 	in := panel(a, s.framed(), "Providers of "+svc.name, hint)
+	recent := svc.recentErrors()
+	var tables []stackedTable
+	if !svc.isWildcard() {
+		tables = append(tables, stackedTable{1 + len(svc.providers), 4, func(a area) { drawProviders(a, s, svc) }})
+	}
+	if len(recent) > 0 {
+		tables = append(tables, stackedTable{1 + len(recent), 2, func(a area) { drawRecentErrors(a, recent) }})
+	}
+	if len(svc.methods) > 0 {
+		tables = append(tables, stackedTable{1 + len(svc.methods), 2, func(a area) { drawMethods(a, svc.methods) }})
+	}
+	// A failure and its fix matter more than the tables. The other fields do not.
 	fieldsArea := in
-	if svc.balancer != nil && len(svc.failureFields()) == 0 {
-		fieldsArea = in.at(0, 0, in.w, max(3, in.h-4)) // leave space for some providers
+	if len(svc.failureFields()) == 0 {
+		fieldsArea = in.at(0, 0, in.w, max(2, in.h-minStackHeight(tables)))
 	}
 	y := drawFields(fieldsArea, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.failureFields(), s.snap.ownRoles()))
+	drawStack(withCursorColumn(in.at(0, y, in.w, in.h)), tables)
+}
+
+// drawProviders draws the table of a service's providers.
+func drawProviders(a area, s *scene, svc *service) {
 	providers := slices.Clone(svc.providers)
 	slices.SortStableFunc(providers, func(a, b provider) int {
-		return cmp.Or(compareLoad(a, b), compareBool(b.inUse, a.inUse), compareBool(a.usable(), b.usable()), compareNames(a.name, b.name))
+		return cmp.Or(compareBool(b.hasErrors(), a.hasErrors()), compareLoad(a, b), compareBool(b.inUse, a.inUse),
+			compareBool(a.usable(), b.usable()), compareNames(a.name, b.name))
 	})
 	rows := make([]listRow, len(providers))
 	for i, p := range providers {
 		rows[i] = providerRow(p)
-	}
-	if svc.isWildcard() {
-		return
 	}
 	header := []string{"PROVIDER", "HEALTH", "CALLS", "RTT", "GROUP", "TAGS"}
 	if s.snap.hasRoles {
 		header = addRolesColumn(header, rows)
 	}
 	if svc.balancer != nil {
-		// The balancer's three figures replace the CALLS column.
-		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED")
+		// The balancer's figures replace the CALLS column.
+		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED", "ERRORS")
 		for i, p := range providers {
-			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2])...)
+			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2], s.snap.countsErrors)...)
 		}
-		// Drop the tags, roles and group rather than cut the names or the health.
-		fullWidths := listWidths(header[:2], rows, in.w)
-		for slices.Contains(header, "GROUP") && !slices.Equal(listWidths(header, rows, in.w)[:2], fullWidths) {
+		// Drop the tags, roles, group and RTT rather than cut the names or the health.
+		fullWidths := listWidths(header[:2], rows, a.w-margin)
+		for slices.Contains(header, "RTT") && !slices.Equal(listWidths(header, rows, a.w-margin)[:2], fullWidths) {
 			header = header[:len(header)-1]
 		}
 	}
-	drawList(withCursorColumn(in.at(0, y, in.w, in.h)), header, rows, noCursor)
+	drawList(a, header, rows, noCursor)
 }
 
 // compareLoad orders providers by their balancer's figures: first those with a condition, then the others
@@ -203,17 +228,27 @@ func compareLoad(a, b provider) int {
 	return cmp.Or(compareBool(a.load.GetCondition() == "", b.load.GetCondition() == ""), cmp.Compare(a.peer.GetLatencyMs(), b.peer.GetLatencyMs()))
 }
 
-// loadCells returns a provider's share, response time and failure rate. If the balancer has no figures for
+// loadCells returns a provider's share, response time, failure rate and error rate. If the balancer has no figures for
 // it, callsCell replaces the share, because another balancer may be calling the provider.
-func (p provider) loadCells(callsCell word) []word {
+func (p provider) loadCells(callsCell word, countsErrors bool) []word {
+	unknown := word{dim, "-"}
 	if p.load == nil {
-		return []word{callsCell, {dim, "-"}, {dim, "-"}}
+		return []word{callsCell, unknown, unknown, unknown}
 	}
-	failed := word{plain, percent(p.load.GetFailureRate())}
-	if p.load.GetFailureRate() >= 0.01 {
-		failed.style = warn
+	errors := unknown
+	if countsErrors {
+		errors = rateCell(p.load.GetErrorRate())
 	}
-	return []word{{bold, percent(p.load.GetShare())}, {plain, latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))}, failed}
+	response := latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))
+	return []word{{bold, percent(p.load.GetShare())}, {plain, response}, rateCell(p.load.GetFailureRate()), errors}
+}
+
+// rateCell formats a fraction of calls that went wrong, and highlights it from 1%.
+func rateCell(rate float64) word {
+	if rate >= 0.01 {
+		return word{warn, percent(rate)}
+	}
+	return word{plain, percent(rate)}
 }
 
 // balancerFields says why calls overflow and, if there is a choice, whose figures the table shows.
@@ -233,11 +268,17 @@ func providerRow(p provider) listRow {
 	state := word{good, "● " + p.health}
 	calls := word{dim, "-"}
 	rttText := "-"
+	// These conditions explain a provider's errors, so they say more than "errors" does.
+	explained := slices.Contains([]string{"failing", "unreachable", "unhealthy"}, p.load.GetCondition())
 	switch {
+	case p.health == draining:
+		state = word{good, "○ " + draining}
 	case !p.available():
 		state = word{bold | bad, "✗ " + p.health}
 	case p.obstacle != "":
 		state = word{warn, "▲ " + p.obstacle}
+	case p.hasErrors() && !explained:
+		state = word{bold | bad, "✗ errors"}
 	case p.throttled:
 		state = word{warn, "▲ throttled by " + cmp.Or(health.RelayName(p.peer.GetVia()), "its relay")}
 	case p.load.GetCondition() != "":
@@ -263,8 +304,8 @@ func providerRow(p provider) listRow {
 
 // ruleFields describes this node's route and forwards for a service.
 func (svc *service) ruleFields() (fields []field) {
-	if r := svc.route; r != nil {
-		fields = append(fields, textField("route", plain, "to "+r.GetAddress()+", "+r.GetHealth()))
+	if svc.route != nil {
+		fields = append(fields, svc.routeField())
 	}
 	for _, f := range svc.forwards {
 		text := fmt.Sprintf("from %s to %s, %s", f.GetAddress(), f.GetService(), count(int(f.GetProviders()), "provider"))
@@ -279,9 +320,30 @@ func (svc *service) ruleFields() (fields []field) {
 	return fields
 }
 
+// routeField describes this node's route for a service.
+func (svc *service) routeField() field {
+	r := svc.route
+	text := "to " + r.GetAddress() + ", "
+	switch {
+	case r.GetDrain():
+		text += draining + ", " + svc.callsLeft()
+		// A stopped backend is expected during maintenance, but the user must know of it before undoing the drain.
+		if r.GetError() != "" {
+			text += ", backend down"
+		}
+		if !slices.ContainsFunc(svc.providers, provider.available) {
+			text += "; this node sees no other available provider"
+		}
+		return textField("route", plain, text)
+	case svc.routeHasErrors() && !health.Down(r):
+		return textField("route", bad, text+"errors: most calls fail")
+	}
+	return textField("route", plain, text+r.GetHealth())
+}
+
 // failureFields explains why this node's route or forwards for a service fail, and what to do.
 func (svc *service) failureFields() (fields []field) {
-	if text := svc.route.GetError(); text != "" {
+	if text := svc.route.GetError(); text != "" && !svc.route.GetDrain() {
 		fields = append(fields, textField("error", bad, text), textField("fix", plain, "start the backend or correct its address"))
 	}
 	if len(svc.checks) > 0 {

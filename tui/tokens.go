@@ -153,7 +153,7 @@ func (s *scene) selectedToken() *adminpb.Nomination {
 func drawTokens(a area, s *scene) {
 	rows := s.tokenRows()
 	cursor := rowIndex(rows, s.ui.token)
-	list, rest := listPanels(a, s, "Tokens", len(rows), cursor)
+	list, rest := listPanels(a, s, "Tokens", len(rows), cursor, a.h*3/5)
 	header := tokenHeader
 	if slices.ContainsFunc(s.shownTokens().GetNominations(), func(t *adminpb.Nomination) bool { return len(t.GetRoles()) > 0 }) {
 		header = addRolesColumn(header, rows)
