@@ -47,6 +47,7 @@ var layers = map[string]int{
 	"node/internal/audit":       0,
 	"node/internal/flowctl":     0,
 	"node/internal/inflight":    1,
+	"node/internal/callstats":   0,
 	"node/internal/handoff":     0,
 	"node/internal/patience":    0,
 	"node/internal/loopback":    0,

@@ -82,6 +82,12 @@ func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Bala
 			out.FailureRate = p.FailureRate
 			out.ResponseMs = floatMillis(p.ResponseTime)
 		}
+		// These expire by themselves, and a stream can fail long after the last call began.
+		out.ErrorRate = p.Recent.ErrorRate()
+		out.MostlyErrors = p.Recent.MostlyErrors()
+		for _, e := range p.Recent.Commonest {
+			out.Errors = append(out.Errors, &adminpb.MethodCalls{Method: e.Method, Code: e.Code.String(), Calls: e.Calls})
+		}
 		b.Providers = append(b.Providers, out)
 		b.Calls += p.Calls
 	}

@@ -62,6 +62,9 @@ func Findings(p Picture) []*adminpb.Finding { return snapshotOf(p).GetSelf().Get
 func fit(s *adminpb.Snapshot) *adminpb.Snapshot {
 	if proto.Size(s) > MaxMessage {
 		s.History, s.Self.Balancers = nil, nil
+		for _, stats := range s.Self.ServiceStats {
+			stats.Methods = nil
+		}
 	}
 	for _, drop := range []func(*adminpb.Peer){
 		func(p *adminpb.Peer) { p.Chain = nil },

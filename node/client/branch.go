@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"google.golang.org/grpc/balancer"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/callstats"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // A branch is the balancer's state for one peer. Invariants:
 //
 //  1. link and target change with both of the policy's locks held, so either lock is enough to read
 //     them.
-//  2. generation is guarded by policy.calls, and provider, picker and err by policy.mu.
+//  2. generation is guarded by policy.calls, and provider, outcomes, picker and err by policy.mu.
 //  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
 type branch struct {
 	policy     *policy
@@ -25,8 +26,9 @@ type branch struct {
 	link       *link
 
 	provider balance.Provider
-	picker   balancer.Picker // of the link's pick_first
-	err      error           // why the connection failed
+	outcomes callstats.Recent // for reports; it does not affect balancing
+	picker   balancer.Picker  // of the link's pick_first
+	err      error            // why the connection failed
 }
 
 // setState records the state and the picker of the connection, and why it failed if it is down. The caller holds
@@ -45,10 +47,14 @@ func (b *branch) setState(s balancer.State) {
 }
 
 // Observe implements [inflight.Observer].
-func (b *branch) Observe(tunnelMethod string, begins bool, code codes.Code) {
+func (b *branch) Observe(tunnelMethod string, e inflight.Event) {
+	now := time.Now()
 	b.policy.mu.Lock()
 	defer b.policy.mu.Unlock()
-	b.policy.rules.Observe(time.Now(), &b.provider, tunnelMethod, begins, providerFault(code))
+	b.policy.rules.Observe(now, &b.provider, tunnelMethod, e.Begins, providerFault(e.Code))
+	if e.Ends {
+		b.outcomes.Add(now, callstats.Other, e.Code)
+	}
 }
 
 // Responded implements [inflight.Observer].

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -56,9 +57,23 @@ func (c *call) end(info balancer.DoneInfo) {
 	if c.attempt != nil && outcome == balance.Unavailable {
 		c.attempt.Failed = c.link.peer
 	}
+	if outcome != balance.Unsent {
+		c.link.branch.outcomes.Add(now, c.reportedMethod(), inflight.CodeOf(c.ctx, c.Began(), info.Err))
+	}
 	if p.rules.Finish(now, &c.Call, outcome) {
 		p.publish()
 	}
+}
+
+// reportedMethod returns the method as the caller knows it, without the name of an application, or "" for a tunnel.
+func (c *call) reportedMethod() string {
+	if c.attempt != nil && c.attempt.Tunnel {
+		return ""
+	}
+	if strings.Count(c.Method, "/") == 3 {
+		return c.Method[1+strings.Index(c.Method[1:], "/"):]
+	}
+	return c.Method
 }
 
 // outcome classifies how the call ended. A call without an [inflight.Attempt] has no message counts, so if it works,
@@ -77,7 +92,7 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	switch {
 	case !info.BytesSent:
 		return balance.Unsent
-	case len(info.Trailer[inflight.Unsent]) > 0, code == codes.Unavailable && len(info.Trailer) == 0:
+	case inflight.IsUnsent(info.Trailer), code == codes.Unavailable && len(info.Trailer) == 0:
 		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its
 		// trailer has at least a content type.
 		return balance.Refused

@@ -245,7 +245,12 @@ func (p *policy) stopTimer() {
 func (p *policy) report() balance.Report {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.rules.Report(time.Now())
+	now := time.Now()
+	r := p.rules.Report(now)
+	for i, provider := range r.Providers {
+		r.Providers[i].Recent = p.branches[provider.ID].outcomes.Summary(now)
+	}
+	return r
 }
 
 // reconcileAsyncLocked calls reconcile in a new goroutine, because the caller may hold a link's

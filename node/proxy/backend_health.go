@@ -78,11 +78,7 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
 		}
 		r.checked.Store(result)
 		if result.health() == Unhealthy {
-			// Ask the clients of whole gRPC connections to move to another provider.
-			for responses := range r.whole.Range {
-				r.whole.Delete(responses)
-				go responses.(*filter).goAway()
-			}
+			r.dismissConnections()
 		}
 		if (before.health() == Unhealthy) != (result.health() == Unhealthy) {
 			changed(r.status())

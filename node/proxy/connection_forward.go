@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -70,7 +71,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	if !f.connected(ctx) || up.fallback() != "" {
 		return
 	}
-	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, func(*status.Status) { cancel() })
+	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, "", func(*status.Status) { cancel() })
 	if err != nil {
 		return
 	}
@@ -85,10 +86,10 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		taken <- true
 		context.AfterFunc(ctx, client.close)
 		method := tunnelMethod(f.service, f.application())
-		observe := func(begins bool, code codes.Code) {
-			call.Observe(begins, code)
+		observe := func(e inflight.Event) {
+			call.Observe(e)
 			if seen.Observer != nil {
-				seen.Observer.Observe(method, begins, code)
+				seen.Observer.Observe(method, e)
 			}
 		}
 		responses = newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))

@@ -41,9 +41,10 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
 	out := filteredStream{messageStream: in}
-	out.filter = newResponseFilter(out.write, func(first bool, code codes.Code) {
-		call.Observe(false, code)
-		if !first && code == codes.OK { // the trailers of a call that succeeded
+	out.filter = newResponseFilter(out.write, func(e inflight.Event) {
+		e.Begins = false // the request has begun the call
+		call.Observe(e)
+		if e.Ends && e.Code == codes.OK {
 			rt.served.Add(1)
 		}
 	})
@@ -51,7 +52,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		responses: out.filter, service: rt.Service, application: rt.application(), authority: rt.backend.authority(),
 		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
 		judge: func() (pki.Roles, *status.Status) {
-			call.Observe(true, codes.OK)
+			call.Observe(inflight.Event{Begins: true})
 			return call.Judge()
 		},
 	}
@@ -69,6 +70,9 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	}
 	rt.whole.Store(out.filter, nil)
 	defer rt.whole.Delete(out.filter)
+	if rt.draining.Load() { // since the call was admitted
+		rt.dismissConnections()
+	}
 	defer context.AfterFunc(rt.active, out.filter.goAway)()
 	// A goroutine copies the requests, while this one copies the responses.
 	received := make(chan error, 1)
@@ -105,6 +109,11 @@ func (r *route) handshake(ctx context.Context) (net.Conn, []byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.connectTimeout(ctx))
 	defer cancel()
+	return r.greet(ctx)
+}
+
+// greet is like handshake, but connects whatever the state of the route, and waits until ctx ends.
+func (r *route) greet(ctx context.Context) (net.Conn, []byte, error) {
 	conn, err := r.backend.dial(ctx, r.Address)
 	if err != nil {
 		return nil, nil, err
@@ -119,6 +128,14 @@ func (r *route) handshake(ctx context.Context) (net.Conn, []byte, error) {
 		return nil, nil, errors.New("the backend did not answer with HTTP/2 settings")
 	}
 	return conn, settings.Bytes(), nil
+}
+
+// dismissConnections asks the clients of whole gRPC connections to move to another provider. It does not block.
+func (r *route) dismissConnections() {
+	for responses := range r.whole.Range {
+		r.whole.Delete(responses)
+		go responses.(*filter).goAway()
+	}
 }
 
 // A filteredStream sends a backend's bytes through a filter.

@@ -102,7 +102,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 		case denial != nil:
 			fail(health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
 		case offer.Has(view.OfferUnhealthy):
-			fail(health.CauseBackend, "it reports that its backend is unhealthy")
+			fail(health.CauseBackend, "it reports that its backend is unhealthy, or its route is draining")
 		case absentEntry == nil:
 			usable = append(usable, p)
 		case absentEntry.State == view.Alive && absentEntry.Unreachable && absentEntry.Seen.After(absentEntry.UnreachedAt):
@@ -114,6 +114,9 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 	}
 	if len(usable)+len(checks) == 0 {
 		checks = []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}}
+		if tags := u.missingTags(peers); tags != "" {
+			checks[0].Message = "members provide the service, but none has the tags " + tags
+		}
 		if own, ok := u.unusedOwnRoute(); ok {
 			checks[0] = checkOf(own, health.CauseNoProvider, "only this node provides the service, and the forward does not use its own route")
 		}

@@ -26,10 +26,11 @@ var errFrames = status.Error(codes.InvalidArgument, "the connection is not valid
 
 // A block is a decoded header block.
 type block struct {
-	stream uint32
-	last   bool // it ends its direction of the stream
-	fields []hpack.HeaderField
-	size   uint32 // as HTTP/2 counts it
+	stream   uint32
+	last     bool // it ends its direction of the stream
+	fields   []hpack.HeaderField
+	size     uint32 // as HTTP/2 counts it
+	injected bool   // this node has written it
 }
 
 // A filter rewrites the header blocks in one direction of an HTTP/2 connection, and removes all extensions.

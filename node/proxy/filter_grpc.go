@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -23,9 +24,8 @@ var methodName = regexp.MustCompile(`^\w[\w.-]*$`)
 func field(name, value string) hpack.HeaderField { return hpack.HeaderField{Name: name, Value: value} }
 
 // newResponseFilter returns a filter that removes the reserved keys from responses, and appends add to their headers.
-// It calls observe for each header block, with whether the block is the first of its response, and with its gRPC
-// status, or OK if it has none.
-func newResponseFilter(write func(net.Buffers) error, observe func(first bool, code codes.Code), add ...hpack.HeaderField) *filter {
+// It calls observe for each header block. The first block of a response counts as the beginning of its call.
+func newResponseFilter(write func(net.Buffers) error, observe func(inflight.Event), add ...hpack.HeaderField) *filter {
 	f := newFilter(write)
 	f.rewrite = func(b block) error {
 		first := false
@@ -42,7 +42,7 @@ func newResponseFilter(write func(net.Buffers) error, observe func(first bool, c
 		if first {
 			b.fields = append(b.fields, add...)
 		}
-		observe(first, codes.Code(code))
+		observe(inflight.Event{Begins: first, Ends: b.last, Code: codes.Code(code), Refused: b.injected})
 		return f.emit(b)
 	}
 	return f
@@ -178,7 +178,7 @@ func (r *requestFilter) refuse(b block, why *status.Status) {
 	r.refused = append(r.refused[max(0, len(r.refused)-maxStreams):], b.stream)
 	r.responses.inject(func() {
 		// Writing fails only for an invalid stream ID, which request has ruled out.
-		_ = r.responses.rewrite(block{stream: b.stream, last: true, fields: []hpack.HeaderField{
+		_ = r.responses.rewrite(block{stream: b.stream, last: true, injected: true, fields: []hpack.HeaderField{
 			field(":status", "200"), field("content-type", "application/grpc"),
 			field("grpc-status", strconv.Itoa(int(why.Code()))), field("grpc-message", why.Message()),
 		}})

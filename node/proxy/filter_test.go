@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -73,7 +74,7 @@ func into(b *bytes.Buffer) func(net.Buffers) error {
 func filterRequests(sent []byte, pieceSize int) (backend, client []byte, err error) {
 	var passed, answered bytes.Buffer
 	pass := (&requestFilter{
-		responses: newResponseFilter(into(&answered), func(bool, codes.Code) {}), service: "a.B", authority: "backend",
+		responses: newResponseFilter(into(&answered), func(inflight.Event) {}), service: "a.B", authority: "backend",
 		identity: []hpack.HeaderField{field(PeerID, "real")}, judge: func() (pki.Roles, *status.Status) { return pki.Roles{}, nil },
 	}).start(into(&passed))
 	for chunk := range slices.Chunk(sent, pieceSize) {
@@ -266,7 +267,7 @@ func FuzzFilter(f *testing.F) {
 
 		// Then filter the same input as responses.
 		var responses bytes.Buffer
-		err = newResponseFilter(into(&responses), func(bool, codes.Code) {}, field(PeerID, "real")).pass(net.Buffers{sent})
+		err = newResponseFilter(into(&responses), func(inflight.Event) {}, field(PeerID, "real")).pass(net.Buffers{sent})
 		if slices.ContainsFunc(in, func(p parsed) bool { return p.kind == http2.FrameHeaders && p.fields == nil }) || err != nil || parseErr != nil {
 			return // it is for the client to reject an invalid response
 		}

@@ -63,6 +63,7 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 		case wait && status.Code(err) != codes.PermissionDenied:
 			chans.Sleep(ctx, pause)
 		case denied:
+			call.Attribute(inflight.ByForward, false)
 			return f.rule.Deny(excluded)
 		default:
 			return err
@@ -84,6 +85,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		seen.Last.Store(true)
 		if err = seen.allowed(); err == nil {
 			again, err = try(up, up.via, seen)
+			seen.attribute(call, err)
 		}
 		return again && up.Wait, err
 	}
@@ -100,7 +102,9 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 	}()
 	for {
 		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.tunnels()}}
-		if again, err = try(up, conn, seen); !again || ctx.Err() != nil {
+		again, err = try(up, conn, seen)
+		seen.attribute(call, err)
+		if !again || ctx.Err() != nil {
 			return again, err
 		}
 		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
@@ -116,7 +120,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 // relay passes a gRPC call to a provider.
 func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
 	ctx := in.Context()
-	call, err := f.rule.Begin(ctx, conn, pki.Member{}, conn.Aborter(ctx))
+	call, err := f.rule.Begin(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,8 @@ type ForwardStatus struct {
 	InUse     string          // space-separated IDs of the providers that get its calls
 	Failure   *[]health.Check // nil unless the path is failing; must not be modified
 	Fallback  string          // why it passes on single calls instead of connections
+
+	MostlyErrors bool // of its recent calls
 }
 
 // NewForwards returns an empty table.
@@ -234,8 +236,10 @@ func (f *Forwards) newForward(rule config.Passage) *forward {
 func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.Duration) {
 	if p.server != nil && p.mode == m {
 		p.table.Store(&table)
+		p.usage.reconsider(table)
 		return
 	}
+	p.usage.reset()
 	l := p.socket.Next()
 	if p.server != nil {
 		f.retire(p, grace)
@@ -280,7 +284,7 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
 			Failure: cmp.Or(e.port.failure(), up.failure.Load()), Fallback: up.fallback(),
-			InUse: strings.Join(e.rule.RecentPeers(), " "),
+			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: e.rule.MostlyErrors(),
 		})
 	}
 	return list

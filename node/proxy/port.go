@@ -37,6 +37,7 @@ type port struct {
 	mode    mode
 	gate    *gate
 	file    socketFile // nil for a TCP port
+	usage   portUsage
 }
 
 // A mode is how a port serves its clients. Changing it replaces the server, which drains them.
@@ -92,12 +93,15 @@ type grpcServer struct {
 	ctx     context.Context //nolint:containedctx // ends the tunnels
 	stop    func()
 	stopped atomic.Bool
+	usage   *portUsage
 
 	application bool // the port has one forward, which takes the calls to every service
 }
 
 func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
-	s := &grpcServer{table: p.table, gate: p.gate, calls: c.Calls, log: c.Log, application: p.mode.protocol == config.ProtocolGRPCApp}
+	s := &grpcServer{
+		table: p.table, gate: p.gate, usage: &p.usage, calls: c.Calls, log: c.Log, application: p.mode.protocol == config.ProtocolGRPCApp,
+	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.closing, s.close = context.WithCancel(s.ctx)
 	s.server = grpc.NewServer(append(localServerOptions(c.Calls.Budget()),
@@ -154,18 +158,26 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	f := table[service]
 	if s.application {
 		if !isApplicationMethod(method) {
+			s.logUnknown(service, method)
 			return status.Errorf(codes.Unimplemented, "unknown method %s: the name is invalid or reserved", truncate(method, 300))
 		}
 		for _, only := range table {
 			f = only
 		}
 	}
+	s.usage.note(service, f != nil)
 	if f != nil {
 		return f.relay(in, loadOf(in.Context()), method)
 	}
 	if service == healthService {
 		return s.health(in, method)
 	}
+	s.logUnknown(service, method)
 	return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",
 		truncate(method, 300), strings.Join(slices.Sorted(maps.Keys(table)), ", "))
+}
+
+// logUnknown logs a call that no forward of the port takes.
+func (s *grpcServer) logUnknown(service, method string) {
+	s.calls.LogUnmatched(inflight.Client, inflight.Failure{Service: service, Method: method, Code: codes.Unimplemented})
 }

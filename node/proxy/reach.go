@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -29,6 +30,7 @@ type reach struct {
 	inflight.Attempt
 	handed atomic.Bool // the request headers were handed to a connection
 	heard  atomic.Bool // headers or trailers have arrived
+	ended  atomic.Bool // trailers have arrived
 	unsent atomic.Bool // the trailers include inflight.Unsent
 	denied atomic.Bool // the forward's allow list excludes the chosen peer
 	plain  atomic.Bool // the latest message of the response is not compressed
@@ -87,6 +89,43 @@ func (r *reach) refused(err error) bool {
 	}
 	s := status.Convert(err)
 	return s.Code() == codes.Unavailable && !r.heard.Load() && slices.Contains(refusals, s.Message())
+}
+
+// attribute tells a call who is to blame if this attempt, which ended with err, is its last.
+func (r *reach) attribute(call *inflight.Call, err error) {
+	if err == nil {
+		call.Attribute(inflight.ByBackend, true)
+		return
+	}
+	// Trailers alone can also come from a route, when the call's deadline passes before the backend has answered.
+	code := status.Code(err)
+	gaveUp := code == codes.Canceled || code == codes.DeadlineExceeded
+	onlyTrailers := r.ended.Load() && r.Responses.Load() == 0
+	expired := gaveUp && onlyTrailers
+	answered := r.heard.Load() && !r.unsent.Load() && !expired
+	call.Attribute(r.blame(err), answered)
+}
+
+// blame returns who has ended an attempt with err, unless the client did.
+func (r *reach) blame(err error) inflight.Party {
+	_, tooLarge := errors.AsType[sizeError](err)
+	exhaustedHere := status.Code(err) == codes.ResourceExhausted && !r.ended.Load()
+	ownLimit := tooLarge || exhaustedHere
+	switch {
+	case r.backend && ownLimit:
+		return inflight.ByRoute
+	case r.backend:
+		return inflight.ByBackend
+	case ownLimit, r.denied.Load():
+		return inflight.ByForward
+	case r.unsent.Load():
+		return inflight.ByRoute
+	case r.ended.Load():
+		return inflight.ByProvider
+	case !r.handed.Load() && len(r.up.providers()) == 0:
+		return inflight.ByForward
+	}
+	return inflight.ByNetwork
 }
 
 // allowed returns an error if the allow list excludes the chosen peer, which then must not get the call's messages. In
@@ -170,6 +209,7 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.Begin: // gRPC starts an attempt, perhaps a retry
 		r.handed.Store(false)
 		r.heard.Store(false)
+		r.ended.Store(false)
 		r.unsent.Store(false)
 		r.Requests.Store(0)
 	case *stats.OutHeader:
@@ -186,7 +226,8 @@ func (watch) HandleRPC(ctx context.Context, event stats.RPCStats) {
 		r.Received(event.Length)
 		r.plain.Store(event.CompressedLength == event.Length)
 	case *stats.InTrailer:
-		r.unsent.Store(len(event.Trailer[inflight.Unsent]) > 0)
+		r.unsent.Store(inflight.IsUnsent(event.Trailer))
+		r.ended.Store(true)
 		r.answered()
 	}
 }

@@ -40,7 +40,7 @@ type RoutesConfig struct {
 type Routes struct {
 	config   RoutesConfig
 	table    atomic.Pointer[map[string]*route] // by service; replaced, never changed
-	draining []*route
+	retired  []*route                          // removed or replaced, and may still have calls
 	watchers sync.WaitGroup
 	self     loopback
 	forwards *Forwards       // may be nil; see checkLoop
@@ -53,11 +53,12 @@ type Routes struct {
 	listeners map[string]*Listener
 }
 
-// A route is one backend. Its embedded Passage has no allow list, because that can change; see the
-// rule and allow fields.
+// A route is one backend. Its embedded Passage has neither the allow list nor Drain, because those can change; see
+// the fields allow and draining.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
+	draining   atomic.Bool
 	rule       *inflight.Rule
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
@@ -82,6 +83,8 @@ type RouteStatus struct {
 	Error   string // of the last check, if it failed
 	Running int
 	Denied  string // space-separated IDs of the callers that it has recently denied
+
+	MostlyErrors bool // of its recent calls
 }
 
 // NewRoutes returns an empty table.
@@ -107,18 +110,19 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	old := *r.table.Load()
 	next := make(map[string]*route, len(rules))
 	for _, rule := range rules {
-		// Rules are compared without their allow lists, so that changing only the list keeps the route.
-		list := rule.Allow
-		rule.Allow = config.AllowList{}
+		// Rules are compared without their allow lists and Drain, so that changing only those keeps the route and its calls.
+		list, drain := rule.Allow, rule.Drain
+		rule.Allow, rule.Drain = config.AllowList{}, false
 		if kept := old[rule.Service]; kept != nil && kept.Passage == rule {
 			next[rule.Service] = kept
 		} else {
 			next[rule.Service] = r.open(rule, list)
 		}
 		next[rule.Service].allow.Store(&list)
+		next[rule.Service].setDraining(drain)
 	}
 	r.table.Store(&next)
-	r.draining = slices.DeleteFunc(r.draining, func(rt *route) bool { return rt.rule.Drained() })
+	r.retired = slices.DeleteFunc(r.retired, func(rt *route) bool { return rt.rule.Drained() })
 	for service, rt := range old {
 		if next[service] != rt {
 			rt.stopWatch()
@@ -127,14 +131,23 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 				grace = forever
 			}
 			rt.rule.Retire(grace, func() { go rt.backend.close() })
-			r.draining = append(r.draining, rt)
+			r.retired = append(r.retired, rt)
 		}
 	}
-	// A service's current allow list also applies to the calls of its draining routes.
-	for _, rt := range slices.AppendSeq(slices.Clone(r.draining), maps.Values(next)) {
+	// A service's current allow list also applies to the calls of its retired routes.
+	for _, rt := range slices.AppendSeq(slices.Clone(r.retired), maps.Values(next)) {
 		if current := next[rt.Service]; current != nil {
 			rt.rule.SetAllow(allow.Of(current.allow.Load()))
 		}
+	}
+}
+
+// setDraining makes the route refuse new calls and dismiss its whole connections, or accept calls again.
+func (r *route) setDraining(draining bool) {
+	r.rule.SetDraining(draining) // first, so that a route that is reported as draining takes no more calls
+	r.draining.Store(draining)
+	if draining {
+		r.dismissConnections()
 	}
 }
 
@@ -148,6 +161,11 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		listener: r.listeners[rule.Service], active: ctx,
 	}
 	rt.backend.dial = dialNoting(r.config.Dial, rule.Socket(), rt.reached.Store)
+	if rt.application() && !rule.NoHealthCheck {
+		detector := new(freezeDetector)
+		rt.backend.dial = detector.observe(rt.backend.dial)
+		r.watchers.Go(func() { rt.endCallsIfFrozen(ctx, detector) })
+	}
 	if !rule.NoHealthCheck {
 		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
 	}
@@ -171,6 +189,8 @@ func (r *Routes) Status() (list []RouteStatus) {
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
+	s.Drain = r.draining.Load()
+	s.MostlyErrors = r.rule.MostlyErrors()
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list
 	}
@@ -188,10 +208,12 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	service, isTunnel := path.route, path.tunnel
 	rt := (*r.table.Load())[service]
 	if rt == nil { // the caller may not have learned yet that the route is gone
+		r.logRefusal(in, path, caller, codes.Unimplemented)
 		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", truncate(method, 300)))
 	}
 	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.
 	if path.application != rt.application() {
+		r.logRefusal(in, path, caller, codes.Unimplemented)
 		return unsent(in, status.Errorf(codes.Unimplemented, "route %s has the protocol %s", service, protocolOf(rt.Passage)))
 	}
 	// Answer a test of the path. One with the wrong protocol continues, and is refused below like a call.
@@ -200,10 +222,11 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return r.answerCheck(rt, in, caller)
 	}
 	if err := r.checkLoop(ctx, rt); err != nil {
+		r.logRefusal(in, path, caller, codes.Unavailable)
 		return r.unreachable(rt, in, err)
 	}
 	abort := conn.Aborter(ctx)
-	call, err := rt.rule.Begin(ctx, conn, caller, abort)
+	call, err := rt.rule.Begin(ctx, conn, caller, path.method, abort)
 	if err != nil {
 		return unsent(in, err)
 	}
@@ -215,8 +238,10 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	isWholeConn := isTunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
 	switch {
 	case isWholeConn && rt.Balance == config.BalanceConnection:
+		call.Attribute(inflight.ByBackend, false)
 		err = r.connection(rt, in, call, caller)
 	case isTunnel && rt.TCP() && !isWholeConn:
+		call.Attribute(inflight.ByBackend, false)
 		err = r.tunnel(rt, in, call, caller, abort)
 	case isTunnel:
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))
@@ -229,9 +254,21 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	return call.End(err)
 }
 
+// logRefusal logs a call that is refused before it reaches the rule of a route. A test of the path is not a call.
+func (r *Routes) logRefusal(in grpc.ServerStream, path callPath, caller pki.Member, code codes.Code) {
+	if len(metadata.ValueFromIncomingContext(in.Context(), checkKey)) > 0 {
+		return
+	}
+	if path.route == "" { // the path is invalid
+		path.method, _ = grpc.Method(in.Context())
+	}
+	r.config.Calls.LogUnmatched(inflight.Server, inflight.Failure{Service: path.route, Method: path.method, Peer: caller.ID, Code: code})
+}
+
 // relay passes one gRPC call to the route's backend, with the caller's identity in its headers.
 func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
 	ctx := in.Context()
+	call.Attribute(inflight.ByBackend, false)
 	err := rt.admit(ctx)
 	// The clients of an application can ask its backend about its health, as they could without a route.
 	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == healthService
@@ -257,6 +294,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	seen := reach{backend: true}
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
+	seen.attribute(call, err)
 	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)
 	}
@@ -288,7 +326,7 @@ func (r *Routes) unreachable(rt *route, in grpc.ServerStream, cause error) error
 
 // unsent sets the trailer that lets the caller try another provider, and returns err.
 func unsent(in grpc.ServerStream, err error) error {
-	in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+	inflight.MarkUnsent(in)
 	return err
 }
 
@@ -297,7 +335,7 @@ func (r *Routes) Close() {
 	clear(r.listeners)
 	r.Apply(nil, 0)
 	r.self.close()
-	for _, rt := range r.draining {
+	for _, rt := range r.retired {
 		rt.rule.Retire(0, nil)
 		rt.backend.close()
 	}

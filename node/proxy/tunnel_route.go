@@ -77,6 +77,9 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		}
 		err = <-received
 	}
+	if err != nil && ctx.Err() != nil { // the caller has left, which is no error of the backend
+		return status.FromContextError(ctx.Err()).Err()
+	}
 	if err != nil {
 		out.flush() // a status behind queued data would leave a client that only writes blocked forever
 		return status.Errorf(codes.Aborted, "route %s: the connection was reset", rt.Service)

@@ -301,10 +301,29 @@ func (u *upstream) excluded() (id pki.ID, ok bool) {
 	return id, ok
 }
 
+// missingTags returns the tags of the rule if some of the peers provide its service, but none of those has the tags.
+// Otherwise, it returns "".
+func (u *upstream) missingTags(peers []gossip.Place) (tags string) {
+	want, _ := pki.ParseSelector(u.Service) // validated with the configuration
+	for _, p := range peers {
+		if offerOf(p, u.Name()).Name == "" {
+			continue
+		}
+		if pki.HasTags(p.Tags, want.Tags) {
+			return ""
+		}
+		_, tags, _ = strings.Cut(u.Service, "?")
+	}
+	return tags
+}
+
 // hint returns a likely reason why there is no provider, to be appended to an error, or "".
 func (u *upstream) hint() string {
 	if len(u.providers()) > 0 {
 		return ""
+	}
+	if tags := u.missingTags(u.network.Order()); tags != "" {
+		return " (members provide it, but none has the tags " + tags + ")"
 	}
 	for _, p := range u.network.Order() {
 		switch o := offerOf(p, u.Name()); {

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -71,9 +72,9 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		}
 		caller, _ := MemberFrom(ctx) // authorize has set it
 		conn := connectionFrom(ctx).load
-		if tracked.call, err = c.rule.Begin(ctx, conn, caller, conn.Aborter(ctx)); err != nil {
+		if tracked.call, err = c.rule.Begin(ctx, conn, caller, name, conn.Aborter(ctx)); err != nil {
 			// The handler has not run, so the caller may send the call to another provider.
-			stream.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+			inflight.MarkUnsent(stream)
 			return err
 		}
 		tracked.call.Audit(ctx)
@@ -87,8 +88,15 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		tracked.subtype = codec.Subtype(ctx)
 		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 		tracked.ServerStream = streamWith{stream, ctx}
-		err = errPanicked                            // the return below replaces this unless the handler panics
-		defer func() { _ = tracked.call.End(err) }() // an aborted call has its status already
+		tracked.call.Attribute(inflight.ByBackend, true)
+		err = errPanicked // the return below replaces this unless the handler panics
+		defer func() {
+			// An aborted call has its status already, or is getting it from a goroutine that uses the trailers.
+			aborted := !errors.Is(tracked.call.End(err), err)
+			if !aborted {
+				inflight.RetractUnsent(ctx)
+			}
+		}()
 		return toStatus(handle(impl, tracked))
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
@@ -172,11 +171,15 @@ func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 	// A member calls CheckMethod to test its path to a service. The service's rule answers, and no handler runs.
 	service, isCheck := strings.CutSuffix(strings.TrimPrefix(method, "/"), "/"+inflight.CheckMethod)
 	if isMember && isCheck && c.Rules[service] != nil {
-		s.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
+		inflight.MarkUnsent(s)
 		return c.Rules[service].Check(s.Context(), caller)
 	}
 	if isMember && c.Routes != nil && !reserved(method) {
 		return c.Routes.Handle(s, connectionFrom(s.Context()).load, caller)
+	}
+	if isMember && !isCheck && !reserved(method) {
+		service, _, _ = strings.Cut(service, "/")
+		c.Calls.LogUnmatched(inflight.Server, inflight.Failure{Service: service, Method: method, Peer: caller.ID, Code: codes.Unimplemented})
 	}
 	return status.Errorf(codes.Unimplemented, "no method %s here", method)
 }

@@ -70,6 +70,13 @@ func (t *Trail) SetName(id pki.ID, name string) {
 	t.names[id] = name
 }
 
+// NameOf returns the name that SetName has set, or "".
+func (t *Trail) NameOf(id pki.ID) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.names[id]
+}
+
 // Admit reports whether an entry is within the limits, and otherwise counts it.
 func (t *Trail) Admit(k Key) (ok bool) {
 	t.update(k, func(n *tally) {

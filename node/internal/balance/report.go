@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -41,6 +42,8 @@ type ProviderReport struct {
 	Share           float64       // of recent calls, from 0 to 1
 	FailureRate     float64       // of its recent calls, from 0 to 1
 	ResponseTime    time.Duration // recent mean, including the RTT; zero if no call was timed
+
+	Recent callstats.Summary // all errors, including those that are not failures; set by the policy's driver
 }
 
 // usageMemory is the time constant with which the recent figures of a report fade.

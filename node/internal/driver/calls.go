@@ -123,7 +123,7 @@ func (l *Loop) finish(s gossip.Send, begun time.Time, resp gossip.Message, err e
 		if why, rejected := transport.Rejected(err); rejected {
 			m.Rejected(now, s.To, why)
 		}
-		l.Log.Debug("call failed", "peer", s.To.Short(), "error", err)
+		l.Log.Debug("gossip call failed", "peer", s.To.Short(), "error", err)
 	})
 }
 

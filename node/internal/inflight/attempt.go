@@ -7,14 +7,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/pki"
 )
-
-// Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
-// send it to another provider.
-const Unsent = "g2g-unsent"
 
 // Last is the request header of a call whose caller has no other healthy provider to try.
 const Last = "g2g-last"
@@ -97,7 +92,7 @@ type Attempt struct {
 // An Observer is the balancer's record of a peer. It learns of what happens before an attempt ends.
 type Observer interface {
 	// Observe counts a call within a whole gRPC connection, like [Call.Observe].
-	Observe(tunnelMethod string, begins bool, code codes.Code)
+	Observe(tunnelMethod string, event Event)
 
 	// Responded records that a probe has succeeded.
 	Responded()

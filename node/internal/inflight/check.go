@@ -10,11 +10,14 @@ import (
 // has this method, because the names of protobuf methods cannot contain dots.
 const CheckMethod = "g2g.Check"
 
-// Check returns the denial that [Rule.Begin] would return for a member, or nil. It counts nothing.
+// Check returns the error with which [Rule.Begin] would deny a member or report draining, or nil. It counts nothing.
 func (r *Rule) Check(ctx context.Context, from pki.Member) error {
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()
 	_, why := r.authorize(ctx, from, false)
+	if why == nil && r.draining {
+		return r.errDraining()
+	}
 	return why.Err()
 }
 

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -30,17 +31,36 @@ func (c *Call) Judge() (pki.Roles, *status.Status) {
 	return c.rule.authorize(cannotFailOver, pki.Member{ID: c.peer, Chain: c.chain}, true)
 }
 
-// Observe counts a header block within a whole connection: whether it begins a call, and its status.
-func (c *Call) Observe(begins bool, code codes.Code) {
-	t := c.rule.tracker
+// An Event is a header block within a whole connection. One block can both begin and end a call.
+type Event struct {
+	Begins, Ends bool
+	Code         codes.Code // of a call that ends
+	Refused      bool       // the route has ended the call in place of the backend
+}
+
+// Observe counts and logs what happens to the calls within a whole connection. Their methods and durations are unknown.
+func (c *Call) Observe(e Event) {
+	r, t := c.rule, c.rule.tracker
+	code := callstats.Known(e.Code)
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	if begins && c.used { // Begin has counted the first call
-		c.rule.stats.Calls++
+	if e.Begins && c.used { // Begin has counted the first call
+		r.stats.Calls++
 	}
-	c.used = c.used || begins
-	c.rule.stats.fail(code)
+	c.used = c.used || e.Begins
+	if e.Ends {
+		r.count(time.Now(), callstats.Other, code, false)
+	}
 	if c.conn.kind == Local {
 		t.lastUsed = time.Now()
 	}
+	peer := c.lastPeer
+	t.mu.Unlock()
+
+	by := ByBackend
+	if r.side == Client {
+		by = ByProvider
+	} else if e.Refused {
+		by = ByRoute
+	}
+	r.logFailure(Failure{Service: r.service, Method: callstats.Other, Peer: peer, Code: code, By: by})
 }

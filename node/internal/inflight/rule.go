@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -30,13 +31,17 @@ type Rule struct {
 	service string
 	stats   *stats
 
+	failures failureLog
+
 	// Guarded by the tracker's lock.
-	list    allow.List
-	others  []allow.List // see SetAllow
-	calls   map[*Call]struct{}
-	recent  recentPeers // see RecentPeers
-	retired bool
-	drained func() // set by Retire until it is called
+	list     allow.List
+	others   []allow.List // see SetAllow
+	calls    map[*Call]struct{}
+	recent   recentPeers // see RecentPeers
+	outcomes callstats.Recent
+	draining bool
+	retired  bool
+	drained  func() // set by Retire until it is called
 }
 
 // NewRule returns a rule for the peers that list allows. Rules with the same side and service
@@ -52,12 +57,15 @@ func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}, recent: recentPeers{}}
 }
 
-// Begin admits a call that arrived on conn, or returns a status error. A forward passes the zero
-// Member and uses [Call.SetPeer]. The tracker ends the call by calling abort, which must not block.
-// The caller must call [Call.End].
-func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort func(*status.Status)) (*Call, error) {
+// Begin admits a call that arrived on conn, or returns a status error. The method is the one that the backend sees, and
+// is empty for a tunnel. A forward passes the zero Member and uses [Call.SetPeer]. The tracker ends the call by calling
+// abort, which must not block. The caller must call [Call.End].
+func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, method string, abort func(*status.Status)) (*Call, error) {
 	t, peer := r.tracker, from.ID
-	c := &Call{rule: r, conn: conn, peer: peer, chain: from.Chain, began: time.Now(), abort: abort}
+	c := &Call{
+		ctx: ctx, rule: r, conn: conn, method: method, peer: peer, lastPeer: peer, chain: from.Chain, began: time.Now(), abort: abort,
+		by: r.side.party(),
+	}
 	t.mu.Lock()
 	r.stats.Calls++
 	var why *status.Status
@@ -67,15 +75,16 @@ func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort fun
 		// A forward has no provider yet, so SetPeer applies its allow list later.
 		_, why = r.hold(ctx, from, true)
 	}
-	if why != nil {
-		r.stats.fail(why.Code())
-		t.mu.Unlock()
-		return nil, r.deny(peer, why)
+	if why == nil {
+		why = status.Convert(r.checkCapacity(peer))
 	}
-	if err := r.checkCapacity(peer); err != nil {
-		r.stats.fail(status.Code(err))
+	if why != nil {
+		now := time.Now()
+		r.count(now, method, why.Code(), false)
+		failure := c.failure(why.Code(), now.Sub(c.began))
 		t.mu.Unlock()
-		return nil, err
+		r.logFailure(failure)
+		return nil, r.deny(peer, why)
 	}
 	r.calls[c], conn.tracked[c] = struct{}{}, struct{}{}
 	r.stats.Running++
@@ -93,6 +102,8 @@ func (r *Rule) checkCapacity(peer pki.ID) error {
 	switch t := r.tracker; {
 	case r.retired:
 		return r.removed().Err()
+	case r.draining:
+		return r.errDraining()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
 		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
 	case r.side == Server && t.byMember[peer] >= MaxPerMember:
@@ -136,6 +147,18 @@ func (r *Rule) deny(peer pki.ID, why *status.Status) error {
 // removed returns the status for the calls of a rule that has retired.
 func (r *Rule) removed() *status.Status {
 	return status.Newf(codes.Unavailable, "%s: the route or forward was removed", r.service)
+}
+
+// SetDraining makes the rule refuse new calls, or accept them again. Calls in flight are not affected. Once it has
+// returned, the number of running calls of a draining rule can only fall.
+func (r *Rule) SetDraining(draining bool) {
+	r.tracker.mu.Lock()
+	defer r.tracker.mu.Unlock()
+	r.draining = draining
+}
+
+func (r *Rule) errDraining() error {
+	return status.Errorf(codes.Unavailable, "route %s is draining", r.service)
 }
 
 // SetAllow replaces the allow list, and ends the calls in flight that it does not allow. If there are
@@ -228,6 +251,7 @@ func (r *Rule) takeDrained() func() {
 	r.drained = nil
 	r.stats.rules--
 	if r.stats.rules == 0 {
+		r.stats.methods.Release(&r.tracker.series)
 		delete(r.tracker.stats, statsKey{r.side, r.service})
 	}
 	return drained

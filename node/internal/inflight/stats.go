@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
+	"github.com/g2g-net/g2g/node/internal/callstats"
 )
 
 // Buckets are the upper bounds of the latency histogram, in seconds.
@@ -17,13 +17,15 @@ type Stats struct {
 	Service string
 	Calls   uint64 // begun, including those that were refused
 	Running int
-	Denied  uint64                            // refused or ended by this node's allow list
-	Refused uint64                            // of a forward: denied by the provider's allow list
-	Errors  [codes.Unauthenticated + 1]uint64 // by status code
+	Denied  uint64                  // refused or ended by this node's allow list
+	Refused uint64                  // of a forward: denied by the provider's allow list
+	Errors  [callstats.Codes]uint64 // by status code
 
 	// Latency counts calls by the first of the Buckets that holds them. The last entry is the rest.
 	Latency    [len(Buckets) + 1]uint64
 	LatencySum time.Duration
+
+	Methods []callstats.Count // the gRPC calls that have ended
 }
 
 type statsKey struct {
@@ -33,17 +35,8 @@ type statsKey struct {
 
 type stats struct {
 	Stats
-	rules int
-}
-
-// fail counts a call that ended with code, unless that is OK.
-func (s *stats) fail(code codes.Code) {
-	if code > codes.Unauthenticated { // a backend can send any number
-		code = codes.Unknown
-	}
-	if code != codes.OK {
-		s.Errors[code]++
-	}
+	rules   int
+	methods callstats.Methods
 }
 
 // observe adds a duration to the latency histogram.
@@ -58,7 +51,9 @@ func (t *Tracker) Stats() []Stats {
 	t.mu.Lock()
 	all := make([]Stats, 0, len(t.stats))
 	for _, s := range t.stats {
-		all = append(all, s.Stats)
+		copied := s.Stats
+		copied.Methods = s.methods.Counts()
+		all = append(all, copied)
 	}
 	t.mu.Unlock()
 	slices.SortFunc(all, func(a, b Stats) int { return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Side, b.Side)) })

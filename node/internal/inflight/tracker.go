@@ -6,6 +6,7 @@ package inflight
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/audit"
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -56,6 +58,10 @@ type Config struct {
 
 	Trail *audit.Trail // may be nil
 
+	// Log receives the calls that fail, and NameOf returns a member's name for it, or "". Either may be nil.
+	Log    *slog.Logger
+	NameOf func(pki.ID) string
+
 	heap func(collect bool) int64 // replaces heapSize in tests
 }
 
@@ -63,13 +69,15 @@ type Config struct {
 type Tracker struct {
 	config      Config
 	memory      atomic.Int64
-	held        atomic.Int64 // calls in Config.AwaitRecords
-	watching    atomic.Bool  // a memory check is scheduled or running
-	unexplained int          // checks in a row; see maxUnexplained
+	held        atomic.Int64      // calls in Config.AwaitRecords
+	watching    atomic.Bool       // a memory check is scheduled or running
+	unexplained int               // checks in a row; see maxUnexplained
+	unmatched   [sides]failureLog // see LogUnmatched
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
 	stats    map[statsKey]*stats
+	series   callstats.Quota
 	byMember map[pki.ID]int // inbound calls
 	running  [sides]int
 	lastUsed time.Time // when a call through a forward last ended
@@ -91,6 +99,12 @@ func NewTracker(c Config) *Tracker {
 	}
 	if c.Shed == nil {
 		c.Shed = func(int, int) {}
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.NameOf == nil {
+		c.NameOf = func(pki.ID) string { return "" }
 	}
 	return &Tracker{config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{}}
 }
@@ -216,8 +230,10 @@ type Call struct {
 
 	BytesReceived, BytesSent atomic.Int64 // by a tunnel, from and to the other node
 
+	ctx     context.Context //nolint:containedctx // of the call
 	rule    *Rule
 	conn    *Conn
+	method  string // empty for a tunnel
 	began   time.Time
 	abort   func(*status.Status)
 	sending [2]atomic.Int64 // by Direction: when the current send began, in Unix nanoseconds; 0 if none
@@ -227,11 +243,16 @@ type Call struct {
 
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
+	// Set by Attribute.
+	by       Party
+	answered bool
+
 	// Guarded by the tracker's lock.
-	peer    pki.ID
-	chain   pki.Chain // of the peer; kept, because a provider can leave the query order or renew its chain
-	aborted *status.Status
-	timed   bool
+	peer     pki.ID
+	lastPeer pki.ID    // the latest peer that was not zero
+	chain    pki.Chain // of the peer; kept, because a provider can leave the query order or renew its chain
+	aborted  *status.Status
+	timed    bool
 
 	multiplexed, used bool // see Multiplex
 
@@ -283,6 +304,9 @@ func (c *Call) SetVerifiedPeer(id pki.ID, chain pki.Chain) error {
 	r := c.rule
 	r.tracker.mu.Lock()
 	c.peer, c.chain = id, chain
+	if !id.IsZero() {
+		c.lastPeer = id
+	}
 	why := c.denial()
 	if why == nil {
 		r.tracker.mu.Unlock()
@@ -308,6 +332,7 @@ func (c *Call) denial() *status.Status {
 func (c *Call) End(err error) error {
 	r, t := c.rule, c.rule.tracker
 	c.conn.Leave()
+	now := time.Now()
 	t.mu.Lock()
 	if c.aborted != nil {
 		err = c.aborted.Err()
@@ -323,23 +348,30 @@ func (c *Call) End(err error) error {
 			delete(t.byMember, c.peer)
 		}
 	} else if c.conn.kind == Local {
-		t.lastUsed = time.Now()
+		t.lastUsed = now
 	}
 	if r.side == Client && status.Code(err) != codes.PermissionDenied {
 		// The provider counts as in use; see RecentPeers.
 		r.recent.note(c.peer, c.began)
 	}
 	r.stats.Running--
-	code := status.Code(err)
-	disconnected := c.multiplexed && (code == codes.Canceled || code == codes.Unknown) // the usual end of a whole connection
+	code := CodeOf(c.ctx, c.began, err)
+	took := now.Sub(c.began)
+	var failure Failure
+	// The usual end of a whole connection is not counted, because its calls are.
+	disconnected := c.multiplexed && code <= codes.Unknown
 	if !disconnected {
-		r.stats.fail(code)
+		r.count(now, c.method, code, c.answered)
+	}
+	if !disconnected && code != codes.OK {
+		failure = c.failure(code, took)
 	}
 	if !c.timed {
-		r.stats.observe(time.Since(c.began))
+		r.stats.observe(took)
 	}
 	drained := r.takeDrained()
 	t.mu.Unlock()
+	r.logFailure(failure)
 	drained()
 	return err
 }

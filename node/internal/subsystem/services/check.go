@@ -64,7 +64,13 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		})
 	}
 	for i, f := range forwards {
-		start(func() { forwards[i].Checks = new(s.Forwards.Check(ctx, f.Passage)) })
+		start(func() {
+			checks := s.Forwards.Check(ctx, f.Passage)
+			if service != "" { // a check of all rules becomes findings, which a stray call must not cause
+				checks = append(s.Forwards.CheckUsage(f.Passage), checks...)
+			}
+			forwards[i].Checks = &checks
+		})
 	}
 	tests.Wait()
 	return routes, forwards, ctx.Err()

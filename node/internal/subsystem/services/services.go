@@ -122,7 +122,7 @@ func New(cfg Config) *Services {
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
-		OwnsHeap: s.Standalone, Trail: s.Events.Trail,
+		OwnsHeap: s.Standalone, Trail: s.Events.Trail, Log: s.Log, NameOf: s.nameOf,
 		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsFor,
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
@@ -272,7 +272,7 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 		if r.Balance == config.BalanceConnection {
 			o.Flags |= view.OfferConnections
 		}
-		if unhealthy[r.Service] {
+		if unhealthy[r.Service] || r.Drain {
 			o.Flags |= view.OfferUnhealthy
 		}
 		offers = append(offers, o)
@@ -338,12 +338,21 @@ func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID)
 	default:
 		event.Detail = fmt.Sprintf("%s is not allowed to provide %s", peer, service)
 	}
+	event.Name = s.nameOf(peer)
+	s.Events.Emit(event, "service", service)
+}
+
+// nameOf returns the name of this node or of a peer that it has known, or "". It does not block.
+func (s *Services) nameOf(id pki.ID) string {
+	if id == s.Self.ID() {
+		return s.Settings().Name
+	}
 	for _, p := range s.Self.Order() {
-		if p.ID == peer {
-			event.Name = p.Name
+		if p.ID == id {
+			return p.Name
 		}
 	}
-	s.Events.Emit(event, "service", service)
+	return s.Events.Trail.NameOf(id) // clients are not in the query order
 }
 
 // OpenForwards opens the ports of all forwards, or none.

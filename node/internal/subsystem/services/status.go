@@ -11,13 +11,17 @@ import (
 func (s *Services) Describe(p *admin.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	for _, r := range s.Routes.Status() {
-		p.Routes = append(p.Routes, admin.Rule{Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied})
+		p.Routes = append(p.Routes, admin.Rule{
+			Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
+		})
 	}
 	for _, f := range s.Forwards.Status() {
 		p.Forwards = append(p.Forwards, admin.Rule{
 			Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
+			MostlyErrors: f.MostlyErrors,
 		})
 	}
+	// The statistics are read last, so that a route that is listed as draining has no calls beyond those that they count.
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
 	}
@@ -32,6 +36,9 @@ func serviceStats(s inflight.Stats) admin.ServiceStats {
 		if n := s.Errors[code]; n > 0 {
 			out.Errors[code.String()] = n
 		}
+	}
+	for _, m := range s.Methods {
+		out.Methods = append(out.Methods, admin.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
 	}
 	for i, n := range s.Latency {
 		out.Timed += n // the buckets are cumulative

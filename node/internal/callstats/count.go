@@ -1,0 +1,48 @@
+// Package callstats counts how calls end, by method and status code. Callers choose the names of methods, so every
+// count has a limit, and only names that are safe to display are kept. The package has no clock and no lock. It must not
+// influence which provider gets a call; package balance decides that.
+package callstats
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+)
+
+// Other stands for the methods that are not counted by name.
+const Other = "other"
+
+// MaxName limits the length of a method's name, in bytes.
+const MaxName = 200
+
+// Codes is the number of status codes.
+const Codes = int(codes.Unauthenticated) + 1
+
+// A Count is the number of calls to one method that ended with one status code.
+type Count struct {
+	Method string // as in "/pkg.Service/Method", or Other; empty for tunnels
+	Code   codes.Code
+	Calls  uint64
+}
+
+func byMethodAndCode(a, b Count) int {
+	return cmp.Or(strings.Compare(a.Method, b.Method), cmp.Compare(a.Code, b.Code))
+}
+
+// Known returns code, or UNKNOWN if gRPC does not define it. A backend can send any number.
+func Known(code codes.Code) codes.Code {
+	if code > codes.Unauthenticated {
+		return codes.Unknown
+	}
+	return code
+}
+
+// IsError reports whether a call that ended with code has an error. A cancellation is how callers end streams.
+func IsError(code codes.Code) bool { return code != codes.OK && code != codes.Canceled }
+
+var methodName = regexp.MustCompile(`^/[\w.-]+/[\w.-]+$`)
+
+// isPlain reports whether a method's name is short, and has only characters that no log, terminal or metric interprets.
+func isPlain(method string) bool { return len(method) <= MaxName && methodName.MatchString(method) }
