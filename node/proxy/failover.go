@@ -7,7 +7,9 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
@@ -24,9 +26,15 @@ type Providers func(target string) int
 // unaryFailover repeats a unary call on the next provider for as long as peers refuse it and another is left.
 func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var tried tries
+	var refusal error // of the latest peer
 	for {
 		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts)}}
 		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
+		noPeerLeft := status.Code(err) == codes.Unavailable && !seen.handed.Load()
+		if noPeerLeft && status.Code(refusal) == codes.Unavailable {
+			return refusal // it has the reason
+		}
+		refusal = err
 		if !seen.refused(err) || !tried.recordRefusal(&seen, providers(cc.Target())) || ctx.Err() != nil {
 			return err
 		}

@@ -100,17 +100,25 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 			f.rule.Refused()
 		}
 	}()
+	var refusal error // of the latest provider
 	for {
 		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.tunnels()}}
 		again, err = try(up, conn, seen)
-		seen.attribute(call, err)
+		if seen.handed.Load() || refusal == nil { // otherwise, the last refusal is why the call fails
+			seen.attribute(call, err)
+		}
 		if !again || ctx.Err() != nil {
 			return again, err
 		}
 		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
 		if !seen.handed.Load() {   // no provider has a connection
-			return true, status.Errorf(codes.Unavailable, "forward %s: %s%s", f.service, status.Convert(err).Message(), up.hint())
+			why := status.Convert(err).Message() + up.hint()
+			if inflight.IsDraining(refusal) { // its advertisement says only that it is unhealthy
+				why = status.Convert(refusal).Message() + ", and no other provider is available"
+			}
+			return true, status.Errorf(codes.Unavailable, "forward %s: %s", f.service, why)
 		}
+		refusal = err
 		if !tried.recordRefusal(seen, len(up.providers())) {
 			return true, err
 		}

@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -157,8 +158,16 @@ func (r *Rule) SetDraining(draining bool) {
 	r.draining = draining
 }
 
+const drainingSuffix = " is draining"
+
 func (r *Rule) errDraining() error {
-	return status.Errorf(codes.Unavailable, "route %s is draining", r.service)
+	return status.Error(codes.Unavailable, "route "+r.service+drainingSuffix)
+}
+
+// IsDraining reports whether err is the refusal of a route that is draining.
+func IsDraining(err error) bool {
+	message := status.Convert(err).Message()
+	return strings.HasPrefix(message, "route ") && strings.HasSuffix(message, drainingSuffix)
 }
 
 // SetAllow replaces the allow list, and ends the calls in flight that it does not allow. If there are

@@ -1,0 +1,256 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/tap"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/callstats"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// A failureLines is a log that keeps the lines about failed calls.
+type failureLines struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (l *failureLines) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if strings.Contains(string(line), `msg="call failed"`) {
+		l.lines = append(l.lines, string(line))
+	}
+	return len(line), nil
+}
+
+// attach makes a node log to l at level debug.
+func (l *failureLines) attach(tn *testNode) {
+	tn.editOptions = func(o *Options) {
+		o.Log = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	}
+}
+
+// expect checks that one line with all the given parts was logged since the last call, or none if there are no parts.
+func (l *failureLines) expect(t *testing.T, parts ...string) {
+	t.Helper()
+	time.Sleep(100 * time.Millisecond) // virtual; the other node learns of a cancellation later
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lines := l.lines
+	l.lines = nil
+	if len(lines) != min(1, len(parts)) {
+		t.Errorf("got the lines %q, want %d with %q", lines, min(1, len(parts)), parts)
+		return
+	}
+	for _, part := range parts {
+		if !strings.Contains(lines[0], part) || strings.Contains(lines[0], "not now") { // the backend's message
+			t.Errorf("got the line %q, want %q in it, and no message of the backend", lines[0], part)
+		}
+	}
+}
+
+// Both nodes log each way in which a call can fail, and say who ended it.
+func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		var route, forward failureLines
+		far := nw.startFounder(routing(b), route.attach, func(tn *testNode) { tn.cfg.Proxy.MaxMessage = 64 << 10 })
+		own := nw.joinServer(1, far, forwarding, forward.attach)
+		nw.waitFor(10*time.Second, "the provider is in the query order", func() bool { return len(own.Serving(backendName)) == 1 })
+		conn := nw.dialForward(own.Info().Forwards[0])
+		defer conn.Close()
+		call := func(method, request string) {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_, _ = ask(ctx, conn, method, request)
+		}
+
+		call(say, "hello")
+		forward.expect(t)
+		route.expect(t)
+
+		call(say, "fail")
+		forward.expect(t, "level=INFO", "service=test.Backend", "method="+say, "peer="+far.ID().Short(), "name=n0", "code=FailedPrecondition",
+			"duration=", "by=provider")
+		route.expect(t, "level=INFO", "method="+say, "name=n1", "code=FailedPrecondition", "by=backend")
+		call(say, "fail")
+		forward.expect(t, "level=DEBUG")
+		route.expect(t, "level=DEBUG")
+		nw.advance(10 * time.Second)
+		call(say, "fail")
+		forward.expect(t, "level=INFO", "suppressed=1")
+		route.expect(t, "level=INFO", "suppressed=1")
+
+		call(say, "wait")
+		forward.expect(t, "code=DeadlineExceeded", "by=client")
+		route.expect(t, "code=DeadlineExceeded", "by=client")
+
+		call(say, strings.Repeat("x", 100<<10))
+		forward.expect(t, "code=ResourceExhausted", "by=provider")
+		route.expect(t, "code=ResourceExhausted", "by=route")
+
+		call("/other.Service/Say by=backend\u009b2J", "hello")
+		forward.expect(t, "method=/other.Service/Say%20by%3Dbackend%C2%9B2J", "code=Unimplemented", "by=forward")
+		route.expect(t)
+
+		far.allow(far)
+		call(say, "hello")
+		forward.expect(t, "name=n0", "code=PermissionDenied", "by=route")
+		route.expect(t, "name=n1", "code=PermissionDenied", "by=route")
+		far.allow(own)
+
+		b.close()
+		call(say, "hello")
+		forward.expect(t, "code=Unavailable", "by=route")
+		route.expect(t, "code=Unavailable", "by=backend")
+
+		b.open(nw, b.at)
+		defer b.close()
+		nw.advance(20 * time.Second)
+		far.kill()
+		call(say, "hello")
+		forward.expect(t, "by=network")
+	})
+}
+
+// recentErrors returns what the node's only balancer has recently seen of each provider, by name.
+func (tn *testNode) recentErrors() map[string]callstats.Summary {
+	byName := map[string]callstats.Summary{}
+	tn.Node.services.EachBalancer(func(_, _ string, r balance.Report) {
+		for _, p := range r.Providers {
+			byName[tn.peer(p.ID).Name] = p.Recent
+		}
+	})
+	return byName
+}
+
+// A canary that rejects every call keeps its share, because the error may be the caller's, but both nodes report it.
+func TestCanaryErrorsAreReported(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode string) {
+		deny := grpc.InTapHandle(func(ctx context.Context, _ *tap.Info) (context.Context, error) {
+			return ctx, status.Error(codes.PermissionDenied, "no")
+		})
+		runApplication(t, mode, &backend{options: []grpc.ServerOption{deny}}, func(p *proxyFixture) {
+			method := map[string]string{"call": say, config.BalanceConnection: callstats.Other}[mode]
+			for i := range 10 {
+				if p.own.adminSnapshot().Forwards[0].MostlyErrors {
+					t.Errorf("the forward has a verdict after only %d calls", i)
+				}
+				p.expectCall(p.conn, codes.PermissionDenied)
+			}
+			p.advance(time.Second)
+			recent := p.own.recentErrors()["n0"]
+			if want := []callstats.Count{{Method: method, Code: codes.PermissionDenied, Calls: 10}}; !slices.Equal(recent.Commonest, want) {
+				t.Errorf("got the errors %+v, want %+v", recent, want)
+			}
+			for _, tn := range []*testNode{p.own, p.far} {
+				picture := tn.adminSnapshot()
+				want := []admin.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
+				if got := picture.ServiceStats[0].Methods; !slices.Equal(got, want) {
+					t.Errorf("%s: got the methods %+v, want %+v", tn.name, got, want)
+				}
+				if rule := slices.Concat(picture.Routes, picture.Forwards)[0]; !rule.MostlyErrors {
+					t.Errorf("%s: got %+v, want MostlyErrors", tn.name, rule)
+				}
+			}
+			p.advance(30 * time.Second)
+			if p.own.adminSnapshot().Forwards[0].MostlyErrors || p.own.recentErrors()["n0"].Errors > 0 {
+				t.Error("old errors are still reported")
+			}
+		})
+	})
+}
+
+// Methods that do not exist get no name on either node, however their calls end.
+func TestUnknownMethodsGetNoName(t *testing.T) {
+	runApplication(t, "call", &backend{}, func(p *proxyFixture) {
+		callUnknown := func(timeout time.Duration) {
+			for i := range 3 {
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
+				_, _ = ask(ctx, p.conn, fmt.Sprintf("/test.Backend/Random%d", i), "hello")
+				cancel()
+			}
+		}
+		p.expectCall(p.conn, codes.OK)
+		callUnknown(time.Second)
+		callUnknown(time.Microsecond)
+		p.far.setDrain(true)
+		callUnknown(time.Second)
+		p.far.allow(p.far)
+		callUnknown(time.Second)
+		for _, tn := range []*testNode{p.own, p.far} {
+			methods := tn.adminSnapshot().ServiceStats[0].Methods
+			named := slices.DeleteFunc(methods, func(m admin.MethodCalls) bool { return m.Method == callstats.Other })
+			if want := []admin.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
+				t.Errorf("%s: got the named methods %+v, want %+v", tn.name, named, want)
+			}
+		}
+	})
+}
+
+func TestTraceHeadersReachTheBackend(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode string) {
+		runApplication(t, mode, &backend{}, func(p *proxyFixture) {
+			sent := metadata.Pairs("traceparent", "00-"+strings.Repeat("1", 32)+"-"+strings.Repeat("2", 16)+"-01", "tracestate", "a=b", "baggage", "c=d")
+			_, err := ask(metadata.NewOutgoingContext(context.Background(), sent), p.conn, say, "hello")
+			p.expectCode("a call", err, codes.OK)
+			for key, want := range sent {
+				if got := p.backend.last().Get(key); !slices.Equal(got, want) {
+					t.Errorf("%s: got %q, want %q", key, got, want)
+				}
+			}
+		})
+	})
+}
+
+// A port that has received only calls to other services fails the check of its forward, but causes no finding.
+func TestPortWithOnlyUnknownCallsFailsItsCheck(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		ctx := context.Background()
+		_, _ = checkHealth(p.conn)
+		_, _ = ask(ctx, p.conn, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "")
+		p.own.expectChecks(backendName, "")
+
+		_, _ = ask(ctx, p.conn, "/other.Service/Say", "hello")
+		p.own.reload(p.own.cfg)
+		p.own.expectChecks(backendName, health.CauseProtocol, "")
+		p.own.expectChecks("", "")
+		if findings, _ := p.own.diagnosis(); len(findings) > 0 {
+			t.Errorf("got the findings %v, want none", findings)
+		}
+
+		p.expectCall(p.conn, codes.OK)
+		_, _ = ask(ctx, p.conn, "/other.Service/Say", "hello")
+		p.own.expectChecks(backendName, "")
+	})
+}
+
+// If only its tags keep a forward from the providers, both the check and the calls say so.
+func TestMissingTagsAreNamed(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		p.own.changeRules(func(rule *config.Passage) { rule.Service += "?name=n0" })
+		conn := p.dialForward(p.own.Info().Forwards[0])
+		defer conn.Close()
+		_, err := ask(context.Background(), conn, say, "hello")
+		expectErrorContains(t, err, "none has the tags name=n0")
+		_, forwards, _ := p.own.Node.services.Check(context.Background(), backendName)
+		if got := (*forwards[0].Checks)[0].Message; !strings.Contains(got, "none has the tags name=n0") {
+			t.Errorf("got the message %q, want it to name the tags", got)
+		}
+	})
+}

@@ -1,0 +1,153 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+// setDrain drains all routes of a node that has no forwards, or undoes that.
+func (tn *testNode) setDrain(drain bool) {
+	tn.nw.t.Helper()
+	tn.changeRules(func(p *config.Passage) { p.Drain = drain })
+}
+
+// A draining route refuses new calls even if it is the last provider, and keeps the open ones for longer than
+// stop.timeout. It stays drained across a restart, and causes no finding.
+func TestDrainingRouteFinishesItsCallsAndRefusesNewOnes(t *testing.T) {
+	inBothModes(t, func(t *testing.T, mode string) {
+		runApplication(t, mode, &backend{}, func(p *proxyFixture) {
+			expectRefusal := func() {
+				t.Helper()
+				p.waitFor(5*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(shop)) == 0 })
+				program := p.own.newClient(config.ProtocolGRPCApp + "/" + shop)
+				defer program.Close()
+				for _, conn := range []*grpc.ClientConn{p.conn, program} {
+					_, err := ask(context.Background(), conn, say, "hello")
+					p.expectCode("a call to the draining route", err, codes.Unavailable)
+					expectErrorContains(t, err, "route shop-prod is draining")
+				}
+			}
+			stream := p.chat(p.conn)
+			p.expectCode("a stream", stream.ping(), codes.OK)
+			p.far.setDrain(true)
+			expectRefusal()
+			p.own.expectChecks(shop, health.CauseBackend)
+
+			p.advance(p.far.cfg.Stop.Timeout + 10*time.Second)
+			p.expectCode("a stream that outlasts stop.timeout", stream.ping(), codes.OK)
+			if route := p.far.adminSnapshot().Routes[0]; !route.Drain || route.Running != 1 {
+				t.Errorf("got the route %+v, want it draining with one call", route)
+			}
+			if findings, ready := p.far.diagnosis(); len(findings) > 0 || !ready {
+				t.Errorf("got the findings %v and readiness %t, want none and true", findings, ready)
+			}
+			stream.finish()
+			p.waitFor(5*time.Second, "no call is left", func() bool { return p.far.adminSnapshot().Routes[0].Running == 0 })
+
+			p.far.stop()
+			p.far.start()
+			p.waitForAlivePeers(time.Minute, []*testNode{p.own, p.far}, 1)
+			p.settle()
+			expectRefusal()
+			if got := p.backend.all(); len(got) != 1 {
+				t.Errorf("the backend got %q, want only the stream", got)
+			}
+
+			p.far.setDrain(false)
+			p.expectCall(p.conn, codes.OK)
+			p.waitFor(5*time.Second, "the route is back", func() bool { return len(p.own.Serving(shop)) == 1 })
+		})
+	})
+}
+
+// Draining and restarting one replica after another fails no call, and runs none twice.
+func TestRollingDrainFailsNoCall(t *testing.T) {
+	testenv.Medium(t)
+	inBothModes(t, func(t *testing.T, mode string) {
+		runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+			caller := nw.startFounder(withForward(shop, config.ProtocolGRPCApp), withBalance(mode))
+			var replicas []*testNode
+			var backends []*backend
+			for i := range 3 {
+				b := nw.backend()
+				defer b.close()
+				backends = append(backends, b)
+				replicas = append(replicas, nw.joinServer(i+1, caller, withRoute(shop, config.ProtocolGRPCApp, b.at), withBalance(mode)))
+			}
+			nw.waitFor(20*time.Second, "the caller knows all replicas", func() bool { return len(caller.Serving(shop)) == 3 })
+
+			ctx, stopLoad := context.WithCancel(context.Background())
+			defer stopLoad()
+			var workers sync.WaitGroup
+			made := make([]int, 6)
+			for worker := range made {
+				workers.Go(func() {
+					conn := nw.dialForward(caller.Info().Forwards[0])
+					defer conn.Close()
+					random := rand.New(rand.NewPCG(1, uint64(worker)))
+					for ; ctx.Err() == nil; made[worker]++ {
+						request := []string{"hello", "think"}[random.IntN(2)]
+						_, err := ask(context.Background(), conn, say, request)
+						nw.expectCode(fmt.Sprintf("call %d of worker %d", made[worker], worker), err, codes.OK)
+						time.Sleep(time.Duration(random.IntN(50)) * time.Millisecond)
+					}
+				})
+			}
+			for i, replica := range replicas {
+				nw.advance(time.Second)
+				replica.setDrain(true)
+				nw.waitFor(5*time.Second, "no call is left", func() bool { return replica.serviceStats().Running == 0 })
+				backends[i].close()
+				nw.advance(time.Duration(2*i) * time.Second) // the later backends fail their health checks
+				backends[i].open(nw, backends[i].at)
+				replica.setDrain(false)
+			}
+			stopLoad()
+			workers.Wait()
+			surplus := 0
+			for _, b := range backends {
+				surplus += len(b.all())
+			}
+			for _, n := range made {
+				surplus -= n
+			}
+			if surplus != 0 {
+				t.Errorf("the backends got %d more calls than the workers made", surplus)
+			}
+		})
+	})
+}
+
+// A TCP session outlasts stop.timeout on a draining route, while new connections are refused.
+func TestDrainingRouteKeepsItsSessions(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		defer b.close()
+		// The node calls its own route, which must be withdrawn from its own forward too.
+		tn := nw.startFounder(withRoute("db", config.ProtocolTCP, b.at), withForward("db", config.ProtocolTCP), func(tn *testNode) {
+			tn.cfg.Forwards[0].Local = true
+		})
+		open, late := nw.dialForward(tn.Info().Forwards[0]), nw.dialForward(tn.Info().Forwards[0])
+		defer open.Close()
+		defer late.Close()
+		nw.expectCall(open, codes.OK)
+		tn.changeRules(func(p *config.Passage) { p.Drain = !p.Local })
+		nw.expectCall(late, codes.Unavailable)
+		nw.advance(tn.cfg.Stop.Timeout + 10*time.Second)
+		nw.expectCall(open, codes.OK)
+		if picture := tn.adminSnapshot(); picture.Routes[0].Running != 1 || picture.Forwards[0].Providers != 0 {
+			t.Errorf("got %+v and %+v, want one session and no provider", picture.Routes[0], picture.Forwards[0])
+		}
+	})
+}
