@@ -33,8 +33,9 @@ an HTTP proxy's rule for every service have the value ` + "`*`" + `.
 
 The only label whose values come from callers is the method in ` + "`g2g_method_calls_total`" + `, and the node limits it. A method
 gets its own value once a backend has answered it with a code other than ` + "`Unimplemented`" + `, up to 128 methods per service
-and 4,096 series per node. All other calls, including those of a forward that balances connections, have the method
-` + "`other`" + `. TCP tunnels have no methods, and do not appear in this metric. Codes are spelled as in ` + "`PermissionDenied`" + `.
+and 4,096 series per node. Its name can have up to 200 bytes, with only ASCII letters, digits, underscores, dots and hyphens
+between its slashes. All other calls, including those of a forward that balances connections, have the method ` + "`other`" + `.
+TCP tunnels have no methods, and do not appear in this metric. Codes are spelled as in ` + "`PermissionDenied`" + `.
 
 See [Monitoring](../monitoring.md) for alert rules and health checks, and [Events](events.md) for the event kinds.
 
