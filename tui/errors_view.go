@@ -56,7 +56,7 @@ func drawMethods(a area, methods []*methodStats) {
 	}
 	var rows []listRow
 	for _, m := range shown {
-		cells := []word{{plain, fitMethod(m.name, a.w/3)}, {plain, fmt.Sprint(m.calls)}, rateCell(float64(m.errors) / float64(max(1, m.calls)))}
+		cells := []word{{plain, fitMethod(m.name, a.w/3)}, {plain, fmt.Sprint(m.calls)}, m.errorsCell()}
 		if bothSides {
 			cells = slices.Insert(cells, 1, word{plain, m.side})
 		}
@@ -86,6 +86,15 @@ func lastColumnWidth(a area, header []string, rows []listRow) int {
 		free -= w + listGap
 	}
 	return max(free, width(header[last]))
+}
+
+// errorsCell formats a method's errors as a count, by which the table is sorted, and as a share of its calls.
+func (m *methodStats) errorsCell() word {
+	if m.errors == 0 {
+		return word{plain, "0"}
+	}
+	rate := rateCell(float64(m.errors) / float64(max(1, m.calls)))
+	return word{rate.style, fmt.Sprintf("%d (%s)", m.errors, rate.text)}
 }
 
 // codeList lists the codes other than OK with their calls, the commonest first. It counts those that do not fit in width w.

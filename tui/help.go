@@ -89,6 +89,7 @@ var servicesLegend = helpColumn{
 	{{bad, "✗ errors"}}, {{plain, "  most calls fail"}},
 	{{warn, "▲ errors"}}, {{plain, "  only on some providers"}},
 	{{good, "○ draining"}}, {{plain, "  takes no new calls"}},
+	{{bad, "✗ unhealthy"}}, {{plain, "  or a peer is draining"}},
 	{{bold, "FAILED"}}, {{plain, "  errors that steer calls"}}, {{plain, "  to other providers"}},
 	{{bold, "ERRORS"}}, {{plain, "  of a provider or method:"}}, {{plain, "  all but cancellations"}},
 }
