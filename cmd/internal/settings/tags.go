@@ -65,7 +65,7 @@ func tagsSetCommand(a *cli.App) *cobra.Command {
 		Short: "Add or replace tags",
 		Long: `Adds or replaces tags on the running node in a single atomic update. Without --save, they override
 g2g.toml and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.` + tagsSaveHelp,
-		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set draining=yes",
+		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set role=primary",
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -103,7 +103,7 @@ func tagsRemoveCommand(a *cli.App) *cobra.Command {
 		Short: "Remove tags",
 		Long: `Removes tags that were set with "g2g tags set". If the configuration defines a tag with the same
 key, the configured value takes effect again. Exits with status 5 if a tag is not found.` + tagsSaveHelp,
-		Example:           "  g2g tags remove draining\n  g2g tags remove --save shard",
+		Example:           "  g2g tags remove role\n  g2g tags remove --save shard",
 		Args:              oneOrMore("KEY"),
 		ValidArgsFunction: completeTags(a),
 	}
