@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -140,6 +141,20 @@ func protocolEdits() []ruleEdit {
 	}
 }
 
+// anyPortEdits returns the cases of TestRuleEdits for several forwards of one service on port 0.
+func anyPortEdits() []ruleEdit {
+	const (
+		plain  = "[[forward]]\nservice = \"db\"\nlisten = \"127.0.0.1:0\"\n"
+		tagged = "[[forward]]\nservice = \"db?a=b\"\nlisten = \"127.0.0.1:0\"\n"
+	)
+	return []ruleEdit{
+		{plain, "forward add db?a=b --listen 127.0.0.1:0", 0, plain + "\n" + tagged, ""},
+		{plain, "forward add db?a=b --listen 127.0.0.1:0 --replace", 0, tagged, ""},
+		{plain + tagged, "forward add db?a=b --listen 127.0.0.1:0 --replace --wait", 0, plain + tagged + "wait = true\n", ""},
+		{plain, "forward add db --listen 127.0.0.1:0 --allow $A", cli.ExitFailed, "", "pass a fixed port or a socket"},
+	}
+}
+
 // Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
 // the @TIME suffix of an entry and $P is a program. A failing command must not change the file.
 func TestRuleEdits(t *testing.T) {
@@ -149,7 +164,7 @@ func TestRuleEdits(t *testing.T) {
 	}
 	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
 		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
-	for _, c := range append(ruleEdits(), protocolEdits()...) {
+	for _, c := range slices.Concat(ruleEdits(), protocolEdits(), drainEdits(), anyPortEdits()) {
 		dir := testenv.ShortTempDir(t)
 		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {
 			t.Fatal(err)

@@ -111,7 +111,7 @@ func TestWhyAndDoctorNameTheCause(t *testing.T) {
 		{"works", "", "passes  both allow lists", "", "ok forward 1 provider available for works"},
 		{"denies", health.CauseDenied, "provider's allow list: this node is not", "on db, run g2g route allow denies g2gn1_", "problem forward denies: denied (db)"},
 		{"untrusted", health.CauseExcluded, "this node's allow list:", "this node: g2g forward allow untrusted g2gn1_", "problem forward untrusted: excluded (db)"},
-		{"stopped", health.CauseBackend, "backend:", "on db, start the backend", "problem forward stopped: backend (db)"},
+		{"stopped", health.CauseBackend, "backend:", "on db, run g2g why --service stopped", "problem forward stopped: backend (db)"},
 		{"mismatch", health.CauseProtocol, "protocol:", "--protocol tcp --replace", "problem forward mismatch: protocol (db)"},
 		{"missing", health.CauseNoProvider, "finding a provider:", "g2g route add", "warning forward missing: no_provider"},
 		{"relayed", health.CauseRelay, "relay:", "start a relay for edge", "problem forward relayed: relay (edge)"},
@@ -220,6 +220,7 @@ func TestWhyShowsWhereCallsGo(t *testing.T) {
 		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[2].Name = "B", new(0.4), "d\x1b[31m"
 		s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: listen, Checks: []*adminpb.PathCheck{{ProviderId: clitest.FakeID(2)}}}}
 		s.Self.Balancers = balancers
+		s.Self.Release = "v0.6.0"
 		fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
 		clitest.ServeAdmin(t, fake, checkingNode{fake})
 		return run(t, "", nil, "why", "db", "-o", format, "--dir", fake.Dir)
@@ -228,7 +229,7 @@ func TestWhyShowsWhereCallsGo(t *testing.T) {
 	busy := &adminpb.Balancer{
 		Service: "db", Pick: "near", Calls: 900, LastCallMs: now + 1, Overflow: 0.25, OverflowCause: "busy", Others: 6, OmittedProviders: 2,
 		Providers: []*adminpb.Balancer_Provider{
-			{Id: clitest.FakeID(2), Condition: "busy", Share: 0.75, ResponseMs: 85, FailureRate: 0.001, Running: 4},
+			{Id: clitest.FakeID(2), Condition: "busy", Share: 0.75, ResponseMs: 85, FailureRate: 0.001, ErrorRate: 0.02, Running: 4},
 			{Id: clitest.FakeID(9), Share: 0.25},
 		},
 	}
@@ -241,14 +242,14 @@ balancer  db, pick near (1 of 7)
 calls     900, the latest 0ms ago
 overflow  25% of calls go beyond the nearest group, which is busy
 omitted   2 providers with the smallest share
-PROVIDER        GROUP  RTT    SHARE  RESPONSE  FAILED  RUNNING  CONDITION
-node-b          B      0.4ms  75%    85ms      <1%     4        busy
-g2gn1_beaaaaaa  -      -      25%    -         0%      0        -
+PROVIDER        GROUP  RTT    SHARE  RESPONSE  FAILED  ERRORS  RUNNING  CONDITION
+node-b          B      0.4ms  75%    85ms      <1%     2%      4        busy
+g2gn1_beaaaaaa  -      -      25%    -         0%      0%      0        -
 
 balancer  db?zone=eu, pick order (2 of 7)
 calls     8, the latest 1m30s ago
-PROVIDER   GROUP  RTT  SHARE  RESPONSE  FAILED  RUNNING  CONDITION
-d\x1b[31m  -      -    -      -         -       8        -
+PROVIDER   GROUP  RTT  SHARE  RESPONSE  FAILED  ERRORS  RUNNING  CONDITION
+d\x1b[31m  -      -    -      -         -       -       8        -
 `
 	for listen, code := range map[string]int{"127.0.0.1:1": 0, "": cli.ExitUnhealthy} { // a Go client needs no forward
 		if got := why(listen, "table", busy, idle); got.code != code || !strings.HasSuffix(got.out, want) {

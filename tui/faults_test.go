@@ -20,7 +20,7 @@ func TestFourNodeFaults(t *testing.T) {
 		{"healthy-web1", "● 3 peers alive, none late or dead", "calls db"},
 		{"denied-web2", "✗ redis: db denies this node", "on db, run g2g route allow redis"},
 		{"denied-db", "▲ redis: this node denies web2", "if you trust web2, run g2g route allow redis"},
-		{"backend-web1", "✗ redis: backend unhealthy on db", "on db, start the backend"},
+		{"backend-web1", "✗ redis: backend unhealthy on db", "on db, run g2g why --service redis"},
 		{"backend-db", "✗ redis: backend unhealthy on this node", "connection refused"},
 		{"role-web1", "✗ redis: db lacks the role cache", "0 of 1"},
 		{"relay-gw", "▲ relay gw (this node) throttles traffic to web2", "raise relay.rate on this node"},

@@ -261,12 +261,13 @@ func (d *diagnosis) disk() {
 	}
 }
 
-// backends reports the routes whose backend is down, and explains the first.
+// backends reports the routes whose backend is down, and explains the first. The backend of a draining route may be
+// stopped on purpose.
 func (d *diagnosis) backends() {
 	var services []string
 	var cause string
 	for _, r := range d.self.GetRoutes() {
-		if Down(r) {
+		if Down(r) && !r.GetDrain() {
 			services = append(services, r.GetService())
 			cause = cmp.Or(cause, r.GetError())
 		}
@@ -278,7 +279,11 @@ func (d *diagnosis) backends() {
 	if len(services) > 1 {
 		detail += fmt.Sprintf(" and %d more", len(services)-1)
 	}
-	d.add(Backend, detail, "start the backend or correct its address; g2g route list shows every route")
+	advice := "start the backend or correct its address"
+	if strings.Contains(cause, "timed out") || strings.Contains(cause, "NOT_SERVING") {
+		advice = "the backend may be hung, overloaded or not ready, so check its log and its host"
+	}
+	d.add(Backend, detail, advice+"; g2g route list shows every route")
 }
 
 // expiry warns in the last third of a membership. It also warns in the last ninth of the standing

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,10 +59,41 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
 			RolesCommand: pb.GetRolesCommand(),
 		}
-		c.Advice = c.advice(self, forward)
 		checks = append(checks, c)
 	}
+	for i, c := range checks {
+		advice, overridden := c.adviceAmong(self, checks)
+		if !overridden {
+			advice = c.advice(self, forward)
+		}
+		checks[i].Advice = advice
+	}
 	return checks
+}
+
+// adviceAmong returns the advice for c if the forward has a provider that works or is only down, and so is probably set
+// up as intended. The usual advice would widen access or change the forward, and could merge two installations, such as
+// production and staging.
+func (c Check) adviceAmong(self string, checks []Check) (advice string, overridden bool) {
+	has := func(causes ...Cause) bool {
+		return slices.ContainsFunc(checks, func(other Check) bool { return other.Provider != "" && slices.Contains(causes, other.Cause) })
+	}
+	hasIntended := has("", CauseBackend, CauseRelay, CauseUnreachable)
+	switch {
+	case c.Cause == CauseExcluded:
+		return "", hasIntended || has(CauseDenied, CauseProtocol) // the allow list accepts those providers too
+	case !hasIntended || c.Provider == "":
+		return "", false
+	case c.Cause == CauseProtocol:
+		return fmt.Sprintf("if %s should serve this forward too, correct the protocol of its route", c.Name), true
+	case c.Cause != CauseDenied || c.Provider == self:
+		return "", false
+	}
+	advice = fmt.Sprintf("%s may belong to another installation; g2g route list there shows which members it serves", c.Name)
+	if !has("") {
+		advice = "first restore the forward's other providers, which are down; " + advice
+	}
+	return advice, true
 }
 
 // granter says where a member's roles can be changed.
@@ -85,23 +117,29 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		// The role that the route requires would also open the routes of other members.
 		return fmt.Sprintf("to let this node use its own route, run g2g route allow %s %s", service, self)
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
-		return fmt.Sprintf("if you trust %s, run on %s: %s", name, granter, c.RolesCommand)
+		return fmt.Sprintf("%s, run on %s: %s", ifIntended(name), granter, c.RolesCommand)
 	case c.RolesCommand != "":
-		return "on " + granter + ", run " + c.RolesCommand
+		return "if this node should have all access that the role gives, run on " + granter + ": " + c.RolesCommand
 	}
 	switch c.Cause {
 	case CauseSocket:
 		return "run g2g reload to create it again"
 	case CauseNoProvider:
+		if strings.Contains(c.Message, "none has the tags") {
+			return tagAdvice(forward)
+		}
 		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
 			"to provide the service, run g2g route add on the node next to its backend"
 	case CauseExcluded:
-		advice := fmt.Sprintf("if you trust %s, run on this node: g2g forward allow %s %s", name, service, cmp.Or(c.Provider, "MEMBER"))
+		advice := fmt.Sprintf("%s, run on this node: g2g forward allow %s %s", ifIntended(name), service, cmp.Or(c.Provider, "MEMBER"))
 		if address := forward.GetAddress(); address != "" { // the service's other forwards may be for other installations
 			advice += " --listen " + shellWord(address)
 		}
 		return advice
 	case CauseProtocol:
+		if c.Provider == "" && strings.Contains(c.Message, "calls to other services") {
+			return applicationAdvice(forward)
+		}
 		_, offered, _ := strings.Cut(c.Message, ": ") // the forward's node ends the message with the provider's protocol
 		return protocolAdvice(forward, offered, name)
 	case CauseUnreachable:
@@ -112,13 +150,46 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	case CauseDenied:
 		return fmt.Sprintf("on %s, run g2g route allow %s %s%s", name, service, self, goServiceHint)
 	case CauseBackend:
-		return fmt.Sprintf("on %s, start the backend; g2g why --service %s there shows its address and error", name, service)
+		// Other members cannot tell a draining route from a backend that is down.
+		return fmt.Sprintf("on %s, run g2g why --service %s; the backend may be stopped, hung or drained", name, service)
 	}
 	// A check with a message but no cause could not test the path.
 	if c.Message != "" {
 		return "make a real call, or upgrade " + name
 	}
 	return ""
+}
+
+// ifIntended returns the condition under which a forward's allow list should accept the named provider.
+func ifIntended(name string) string {
+	return fmt.Sprintf("if you trust %s and it should get this forward's calls", name)
+}
+
+// tagAdvice returns what to do if no provider has the tags of a forward's selector.
+func tagAdvice(forward *adminpb.ProxyRule) string {
+	_, query, _ := strings.Cut(forward.GetService(), "?")
+	var tags []string
+	for tag := range strings.SplitSeq(query, "&") {
+		if unescaped, err := url.QueryUnescape(tag); err == nil {
+			tag = unescaped
+		}
+		tags = append(tags, shellWord(tag))
+	}
+	return "a selector matches tags, not the names of members: to choose a member, omit the tags and name it in the forward's " +
+		"--allow, or run on the intended provider: g2g tags set --save " + strings.Join(tags, " ")
+}
+
+// applicationAdvice returns how to make a forward for one gRPC service carry the other services that its clients call.
+func applicationAdvice(forward *adminpb.ProxyRule) string {
+	service, _, _ := strings.Cut(forward.GetService(), "?")
+	flags := "--protocol grpc-app --replace"
+	command := fmt.Sprintf("g2g forward add %s --listen %s %s", shellWord(forward.GetService()), shellWord(forward.GetAddress()), flags)
+	if slices.Equal(forward.GetAllow(), []string{"*"}) { // as a forward without a list reports it
+		command += " --allow MEMBER"
+	}
+	return fmt.Sprintf("this rule carries only the gRPC service whose full name is %s: add rules for the services that are called, "+
+		"or give access to all services of the backend, with --allow if the route has no list\n"+
+		"on each provider: g2g route add %[1]s %s\non this node: %s", service, flags, command)
 }
 
 // localAdvice returns how a forward can use the route of its own node, which is the only provider.
@@ -148,7 +219,7 @@ func protocolAdvice(forward *adminpb.ProxyRule, offered, name string) string {
 	return fmt.Sprintf("on this node, repeat g2g forward add with %s, or correct the route on %s", flags, name)
 }
 
-var bareWord = regexp.MustCompile(`^[\w./:-]+$`)
+var bareWord = regexp.MustCompile(`^[\w./:=-]+$`)
 
 // shellWord quotes a selector or an address for a POSIX shell, if it needs that.
 func shellWord(word string) string {
@@ -165,17 +236,27 @@ const recentFailure = time.Minute
 // forwards reports the forwards that have failed recently and are still failing, and explains the first.
 func (d *diagnosis) forwards() {
 	var failing []Check
-	var detail string
+	var detail, advice string
 	for _, f := range d.self.GetForwards() {
 		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
 			failing = append(failing, checks[0])
 			detail = cmp.Or(detail, f.GetService()+": "+checks[0].String())
+			advice = cmp.Or(advice, findingAdvice(f, checks[0]))
 		}
 	}
 	if len(failing) > 1 {
 		detail += fmt.Sprintf(" (and %d more in g2g forward list)", len(failing)-1)
 	}
 	if len(failing) > 0 {
-		d.add(Forward, detail, failing[0].Advice)
+		d.add(Forward, detail, advice)
 	}
+}
+
+// findingAdvice returns the advice for a failing forward. The failure of a call covers only the providers that are
+// available, so it cannot show that an excluded one should be allowed: the intended one may be down.
+func findingAdvice(forward *adminpb.ProxyRule, c Check) string {
+	if c.Cause == CauseExcluded {
+		return "start the intended provider if it is down; otherwise run g2g why --service " + shellWord(forward.GetService())
+	}
+	return c.Advice
 }

@@ -11,6 +11,7 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 	mismatch := func(offered string) *adminpb.PathCheck {
 		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", Message: "another protocol: " + offered}
 	}
+	otherServices := &adminpb.PathCheck{Cause: string(CauseProtocol), Message: "only calls to other services, such as a.B"}
 	onlySelf := &adminpb.PathCheck{Cause: string(CauseNoProvider), ProviderId: "self"}
 	for _, test := range []struct {
 		service, protocol string
@@ -24,6 +25,9 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
 		{"db", "grpc-app", &adminpb.PathCheck{Cause: string(CauseDenied), ProviderId: "self", RolesCommand: "x"}, "g2g route allow db self"},
 		{"db", "tcp", &adminpb.PathCheck{Cause: string(CauseExcluded), ProviderId: "peer"}, "g2g forward allow db peer --listen '[::1]:1'"},
+		{"db?name=h2", "tcp", &adminpb.PathCheck{Cause: string(CauseNoProvider), Message: "none has the tags"}, "tags set --save name=h2"},
+		{"db", "grpc", otherServices, "g2g route add db --protocol grpc-app --replace"},
+		{"db", "grpc", otherServices, "g2g forward add db --listen '[::1]:1' --protocol grpc-app --replace --allow MEMBER"},
 		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add 'db?a=1&b=2' --listen '[::1]:1' --replace --local"},
 	} {
 		forward := &adminpb.ProxyRule{
@@ -39,5 +43,36 @@ func TestProxyForAllServicesNeedsNoAdvice(t *testing.T) {
 	forward := &adminpb.ProxyRule{Service: "*?zone=eu", Checks: []*adminpb.PathCheck{{Message: "services are tested one by one"}}}
 	if got := ChecksOf("self", forward)[0].Advice; got != "" {
 		t.Errorf("got advice %q, want none", got)
+	}
+}
+
+// A forward with a provider that works or is only down gets no advice that would add another installation to it.
+func TestAdviceDoesNotMergeInstallations(t *testing.T) {
+	adviceFor := func(staging Cause, others ...*adminpb.PathCheck) string {
+		check := &adminpb.PathCheck{Cause: string(staging), ProviderId: "staging", ProviderName: "h2", RolesCommand: "g2g roles set"}
+		return ChecksOf("self", &adminpb.ProxyRule{Service: "db", Checks: append(others, check)})[len(others)].Advice
+	}
+	for _, staging := range []Cause{CauseExcluded, CauseDenied} {
+		if got := adviceFor(staging); !strings.Contains(got, "g2g roles set") {
+			t.Errorf("the only provider is %s: got advice %q, want the command", staging, got)
+		}
+		for _, production := range []Cause{"", CauseBackend, CauseUnreachable, CauseRelay} {
+			got := adviceFor(staging, &adminpb.PathCheck{Cause: string(production), ProviderId: "production"})
+			if strings.Contains(got, "roles set") || strings.Contains(got, " allow ") {
+				t.Errorf("one provider is %s and another has the cause %q: got advice %q, which widens access", staging, production, got)
+			}
+		}
+	}
+}
+
+func TestDrainingRouteIsNoFinding(t *testing.T) {
+	route := &adminpb.ProxyRule{Service: "db", Health: Unhealthy, Error: "the health check timed out"}
+	s := &adminpb.Snapshot{Self: &adminpb.Self{Network: "n", Routes: []*adminpb.ProxyRule{route}}}
+	if got := Diagnose(s, Local{}); len(got) != 1 || !strings.Contains(got[0].GetAdvice(), "may be hung") {
+		t.Errorf("got %v, want a finding about a backend that may be hung", got)
+	}
+	route.Drain = true
+	if got := Diagnose(s, Local{}); len(got) != 0 {
+		t.Errorf("got %v for a draining route, want no finding", got)
 	}
 }

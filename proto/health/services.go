@@ -46,12 +46,16 @@ func Down(route *adminpb.ProxyRule) bool {
 	return route.GetHealth() == Unhealthy || connectionFailed
 }
 
-// OwnOffers returns the services of the local node. A backend that is down is unhealthy even before
-// the node has advertised that.
+// OwnOffers returns the services of the local node. A route that drains or whose backend is down is unhealthy
+// even before the node has advertised that.
 func OwnOffers(self *adminpb.Self) []*adminpb.Offer {
 	offers := slices.Clone(self.GetOffers())
 	for i, o := range offers {
-		if slices.ContainsFunc(self.GetRoutes(), func(r *adminpb.ProxyRule) bool { return r.GetService() == o.GetService() && Down(r) }) {
+		withdrawn := slices.ContainsFunc(self.GetRoutes(), func(r *adminpb.ProxyRule) bool {
+			refuses := r.GetDrain() || Down(r)
+			return r.GetService() == o.GetService() && refuses
+		})
+		if withdrawn {
 			offers[i] = &adminpb.Offer{Service: o.GetService(), Protocol: o.GetProtocol(), Health: Unhealthy}
 		}
 	}

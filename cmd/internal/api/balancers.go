@@ -34,6 +34,10 @@ type ShareView struct {
 	Running     uint32   `json:"running"`
 	Calls       uint64   `json:"calls"`
 	Failures    uint64   `json:"failures"`
+
+	ErrorRate    float64           `json:"error_rate"`
+	Errors       []MethodCallsView `json:"errors"` // the three commonest recent ones
+	MostlyErrors bool              `json:"mostly_errors"`
 }
 
 // balancersOf converts the node's balancers. It takes each provider's name, group and RTT from peers.
@@ -43,6 +47,7 @@ func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 		v := ShareView{
 			ID: p.GetId(), Condition: p.GetCondition(), Share: p.GetShare(), FailureRate: p.GetFailureRate(),
 			Running: p.GetRunning(), Calls: p.GetCalls(), Failures: p.GetFailures(),
+			ErrorRate: p.GetErrorRate(), Errors: viewsOf(p.GetErrors(), methodCallsOf), MostlyErrors: p.GetMostlyErrors(),
 		}
 		if ms := p.GetResponseMs(); ms > 0 {
 			v.ResponseMS = &ms

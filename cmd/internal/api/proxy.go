@@ -25,6 +25,40 @@ type RouteView struct {
 	Running       uint32   `json:"running"`
 	Balance       string   `json:"balance,omitempty"`
 	Denied        []string `json:"denied,omitempty"` // IDs of the callers that it has recently denied
+	Drain         bool     `json:"drain"`
+	MostlyErrors  bool     `json:"mostly_errors"` // over half of at least ten recent calls ended with an error
+}
+
+// Words that tables show in place of a health. JSON output keeps the health.
+const (
+	Draining = "draining"
+	Errors   = "errors"
+)
+
+// Condition returns the route's health as tables show it.
+func (r RouteView) Condition() string { return conditionOf(r.Health, r.Drain, r.MostlyErrors) }
+
+func conditionOf(state string, drain, mostlyErrors bool) string {
+	switch {
+	case drain:
+		return Draining
+	case mostlyErrors && health.Available(state):
+		return Errors
+	}
+	return state
+}
+
+// BackendAdvice returns what to do about the route's Error.
+func (r RouteView) BackendAdvice() string {
+	switch {
+	case strings.Contains(r.Error, "NOT_SERVING"):
+		return "the backend is running, but reports that it is not ready; check its log"
+	case strings.Contains(r.Error, "health check timed out"):
+		return "the backend does not answer; check its load and its log, and restart it if it hangs"
+	case strings.Contains(r.Error, "timed out"):
+		return "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
+	}
+	return "start the backend or correct its address"
 }
 
 // ForwardView is one row of g2g forward list.
@@ -43,6 +77,8 @@ type ForwardView struct {
 	Balance    string   `json:"balance,omitempty"`
 	Fallback   string   `json:"fallback,omitempty"` // why it passes on single calls despite its balance
 	InUse      []string `json:"in_use,omitempty"`   // IDs of the providers that get its calls
+
+	MostlyErrors bool `json:"mostly_errors"` // over half of at least ten recent calls ended with an error
 
 	// Checks has an entry per provider, with the verdict first. Except in the result of
 	// [Client.CheckService], it is empty unless the forward is failing.
@@ -73,13 +109,21 @@ func (c *Client) CheckService(ctx context.Context, service string) (Picture, err
 	return PictureOf(s), nil
 }
 
-func routesOf(rules []*adminpb.ProxyRule) (routes []RouteView) {
-	for _, r := range rules {
-		routes = append(routes, RouteView{
+// routesOf converts the node's routes. A draining route also counts the calls to the backends that it has replaced,
+// because a drain waits for those too.
+func routesOf(s *adminpb.Self) (routes []RouteView) {
+	for _, r := range s.GetRoutes() {
+		route := RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
-			Denied: r.GetDenied(),
-		})
+			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(),
+		}
+		for _, stats := range s.GetServiceStats() {
+			if route.Drain && stats.GetService() == route.Service && stats.GetSide() == SideServer {
+				route.Running = stats.GetRunning()
+			}
+		}
+		routes = append(routes, route)
 	}
 	return routes
 }
@@ -90,7 +134,7 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
 			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
-			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(),
+			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(), MostlyErrors: r.GetMostlyErrors(),
 		})
 	}
 	return forwards
@@ -117,6 +161,28 @@ type ProviderView struct {
 	Excluded  bool              `json:"excluded"`   // this node has forwards for the service, and no entry of their lists matches
 	Throttled bool              `json:"throttled"`  // this node reaches it through a relay that is at its rate limit
 	InUse     bool              `json:"in_use"`     // a forward of this node is sending it calls
+
+	drain        bool // known only for this node's own routes
+	mostlyErrors bool
+}
+
+// Condition returns the provider's health as tables show it.
+func (p ProviderView) Condition() string { return conditionOf(p.Health, p.drain, p.mostlyErrors) }
+
+// addEvidence adds what the node's routes and its own calls show about a provider of a service.
+func (p Picture) addEvidence(service string, v *ProviderView) {
+	for _, r := range p.Self.Routes {
+		if v.Self && r.Service == service {
+			v.drain = r.Drain
+			v.mostlyErrors = r.MostlyErrors
+		}
+	}
+	for _, b := range p.Self.Balancers {
+		name, _, _ := strings.Cut(b.Service, "?")
+		if name == service && slices.ContainsFunc(b.Providers, func(s ShareView) bool { return s.ID == v.ID && s.MostlyErrors }) {
+			v.mostlyErrors = true
+		}
+	}
 }
 
 // Available reports whether calls can go to the provider. This node's own rules do not count against it.
@@ -175,6 +241,7 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags, LastError: p.lastError(o.GetService(), peer.ID),
 				Roles: inView[peer.ID].Roles, Throttled: inView[peer.ID].Throttled && peer.State != StateDead,
 			}
+			p.addEvidence(o.GetService(), &v)
 			v.Excluded = p.excludes(o.GetService(), v)
 			v.InUse = v.Available() && !v.Excluded && slices.ContainsFunc(p.Self.Forwards, func(f ForwardView) bool {
 				return f.isFor(o.GetService()) && slices.Contains(f.InUse, v.ID)

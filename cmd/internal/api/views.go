@@ -45,7 +45,8 @@ type selfView struct {
 	Forwards []ForwardView
 	asPeer   PeerView
 
-	Balancers []BalancerView
+	Balancers    []BalancerView
+	ServiceStats []ServiceStatsView
 }
 
 // StatusView is what g2g status prints.
@@ -246,6 +247,7 @@ func viewsOf[T, V any](list []T, convert func(T) V) []V { return cli.NonNil(cli.
 func PictureOf(s *adminpb.Snapshot) Picture {
 	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: viewsOf(s.GetPeers(), PeerOf)}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
+	p.keepExclusions()
 	findings := health.Of(s)
 	p.Self.Status.Ready = health.Blocking(findings) == nil
 	p.Self.Status.Findings = viewsOf(findings, findingOf)
@@ -270,8 +272,8 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(),
-		HasRules: s.GetHasRules(), Routes: routesOf(s.GetRoutes()), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
-		Balancers: balancersOf(s, peers),
+		HasRules: s.GetHasRules(), Routes: routesOf(s), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
+		Balancers: balancersOf(s, peers), ServiceStats: viewsOf(s.GetServiceStats(), serviceStatsOf),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 			Version: s.GetVersion(), Release: releaseOf(s), UptimeS: s.GetUptimeMs() / 1000,

@@ -159,13 +159,18 @@ func settingsIn(dir string) (config.Config, bool) {
 	return file.Config, err == nil
 }
 
-// reportAccess warns of the restored allow lists. If dir had valid settings before the restore, it also names the
-// members that regain access compared with those settings.
+// reportAccess warns of the restored allow lists and draining routes. If dir had valid settings before the restore, it also
+// names the members that regain access compared with those settings.
 func reportAccess(a *cli.App, dir string, before config.Config, hadSettings bool) {
 	after, _ := settingsIn(dir)
 	if lists := api.DescribeAccess(after); len(lists) > 0 {
 		a.Warn("the allow lists are those of the backup; repeat any later removal with g2g route, forward or handler allow --remove:\n%s",
 			strings.Join(lists, "\n"))
+	}
+	for _, r := range after.Routes {
+		if r.Drain {
+			a.Warn("the route for %s is draining in this backup; to accept calls, run g2g route drain %[1]s --undo", r.Service)
+		}
 	}
 	for _, change := range api.DiffAccess(before, after) {
 		if hadSettings {

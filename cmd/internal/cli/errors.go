@@ -41,7 +41,7 @@ var ExitMeanings = []struct {
 	{ExitUnreachable, "the local node is not running or timed out, a member is unreachable, or the result is incomplete"},
 	{ExitRefused, "access denied because of a TLS, token or permission error"},
 	{ExitNobody, "the peer, token, service or tag was not found, no peer matched a filter, or no node answered"},
-	{ExitTimeout, "`g2g wait` timed out"},
+	{ExitTimeout, "`g2g wait` or `g2g route drain` timed out"},
 	{ExitUnhealthy, "`g2g cert check` found an expiring certificate or membership, or `g2g doctor` or `g2g why SERVICE` found a problem"},
 	{ExitInterrupted, "interrupted"},
 }

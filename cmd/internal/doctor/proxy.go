@@ -48,10 +48,14 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 // routes reports whether the backend of each route works. It connects to the backends unless the node has just
 // tested them. It appends caveat to each finding that is ok.
 func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat string) {
-	const advice = "start the backend, or correct the route's backend setting"
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	for _, r := range routes {
+		if r.Drain { // its backend may be stopped on purpose
+			d.ok("route", "the route for %s is draining; to accept calls, run g2g route drain %[1]s --undo", r.Service)
+			continue
+		}
+		advice := r.BackendAdvice()
 		if r.Health == health.Unhealthy && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
 			continue // the node has reported it
 		}

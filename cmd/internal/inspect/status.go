@@ -62,13 +62,46 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 			}
 		}
 	}
+	fields = append(fields, errorFields(p)...)
 	switch {
 	case !p.Self.Diagnosed:
 		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
 	case len(fields) == 1: // only the "ready" row, so nothing is wrong
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
+	var draining []string
+	for _, r := range p.Self.Routes {
+		if r.Drain {
+			draining = append(draining, r.Service)
+		}
+	}
+	if len(draining) > 0 {
+		fields = append(fields, cli.Field{Label: api.Draining, Value: cli.ListFirst(draining) + "; g2g route list shows the calls left"})
+	}
 	return fields
+}
+
+// errorFields has a row for each service whose recent calls mostly ended with an error, at this node's route or at one of
+// its forwards. That is no finding, because the errors may be what the application intends.
+func errorFields(p api.Picture) []cli.Field {
+	var services []string
+	for _, r := range p.Self.Routes {
+		if r.Condition() == api.Errors {
+			services = append(services, r.Service)
+		}
+	}
+	for _, f := range p.Self.Forwards {
+		if _, failing := f.Failure(); f.MostlyErrors && !failing {
+			services = append(services, f.Service)
+		}
+	}
+	slices.Sort(services)
+	return cli.Map(slices.Compact(services), func(service string) cli.Field {
+		return cli.Field{
+			Label: api.Errors,
+			Value: "most recent calls to " + service + " ended with an error; run g2g why --service " + cli.ShellWord(service),
+		}
+	})
 }
 
 // StatusFields returns the table of g2g status. It lists the warnings after the node's findings.

@@ -116,8 +116,12 @@ protocol, both allow lists, the connection and the backend of up to 8 providers.
 fails and what to run on which node. A test sends no data and calls no method of the service.
 
 If this node is calling the service, the command also shows each provider's share of the recent
-calls, its response time and its failure rate. It says when calls overflow beyond the nearest
-latency group, and why. Overflow is not a failure.
+calls and its response time. FAILED counts the failures that make this node avoid a provider. ERRORS
+counts every error but a cancellation, and a second table has each provider's three commonest errors.
+The command says when calls overflow beyond the nearest latency group, and why. On both the calling
+and the providing node, it also counts the calls to each gRPC method.
+
+Errors of real calls, overflow and a draining route do not fail a test.
 
 Exits with status 5 if neither a peer nor a service is found, and with status 7 if a test fails or
 this node has no rule for the service.`,

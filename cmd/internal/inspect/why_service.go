@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -23,7 +22,8 @@ type whyServiceView struct {
 	Routes   []api.RouteView   `json:"routes"`
 	Forwards []api.ForwardView `json:"forwards"` // has one without a listen address if the node has no rule
 
-	Balancers []api.BalancerView `json:"balancers"`
+	Balancers    []api.BalancerView     `json:"balancers"`
+	ServiceStats []api.ServiceStatsView `json:"service_stats"`
 }
 
 // stepOfCause names the step of a call at which each cause stops it.
@@ -69,8 +69,10 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		check, failed := f.Failure()
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
 		unnamed := f.Listen == "" || (byWildcard && !hasRule)
+		// If only the tags match no member, the argument does name a service.
+		meantPeer := noPeer != nil && !strings.Contains(check.Message, "none has the tags")
 		switch {
-		case unnamed && noPeer != nil && check.Cause == health.CauseNoProvider:
+		case unnamed && meantPeer && check.Cause == health.CauseNoProvider:
 			return noPeer
 		case failed:
 			failures = append(failures, unhealthy(f.Service+": "+check.String(), check.Advice))
@@ -81,25 +83,45 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		}
 		fields = append(fields, pathFields(f, failed)...)
 	}
-	view := whyServiceView{
-		Service: service, OK: len(failures) == 0, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
-	}
-	if len(view.Forwards) == 0 && view.OK {
-		defer a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
-	}
-	if err = cli.WriteObject(a.Out, format, view, service, fields); err == nil && cli.IsTable(format) {
-		err = writeBalancers(a.Out, p)
-	}
-	return cmp.Or(err, cmp.Or(failures...))
+	return cmp.Or(writeService(a, p, service, format, fields, len(failures) == 0), cmp.Or(failures...))
 }
 
-// routeFields describes the test of each route, and returns an error for each backend that is down.
+// writeService prints the result of a service's tests, and what its real calls show.
+func writeService(a *cli.App, p api.Picture, service, format string, fields []cli.Field, ok bool) error {
+	name, _, _ := strings.Cut(service, "?")
+	view := whyServiceView{
+		Service: service, OK: ok, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
+		ServiceStats: cli.NonNil(api.Matching(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })),
+	}
+	err := cli.WriteObject(a.Out, format, view, service, fields)
+	if err == nil && cli.IsTable(format) {
+		err = writeCalls(a.Out, p, view.ServiceStats, format)
+	}
+	if ok {
+		warnOfErrors(a, p)
+	}
+	if ok && len(view.Forwards) == 0 {
+		a.Note("to test the allow list and the connection, run the same command on a node that calls the service")
+	}
+	return err
+}
+
+// routeFields describes the test of each route, and returns an error for each backend that is down. Draining is no
+// failure, but the backend is tested regardless, so that the command tells when the drain can be undone.
 func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) {
 	for _, r := range routes {
+		backend := "ok"
+		if r.Condition() == api.Errors {
+			backend = "errors: it passes the test, but most recent calls ended with an error"
+		}
 		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
-			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, "ok")})
+			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, backend)})
+		if r.Drain {
+			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + cli.Count(int(r.Running), "call") + " left"},
+				cli.Field{Label: "  undo", Value: "g2g route drain " + r.Service + " --undo"})
+		}
 		if r.Error != "" {
-			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", "on this node, start the backend or correct its address"))
+			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", r.BackendAdvice()))
 		}
 	}
 	return fields, failures
@@ -117,47 +139,6 @@ func blameIsolation(f api.ForwardView) {
 		}
 		f.Checks[i] = c
 	}
-}
-
-// writeBalancers prints a table of providers for each balancer.
-func writeBalancers(w io.Writer, p api.Picture) error {
-	header := []string{"PROVIDER", "GROUP", "RTT", "SHARE", "RESPONSE", "FAILED", "RUNNING", "CONDITION"}
-	for i, b := range p.Self.Balancers {
-		title := b.Service + ", pick " + b.Pick
-		if b.Others > 0 {
-			title += fmt.Sprintf(" (%d of %d)", i+1, b.Others+1)
-		}
-		age := max(0, p.Taken.Sub(b.LastCall))
-		fields := [][]string{{"balancer", title}, {"calls", fmt.Sprintf("%d, the latest %s ago", b.Calls, cli.Span(age))}}
-		if b.Overflow > 0 {
-			fields = append(fields, []string{"overflow", percent(b.Overflow) + " of calls go beyond the nearest group, which is " + b.OverflowCause})
-		}
-		if b.OmittedProviders > 0 {
-			fields = append(fields, []string{"omitted", cli.Count(int(b.OmittedProviders), "provider") + " with the smallest share"})
-		}
-		rows := cli.Map(b.Providers, func(v api.ShareView) []string {
-			share, failed := percent(v.Share), percent(v.FailureRate)
-			if b.Idle {
-				share, failed = "", ""
-			}
-			name := cmp.Or(v.Name, cli.ShortID(v.ID))
-			return []string{name, v.Group, latencyText(v.LatencyMS), share, latencyText(v.ResponseMS), failed, fmt.Sprint(v.Running), v.Condition}
-		})
-		fmt.Fprintln(w)
-		if err := cmp.Or(cli.Table(w, nil, fields), cli.Table(w, header, rows)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// percent formats a fraction as a percentage. It prints "<1%" for a small positive one, which would look like
-// zero.
-func percent(f float64) string {
-	if f > 0 && f < 0.01 {
-		return "<1%"
-	}
-	return fmt.Sprintf("%.0f%%", 100*f)
 }
 
 // allowEntry returns the entry to suggest for a provider: its role if it has exactly one, and otherwise its ID.
@@ -182,7 +163,7 @@ func adviseForWildcard(f api.ForwardView, configured []api.ForwardView) bool {
 		return false
 	}
 	for i, c := range f.Checks {
-		if c.Cause == health.CauseExcluded && c.RolesCommand == "" {
+		if c.Cause == health.CauseExcluded && strings.Contains(c.Advice, "g2g forward allow") {
 			f.Checks[i].Advice = fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s --listen %s",
 				c.Name, cli.ShellWord("*"), c.Provider, cli.ShellWord(f.Listen))
 		}
@@ -207,7 +188,9 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 		add("  fallback", "balances single calls instead of connections: "+f.Fallback)
 	}
 	for i, c := range f.Checks {
-		if !api.IsWildcard(f.Service) {
+		// A port that gets only calls to other services fails before any provider is chosen.
+		atPort := c.Cause == health.CauseProtocol && c.Provider == ""
+		if !api.IsWildcard(f.Service) && !atPort {
 			add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
 		}
 		switch {

@@ -23,7 +23,9 @@ and its round-trip time from this node. SERVICE may have tags, as in postgres?ro
 
   healthy       the backend passes its health checks
   unchecked     the service is offered but not checked, such as a TCP route or a Go service
-  unhealthy     the backend is failing, so the provider gets no calls
+  errors        most of the recent calls that this node sent to it or served ended with an error
+  unhealthy     the backend is failing or the route is draining, so the provider gets no calls
+  draining      this node's own route is draining; see "g2g route drain"
   late, dead    the provider's node has stopped making progress
   unreachable   this node cannot connect to the provider's node
 
@@ -121,6 +123,7 @@ func writeCatalog(a *cli.App, format string, entries []api.ServiceEntry, usesRol
 	var rows []offer
 	for _, e := range entries {
 		for _, p := range e.Providers {
+			p.Health = p.Condition()
 			if p.InUse {
 				p.Health += " (in use)"
 			}

@@ -130,7 +130,10 @@ func connectFailure(p api.Picture, c health.Check, service string, peer []string
 		f.Why = fmt.Errorf("%s was evicted and has joined again", c.Name)
 		f.Hint = "if you trust it, pass role:NAME or ID@TIME, as in an allow list"
 		f.Code = cli.ExitRefused
-	case c.Cause == health.CauseExcluded, c.Cause == health.CauseDenied:
+	case c.Cause == health.CauseExcluded: // the intended provider may be down, which one check cannot show
+		f.Hint = "start the intended provider if it is down; otherwise run g2g why --service " + cli.ShellWord(service)
+		f.Code = cli.ExitRefused
+	case c.Cause == health.CauseDenied:
 		f.Code = cli.ExitRefused
 	}
 	return f

@@ -128,8 +128,9 @@ func forwardListCommand(a *cli.App) *cobra.Command {
 		Short: "List the forwards of the running node",
 		Long: `Lists the forwards that are in effect. PROVIDERS counts the available members that this node knows
 and a forward can use. ACTIVE counts the calls or connections in flight. While a forward is failing,
-its last error says why; "g2g why SERVICE" tests it again and says what to run. PROTOCOL ends in
-/fallback while a provider keeps a forward with --balance connection from using that mode.
+its last error says why; "g2g why SERVICE" tests it again and says what to run. The last error is
+"errors" if the path works, but over half of at least ten recent calls ended with an error. PROTOCOL
+ends in /fallback while a provider keeps a forward with --balance connection from using that mode.
 ALLOW shows members by name, or by ID with -o wide.`,
 		Example: "  g2g forward list -o json | jq -r '.[].listen'",
 		Args:    cli.ExactArgs(0),
@@ -171,6 +172,9 @@ func providersCell(f api.ForwardView) string {
 func lastError(f api.ForwardView) string {
 	if c, failed := f.Failure(); failed {
 		return c.String()
+	}
+	if f.MostlyErrors {
+		return api.Errors + ": most recent calls ended with an error; run g2g why --service " + cli.ShellWord(f.Service)
 	}
 	return ""
 }

@@ -34,7 +34,7 @@ through a forward; see "g2g forward". Routes are stored as [[route]] tables in g
 
 Without a command, lists the routes.`,
 		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow role:web\n  g2g route",
-	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), ruleRemoveCommand(a, config.Route), routeListCommand(a))
+	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), routeDrainCommand(a), ruleRemoveCommand(a, config.Route), routeListCommand(a))
 }
 
 func routeAddCommand(a *cli.App) *cobra.Command {
@@ -137,6 +137,8 @@ func routeListCommand(a *cli.App) *cobra.Command {
 		Short: "List the routes of the running node",
 		Long: `Lists the routes that are in effect. HEALTH is healthy, failing after one failed check, or unhealthy
 after two. An unhealthy route gets no calls. A TCP backend is unchecked until a connection to it fails.
+HEALTH says draining after "g2g route drain", and errors if over half of at least ten recent calls
+ended with an error; "g2g why SERVICE" names the methods.
 ACTIVE counts the calls or connections in flight. ALLOW shows members by name, or by ID with -o wide.`,
 		Example: "  g2g route list -o json | jq -r '.[] | select(.error != \"\") | .service'",
 		Args:    cli.ExactArgs(0),
@@ -162,11 +164,20 @@ func routeListing(ctx context.Context, node *api.Client) cli.Listing[api.RouteVi
 			{Title: "SERVICE", Cell: func(r api.RouteView) string { return r.Service }},
 			{Title: "PROTOCOL", Spare: 1, Cell: func(r api.RouteView) string { return protocolCell(r.Protocol, r.Balance, "") }},
 			{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
-			{Title: "HEALTH", Cell: func(r api.RouteView) string { return r.Health }},
+			{Title: "HEALTH", Cell: api.RouteView.Condition},
 			{Title: "ACTIVE", Spare: 2, Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
 			allowColumn(ctx, node, func(r api.RouteView) []string { return r.Allow }),
 		},
+		Notes: []cli.Column[api.RouteView]{{Title: "backend", Cell: drainingBackendError}},
 	}
+}
+
+// drainingBackendError returns why the backend of a draining route is down, which its HEALTH cell does not show.
+func drainingBackendError(r api.RouteView) string {
+	if r.Drain {
+		return r.Error
+	}
+	return ""
 }
 
 // protocolCell returns the PROTOCOL cell of a route or forward, with a suffix if it balances connections or has

@@ -122,6 +122,9 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
+		if p.Drain {
+			a.Warn("the route for %s is still draining; to accept calls, run g2g route drain %[1]s --undo", p.Service)
+		}
 		if !applied { // a running node's report knows more about the service
 			suggestApplication(a, p)
 		}

@@ -24,8 +24,8 @@ type ruleOption struct {
 // A wordList is a field that holds the values of a repeated flag, separated by spaces.
 type wordList string
 
-// ruleOptions has an entry for each field of config.Passage but Service and Address. It defines the flags, and what
-// --replace keeps.
+// ruleOptions has an entry for each field of config.Passage but Service, Address and Drain. It defines the flags, and
+// what --replace keeps.
 var ruleOptions = []ruleOption{
 	{
 		flag: "protocol", only: config.Route, usage: "grpc-app, tcp, or grpc (default) for a single gRPC service",

@@ -12,10 +12,11 @@ var sampleValues = map[reflect.Type]any{
 	reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[config.AllowList](): config.Allow("role:x"),
 }
 
-// A field without an option would have no flag, and --replace would reset it.
+// A field without an option would have no flag, and --replace would reset it. Drain has a command of its own, whose
+// tests cover --replace.
 func TestEveryFieldOfARuleHasAFlagAndSurvivesReplace(t *testing.T) {
 	for field := range reflect.TypeFor[config.Passage]().Fields() {
-		if field.Name == "Service" || field.Name == "Address" {
+		if field.Name == "Service" || field.Name == "Address" || field.Name == "Drain" {
 			continue
 		}
 		old := config.Passage{Service: "db", Address: "127.0.0.1:1"}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -27,6 +28,12 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	if p.Name() != old.Name() {
 		return false
 	}
+	// Each forward on port 0 gets its own port, so one with other tags is no conflict. --replace changes its tags only if no
+	// forward has the given ones.
+	if r.kind == config.Forward && picksPort(p) && p.Service != old.Service {
+		sameTags := slices.ContainsFunc(r.existing, func(e config.Passage) bool { return e.Service == p.Service && e.Address == p.Address })
+		return r.replace && !sameTags && p.Address == old.Address
+	}
 	// Some changes of an existing forward leave those at other addresses alone. One is any change to or beside an HTTP proxy's
 	// rule, because removing that rule to change it would let the rule for all services take over in the meantime. The other is
 	// --local, which g2g why suggests for one forward at a time.
@@ -36,6 +43,9 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	replacesService := r.replace && p.Service == old.Service && !inPlace
 	return r.kind == config.Route || p.Address == old.Address || replacesService
 }
+
+// picksPort reports whether the system chooses the port of a forward.
+func picksPort(p config.Passage) bool { return p.Socket() == "" && strings.HasSuffix(p.Address, ":0") }
 
 // cleanAddress returns a minimal rule with an address in canonical form. It has sources only if the
 // address requires them.
@@ -99,6 +109,7 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 func (r ruleRequest) merge(old config.Passage) config.Passage {
 	p := r.given
 	p.Address = cmp.Or(p.Address, old.Address)
+	p.Drain = old.Drain // only route drain changes it
 	p.Allow = replaceList(old.Allow, p.Allow)
 	// Drop the old options that do not fit the new address or protocol. The caller validates the result.
 	from, _ := cleanAddress(r.kind, old.Address)
@@ -146,9 +157,13 @@ func (r ruleRequest) addition(existing, added []config.Passage) (config.Edit, er
 		return !slices.Contains(added, old) && slices.ContainsFunc(added, func(p config.Passage) bool { return r.replaces(p, old) })
 	}
 	if i := slices.IndexFunc(existing, conflicts); i >= 0 && !r.replace {
+		hint := fmt.Sprintf("pass --replace to change it, or add a member with g2g %s allow", r.kind)
+		if picksPort(existing[i]) {
+			hint += "; for a second forward with the same tags, pass a fixed port or a socket, by which commands can tell them apart"
+		}
 		return config.Edit{}, &cli.Failure{
 			Why:  fmt.Errorf("%s already has a %s with other settings, at %s", existing[i].Name(), r.kind, existing[i].Address),
-			Hint: fmt.Sprintf("pass --replace to change it, or add a member with g2g %s allow", r.kind), Code: cli.ExitFailed,
+			Hint: hint, Code: cli.ExitFailed,
 		}
 	}
 	missing := slices.DeleteFunc(slices.Clone(added), func(p config.Passage) bool { return slices.Contains(existing, p) })

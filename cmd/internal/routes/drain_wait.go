@@ -1,0 +1,97 @@
+package routes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// A drainWait waits for the calls to draining routes to end.
+type drainWait struct {
+	services []string
+	timeout  time.Duration // 0 skips waiting
+}
+
+// run waits, and then prints the routes. It does so after a timeout too.
+func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format string) error {
+	p, err := w.poll(ctx, a, node)
+	if ctx.Err() != nil {
+		return &cli.Failure{Why: context.Cause(ctx), Hint: "the routes keep draining; " + drainChoices}
+	}
+	if err != nil {
+		return err
+	}
+	switch left := w.callsLeft(p); {
+	case left == "":
+		a.Note("drained %s: no call is left", cli.ListFirst(w.services))
+	case w.timeout == 0:
+		a.Note("draining, with calls left: %s", left)
+	default:
+		err = &cli.Failure{
+			Why:  fmt.Errorf("timed out after %s with calls left: %s", cli.InDays(w.timeout), left),
+			Hint: "no call was ended, and the routes keep draining; " + drainChoices, Code: cli.ExitTimeout,
+		}
+	}
+	return cmp.Or(routeListing(ctx, node).Write(a.Out, format, routesIn(p, w.services)), err)
+}
+
+const drainChoices = "repeat the command to wait again, or pass --undo to accept calls"
+
+// poll returns the first snapshot in which no call is left, or the one at the timeout. It fails if the node stops or a
+// route does not drain, because the number of calls then proves nothing.
+func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.Picture, error) {
+	deadline := time.Now().Add(w.timeout)
+	progress := a.Progress("waiting for calls to end")
+	defer progress.End()
+	for {
+		p, err := node.Picture(ctx)
+		if hasStopped(err) {
+			return p, &cli.Failure{
+				Why:  fmt.Errorf("the node in %s stopped during the wait, and may have ended calls", node.Dir),
+				Hint: "the routes are still draining when it starts again", Code: cli.ExitUnreachable,
+			}
+		}
+		if err != nil {
+			return p, err
+		}
+		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
+		if len(accepting) > 0 {
+			return p, &cli.Failure{
+				Why:  fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect", cli.ListFirst(servicesOf(accepting))),
+				Hint: "find out whether someone else changed the route, then repeat the command", Code: cli.ExitFailed,
+			}
+		}
+		left := w.callsLeft(p)
+		if left == "" || !time.Now().Before(deadline) {
+			return p, nil
+		}
+		progress.Step("waiting for calls to end: %s", left)
+		cli.Pause(ctx, min(cli.RetryInterval, time.Until(deadline)))
+	}
+}
+
+// hasStopped reports whether a request failed because the node has stopped. Its socket outlives it briefly, and then
+// answers with an error that has no code of its own.
+func hasStopped(err error) bool {
+	return status.Code(err) == codes.Unavailable || strings.HasSuffix(status.Convert(err).Message(), "the node is stopped")
+}
+
+// callsLeft lists the calls and connections in flight by service, or returns "" if there are none.
+func (w drainWait) callsLeft(p api.Picture) string {
+	var left []string
+	for _, s := range p.Self.ServiceStats {
+		if s.Side == api.SideServer && s.Running > 0 && slices.Contains(w.services, s.Service) {
+			left = append(left, fmt.Sprintf("%d to %s", s.Running, s.Service))
+		}
+	}
+	return strings.Join(left, ", ")
+}
