@@ -94,10 +94,11 @@ func TestWhyKeepsAnIntendedExclusion(t *testing.T) {
 	for want, change := range map[string]func(*adminpb.Snapshot){
 		"start the node of node-b": func(s *adminpb.Snapshot) {
 			s.Peers[0].State = "left"
-			s.Peers[0].Serves = []string{"db"}
+			s.Peers[0].Offers = []*adminpb.Offer{{Service: "db", Health: health.Unhealthy}}
 		},
 		"belongs to the forward at 127.0.0.1:2": func(s *adminpb.Snapshot) {
-			s.Self.Forwards = append(s.Self.Forwards, &adminpb.ProxyRule{Service: "db", Address: "127.0.0.1:2", Allow: []string{staging}})
+			other := &adminpb.ProxyRule{Service: "db", Address: "127.0.0.1:2", Allow: []string{staging}}
+			s.Self.Forwards = append(s.Self.Forwards, other)
 		},
 	} {
 		s := clitest.FakePicture()

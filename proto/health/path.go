@@ -76,7 +76,9 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 // production and staging.
 func (c Check) adviceAmong(self string, checks []Check) (advice string, overridden bool) {
 	has := func(causes ...Cause) bool {
-		return slices.ContainsFunc(checks, func(other Check) bool { return other.Provider != "" && slices.Contains(causes, other.Cause) })
+		return slices.ContainsFunc(checks, func(other Check) bool {
+			return other.Provider != "" && slices.Contains(causes, other.Cause)
+		})
 	}
 	hasIntended := has("", CauseBackend, CauseRelay, CauseUnreachable)
 	switch {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -29,7 +30,9 @@ func (p Picture) absentProviderAdvice(f ForwardView) string {
 	want, _ := pki.ParseSelector(f.Service) // after an error, no peer matches
 	for _, peer := range p.Peers {
 		absent := peer.State == StateLeft || peer.State == StateDead
-		provides := slices.Contains(peer.Serves, want.Service) && pki.HasTags(peer.Tags, want.Tags)
+		// Serves would omit a route that was drained before the node stopped.
+		offers := slices.ContainsFunc(peer.offers, func(o *adminpb.Offer) bool { return o.GetService() == want.Service })
+		provides := offers && pki.HasTags(peer.Tags, want.Tags)
 		if absent && provides && f.allows(peer) {
 			return fmt.Sprintf("start the node of %s, which the forward allows; its state is %s", peer.Name, peer.State)
 		}

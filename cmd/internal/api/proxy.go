@@ -134,7 +134,8 @@ func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
 			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
-			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(), MostlyErrors: r.GetMostlyErrors(),
+			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(),
+			MostlyErrors: r.GetMostlyErrors(),
 		})
 	}
 	return forwards

@@ -59,7 +59,8 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 			condition = cmp.Or(condition, api.Errors)
 		}
 		return []string{
-			providerName(v), v.Group, latencyText(v.LatencyMS), share, latencyText(v.ResponseMS), failed, errors, fmt.Sprint(v.Running), condition,
+			providerName(v), v.Group, latencyText(v.LatencyMS), share, latencyText(v.ResponseMS),
+			failed, errors, fmt.Sprint(v.Running), condition,
 		}
 	})
 	fmt.Fprintln(w)

@@ -117,7 +117,8 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
 			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, backend)})
 		if r.Drain {
-			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + cli.Count(int(r.Running), "call") + " left"},
+			left := cli.Count(int(r.Running), "call")
+			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + left + " left"},
 				cli.Field{Label: "  undo", Value: "g2g route drain " + r.Service + " --undo"})
 		}
 		if r.Error != "" {

@@ -66,7 +66,8 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
 		if len(accepting) > 0 {
 			return p, &cli.Failure{
-				Why:  fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect", cli.ListFirst(servicesOf(accepting))),
+				Why: fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect",
+					cli.ListFirst(servicesOf(accepting))),
 				Hint: "find out whether someone else changed the route, then repeat the command", Code: cli.ExitFailed,
 			}
 		}

@@ -34,7 +34,8 @@ through a forward; see "g2g forward". Routes are stored as [[route]] tables in g
 
 Without a command, lists the routes.`,
 		Example: "  g2g route add postgres --protocol tcp --backend 127.0.0.1:5432 --allow role:web\n  g2g route",
-	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), routeDrainCommand(a), ruleRemoveCommand(a, config.Route), routeListCommand(a))
+	}, routeAddCommand(a), ruleAllowCommand(a, config.Route), routeDrainCommand(a),
+		ruleRemoveCommand(a, config.Route), routeListCommand(a))
 }
 
 func routeAddCommand(a *cli.App) *cobra.Command {

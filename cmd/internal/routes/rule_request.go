@@ -31,7 +31,9 @@ func (r ruleRequest) replaces(p, old config.Passage) bool {
 	// Each forward on port 0 gets its own port, so one with other tags is no conflict. --replace changes its tags only if no
 	// forward has the given ones.
 	if r.kind == config.Forward && picksPort(p) && p.Service != old.Service {
-		sameTags := slices.ContainsFunc(r.existing, func(e config.Passage) bool { return e.Service == p.Service && e.Address == p.Address })
+		sameTags := slices.ContainsFunc(r.existing, func(e config.Passage) bool {
+			return e.Service == p.Service && e.Address == p.Address
+		})
 		return r.replace && !sameTags && p.Address == old.Address
 	}
 	// Some changes of an existing forward leave those at other addresses alone. One is any change to or beside an HTTP proxy's
