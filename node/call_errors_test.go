@@ -129,11 +129,11 @@ func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
 }
 
 // recentErrors returns what the node's only balancer has recently seen of each provider, by name.
-func (tn *testNode) recentErrors() map[string]callstats.Summary {
-	byName := map[string]callstats.Summary{}
+func (tn *testNode) recentErrors() map[string]balance.Errors {
+	byName := map[string]balance.Errors{}
 	tn.Node.services.EachBalancer(func(_, _ string, r balance.Report) {
 		for _, p := range r.Providers {
-			byName[tn.peer(p.ID).Name] = p.Recent
+			byName[tn.peer(p.ID).Name] = p.Errors
 		}
 	})
 	return byName
@@ -155,7 +155,7 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 			}
 			p.advance(time.Second)
 			recent := p.own.recentErrors()["n0"]
-			if want := []callstats.Count{{Method: method, Code: codes.PermissionDenied, Calls: 10}}; !slices.Equal(recent.Commonest, want) {
+			if want := []balance.ErrorCount{{Method: method, Code: "PermissionDenied", Calls: 10}}; !recent.Mostly || !slices.Equal(recent.Commonest, want) {
 				t.Errorf("got the errors %+v, want %+v", recent, want)
 			}
 			for _, tn := range []*testNode{p.own, p.far} {
@@ -169,7 +169,7 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 				}
 			}
 			p.advance(30 * time.Second)
-			if p.own.adminSnapshot().Forwards[0].MostlyErrors || p.own.recentErrors()["n0"].Errors > 0 {
+			if p.own.adminSnapshot().Forwards[0].MostlyErrors || p.own.recentErrors()["n0"].Rate > 0 {
 				t.Error("old errors are still reported")
 			}
 		})

@@ -83,10 +83,10 @@ func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Bala
 			out.ResponseMs = floatMillis(p.ResponseTime)
 		}
 		// These expire by themselves, and a stream can fail long after the last call began.
-		out.ErrorRate = p.Recent.ErrorRate()
-		out.MostlyErrors = p.Recent.MostlyErrors()
-		for _, e := range p.Recent.Commonest {
-			out.Errors = append(out.Errors, &adminpb.MethodCalls{Method: e.Method, Code: e.Code.String(), Calls: e.Calls})
+		out.ErrorRate = p.Errors.Rate
+		out.MostlyErrors = p.Errors.Mostly
+		for _, e := range p.Errors.Commonest {
+			out.Errors = append(out.Errors, &adminpb.MethodCalls{Method: e.Method, Code: e.Code, Calls: e.Calls})
 		}
 		b.Providers = append(b.Providers, out)
 		b.Calls += p.Calls

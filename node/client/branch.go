@@ -57,6 +57,16 @@ func (b *branch) Observe(tunnelMethod string, e inflight.Event) {
 	}
 }
 
+// recentErrors describes the peer's errors for a report. The caller holds policy.mu.
+func (b *branch) recentErrors(now time.Time) balance.Errors {
+	recent := b.outcomes.Summary(now)
+	report := balance.Errors{Rate: recent.ErrorRate(), Mostly: recent.MostlyErrors()}
+	for _, c := range recent.Commonest {
+		report.Commonest = append(report.Commonest, balance.ErrorCount{Method: c.Method, Code: c.Code.String(), Calls: c.Calls})
+	}
+	return report
+}
+
 // Responded implements [inflight.Observer].
 func (b *branch) Responded() {
 	b.policy.mu.Lock()

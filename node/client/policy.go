@@ -248,7 +248,7 @@ func (p *policy) report() balance.Report {
 	now := time.Now()
 	r := p.rules.Report(now)
 	for i, provider := range r.Providers {
-		r.Providers[i].Recent = p.branches[provider.ID].outcomes.Summary(now)
+		r.Providers[i].Errors = p.branches[provider.ID].recentErrors(now)
 	}
 	return r
 }

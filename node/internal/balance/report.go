@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -43,7 +42,20 @@ type ProviderReport struct {
 	FailureRate     float64       // of its recent calls, from 0 to 1
 	ResponseTime    time.Duration // recent mean, including the RTT; zero if no call was timed
 
-	Recent callstats.Summary // all errors, including those that are not failures; set by the policy's driver
+	Errors Errors // set by the policy's driver
+}
+
+// Errors describes all recent errors of a provider. The policy does not use them, because a request may be at fault.
+type Errors struct {
+	Rate      float64 // of the calls that have ended, from 0 to 1
+	Mostly    bool    // the rate is above one half, and covers enough calls to matter
+	Commonest []ErrorCount
+}
+
+// An ErrorCount is the number of calls to one method that ended with one status code.
+type ErrorCount struct {
+	Method, Code string
+	Calls        uint64
 }
 
 // usageMemory is the time constant with which the recent figures of a report fade.

@@ -323,6 +323,9 @@ func (s *Services) reportBackend(r proxy.RouteStatus) {
 	if r.Health == proxy.Unhealthy {
 		event.Severity, event.Detail = gossip.Warning, fmt.Sprintf("the backend of %s is unhealthy: %s", r.Service, r.Error)
 	}
+	if r.Drain { // the backend may have been stopped on purpose
+		event.Severity = gossip.Info
+	}
 	s.Events.Emit(event, "service", r.Service, "backend", r.Address)
 	s.Loop.Post(s.AdvertiseHealth)
 }
