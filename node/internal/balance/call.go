@@ -51,6 +51,7 @@ func (p *Policy) begin(now time.Time, c *Call, v *Provider) {
 	v.turn = p.calls
 	p.lastCall = now
 	v.breaker.begin(now)
+	v.slowStart.begin(now)
 	v.countCall(c.method)
 	c.provider = v
 	c.began = now
@@ -89,6 +90,7 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 		l.observe(now, took, c.ahead)
 		c.correctBaseline(took)
 	}
+	c.advanceSlowStart(o, took, completed || overdue)
 	if o == TimedOut && !p.Ordered && m.alsoTimesOutElsewhere(now, v) {
 		o = Failed // the method may be a long poll, so the timeout must not eject the provider
 	}

@@ -93,6 +93,18 @@ func (v *Provider) likelyToFail(now time.Time, m *method) bool {
 	return v.errors >= brokenStreak && now.Before(v.brokenUntil)
 }
 
+// forgetFailures ends an ejection and clears the failure rates. It is called when the provider advertises the service
+// again, because the calls that it refused while it was draining or down say nothing about it now.
+func (v *Provider) forgetFailures() {
+	v.breaker = breaker{}
+	v.errors = 0
+	for _, l := range v.lanes {
+		if l != nil {
+			l.failures = failures{}
+		}
+	}
+}
+
 // begin counts a new call, and scales the tally down so that it covers only recent calls. running is the number of
 // calls in flight at the provider, and perSecond is their recent rate.
 func (f *failures) begin(running int, perSecond float64) {

@@ -9,6 +9,7 @@ import (
 // An offer is what one group can do for a call.
 type offer struct {
 	best    *Provider // the connected provider that should get the call; nil if there is none
+	full    bool      // all connected providers are new, and their windows are full
 	queuing *Provider // see shortestQueue
 	delay   float64   // in seconds; zero unless all providers are late
 
@@ -46,6 +47,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		considered++
 	}
 	p.members = connected
+	connected, o.full = withRoom(now, c.method, connected)
 	o.best = leastLoaded(now, c.method, connected)
 	if len(p.groups) > 1 { // otherwise, calls cannot overflow
 		o.queuing, o.delay = shortestQueue(now, c.method, connected)
@@ -77,7 +79,7 @@ const handshakeRTTs = 4
 
 // leastLoaded returns the provider with the fewest calls in flight, weighted by how much slower than the
 // others it certainly is. Ties go to the one that has waited longest. A clear outlier gets a call only when
-// its estimate has expired.
+// its estimate has expired, or while it warms up.
 func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider) {
 	fastest, secondFastest := math.Inf(1), math.Inf(1) // the two lowest upper bounds of the response time
 	for _, v := range members {
@@ -90,7 +92,7 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 	for _, v := range members {
 		l := v.lane(m)
 		cost := float64(v.running + 1)
-		if l.recent.mean > fastest+tolerance && l.known(now) {
+		if l.recent.mean > fastest+tolerance && l.known(now) && !v.needsCall(m) {
 			reference := secondFastest // one provider that skips the work must not make all the others look slow
 			if len(members) == 2 || l.queueAge(now) < queueMemory {
 				reference = fastest

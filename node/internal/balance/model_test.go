@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"time"
 
@@ -28,7 +29,17 @@ type replica struct {
 	lacks    string // a method that always fails
 	sheds    bool   // it fails a call instead of queuing it
 	silent   bool   // connection attempts get no answer
+
+	absent    bool // callers do not know of it
+	withdrawn bool // callers list it as unhealthy
+	coldCalls int  // calls that it must still serve to be warm; see warmUpCalls
 }
+
+// A cold replica takes coldFactor times as long at first, and speeds up evenly over warmUpCalls calls.
+const (
+	coldFactor  = 5
+	warmUpCalls = 100
+)
 
 // A model runs callers and replicas in virtual time.
 type model struct {
@@ -82,7 +93,7 @@ func (m *model) after(d time.Duration, do func()) { heap.Push(&m.events, event{m
 
 func scale(d time.Duration, factor float64) time.Duration { return time.Duration(float64(d) * factor) }
 
-// add adds count replicas with the given number of workers each. They must not be nearer than the earlier ones.
+// add adds count replicas with the given number of workers each.
 func (m *model) add(count, workers int, rtt time.Duration) *model {
 	for range count {
 		m.replicas = append(m.replicas, &replica{rtt: rtt, free: make([]time.Duration, workers), slowdown: 1, failure: Failed})
@@ -138,6 +149,7 @@ func (m *model) tunnels(life time.Duration) *model {
 type caller struct {
 	*model
 	policy      Policy
+	providers   []*Provider
 	blocked     []func()
 	connections int
 }
@@ -145,20 +157,56 @@ type caller struct {
 // caller adds a caller, which shuffles each group every 30 s as a node does.
 func (m *model) caller() *caller {
 	c := &caller{model: m}
-	var providers []*Provider
 	for i, r := range m.replicas {
-		providers = append(providers, &Provider{Target: Target{ID: pki.ID{byte(i)}, Tier: int(r.rtt), RTT: r.rtt}})
+		c.providers = append(c.providers, &Provider{Target: Target{ID: pki.ID{byte(i)}, Tier: int(r.rtt), RTT: r.rtt}})
 	}
 	var shuffle func()
 	shuffle = func() {
-		m.random.Shuffle(len(providers), func(i, j int) { providers[i], providers[j] = providers[j], providers[i] })
-		slices.SortStableFunc(providers, func(a, b *Provider) int { return a.Tier - b.Tier })
-		c.policy.Set(m.time(), providers)
+		m.random.Shuffle(len(c.providers), reflect.Swapper(c.providers))
+		slices.SortStableFunc(c.providers, func(a, b *Provider) int { return a.Tier - b.Tier })
+		c.list()
 		m.after(30*second, shuffle)
 	}
 	shuffle()
 	m.callers = append(m.callers, c)
 	return c
+}
+
+// list gives the policy the replicas that are not absent.
+func (c *caller) list() {
+	var healthy, unhealthy []*Provider
+	for _, v := range c.providers {
+		r := c.replicas[v.ID[0]]
+		v.Unhealthy = r.withdrawn
+		switch {
+		case r.absent:
+		case r.withdrawn:
+			unhealthy = append(unhealthy, v)
+		default:
+			healthy = append(healthy, v)
+		}
+	}
+	c.policy.Set(c.time(), append(healthy, unhealthy...))
+}
+
+// advertise makes a replica available to all callers.
+func (m *model) advertise(r *replica) {
+	r.absent = false
+	r.withdrawn = false
+	r.failRate = 0
+	for _, c := range m.callers {
+		c.list()
+	}
+}
+
+// drain makes a replica refuse all calls. It runs the model until the callers learn of that, after the delay.
+func (m *model) drain(r *replica, delay time.Duration) {
+	r.failRate, r.failure = 1, Refused
+	m.run(delay)
+	r.withdrawn = true
+	for _, c := range m.callers {
+		c.list()
+	}
 }
 
 // wake retries the calls that wait for a provider.
@@ -234,7 +282,9 @@ func (m *model) serve(r *replica, method string, poisoned bool) (time.Duration, 
 	if m.deadline > 0 && r.free[worker] > m.now+m.deadline {
 		return m.deadline, TimedOut
 	}
-	r.free[worker] = max(r.free[worker], m.now) + scale(m.work(method), r.slowdown)
+	coldness := 1 + (coldFactor-1)*float64(r.coldCalls)/warmUpCalls
+	r.coldCalls = max(0, r.coldCalls-1)
+	r.free[worker] = max(r.free[worker], m.now) + scale(m.work(method), r.slowdown*coldness)
 	if took := r.free[worker] - m.now + travel; m.deadline == 0 || took < m.deadline {
 		return took, m.success
 	}
@@ -325,6 +375,9 @@ func (r *result) add(replica int, held, took time.Duration, failed bool) {
 func (r *result) rate() float64         { return float64(r.total-r.failed) / r.length.Seconds() }
 func (r *result) errorPercent() float64 { return 100 * float64(r.failed) / float64(r.total) }
 func (r *result) p99() float64          { return r.times[len(r.times)*99/100].Seconds() * 1000 }
+
+// slowest returns the longest response time in milliseconds.
+func (r *result) slowest() float64 { return slices.Max(r.times).Seconds() * 1000 }
 
 // share returns the percentage of the calls that went to one replica.
 func (r *result) share(replica int) float64 {

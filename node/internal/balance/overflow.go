@@ -16,14 +16,17 @@ const (
 )
 
 // nearestThatCan returns the provider for a call. near is the offer of groups[0], whose best provider is the usual
-// result. The call goes to a farther group if it would queue for longer than the detour takes, or if that group is due
-// for a comparison.
+// result. The call goes to a farther group if it would queue for longer than the detour takes, if that group is due
+// for a comparison, or if a slow start leaves no room for it.
 func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
+	if near.full {
+		return p.beyondWindow(now, c, near, groups)
+	}
 	if v := p.comparison(now, c, near.best, groups); v != nil {
 		c.bypassed = near.best
 		return v
 	}
-	if near.delay == 0 {
+	if near.delay == 0 || near.best.needsCall(c.method) {
 		return near.best
 	}
 	l := near.queuing.lane(c.method)
@@ -43,8 +46,15 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 			break // the chosen group has a provider that is not connected yet
 		}
 		far := p.offerFarther(now, c, group)
+		if far.full {
+			continue
+		}
 		if far.best != nil {
-			if expected := max(bestCaseSeconds, far.best.lane(c.method).expected(now)); expected < chosenSeconds {
+			expected := bestCaseSeconds
+			if !far.best.needsCall(c.method) { // one that is warming up must not make its whole group look slow
+				expected = max(expected, far.best.lane(c.method).expected(now))
+			}
+			if expected < chosenSeconds {
 				chosen, chosenSeconds = far, expected
 			}
 		} else if now.Sub(far.connecting) < HeadStart+handshakeRTTs*group[0].RTT {

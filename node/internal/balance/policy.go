@@ -60,6 +60,10 @@ type Provider struct {
 	errors      int       // in a row, of any method
 	brokenUntil time.Time // see brokenStreak
 	usage       usage
+
+	slowStart slowStart
+	listed    bool // Policy.Set has seen it
+	withdrawn bool // it was unhealthy at the latest Policy.Set
 }
 
 // State returns the state of the connection.
@@ -69,6 +73,9 @@ func (v *Provider) State() State { return v.state }
 func (v *Provider) SetState(now time.Time, s State) {
 	if s != v.state {
 		v.state, v.since = s, now
+	}
+	if s == Down { // its node may be restarting
+		v.startSlowly()
 	}
 }
 
@@ -120,6 +127,7 @@ func (p *Policy) Set(now time.Time, providers []*Provider) {
 	// Split the providers into runs of one tier. The unhealthy ones at the end form the standby group.
 	groupStart := 0
 	for i, v := range providers {
+		p.noteListed(now, v)
 		switch {
 		case v.Unhealthy:
 			p.standby = [][]*Provider{providers[groupStart:]}

@@ -11,7 +11,7 @@ import (
 )
 
 // A scenario measures one figure, which must be between low and high for every seed. Its function builds the model:
-// add(count, workers, RTT) adds replicas, which are numbered from 0, nearest first. Then clients(n) keeps n calls in
+// add(count, workers, RTT) adds replicas, which are numbered from 0 in that order. Then clients(n) keeps n calls in
 // flight or arrivals(n) starts n per second, and measure(warmUp, length) returns the result.
 type scenario struct {
 	name      string

@@ -47,6 +47,7 @@ func (e estimate) duration() time.Duration {
 type lane struct {
 	*method
 	failures failures
+	warmUp   warmUp
 	running  int
 	recent   estimate
 	baseline estimate // the lowest that recent has reliably been
