@@ -55,6 +55,48 @@ func compareRules(b *testing.B, w workload, backend, current, baseline string) {
 		median(application), median(perService), median(ratios), slices.Min(ratios), slices.Max(ratios), len(ratios))
 }
 
+// BenchmarkBaselineCPU compares the CPU time per small call through a grpc-app rule with that of the g2g binary at the absolute
+// path BASELINE_BINARY. Each iteration is one run with new processes, so use -benchtime 10x.
+func BenchmarkBaselineCPU(b *testing.B) {
+	baseline := os.Getenv("BASELINE_BINARY")
+	if baseline == "" {
+		b.Skip("BASELINE_BINARY is not set")
+	}
+	binaries := [2]string{copyOfBinary(b, buildG2G(b)), copyOfBinary(b, baseline)}
+	backend := startLoadServer(b).address
+	for _, concurrency := range []int{1, 8} {
+		small := workload{conns: concurrency, callsPerConn: concurrency, bytes: 100}
+		b.Run(fmt.Sprint("calls=", concurrency*concurrency), func(b *testing.B) { compareBuilds(b, small, backend, binaries) })
+	}
+}
+
+// compareBuilds logs the median CPU time per call of this tree's binary and the baseline, and the median of the runs' ratios.
+func compareBuilds(b *testing.B, w workload, backend string, binaries [2]string) {
+	var current, baseline, ratios []float64
+	for b.Loop() {
+		var pairs [2]*proxyPair
+		var sites []*site
+		first := len(ratios) % 2 // each build starts first equally often
+		for _, i := range []int{first, 1 - first} {
+			started := pairOf(b, binaries[i])
+			pairs[i] = ruleBetween(started, "grpc-app", "load", backend)
+			sites = append(sites, started...)
+		}
+		micros := alternate(b, w, pairs)
+		for _, s := range sites {
+			s.kill()
+		}
+		if b.Failed() {
+			b.FailNow()
+		}
+		current = append(current, micros[0])
+		baseline = append(baseline, micros[1])
+		ratios = append(ratios, micros[0]/micros[1])
+	}
+	b.Logf("%.1f µs CPU per call, baseline %.1f µs, ratio %.3f (%.3f to %.3f) in %d runs",
+		median(current), median(baseline), median(ratios), slices.Min(ratios), slices.Max(ratios), len(ratios))
+}
+
 // pairOf starts a provider and a caller that run the given binary.
 func pairOf(b *testing.B, binary string) []*site {
 	sites := []*site{newSite(b, "far"), newSite(b, "near")}
