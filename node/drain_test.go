@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -150,4 +152,42 @@ func TestDrainingRouteKeepsItsSessions(t *testing.T) {
 			t.Errorf("got %+v and %+v, want one session and no provider", picture.Routes[0], picture.Forwards[0])
 		}
 	})
+}
+
+// An upload that reaches a route just after it has begun to drain goes to another provider, however it is split up.
+func TestUploadSurvivesARefusal(t *testing.T) {
+	testenv.Medium(t)
+	for name, sizes := range map[string][]int{
+		"small messages": slices.Repeat([]int{16 << 10}, 100), "large messages": {10, 2 << 20, 2 << 20, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
+				caller := nw.startFounder(forwarding, func(tn *testNode) { tn.cfg.Forwards[0].Pick = config.PickOrder })
+				b := nw.backend()
+				defer b.close()
+				replicas := []*testNode{nw.joinServer(1, caller, routing(b)), nw.joinServer(2, caller, routing(b))}
+				nw.waitFor(20*time.Second, "the caller knows both replicas", func() bool { return len(caller.Serving(backendName)) == 2 })
+				conn := nw.dialForward(caller.Info().Forwards[0])
+				defer conn.Close()
+				nw.expectCall(conn, codes.OK)
+				first := replicas[slices.IndexFunc(replicas, func(tn *testNode) bool { return tn.serviceStats().Calls > 0 })]
+
+				first.setDrain(true)
+				upload := nw.chat(conn)
+				go func() {
+					for _, size := range sizes {
+						_ = upload.SendMsg(text(strings.Repeat("x", size))) // RecvMsg reports any error
+					}
+				}()
+				for _, size := range sizes {
+					if reply := text(""); upload.RecvMsg(reply) != nil || len(reply.GetValue()) != len("re: ")+size {
+						t.Fatalf("got a reply of %d bytes to a message of %d bytes", len(reply.GetValue()), size)
+					}
+				}
+				if refused := first.serviceStats().Errors["Unavailable"]; refused != 1 {
+					t.Errorf("the draining route has refused %d calls, want the upload", refused)
+				}
+			})
+		})
+	}
 }
