@@ -101,7 +101,18 @@ func drainingWith(busyPolls int32) func(*adminpb.Self, int32) error {
 }
 
 func TestDrainOnARunningNode(t *testing.T) {
-	accepts := func(*adminpb.Self, int32) error { return nil }
+	undone := func(self *adminpb.Self, polls int32) error {
+		if polls > 2 {
+			return nil
+		}
+		return drainingWith(1000)(self, polls)
+	}
+	delayed := func(self *adminpb.Self, polls int32) error {
+		if polls < 3 {
+			return nil
+		}
+		return drainingWith(1000)(self, polls)
+	}
 	stops := func(*adminpb.Self, int32) error { return node.ErrStopped }
 	backendDown := func(self *adminpb.Self, _ int32) error {
 		self.Routes[0].Error = "connection refused"
@@ -119,7 +130,8 @@ func TestDrainOnARunningNode(t *testing.T) {
 		{"the last provider", "db -q", &drainNode{afterReload: drainingWith(0)}, 0, true, "no other available provider of db"},
 		{"timeout", "db --timeout 1ms", &drainNode{afterReload: drainingWith(1000)}, cli.ExitTimeout, true, "calls left: 1 to db"},
 		{"no wait", "db --timeout 0 -o jsonl", &drainNode{afterReload: drainingWith(1000)}, 0, true, `"running":1,"drain":true`},
-		{"undone by another user", "db", &drainNode{afterReload: accepts}, cli.ExitFailed, true, "the drain was undone"},
+		{"the refusals begin later", "db --timeout 0 -o jsonl", &drainNode{afterReload: delayed}, 0, true, `"running":1,"drain":true`},
+		{"undone by another user", "db", &drainNode{afterReload: undone}, cli.ExitFailed, true, "the drain was undone"},
 		{"the node stops", "db", &drainNode{afterReload: stops}, cli.ExitUnreachable, true, "may have ended calls"},
 		{"undo too early", "db --undo -q", &drainNode{afterReload: backendDown}, 0, false, "gets no calls until its backend is up"},
 		{"routes from a variable", "--all", &drainNode{origin: "env G2G_ROUTE"}, cli.ExitFailed, false, "come from env G2G_ROUTE"},

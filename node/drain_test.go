@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -190,4 +191,32 @@ func TestUploadSurvivesARefusal(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A route that has served client streams refuses only once its callers have had time to learn of the drain, because a Go
+// client cannot repeat such a call. It is reported as draining from then on, unless the drain is undone before.
+func TestRouteWithUploadsAnnouncesItsDrain(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		upload := func() error {
+			stream := p.chat(p.own.dialPeer("n0"))
+			defer stream.finish()
+			return cmp.Or(stream.ping(), stream.ping())
+		}
+		isDraining := func() bool { return p.far.adminSnapshot().Routes[0].Drain }
+		p.expectCode("an upload", upload(), codes.OK)
+		p.far.setDrain(true)
+		p.expectCode("an upload just after the drain", upload(), codes.OK)
+		p.far.setDrain(false)
+		p.advance(3 * time.Second)
+		p.expectCode("an upload after the drain was undone", upload(), codes.OK)
+
+		p.far.setDrain(true)
+		p.advance(time.Second)
+		if providers := len(p.own.Serving(backendName)); providers != 0 || isDraining() {
+			t.Errorf("after 1s: got %d providers and draining %t, want the route withdrawn but not refusing", providers, isDraining())
+		}
+		p.far.reload(p.far.cfg) // does not start the wait again
+		p.waitFor(1100*time.Millisecond, "the route is draining", isDraining)
+		p.expectCode("an upload to the draining route", upload(), codes.Unavailable)
+	})
 }

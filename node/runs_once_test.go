@@ -64,8 +64,8 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 			return next.Load().err
 		})
 		caller := nw.startFounder(withForward(payService, config.ProtocolGRPC))
-		nw.joinServer(1, caller, pay)
-		nw.joinServer(2, caller, pay)
+		first := nw.joinServer(1, caller, pay)
+		second := nw.joinServer(2, caller, pay)
 		nw.waitFor(20*time.Second, "the caller knows both providers", func() bool { return len(caller.Serving(payService)) == 2 })
 		for kind, conn := range map[string]*grpc.ClientConn{
 			"client": caller.newClient(payService), "forward": nw.dialForward(caller.Info().Forwards[0]),
@@ -83,6 +83,9 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 					nw.expectCode(kind+": stream", streamErr, status.Code(want.err))
 				}
 			}
+		}
+		if !first.serviceStats().MostlyErrors && !second.serviceStats().MostlyErrors {
+			t.Error("neither provider reports that the calls to its Go service fail")
 		}
 	})
 }

@@ -86,9 +86,11 @@ func countsErrors(self *adminpb.Self) bool {
 // hasErrors reports whether most calls to a provider fail, although nothing else is wrong with it.
 func (p provider) hasErrors() bool { return p.mostlyErrors && p.usable() }
 
-// routeHasErrors reports whether most calls to this node's route fail. A draining route refuses them on purpose.
+// routeHasErrors reports whether most calls to this node's route or Go service fail. A draining route refuses them on
+// purpose.
 func (svc *service) routeHasErrors() bool {
-	return svc.route.GetMostlyErrors() && !svc.route.GetDrain()
+	mostlyErrors := svc.route.GetMostlyErrors() || svc.stats.servesErrors
+	return mostlyErrors && !svc.route.GetDrain()
 }
 
 // forwardHasErrors reports whether most calls of one of this node's forwards fail.

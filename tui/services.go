@@ -45,6 +45,7 @@ func (p provider) usable() bool    { return p.available() && p.obstacle == "" }
 type serviceStats struct {
 	calls, errors, denied, running uint64
 	serving                        uint64 // the running calls that this node serves
+	servesErrors                   bool   // most of the recent ones ended with an error
 }
 
 // servicesOf returns the services in a snapshot, sorted by name.
@@ -204,6 +205,7 @@ func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 			sum.running += uint64(s.GetRunning())
 			if s.GetSide() == "server" {
 				sum.serving += uint64(s.GetRunning())
+				sum.servesErrors = s.GetMostlyErrors()
 			}
 		}
 	}

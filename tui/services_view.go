@@ -344,10 +344,19 @@ func (svc *service) routeField() field {
 // failureFields explains why this node's route or forwards for a service fail, and what to do.
 func (svc *service) failureFields() (fields []field) {
 	if text := svc.route.GetError(); text != "" && !svc.route.GetDrain() {
-		fields = append(fields, textField("error", bad, text), textField("fix", plain, "start the backend or correct its address"))
+		fix := "start the backend or correct its address"
+		if strings.Contains(text, "timed out") || strings.Contains(text, "NOT_SERVING") {
+			fix = "the backend may be hung, overloaded or not ready; check its log"
+		}
+		fields = append(fields, textField("error", bad, text), textField("fix", plain, fix))
 	}
 	if len(svc.checks) > 0 {
-		fields = append(fields, textField("error", bad, svc.checks[0].String()), textField("fix", plain, svc.checks[0].Advice))
+		check := svc.checks[0]
+		// Allowing an excluded provider could merge two installations, if another one is intended.
+		if check.Cause == health.CauseExcluded && len(svc.providers) > 1 {
+			check.Advice = "start the intended provider if it is down; otherwise run g2g why --service " + svc.name
+		}
+		fields = append(fields, textField("error", bad, check.String()), textField("fix", plain, check.Advice))
 	} else if svc.stranded() && len(svc.names(provider.available)) > 0 {
 		fields = append(fields, textField("error", bad, "the forward's tags, protocol or allow list exclude every other provider"))
 	}

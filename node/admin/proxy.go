@@ -61,6 +61,9 @@ type ServiceStats struct {
 
 	// Methods counts the gRPC calls that have ended, sorted by method and code.
 	Methods []MethodCalls
+
+	// MostlyErrors is as in Rule, but also for a Go service, which has no rule. Only the side "server" has it.
+	MostlyErrors bool
 }
 
 // MethodCalls counts the calls to one method that ended with one status code.
@@ -184,7 +187,10 @@ func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 
 func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
 	for _, s := range stats {
-		pb := &adminpb.ServiceStats{Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused}
+		pb := &adminpb.ServiceStats{
+			Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
+			MostlyErrors: s.MostlyErrors,
+		}
 		for _, n := range s.Errors {
 			pb.Errors += n
 		}

@@ -54,11 +54,11 @@ type Routes struct {
 }
 
 // A route is one backend. Its embedded Passage has neither the allow list nor Drain, because those can change; see
-// the fields allow and draining.
+// the fields allow and drain.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
-	draining   atomic.Bool
+	drain      drainState
 	rule       *inflight.Rule
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
@@ -142,15 +142,6 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	}
 }
 
-// setDraining makes the route refuse new calls and dismiss its whole connections, or accept calls again.
-func (r *route) setDraining(draining bool) {
-	r.rule.SetDraining(draining) // first, so that a route that is reported as draining takes no more calls
-	r.draining.Store(draining)
-	if draining {
-		r.dismissConnections()
-	}
-}
-
 // open creates the route for a rule, and starts its health checks unless they are disabled.
 func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 	ctx, cancel := context.WithCancel(r.running)
@@ -189,7 +180,7 @@ func (r *Routes) Status() (list []RouteStatus) {
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
-	s.Drain = r.draining.Load()
+	s.Drain = r.drain.refusing.Load()
 	s.MostlyErrors = r.rule.MostlyErrors()
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list
@@ -295,6 +286,9 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
 	seen.attribute(call, err)
+	if seen.Requests.Load() > 1 {
+		rt.drain.servesUploads.Store(true)
+	}
 	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)
 	}

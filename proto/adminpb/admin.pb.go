@@ -1208,7 +1208,8 @@ type ProxyRule struct {
 	InUse  []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	Denied []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
 	Local  bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
-	Drain  bool     `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`  // A route refuses new calls, and lets those in flight finish.
+	// A route refuses new calls, and lets those in flight finish. It can become true up to 2 s after the reload that sets it.
+	Drain bool `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1791,8 +1792,9 @@ type ServiceStats struct {
 	Errors        uint64                 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"` // Calls that ended with any status other than OK.
 	Denied        uint64                 `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"` // Calls that this node's allow list refused or ended.
 	Running       uint32                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
-	Refused       uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"` // Calls of a forward that failed because a provider's allow list denied them.
-	Methods       []*MethodCalls         `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`  // The gRPC calls that have ended, sorted by method and code. Tunnels have none.
+	Refused       uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"`                               // Calls of a forward that failed because a provider's allow list denied them.
+	Methods       []*MethodCalls         `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`                                // The gRPC calls that have ended, sorted by method and code. Tunnels have none.
+	MostlyErrors  bool                   `protobuf:"varint,9,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"` // As in ProxyRule, but also for a Go service, which has no rule. Only the side "server" has it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1881,6 +1883,13 @@ func (x *ServiceStats) GetMethods() []*MethodCalls {
 		return x.Methods
 	}
 	return nil
+}
+
+func (x *ServiceStats) GetMostlyErrors() bool {
+	if x != nil {
+		return x.MostlyErrors
+	}
+	return false
 }
 
 // MethodCalls counts the calls to one method that ended with one status code.
@@ -9225,7 +9234,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Offer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\tR\x06health\"\xeb\x01\n" +
+	"\x06health\x18\x03 \x01(\tR\x06health\"\x90\x02\n" +
 	"\fServiceStats\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04side\x18\x02 \x01(\tR\x04side\x12\x14\n" +
@@ -9234,7 +9243,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06denied\x18\x05 \x01(\x04R\x06denied\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x18\n" +
 	"\arefused\x18\a \x01(\x04R\arefused\x123\n" +
-	"\amethods\x18\b \x03(\v2\x19.g2g.admin.v1.MethodCallsR\amethods\"O\n" +
+	"\amethods\x18\b \x03(\v2\x19.g2g.admin.v1.MethodCallsR\amethods\x12#\n" +
+	"\rmostly_errors\x18\t \x01(\bR\fmostlyErrors\"O\n" +
 	"\vMethodCalls\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +

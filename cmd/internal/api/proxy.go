@@ -172,6 +172,7 @@ func (p ProviderView) Condition() string { return conditionOf(p.Health, p.drain,
 
 // addEvidence adds what the node's routes and its own calls show about a provider of a service.
 func (p Picture) addEvidence(service string, v *ProviderView) {
+	v.mostlyErrors = v.Self && slices.Contains(p.GoServicesWithErrors(), service)
 	for _, r := range p.Self.Routes {
 		if v.Self && r.Service == service {
 			v.drain = r.Drain

@@ -1,6 +1,10 @@
 package api
 
-import "github.com/g2g-net/g2g/proto/adminpb"
+import (
+	"slices"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
 
 // SideServer is the side of the calls to a route or a Go service. The calls of a forward have the side "client".
 const SideServer = "server"
@@ -15,6 +19,19 @@ type ServiceStatsView struct {
 	Refused uint64            `json:"refused"`
 	Running uint32            `json:"running"`
 	Methods []MethodCallsView `json:"methods"`
+
+	MostlyErrors bool `json:"mostly_errors"`
+}
+
+// GoServicesWithErrors returns the node's services without a route whose recent calls mostly ended with an error.
+func (p Picture) GoServicesWithErrors() (names []string) {
+	for _, s := range p.Self.ServiceStats {
+		hasRoute := slices.ContainsFunc(p.Self.Routes, func(r RouteView) bool { return r.Service == s.Service })
+		if s.MostlyErrors && !hasRoute {
+			names = append(names, s.Service)
+		}
+	}
+	return names
 }
 
 // MethodCallsView counts the calls to one method that ended with one status code.
@@ -27,7 +44,7 @@ type MethodCallsView struct {
 func serviceStatsOf(s *adminpb.ServiceStats) ServiceStatsView {
 	return ServiceStatsView{
 		Service: s.GetService(), Side: s.GetSide(), Calls: s.GetCalls(), Errors: s.GetErrors(), Denied: s.GetDenied(),
-		Refused: s.GetRefused(), Running: s.GetRunning(), Methods: viewsOf(s.GetMethods(), methodCallsOf),
+		Refused: s.GetRefused(), Running: s.GetRunning(), Methods: viewsOf(s.GetMethods(), methodCallsOf), MostlyErrors: s.GetMostlyErrors(),
 	}
 }
 

@@ -81,10 +81,10 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	return fields
 }
 
-// errorFields has a row for each service whose recent calls mostly ended with an error, at this node's route or at one of
+// errorFields has a row for each service whose recent calls mostly ended with an error, as served by this node or at one of
 // its forwards. That is no finding, because the errors may be what the application intends.
 func errorFields(p api.Picture) []cli.Field {
-	var services []string
+	services := p.GoServicesWithErrors()
 	for _, r := range p.Self.Routes {
 		if r.Condition() == api.Errors {
 			services = append(services, r.Service)

@@ -15,6 +15,10 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
+// drainEffectTime is how long a node may take to put a drain into effect. It first gives the callers of some routes two
+// seconds to learn of it.
+const drainEffectTime = 5 * time.Second
+
 // A drainWait waits for the calls to draining routes to end.
 type drainWait struct {
 	services []string
@@ -52,6 +56,7 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 	deadline := time.Now().Add(w.timeout)
 	progress := a.Progress("waiting for calls to end")
 	defer progress.End()
+	effectDeadline := time.Now().Add(drainEffectTime)
 	for {
 		p, err := node.Picture(ctx)
 		if hasStopped(err) {
@@ -64,6 +69,11 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 			return p, err
 		}
 		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
+		if len(accepting) > 0 && time.Now().Before(effectDeadline) {
+			cli.Pause(ctx, cli.RetryInterval)
+			continue
+		}
+		effectDeadline = time.Time{} // from now on, a route that accepts calls was changed by someone else
 		if len(accepting) > 0 {
 			return p, &cli.Failure{
 				Why: fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect",

@@ -55,7 +55,9 @@ func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 		t.stats[key] = &stats{Stats: Stats{Side: side, Service: service}}
 	}
 	t.stats[key].rules++
-	return &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}, recent: recentPeers{}}
+	r := &Rule{tracker: t, side: side, service: service, stats: t.stats[key], list: list, calls: map[*Call]struct{}{}, recent: recentPeers{}}
+	r.stats.latest = r
+	return r
 }
 
 // Begin admits a call that arrived on conn, or returns a status error. The method is the one that the backend sees, and

@@ -26,6 +26,9 @@ type Stats struct {
 	LatencySum time.Duration
 
 	Methods []callstats.Count // the gRPC calls that have ended
+
+	// MostlyErrors is that of a provider's current rule. It is false for forwards, of which a service can have several.
+	MostlyErrors bool
 }
 
 type statsKey struct {
@@ -36,6 +39,7 @@ type statsKey struct {
 type stats struct {
 	Stats
 	rules   int
+	latest  *Rule // of those rules
 	methods callstats.Methods
 }
 
@@ -53,6 +57,7 @@ func (t *Tracker) Stats() []Stats {
 	for _, s := range t.stats {
 		copied := s.Stats
 		copied.Methods = s.methods.Counts()
+		copied.MostlyErrors = s.Side == Server && s.latest.outcomes.Summary(time.Now()).MostlyErrors()
 		all = append(all, copied)
 	}
 	t.mu.Unlock()
