@@ -26,6 +26,8 @@ type service struct {
 	balancer       *adminpb.Balancer    // see prefers; nil if all are idle
 	stats          serviceStats
 	methods        []*methodStats // the worst first
+
+	knownPeers int // that offer it, including those that have left
 }
 
 type provider struct {
@@ -80,6 +82,13 @@ func servicesOf(s *snapshot) []*service {
 	for _, p := range slices.DeleteFunc(slices.Clone(s.GetPeers()), gone) {
 		for _, o := range health.Offers(p) {
 			findOrAdd(o.GetService(), o.GetProtocol()).addProvider(p, o)
+		}
+	}
+	for _, p := range s.GetPeers() {
+		for _, o := range health.Offers(p) {
+			if svc := byName[o.GetService()]; svc != nil {
+				svc.knownPeers++
+			}
 		}
 	}
 	for _, b := range self.GetBalancers() {

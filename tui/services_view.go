@@ -353,7 +353,7 @@ func (svc *service) failureFields() (fields []field) {
 	if len(svc.checks) > 0 {
 		check := svc.checks[0]
 		// Allowing an excluded provider could merge two installations, if another one is intended.
-		if check.Cause == health.CauseExcluded && len(svc.providers) > 1 {
+		if check.Cause == health.CauseExcluded && svc.knownPeers > 1 {
 			check.Advice = "start the intended provider if it is down; otherwise run g2g why --service " + svc.name
 		}
 		fields = append(fields, textField("error", bad, check.String()), textField("fix", plain, check.Advice))
