@@ -116,6 +116,10 @@ func (n *shopNetwork) jobs() map[string]func() error {
 		jobs[unary.name] = func() error { return unary.call("Get") }
 		jobs[watcher.name] = watcher.watch
 		jobs[uploader.name] = uploader.upload
+		if rule.balance == "call" { // in connection mode, the nodes retry nothing
+			bulk := n.client(rule.service+" bulk", rule)
+			jobs[bulk.name] = bulk.uploadInBulk
+		}
 	}
 	return jobs
 }
@@ -160,9 +164,16 @@ func (n *shopNetwork) concentrate(r shopReplica, load *shopLoad) (undo func()) {
 	n.t.Helper()
 	load.step.Store("moving the load to " + r.name)
 	others := slices.DeleteFunc(slices.Clone(n.replicas), func(other shopReplica) bool { return other == r })
+	var drains sync.WaitGroup // each takes a moment, because the routes serve uploads
 	for _, other := range others {
-		other.run("route", "drain", "--all", "--timeout", "0")
+		c := other.command("g2g", "route", "drain", "--dir", other.dir, "--all", "--timeout", "0")
+		drains.Go(func() {
+			if out, err := c.CombinedOutput(); err != nil {
+				n.t.Errorf("%s: g2g route drain: %v: %s", other.name, err, out)
+			}
+		})
 	}
+	drains.Wait()
 	r.backend.takeClients()
 	missing := slices.Clone(load.clients)
 	pollUntil(n.t, clitest.Timeout, func() error {

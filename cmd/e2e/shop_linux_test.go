@@ -226,6 +226,20 @@ func (c shopClient) upload() error {
 	})
 }
 
+// uploadInBulk sends 1 MiB without a pause, so that much of it is on its way before a refusal can arrive. The shop reads each
+// message as the number 0.
+func (c shopClient) uploadInBulk() error {
+	chunk := wrapperspb.Bytes(make([]byte, 64<<10))
+	return c.stream("Upload", []int32{0}, func(s grpc.ClientStream) error {
+		for range 16 {
+			if err := s.SendMsg(chunk); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 // A conversation decides how long a session lasts. Each call of exchange sends a message and waits for its echo.
 type conversation func(exchange func() error) error
 
