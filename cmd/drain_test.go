@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -115,7 +116,7 @@ func TestDrainOnARunningNode(t *testing.T) {
 	}
 	stops := func(*adminpb.Self, int32) error { return node.ErrStopped }
 	backendDown := func(self *adminpb.Self, _ int32) error {
-		self.Routes[0].Error = "connection refused"
+		self.Routes[0].Health, self.Routes[0].Error = "unhealthy", "connection refused"
 		return nil
 	}
 	oldRelease := status.Error(codes.Unknown, `g2g.toml:4: unknown key "route.drain"`)
@@ -163,5 +164,22 @@ func TestDrainRefusesRoutesFromTheEnvironmentOfAStoppedNode(t *testing.T) {
 	got := run(t, "", []string{"G2G_DIR=" + testenv.ShortTempDir(t), "G2G_ROUTE=db=127.0.0.1:1"}, "route", "drain", "--all")
 	if got.code != cli.ExitFailed || !strings.Contains(got.err, "come from G2G_ROUTE") {
 		t.Errorf("got %+v, want exit %d and an error that names the variable", got, cli.ExitFailed)
+	}
+}
+
+// A node that has lost its admin socket still takes calls, so saving the key is no success.
+func TestDrainFailsIfTheNodeRunsButDoesNotAnswer(t *testing.T) {
+	dir := testenv.ShortTempDir(t)
+	held, err := store.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Close()
+	if err := clitest.WriteFile(dir, config.FileName, dbRoute); err != nil {
+		t.Fatal(err)
+	}
+	got := run(t, "", []string{"G2G_DIR=" + dir}, "route", "drain", "--all")
+	if got.code != cli.ExitUnreachable || !strings.Contains(got.err, "not in effect") {
+		t.Errorf("got %+v, want exit %d and that the drain is not in effect", got, cli.ExitUnreachable)
 	}
 }

@@ -58,6 +58,8 @@ func TestCallerSeesAProviderThatRejectsCalls(t *testing.T) {
 			t.Errorf("g2g %s: got %+v, want success without escape sequences or other services", command, got)
 		}
 	}
+	s.Self.Forwards[0].MostlyErrors = false
+	clitest.WantContains(t, runnerFor(t, s)("status").out, "most recent calls to db on node-b ended with an error")
 }
 
 func TestProviderSeesTheConditionOfItsRoute(t *testing.T) {

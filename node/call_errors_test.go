@@ -46,9 +46,10 @@ func (l *failureLines) attach(tn *testNode) {
 }
 
 // expect checks that one line with all the given parts was logged since the last call, or none if there are no parts.
-func (l *failureLines) expect(t *testing.T, parts ...string) {
+func (l *failureLines) expect(nw *testNetwork, parts ...string) {
+	t := nw.t
 	t.Helper()
-	time.Sleep(100 * time.Millisecond) // virtual; the other node learns of a cancellation later
+	nw.advance(100 * time.Millisecond) // the other node learns of a cancellation later
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lines := l.lines
@@ -81,50 +82,50 @@ func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
 		}
 
 		call(say, "hello")
-		forward.expect(t)
-		route.expect(t)
+		forward.expect(nw)
+		route.expect(nw)
 
 		call(say, "fail")
-		forward.expect(t, "level=INFO", "service=test.Backend", "method="+say, "peer="+far.ID().Short(), "name=n0", "code=FailedPrecondition",
+		forward.expect(nw, "level=INFO", "service=test.Backend", "method="+say, "peer="+far.ID().Short(), "name=n0", "code=FailedPrecondition",
 			"duration=", "by=provider")
-		route.expect(t, "level=INFO", "method="+say, "name=n1", "code=FailedPrecondition", "by=backend")
+		route.expect(nw, "level=INFO", "method="+say, "name=n1", "code=FailedPrecondition", "by=backend")
 		call(say, "fail")
-		forward.expect(t, "level=DEBUG")
-		route.expect(t, "level=DEBUG")
+		forward.expect(nw, "level=DEBUG")
+		route.expect(nw, "level=DEBUG")
 		nw.advance(10 * time.Second)
 		call(say, "fail")
-		forward.expect(t, "level=INFO", "suppressed=1")
-		route.expect(t, "level=INFO", "suppressed=1")
+		forward.expect(nw, "level=INFO", "suppressed=1")
+		route.expect(nw, "level=INFO", "suppressed=1")
 
 		call(say, "wait")
-		forward.expect(t, "code=DeadlineExceeded", "by=client")
-		route.expect(t, "code=DeadlineExceeded", "by=client")
+		forward.expect(nw, "code=DeadlineExceeded", "by=client")
+		route.expect(nw, "code=DeadlineExceeded", "by=client")
 
 		call(say, strings.Repeat("x", 100<<10))
-		forward.expect(t, "code=ResourceExhausted", "by=provider")
-		route.expect(t, "code=ResourceExhausted", "by=route")
+		forward.expect(nw, "code=ResourceExhausted", "by=provider")
+		route.expect(nw, "code=ResourceExhausted", "by=route")
 
 		call("/other.Service/Say by=backend\u009b2J", "hello")
-		forward.expect(t, "method=/other.Service/Say%20by%3Dbackend%C2%9B2J", "code=Unimplemented", "by=forward")
-		route.expect(t)
+		forward.expect(nw, "method=/other.Service/Say%20by%3Dbackend%C2%9B2J", "code=Unimplemented", "by=forward")
+		route.expect(nw)
 
 		far.allow(far)
 		call(say, "hello")
-		forward.expect(t, "name=n0", "code=PermissionDenied", "by=route")
-		route.expect(t, "name=n1", "code=PermissionDenied", "by=route")
+		forward.expect(nw, "name=n0", "code=PermissionDenied", "by=route")
+		route.expect(nw, "name=n1", "code=PermissionDenied", "by=route")
 		far.allow(own)
 
 		b.close()
 		call(say, "hello")
-		forward.expect(t, "code=Unavailable", "by=route")
-		route.expect(t, "code=Unavailable", "by=backend")
+		forward.expect(nw, "code=Unavailable", "by=route")
+		route.expect(nw, "code=Unavailable", "by=backend")
 
 		b.open(nw, b.at)
 		defer b.close()
 		nw.advance(20 * time.Second)
 		far.kill()
 		call(say, "hello")
-		forward.expect(t, "by=network")
+		forward.expect(nw, "by=network")
 	})
 }
 
@@ -226,8 +227,13 @@ func TestPortWithOnlyUnknownCallsFailsItsCheck(t *testing.T) {
 		_, _ = ask(ctx, p.conn, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", "")
 		p.own.expectChecks(backendName, "")
 
-		_, _ = ask(ctx, p.conn, "/other.Service/Say", "hello")
+		for range 10 {
+			_, _ = ask(ctx, p.conn, "/other.Service/Say", "hello")
+		}
 		p.own.reload(p.own.cfg)
+		if !p.own.adminSnapshot().Forwards[0].MostlyErrors {
+			t.Error("the forward does not report that every call to its port fails")
+		}
 		p.own.expectChecks(backendName, health.CauseProtocol, "")
 		p.own.expectChecks("", "")
 		if findings, _ := p.own.diagnosis(); len(findings) > 0 {

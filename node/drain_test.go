@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	grpchealth "google.golang.org/grpc/health"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -84,7 +85,7 @@ func TestRollingDrainFailsNoCall(t *testing.T) {
 			var backends []*backend
 			for i := range 3 {
 				b := nw.backend()
-				defer b.close()
+				nw.t.Cleanup(b.close)
 				backends = append(backends, b)
 				replicas = append(replicas, nw.joinServer(i+1, caller, withRoute(shop, config.ProtocolGRPCApp, b.at), withBalance(mode)))
 			}
@@ -103,7 +104,7 @@ func TestRollingDrainFailsNoCall(t *testing.T) {
 						request := []string{"hello", "think"}[random.IntN(2)]
 						_, err := ask(context.Background(), conn, say, request)
 						nw.expectCode(fmt.Sprintf("call %d of worker %d", made[worker], worker), err, codes.OK)
-						time.Sleep(time.Duration(random.IntN(50)) * time.Millisecond)
+						nw.advance(time.Duration(random.IntN(50)) * time.Millisecond)
 					}
 				})
 			}
@@ -218,5 +219,24 @@ func TestRouteWithUploadsAnnouncesItsDrain(t *testing.T) {
 		p.far.reload(p.far.cfg) // does not start the wait again
 		p.waitFor(1100*time.Millisecond, "the route is draining", isDraining)
 		p.expectCode("an upload to the draining route", upload(), codes.Unavailable)
+	})
+}
+
+// Undoing a drain does not advertise a backend that has failed meanwhile, however recently its health has changed.
+func TestUndoneDrainKeepsADeadBackendWithdrawn(t *testing.T) {
+	runProxyTo(t, &backend{health: grpchealth.NewServer()}, func(p *proxyFixture) {
+		p.far.setDrain(true)
+		for _, state := range []string{"unhealthy", "healthy", "unhealthy"} {
+			p.backend.health.Resume()
+			if state == "unhealthy" {
+				p.backend.health.Shutdown()
+			}
+			p.waitFor(5*time.Second, "the backend is "+state, func() bool { return p.far.adminSnapshot().Routes[0].Health == state })
+		}
+		p.far.setDrain(false)
+		p.advance(time.Second)
+		if len(p.own.Serving(backendName)) > 0 {
+			t.Error("the route is advertised, although its backend is unhealthy")
+		}
 	})
 }

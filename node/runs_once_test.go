@@ -70,7 +70,6 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 		for kind, conn := range map[string]*grpc.ClientConn{
 			"client": caller.newClient(payService), "forward": nw.dialForward(caller.Info().Forwards[0]),
 		} {
-			defer conn.Close()
 			for _, want := range results {
 				next.Store(&want)
 				_, unaryErr := ask(context.Background(), conn, payMethod, "")
@@ -83,6 +82,7 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 					nw.expectCode(kind+": stream", streamErr, status.Code(want.err))
 				}
 			}
+			_ = conn.Close()
 		}
 		if !first.serviceStats().MostlyErrors && !second.serviceStats().MostlyErrors {
 			t.Error("neither provider reports that the calls to its Go service fail")

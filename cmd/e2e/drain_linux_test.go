@@ -20,7 +20,7 @@ import (
 // A shopRule is a route on every replica, and the matching forward on the caller.
 type shopRule struct{ service, protocol, balance string }
 
-// Version 0.5 has only the first set of rules. The guide to maintenance tests the service "shop".
+// Version 0.5 has only the first set of rules.
 var (
 	perServiceRules  = []shopRule{{"shop.Calls", "grpc", "call"}, {"shop.Whole", "grpc", "connection"}, {"shop", "tcp", ""}}
 	applicationRules = []shopRule{{"shop-calls", "grpc-app", "call"}, {"shop-whole", "grpc-app", "connection"}}

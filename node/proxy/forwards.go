@@ -281,10 +281,11 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		if up.Socket() != "" || mayBeWildcard { // the system reports every wildcard as [::]
 			bound = up.Address
 		}
+		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
 			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
 			Failure: cmp.Or(e.port.failure(), up.failure.Load()), Fallback: up.fallback(),
-			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: e.rule.MostlyErrors(),
+			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})
 	}
 	return list

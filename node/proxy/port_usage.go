@@ -1,10 +1,14 @@
 package proxy
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -13,8 +17,11 @@ import (
 // after an application instead of a service passes every test of its path, and yet gets no call. Health checks and
 // reflection do not count, because tools send those to any port.
 type portUsage struct {
-	matched atomic.Bool            // a call was for one of the forwards
-	unknown atomic.Pointer[string] // the service of the latest call that was not, in printable form
+	matched atomic.Bool // a call was for one of the forwards
+
+	mu      sync.Mutex
+	unknown string           // the service of the latest call that was not, in printable form
+	refused callstats.Recent // those calls
 }
 
 // note records a call to a service, and whether the port forwards that service.
@@ -24,15 +31,37 @@ func (u *portUsage) note(service string, forwarded bool) {
 	case forwarded:
 		u.matched.Store(true)
 	default:
-		u.unknown.Store(new(inflight.Printable(service)))
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		u.unknown = inflight.Printable(service)
+		u.refused.Add(time.Now(), "", codes.Unimplemented)
 	}
+}
+
+// onlyUnknown returns a service that clients have called if they have called none that the port forwards, and otherwise "".
+// It also reports whether there were enough such calls recently to say that most calls fail.
+func (u *portUsage) onlyUnknown() (service string, mostlyErrors bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.matched.Load() || u.unknown == "" {
+		return "", false
+	}
+	return u.unknown, u.refused.Summary(time.Now()).MostlyErrors()
 }
 
 // reconsider forgets the unknown service if a new table of forwards has it.
 func (u *portUsage) reconsider(table map[string]*forward) {
-	if unknown := u.unknown.Load(); unknown != nil && table[*unknown] != nil {
-		u.unknown.CompareAndSwap(unknown, nil)
+	if unknown, _ := u.onlyUnknown(); table[unknown] != nil {
+		u.reset()
 	}
+}
+
+// reset forgets all calls.
+func (u *portUsage) reset() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.matched.Store(false)
+	u.unknown, u.refused = "", callstats.Recent{}
 }
 
 // CheckUsage returns a failed check if the port of a forward from [Forwards.Status] has received only calls to services
@@ -40,18 +69,11 @@ func (u *portUsage) reconsider(table map[string]*forward) {
 // can send such a call.
 func (f *Forwards) CheckUsage(rule config.Passage) []health.Check {
 	for _, e := range *f.entries.Load() {
-		usage := &e.port.usage
-		unknown := usage.unknown.Load()
-		if e.upstreams.current().Passage == rule && unknown != nil && !usage.matched.Load() {
-			message := "the port has received only calls to other services, such as " + *unknown
+		unknown, _ := e.port.usage.onlyUnknown()
+		if unknown != "" && e.upstreams.current().Passage == rule {
+			message := "the port has received only calls to other services, such as " + unknown
 			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Message: message}}
 		}
 	}
 	return nil
-}
-
-// reset forgets all calls, when the port changes its protocol.
-func (u *portUsage) reset() {
-	u.matched.Store(false)
-	u.unknown.Store(nil)
 }

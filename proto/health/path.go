@@ -218,7 +218,8 @@ func protocolAdvice(forward *adminpb.ProxyRule, offered, name string) string {
 	if forward.GetProtocol() == "grpc" && slices.Equal(forward.GetAllow(), []string{"*"}) {
 		flags += " and --allow"
 	}
-	return fmt.Sprintf("on this node, repeat g2g forward add with %s, or correct the route on %s", flags, name)
+	return fmt.Sprintf("on this node, repeat g2g forward add with %s, or correct the route on %s; "+
+		"--replace also deletes any other forward for the service", flags, name)
 }
 
 var bareWord = regexp.MustCompile(`^[\w./:=-]+$`)

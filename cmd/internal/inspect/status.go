@@ -81,8 +81,8 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	return fields
 }
 
-// errorFields has a row for each service whose recent calls mostly ended with an error, as served by this node or at one of
-// its forwards. That is no finding, because the errors may be what the application intends.
+// errorFields has a row for each service whose recent calls mostly ended with an error, on this node, through one of its
+// forwards, or on one provider. That is no finding, because the errors may be what the application intends.
 func errorFields(p api.Picture) []cli.Field {
 	services := p.GoServicesWithErrors()
 	for _, r := range p.Self.Routes {
@@ -96,12 +96,21 @@ func errorFields(p api.Picture) []cli.Field {
 		}
 	}
 	slices.Sort(services)
-	return cli.Map(slices.Compact(services), func(service string) cli.Field {
-		return cli.Field{
-			Label: api.Errors,
-			Value: "most recent calls to " + service + " ended with an error; run g2g why --service " + cli.ShellWord(service),
+	fields := cli.Map(slices.Compact(services), func(service string) cli.Field { return errorField(service, "") })
+	for _, b := range p.Self.Balancers {
+		failing := api.Matching(b.Providers, func(v api.ShareView) bool { return v.MostlyErrors })
+		if len(failing) > 0 && !slices.Contains(services, b.Service) {
+			fields = append(fields, errorField(b.Service, " on "+cli.ListFirst(cli.Map(failing, providerName))))
 		}
-	})
+	}
+	return fields
+}
+
+func errorField(service, where string) cli.Field {
+	return cli.Field{
+		Label: api.Errors,
+		Value: "most recent calls to " + service + where + " ended with an error; run g2g why --service " + cli.ShellWord(service),
+	}
 }
 
 // StatusFields returns the table of g2g status. It lists the warnings after the node's findings.

@@ -121,7 +121,8 @@ counts every error but a cancellation, and a second table has each provider's th
 The command says when calls overflow beyond the nearest latency group, and why. On both the calling
 and the providing node, it also counts the calls to each gRPC method.
 
-Errors of real calls, overflow and a draining route do not fail a test.
+Errors of real calls and overflow do not fail a test. Neither does a draining route, unless it leaves
+a forward without a provider.
 
 Exits with status 5 if neither a peer nor a service is found, and with status 7 if a test fails or
 this node has no rule for the service.`,

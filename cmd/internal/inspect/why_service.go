@@ -66,6 +66,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 			blameIsolation(f)
 		}
 		byWildcard := adviseForWildcard(f, configured)
+		adviseToUndo(p, f)
 		check, failed := f.Failure()
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
 		unnamed := f.Listen == "" || (byWildcard && !hasRule)
@@ -126,6 +127,17 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 		}
 	}
 	return fields, failures
+}
+
+// adviseToUndo corrects the advice for a forward that cannot use this node's own route because that is draining.
+func adviseToUndo(p api.Picture, f api.ForwardView) {
+	for _, r := range p.Self.Routes {
+		for i, c := range f.Checks {
+			if r.Drain && c.Provider == p.Self.ID && c.Cause == health.CauseBackend {
+				f.Checks[i].Advice = "this node's own route is draining; to accept calls, run g2g route drain " + r.Service + " --undo"
+			}
+		}
+	}
 }
 
 // blameIsolation corrects the checks in which a provider is missing or lacks a role. An isolated node

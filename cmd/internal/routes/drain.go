@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -45,7 +46,7 @@ not running, only the file is changed. Routes from G2G_ROUTE or from flags canno
 
 The command never ends a call. If some are left after --timeout, it exits with status 6 and the routes
 keep draining; repeat it to wait longer. It exits with status 5, and changes nothing, if a service has
-no route in the file, and with status 3 if the node stops during the wait.`,
+no route in the file, and with status 3 if the node stops during the wait or does not answer.`,
 		Example: "  g2g route drain postgres --timeout 10m\n  g2g route drain --all\n  g2g route drain --all --undo",
 	}
 	var r drainRequest
@@ -91,6 +92,11 @@ func (r drainRequest) run(ctx context.Context, a *cli.App, f *cli.Format) error 
 	selected, applied, err := r.save(ctx, a, embedded)
 	if err != nil {
 		return err
+	}
+	if !applied {
+		if err := checkNodeIsStopped(a); err != nil {
+			return err
+		}
 	}
 	services := cli.Map(selected, func(p config.Passage) string { return p.Service })
 	if r.all && !r.undo {
@@ -163,6 +169,19 @@ func checkRoutesAreFromFile(ctx context.Context, a *cli.App) error {
 		Why: fmt.Errorf("nothing was drained or changed, because the node's routes come from %s, which overrides %s",
 			setting.Origin, config.FileName),
 		Hint: "move the routes to " + config.FileName + ", and restart the node without that override", Code: cli.ExitFailed,
+	}
+}
+
+// checkNodeIsStopped fails if a process holds the data directory. A node whose admin socket was deleted looks stopped, but
+// still takes calls.
+func checkNodeIsStopped(a *cli.App) error {
+	dir, _ := a.Dir() // editRules has resolved it
+	if _, err := local.MembershipIn(dir); !errors.Is(err, store.ErrBusy) {
+		return nil
+	}
+	return &cli.Failure{
+		Why:  errors.New("the change is saved but not in effect: a process holds the data directory, and does not answer on the admin socket"),
+		Hint: "run g2g doctor, or repeat the command if the node is starting", Code: cli.ExitUnreachable,
 	}
 }
 
@@ -253,23 +272,28 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 	return routeListing(ctx, node).Write(a.Out, format, routes)
 }
 
-// testRoute tests the backend of a route, and returns the route with the result. If a backend passes that was unhealthy,
-// testRoute waits briefly for the node's regular check to agree, because the node advertises the route only then.
+// testRoute tests the backend of a route, and returns the route with the result. It waits briefly for the node's regular
+// checks to agree, because only they change what the node advertises.
 func testRoute(ctx context.Context, node *api.Client, route api.RouteView) (api.RouteView, error) {
 	p, err := node.CheckService(ctx, route.Service)
 	if err != nil || len(p.Self.Routes) == 0 {
 		return route, err
 	}
 	route = p.Self.Routes[0] // the result lists only the tested route
-	if route.Error != "" {
-		return route, nil
+	down := route.Error != ""
+	agrees := func(current api.RouteView) bool {
+		if down {
+			return current.Health == health.Unhealthy
+		}
+		return health.Available(current.Health)
 	}
-	for deadline := time.Now().Add(firstCheckTime); !health.Available(route.Health) && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(firstCheckTime); !agrees(route) && time.Now().Before(deadline); {
 		cli.Pause(ctx, cli.RetryInterval)
 		if p, err = node.Picture(ctx); err != nil {
 			return route, err
 		}
-		if current := routesIn(p, []string{route.Service}); len(current) > 0 {
+		// A route without health checks never agrees that its backend is down, and must keep the test's error.
+		if current := routesIn(p, []string{route.Service}); len(current) > 0 && agrees(current[0]) {
 			route = current[0]
 		}
 	}

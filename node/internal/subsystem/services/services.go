@@ -118,6 +118,7 @@ func New(cfg Config) *Services {
 	limits := cfg.Settings().Proxy.WithDefaults()
 	s.lists = maps.Collect(maps.All(cfg.Allow)) // a copy that is never nil
 	s.listeners = map[string]*proxy.Listener{}
+	s.withdrawn = map[string]bool{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
@@ -288,6 +289,13 @@ func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 	for _, r := range s.Routes.Status() {
 		if r.Health == proxy.Unhealthy {
 			unhealthy[r.Service] = true
+		}
+		// A draining route is advertised as unhealthy anyway, so its changes cost no member record and need not wait. Its
+		// backend's state is then advertised by the reload that undoes the drain.
+		if r.Drain && unhealthy[r.Service] {
+			s.withdrawn[r.Service] = true
+		} else if r.Drain {
+			delete(s.withdrawn, r.Service)
 		}
 	}
 	if machine == nil || s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.withdrawn) {
