@@ -108,11 +108,9 @@ func TestDrainOnARunningNode(t *testing.T) {
 		}
 		return drainingWith(1000)(self, polls)
 	}
-	delayed := func(self *adminpb.Self, polls int32) error {
-		if polls < 3 {
-			return nil
-		}
-		return drainingWith(1000)(self, polls)
+	lateUpload := func(self *adminpb.Self, polls int32) error {
+		self.Routes[0].Protocol = "grpc"
+		return drainingWith(1000*min(polls/3, 1))(self, polls)
 	}
 	stops := func(*adminpb.Self, int32) error { return node.ErrStopped }
 	backendDown := func(self *adminpb.Self, _ int32) error {
@@ -131,7 +129,7 @@ func TestDrainOnARunningNode(t *testing.T) {
 		{"the last provider", "db -q", &drainNode{afterReload: drainingWith(0)}, 0, true, "no other available provider of db"},
 		{"timeout", "db --timeout 1ms", &drainNode{afterReload: drainingWith(1000)}, cli.ExitTimeout, true, "calls left: 1 to db"},
 		{"no wait", "db --timeout 0 -o jsonl", &drainNode{afterReload: drainingWith(1000)}, 0, true, `"running":1,"drain":true`},
-		{"the refusals begin later", "db --timeout 0 -o jsonl", &drainNode{afterReload: delayed}, 0, true, `"running":1,"drain":true`},
+		{"a stream begins late", "db --timeout 1ms", &drainNode{afterReload: lateUpload}, cli.ExitTimeout, true, "1 to db"},
 		{"undone by another user", "db", &drainNode{afterReload: undone}, cli.ExitFailed, true, "the drain was undone"},
 		{"the node stops", "db", &drainNode{afterReload: stops}, cli.ExitUnreachable, true, "may have ended calls"},
 		{"undo too early", "db --undo -q", &drainNode{afterReload: backendDown}, 0, false, "gets no calls until its backend is up"},

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -111,6 +109,7 @@ func TestRollingDrainFailsNoCall(t *testing.T) {
 			for i, replica := range replicas {
 				nw.advance(time.Second)
 				replica.setDrain(true)
+				nw.advance(2 * time.Second) // as the command does
 				nw.waitFor(5*time.Second, "no call is left", func() bool { return replica.serviceStats().Running == 0 })
 				backends[i].close()
 				nw.advance(time.Duration(2*i) * time.Second) // the later backends fail their health checks
@@ -156,69 +155,27 @@ func TestDrainingRouteKeepsItsSessions(t *testing.T) {
 	})
 }
 
-// An upload that reaches a route just after it has begun to drain goes to another provider, however it is split up.
-func TestUploadSurvivesARefusal(t *testing.T) {
-	testenv.Medium(t)
-	for name, sizes := range map[string][]int{
-		"small messages": slices.Repeat([]int{16 << 10}, 100), "large messages": {10, 2 << 20, 2 << 20, 10},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runNetwork(t, 20*time.Millisecond, func(nw *testNetwork) {
-				caller := nw.startFounder(forwarding, func(tn *testNode) { tn.cfg.Forwards[0].Pick = config.PickOrder })
-				b := nw.backend()
-				defer b.close()
-				replicas := []*testNode{nw.joinServer(1, caller, routing(b)), nw.joinServer(2, caller, routing(b))}
-				nw.waitFor(20*time.Second, "the caller knows both replicas", func() bool { return len(caller.Serving(backendName)) == 2 })
-				conn := nw.dialForward(caller.Info().Forwards[0])
-				defer conn.Close()
-				nw.expectCall(conn, codes.OK)
-				first := replicas[slices.IndexFunc(replicas, func(tn *testNode) bool { return tn.serviceStats().Calls > 0 })]
-
-				first.setDrain(true)
-				upload := nw.chat(conn)
-				go func() {
-					for _, size := range sizes {
-						_ = upload.SendMsg(text(strings.Repeat("x", size))) // RecvMsg reports any error
-					}
-				}()
-				for _, size := range sizes {
-					if reply := text(""); upload.RecvMsg(reply) != nil || len(reply.GetValue()) != len("re: ")+size {
-						t.Fatalf("got a reply of %d bytes to a message of %d bytes", len(reply.GetValue()), size)
-					}
-				}
-				if refused := first.serviceStats().Errors["Unavailable"]; refused != 1 {
-					t.Errorf("the draining route has refused %d calls, want the upload", refused)
-				}
-			})
-		})
-	}
-}
-
-// A route that has served client streams refuses only once its callers have had time to learn of the drain, because a Go
-// client cannot repeat such a call. It is reported as draining from then on, unless the drain is undone before.
-func TestRouteWithUploadsAnnouncesItsDrain(t *testing.T) {
+// Until its callers have had time to learn of the drain, a route accepts the calls that they may be unable to repeat: those to
+// a method that streams requests, or that it has not seen. It refuses all others at once.
+func TestDrainSparesUploadsAtFirst(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		upload := func() error {
-			stream := p.chat(p.own.dialPeer("n0"))
+		direct := p.own.dialPeer("n0")
+		upload := func(conn grpc.ClientConnInterface) error {
+			stream := p.chat(conn)
 			defer stream.finish()
 			return cmp.Or(stream.ping(), stream.ping())
 		}
-		isDraining := func() bool { return p.far.adminSnapshot().Routes[0].Drain }
-		p.expectCode("an upload", upload(), codes.OK)
+		p.expectCall(direct, codes.OK)
 		p.far.setDrain(true)
-		p.expectCode("an upload just after the drain", upload(), codes.OK)
-		p.far.setDrain(false)
-		p.advance(3 * time.Second)
-		p.expectCode("an upload after the drain was undone", upload(), codes.OK)
+		p.expectCall(direct, codes.Unavailable)
+		p.expectCode("the first upload", upload(direct), codes.OK)
+		p.expectCode("another upload", upload(direct), codes.OK)
+		p.expectCode("an upload that has no other provider", upload(p.conn), codes.Unavailable)
 
-		p.far.setDrain(true)
 		p.advance(time.Second)
-		if providers := len(p.own.Serving(backendName)); providers != 0 || isDraining() {
-			t.Errorf("after 1s: got %d providers and draining %t, want the route withdrawn but not refusing", providers, isDraining())
-		}
-		p.far.reload(p.far.cfg) // does not start the wait again
-		p.waitFor(1100*time.Millisecond, "the route is draining", isDraining)
-		p.expectCode("an upload to the draining route", upload(), codes.Unavailable)
+		p.far.reload(p.far.cfg) // does not start the time again
+		p.advance(time.Second)
+		p.expectCode("an upload after 2s", upload(direct), codes.Unavailable)
 	})
 }
 

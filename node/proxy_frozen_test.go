@@ -123,3 +123,36 @@ func TestCallsToASilentBackendContinue(t *testing.T) {
 		})
 	})
 }
+
+// A backend that takes no new connection is not frozen while an open one gets answers, even if its health checks get none.
+func TestBackendThatAnswersOnAnOldConnectionKeepsItsCalls(t *testing.T) {
+	var overloaded atomic.Bool
+	queueChecks := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if overloaded.Load() {
+			<-ctx.Done()
+		}
+		return handle(ctx, request)
+	}
+	b := &backend{health: health.NewServer(), options: []grpc.ServerOption{
+		grpc.UnaryInterceptor(queueChecks), grpc.Creds(newConnectionFreezer{insecure.NewCredentials(), &overloaded}),
+	}}
+	runApplication(t, config.BalanceConnection, b, func(p *proxyFixture) {
+		stream := p.chat(p.conn)
+		p.expectCode("a stream", stream.ping(), codes.OK)
+		overloaded.Store(true)
+		for range 6 {
+			p.advance(20 * time.Second)
+			p.expectCode("a stream with long pauses", stream.ping(), codes.OK)
+		}
+	})
+}
+
+// A newConnectionFreezer is like a freezer, but spares the connections that were open before it was set.
+type newConnectionFreezer freezer
+
+func (f newConnectionFreezer) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if f.frozen.Load() {
+		return freezer(f).ServerHandshake(conn)
+	}
+	return f.TransportCredentials.ServerHandshake(conn)
+}

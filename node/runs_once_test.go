@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -46,11 +47,13 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 		err     error
 	}
 	unsent := metadata.Pairs(inflight.Unsent, "true")
+	failsToSend := status.Error(codes.Internal, "gRPC ends the call before the handler returns")
 	results := []result{
 		{unsent, status.Error(codes.Unavailable, "refused")},
 		{unsent, status.Error(codes.PermissionDenied, "refused")},
 		{unsent, nil},
-		{metadata.Pairs(inflight.Unsent, "false", inflight.Unsent, "true", inflight.Last, "true"), status.Error(codes.Unimplemented, "")},
+		{unsent, failsToSend},
+		{metadata.Pairs(inflight.Unsent, "true", inflight.Last, "true"), status.Error(codes.Unimplemented, "")},
 		{nil, status.Error(codes.Unavailable, "stream terminated by RST_STREAM with error code: REFUSED_STREAM")},
 		{nil, status.Error(codes.Unavailable, "the stream is rejected because server is draining the connection")},
 		{nil, status.Error(codes.Unavailable, "the connection is draining")},
@@ -61,6 +64,9 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 		pay := payWith(func(_ *testNode, s grpc.ServerStream) error {
 			runs.Add(1)
 			_ = grpc.SetTrailer(s.Context(), next.Load().trailer)
+			if errors.Is(next.Load().err, failsToSend) {
+				return s.SendMsg(text("\xff")) // invalid UTF-8 cannot be encoded
+			}
 			return next.Load().err
 		})
 		caller := nw.startFounder(withForward(payService, config.ProtocolGRPC))

@@ -164,16 +164,9 @@ func (n *shopNetwork) concentrate(r shopReplica, load *shopLoad) (undo func()) {
 	n.t.Helper()
 	load.step.Store("moving the load to " + r.name)
 	others := slices.DeleteFunc(slices.Clone(n.replicas), func(other shopReplica) bool { return other == r })
-	var drains sync.WaitGroup // each takes a moment, because the routes serve uploads
 	for _, other := range others {
-		c := other.command("g2g", "route", "drain", "--dir", other.dir, "--all", "--timeout", "0")
-		drains.Go(func() {
-			if out, err := c.CombinedOutput(); err != nil {
-				n.t.Errorf("%s: g2g route drain: %v: %s", other.name, err, out)
-			}
-		})
+		other.run("route", "drain", "--all", "--timeout", "0")
 	}
-	drains.Wait()
 	r.backend.takeClients()
 	missing := slices.Clone(load.clients)
 	pollUntil(n.t, clitest.Timeout, func() error {
@@ -189,6 +182,7 @@ func (n *shopNetwork) concentrate(r shopReplica, load *shopLoad) (undo func()) {
 		for _, other := range others {
 			other.run("route", "drain", "--all", "--undo")
 		}
+		n.awaitProviders(3) // as the guide says to do before the next drain
 	}
 }
 

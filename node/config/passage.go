@@ -83,7 +83,7 @@ type Passage struct {
 	Local bool
 
 	// Drain makes a route refuse new calls and connections, so that callers use other providers. Those in flight
-	// continue for as long as they last. A route that has served client streams begins to refuse after two seconds.
+	// continue for as long as they last. For two seconds, it still accepts the calls that a caller may be unable to repeat.
 	Drain bool
 }
 

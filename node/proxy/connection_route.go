@@ -70,7 +70,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	}
 	rt.whole.Store(out.filter, nil)
 	defer rt.whole.Delete(out.filter)
-	if rt.drain.refusing.Load() { // since the call was admitted
+	if rt.draining.Load() { // since the call was admitted
 		rt.dismissConnections()
 	}
 	defer context.AfterFunc(rt.active, out.filter.goAway)()

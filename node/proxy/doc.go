@@ -40,13 +40,10 @@ const (
 	maxConns      = 256                        // gRPC client connections to one port
 	window        = 1 << 20                    // the most unread bytes of a stream
 	connWindow    = 4 << 20                    // bytes in transit on a connection
+	maxKept       = 256 << 10                  // bytes of a call that are kept for another peer; gRPC keeps as many
+	minKept       = 32 << 10                   // likewise, while memory is scarce
 	streamWorkers = 64
 	handshakeTime = 5 * time.Second
-
-	// A forward keeps the requests of a call for another provider until it has sent more than maxKept bytes. That exceeds
-	// a provider's initial window by default, plus what gRPC queues. While memory is scarce, it keeps minKept bytes.
-	maxKept = 1<<20 + 128<<10
-	minKept = 32 << 10
 
 	// logEvery limits how often a route or forward logs failures that clients can cause at will.
 	logEvery = 10 * time.Second

@@ -54,11 +54,11 @@ type Routes struct {
 }
 
 // A route is one backend. Its embedded Passage has neither the allow list nor Drain, because those can change; see
-// the fields allow and drain.
+// the fields allow and draining.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
-	drain      drainState
+	draining   atomic.Bool
 	rule       *inflight.Rule
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
@@ -119,7 +119,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 			next[rule.Service] = r.open(rule, list)
 		}
 		next[rule.Service].allow.Store(&list)
-		next[rule.Service].setDraining(drain)
+		next[rule.Service].setDraining(drain, old[rule.Service])
 	}
 	r.table.Store(&next)
 	r.retired = slices.DeleteFunc(r.retired, func(rt *route) bool { return rt.rule.Drained() })
@@ -139,6 +139,17 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		if current := next[rt.Service]; current != nil {
 			rt.rule.SetAllow(allow.Of(current.allow.Load()))
 		}
+	}
+}
+
+// setDraining makes the route refuse new calls and dismiss its whole connections, or accept calls again. before is the
+// service's route until now, and may be r or nil.
+func (r *route) setDraining(draining bool, before *route) {
+	wasOffered := before != nil && !before.draining.Load()
+	r.rule.SetDraining(draining, !wasOffered) // first, so that a route that is reported as draining does refuse calls
+	r.draining.Store(draining)
+	if draining {
+		r.dismissConnections()
 	}
 }
 
@@ -180,7 +191,7 @@ func (r *Routes) Status() (list []RouteStatus) {
 func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
-	s.Drain = r.drain.refusing.Load()
+	s.Drain = r.draining.Load()
 	s.MostlyErrors = r.rule.MostlyErrors()
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list
@@ -287,7 +298,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
 	seen.attribute(call, err)
 	if seen.Requests.Load() > 1 {
-		rt.drain.servesUploads.Store(true)
+		call.SentSeveralRequests()
 	}
 	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)

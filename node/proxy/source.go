@@ -31,7 +31,7 @@ type source struct {
 	out         grpc.ClientStream
 	cancel      context.CancelFunc // of out
 	kept        []*frame
-	countedSize int // of the kept messages that count toward minKept
+	countedSize int // of the kept messages that count toward maxKept
 	keptSize    int // of all kept messages
 	started     bool
 	ended       bool // the caller has sent its last message
@@ -94,7 +94,7 @@ func (s *source) run() {
 }
 
 // send passes one message on, and reports whether more are wanted. It blocks while no stream is attached. It keeps the
-// message for a replay, unless the provider has evidently accepted the call or memory is scarce, which settles the call.
+// message for a replay, unless the kept messages become too large, which settles the call.
 func (s *source) send(f *frame) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,8 +110,8 @@ func (s *source) send(f *frame) bool {
 	if !exempt {
 		s.countedSize += f.data.Len() + frameOverhead
 	}
-	scarce := s.countedSize > minKept && !fits
-	if scarce {
+	scarce := s.countedSize > minKept && s.countedSize <= maxKept && !fits
+	if s.countedSize > maxKept || scarce {
 		s.settled.Store(true)
 	}
 	s.call.Sending(inflight.Request, f.data.Len())
@@ -120,10 +120,6 @@ func (s *source) send(f *frame) bool {
 	if scarce {
 		// As a side effect, Context makes gRPC give up its own retry and release its copies of the messages.
 		s.out.Context()
-	}
-	// A send waits until the earlier messages are nearly written, and a provider that refuses a call reads none of them.
-	if err == nil && s.keptSize > maxKept {
-		s.settled.Store(true)
 	}
 	s.kept = append(s.kept, f)
 	s.keptSize += f.data.Len()

@@ -10,7 +10,7 @@ import (
 )
 
 // A handler that calls another service may pass that call's trailers on. If they said that the call was unsent, its own
-// caller would run it again elsewhere. inflight.RetractUnsent prevents that, but released nodes ignore the retraction.
+// caller would run it again elsewhere. inflight.MarkHandled prevents that, but released nodes ignore its mark.
 // The calls that a handler makes therefore do not show it the trailer in the first place.
 
 // madeByHandler reports whether the application makes the call of ctx while it serves another.

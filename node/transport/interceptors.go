@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -89,14 +88,9 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 		tracked.ServerStream = streamWith{stream, ctx}
 		tracked.call.Attribute(inflight.ByBackend, true)
-		err = errPanicked // the return below replaces this unless the handler panics
-		defer func() {
-			// An aborted call has its status already, or is getting it from a goroutine that uses the trailers.
-			aborted := !errors.Is(tracked.call.End(err), err)
-			if !aborted {
-				inflight.RetractUnsent(ctx)
-			}
-		}()
+		inflight.MarkHandled(stream)
+		err = errPanicked                            // the return below replaces this unless the handler panics
+		defer func() { _ = tracked.call.End(err) }() // an aborted call has its status already
 		return toStatus(handle(impl, tracked))
 	}
 }

@@ -1208,8 +1208,7 @@ type ProxyRule struct {
 	InUse  []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	Denied []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
 	Local  bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
-	// A route refuses new calls, and lets those in flight finish. It can become true up to 2 s after the reload that sets it.
-	Drain bool `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`
+	Drain  bool     `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`  // A route refuses new calls, and lets those in flight finish. For 2 s, it still accepts some streams.
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields

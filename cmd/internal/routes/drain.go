@@ -37,8 +37,8 @@ func routeDrainCommand(a *cli.App) *cobra.Command {
 		Short: "Take routes out of service without ending their calls",
 		Long: `Makes the route for each SERVICE refuse new calls and connections, so that callers use other providers,
 and waits until those in flight have ended. The backend can then be stopped. Other members see the
-route as unhealthy. Go services, forwards and relaying continue. A route that has served client streams
-begins to refuse after 2 seconds, because a caller may be unable to repeat such a call elsewhere.
+route as unhealthy. Go services, forwards and relaying continue. For 2 seconds, a gRPC route still
+accepts the streams that a caller may be unable to repeat elsewhere, so the wait lasts at least that long.
 
 The command saves drain = true in g2g.toml and reloads the node, so a route keeps draining after a
 restart, until you pass --undo. That tests the backend, and warns if it is still down. If the node is

@@ -13,11 +13,11 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
-// drainEffectTime is how long a node may take to put a drain into effect. It first gives the callers of some routes two
-// seconds to learn of it.
-const drainEffectTime = 5 * time.Second
+// announceTime is how long a draining gRPC route still accepts the calls that a caller may be unable to repeat elsewhere.
+const announceTime = 2 * time.Second
 
 // A drainWait waits for the calls to draining routes to end.
 type drainWait struct {
@@ -35,6 +35,8 @@ func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format
 		return err
 	}
 	switch left := w.callsLeft(p); {
+	case left == "" && w.timeout == 0:
+		a.Note("draining %s: no call is in flight", cli.ListFirst(w.services))
 	case left == "":
 		a.Note("drained %s: no call is left", cli.ListFirst(w.services))
 	case w.timeout == 0:
@@ -56,8 +58,9 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 	deadline := time.Now().Add(w.timeout)
 	progress := a.Progress("waiting for calls to end")
 	defer progress.End()
-	effectDeadline := time.Now().Add(drainEffectTime)
+	announced := time.Now().Add(announceTime)
 	for {
+		announcing := time.Now().Before(announced) // read first, so that it holds for the snapshot
 		p, err := node.Picture(ctx)
 		if hasStopped(err) {
 			return p, &cli.Failure{
@@ -69,11 +72,6 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 			return p, err
 		}
 		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
-		if len(accepting) > 0 && time.Now().Before(effectDeadline) {
-			cli.Pause(ctx, cli.RetryInterval)
-			continue
-		}
-		effectDeadline = time.Time{} // from now on, a route that accepts calls was changed by someone else
 		if len(accepting) > 0 {
 			return p, &cli.Failure{
 				Why: fmt.Errorf("the node accepts calls to %s, so the drain was undone or is not in effect",
@@ -82,13 +80,17 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 			}
 		}
 		left := w.callsLeft(p)
-		if left == "" || !time.Now().Before(deadline) {
+		mayRise := announcing && w.timeout > 0 && slices.ContainsFunc(routesIn(p, w.services), carriesGRPC)
+		done := left == "" || !time.Now().Before(deadline)
+		if done && !mayRise {
 			return p, nil
 		}
-		progress.Step("waiting for calls to end: %s", left)
-		cli.Pause(ctx, min(cli.RetryInterval, time.Until(deadline)))
+		progress.Step("waiting for calls to end: %s", cmp.Or(left, "none so far"))
+		cli.Pause(ctx, cli.RetryInterval)
 	}
 }
+
+func carriesGRPC(r api.RouteView) bool { return r.Protocol != config.ProtocolTCP }
 
 // hasStopped reports whether a request failed because the node has stopped. Its socket outlives it briefly, and then
 // answers with an error that has no code of its own.

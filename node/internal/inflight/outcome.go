@@ -52,7 +52,7 @@ func (r *Rule) count(now time.Time, method string, code codes.Code, answered boo
 	if code != codes.OK {
 		r.stats.Errors[code]++
 	}
-	if method != "" && r.stats.rules > 0 { // a retired rule can still refuse a call after releasing its statistics
+	if method != "" {
 		r.stats.methods.Add(&r.tracker.series, method, code, answered)
 	}
 	r.outcomes.Add(now, "", code) // a rule reports only its rate

@@ -2,7 +2,6 @@ package inflight
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -35,14 +34,15 @@ type Rule struct {
 	failures failureLog
 
 	// Guarded by the tracker's lock.
-	list     allow.List
-	others   []allow.List // see SetAllow
-	calls    map[*Call]struct{}
-	recent   recentPeers // see RecentPeers
-	outcomes callstats.Recent
-	draining bool
-	retired  bool
-	drained  func() // set by Retire until it is called
+	list      allow.List
+	others    []allow.List // see SetAllow
+	calls     map[*Call]struct{}
+	recent    recentPeers // see RecentPeers
+	outcomes  callstats.Recent
+	draining  bool
+	announced time.Time // when the callers can be expected to know of the drain
+	retired   bool
+	drained   func() // set by Retire until it is called
 }
 
 // NewRule returns a rule for the peers that list allows. Rules with the same side and service
@@ -79,7 +79,7 @@ func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, method st
 		_, why = r.hold(ctx, from, true)
 	}
 	if why == nil {
-		why = status.Convert(r.checkCapacity(peer))
+		why = status.Convert(r.checkCapacity(ctx, peer, method))
 	}
 	if why != nil {
 		now := time.Now()
@@ -101,11 +101,11 @@ func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, method st
 }
 
 // checkCapacity returns an error if the rule cannot take another call. The caller holds the lock.
-func (r *Rule) checkCapacity(peer pki.ID) error {
+func (r *Rule) checkCapacity(ctx context.Context, peer pki.ID, method string) error {
 	switch t := r.tracker; {
 	case r.retired:
 		return r.removed().Err()
-	case r.draining:
+	case r.drainRefuses(ctx, method):
 		return r.errDraining()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
 		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
@@ -150,26 +150,6 @@ func (r *Rule) deny(peer pki.ID, why *status.Status) error {
 // removed returns the status for the calls of a rule that has retired.
 func (r *Rule) removed() *status.Status {
 	return status.Newf(codes.Unavailable, "%s: the route or forward was removed", r.service)
-}
-
-// SetDraining makes the rule refuse new calls, or accept them again. Calls in flight are not affected. Once it has
-// returned, the number of running calls of a draining rule can only fall.
-func (r *Rule) SetDraining(draining bool) {
-	r.tracker.mu.Lock()
-	defer r.tracker.mu.Unlock()
-	r.draining = draining
-}
-
-const drainingSuffix = " is draining"
-
-func (r *Rule) errDraining() error {
-	return status.Error(codes.Unavailable, "route "+r.service+drainingSuffix)
-}
-
-// IsDraining reports whether err is the refusal of a route that is draining.
-func IsDraining(err error) bool {
-	message := status.Convert(err).Message()
-	return strings.HasPrefix(message, "route ") && strings.HasSuffix(message, drainingSuffix)
 }
 
 // SetAllow replaces the allow list, and ends the calls in flight that it does not allow. If there are

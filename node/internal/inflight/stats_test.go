@@ -3,11 +3,13 @@ package inflight
 import (
 	"math"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -24,5 +26,22 @@ func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 	s := tracker.Stats()[0]
 	if s.Errors[codes.Unknown] != 1 {
 		t.Errorf("errors by code: got %v, want one Unknown", s.Errors)
+	}
+}
+
+// A rule that has released its statistics can still get a call, which must not use up the node's series.
+func TestRetiredRuleKeepsNoSeries(t *testing.T) {
+	tracker := NewTracker(Config{})
+	rule := tracker.NewRule(Server, "a.B", allow.All)
+	conn := tracker.Open(Member, func() {})
+	call, err := rule.Begin(t.Context(), conn, pki.Member{}, "/a.B/C", func(*status.Status) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	call.Attribute(ByBackend, true)
+	rule.Retire(time.Hour, nil)
+	_ = call.End(nil)
+	if _, err := rule.Begin(t.Context(), conn, pki.Member{}, "/a.B/C", nil); err == nil || tracker.series != (callstats.Quota{}) {
+		t.Errorf("got %v and the quota %v, want a refusal and no series in use", err, tracker.series)
 	}
 }

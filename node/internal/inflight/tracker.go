@@ -243,9 +243,10 @@ type Call struct {
 
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
-	// Set by Attribute.
-	by       Party
-	answered bool
+	// Set by the goroutine that calls End.
+	by              Party
+	answered        bool
+	severalRequests bool
 
 	// Guarded by the tracker's lock.
 	peer     pki.ID
@@ -362,6 +363,9 @@ func (c *Call) End(err error) error {
 	disconnected := c.multiplexed && code <= codes.Unknown
 	if !disconnected {
 		r.count(now, c.method, code, c.answered)
+	}
+	if c.severalRequests {
+		r.stats.methods.NoteSeveralRequests(c.method)
 	}
 	if !disconnected && code != codes.OK {
 		failure = c.failure(code, took)

@@ -1,8 +1,6 @@
 package inflight
 
 import (
-	"context"
-
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
@@ -14,18 +12,18 @@ const Unsent = "g2g-unsent"
 // MarkUnsent lets the caller of an inbound call that has not run send it to another provider.
 func MarkUnsent(stream grpc.ServerStream) { stream.SetTrailer(metadata.Pairs(Unsent, "true")) }
 
-// IsUnsent reports whether a node has marked a call as unsent. Only the last value counts; see [RetractUnsent].
-func IsUnsent(trailer metadata.MD) bool {
-	values := trailer[Unsent]
-	return len(values) > 0 && values[len(values)-1] == "true"
-}
+// handled is the trailer of a call whose handler has run. It overrides Unsent, which a gateway may pass on with the trailers
+// of another call. gRPC cannot remove a trailer. Nor can a wrapper intercept grpc.SetTrailer, because grpc.SetSendCompressor
+// would reject the wrapper.
+const handled = "g2g-handled"
 
-// RetractUnsent overrides an Unsent trailer that the handler of an inbound call has set, as a gateway does that passes
-// on the trailers of another call. gRPC cannot remove a trailer. Nor can a wrapper intercept grpc.SetTrailer, because
-// grpc.SetSendCompressor would reject the wrapper.
-func RetractUnsent(ctx context.Context) {
-	stream := grpc.ServerTransportStreamFromContext(ctx)
-	if s, ok := stream.(interface{ Trailer() metadata.MD }); ok && len(s.Trailer()[Unsent]) > 0 {
-		_ = stream.SetTrailer(metadata.Pairs(Unsent, "false")) // fails only if the call has ended
-	}
+var handledTrailer = metadata.Pairs(handled, "true")
+
+// MarkHandled keeps the caller of an inbound call from sending it to another provider. Call it before the handler, because
+// gRPC can send the trailers while that runs.
+func MarkHandled(stream grpc.ServerStream) { stream.SetTrailer(handledTrailer) }
+
+// IsUnsent reports whether the trailers of a call show that it has not run.
+func IsUnsent(trailer metadata.MD) bool {
+	return len(trailer[Unsent]) > 0 && len(trailer[handled]) == 0
 }

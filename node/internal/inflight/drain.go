@@ -1,0 +1,54 @@
+package inflight
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// announceTime is how long callers have to learn of a drain before it refuses calls that they may be unable to repeat
+// elsewhere. The command that waits for a drain relies on this value.
+const announceTime = 2 * time.Second
+
+// SetDraining makes the rule refuse new calls, or accept them again. Calls in flight are not affected. From announceTime
+// after that, the number of running calls of a draining rule can only fall. If the callers already know of the drain, it
+// can only fall from the start.
+func (r *Rule) SetDraining(draining, known bool) {
+	r.tracker.mu.Lock()
+	defer r.tracker.mu.Unlock()
+	if !r.draining && !known {
+		r.announced = time.Now().Add(announceTime)
+	}
+	r.draining = draining
+}
+
+// drainRefuses reports whether a drain refuses a new call. The caller holds the lock.
+func (r *Rule) drainRefuses(ctx context.Context, method string) bool {
+	if !r.draining {
+		return false
+	}
+	// A caller can always repeat a tunnel or a single request, but may not have kept a stream of requests.
+	repeatable := method == "" || r.stats.methods.TakesOneRequest(method)
+	hasAlternative := len(metadata.ValueFromIncomingContext(ctx, Last)) == 0
+	spared := !repeatable && hasAlternative && time.Now().Before(r.announced)
+	return !spared
+}
+
+// SentSeveralRequests records that the call was a stream of requests. Only the goroutine that calls [Call.End] may call it.
+func (c *Call) SentSeveralRequests() { c.severalRequests = true }
+
+const drainingSuffix = " is draining"
+
+func (r *Rule) errDraining() error {
+	return status.Error(codes.Unavailable, "route "+r.service+drainingSuffix)
+}
+
+// IsDraining reports whether err is the refusal of a route that is draining.
+func IsDraining(err error) bool {
+	message := status.Convert(err).Message()
+	return strings.HasPrefix(message, "route ") && strings.HasSuffix(message, drainingSuffix)
+}
