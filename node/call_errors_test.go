@@ -123,9 +123,11 @@ func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
 		b.open(nw, b.at)
 		defer b.close()
 		nw.advance(20 * time.Second)
+		stream := nw.chat(conn)
+		nw.expectCode("a stream", stream.ping(), codes.OK)
 		far.kill()
-		call(say, "hello")
-		forward.expect(nw, "by=network")
+		nw.expectCode("the stream to a node that has crashed", stream.RecvMsg(text("")), codes.Unavailable)
+		forward.expect(nw, "method="+talk, "by=network")
 	})
 }
 

@@ -20,7 +20,7 @@ const announceTime = 2 * time.Second
 func (r *Rule) SetDraining(draining, known bool) {
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()
-	if !r.draining && !known {
+	if draining && !r.draining && !known {
 		r.announced = time.Now().Add(announceTime)
 	}
 	r.draining = draining
