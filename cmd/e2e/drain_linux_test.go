@@ -217,7 +217,7 @@ func (n *shopNetwork) holdSessions() (release func()) {
 	}
 }
 
-// follow runs the block of a page that contains text, as printed, and returns its output. The node's log stands in for the
+// follow runs the block of a page that contains text, as printed, and returns its output. The node's log replaces the
 // journal.
 func (s *site) follow(t *testing.T, page, text string) string {
 	t.Helper()

@@ -47,7 +47,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		considered++
 	}
 	p.members = connected
-	connected, o.full = withRoom(now, c.method, connected)
+	connected, o.full = withCapacity(now, c.method, connected)
 	o.best = leastLoaded(now, c.method, connected)
 	if len(p.groups) > 1 { // otherwise, calls cannot overflow
 		o.queuing, o.delay = shortestQueue(now, c.method, connected)

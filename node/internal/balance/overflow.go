@@ -17,7 +17,7 @@ const (
 
 // nearestThatCan returns the provider for a call. near is the offer of groups[0], whose best provider is the usual
 // result. The call goes to a farther group if it would queue for longer than the detour takes, if that group is due
-// for a comparison, or if a slow start leaves no room for it.
+// for a comparison, or if a slow start leaves no capacity for it.
 func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
 	if near.full {
 		return p.beyondWindow(now, c, near, groups)

@@ -127,9 +127,9 @@ func (v *Provider) needsCall(m *method) bool {
 	return !l.warmUp.over && l.running < firstWindow
 }
 
-// withRoom returns the members whose window is not full, and reuses the slice for them. If all are full, it returns
+// withCapacity returns the members whose window is not full, and reuses the slice for them. If all are full, it returns
 // them all and reports that.
-func withRoom(now time.Time, m *method, members []*Provider) (_ []*Provider, allFull bool) {
+func withCapacity(now time.Time, m *method, members []*Provider) (_ []*Provider, allFull bool) {
 	open := members[:0]
 	for _, v := range members {
 		if !v.windowFull(now, m) {
@@ -142,7 +142,7 @@ func withRoom(now time.Time, m *method, members []*Provider) (_ []*Provider, all
 	return open, false
 }
 
-// beyondWindow returns the provider for a call that the new providers in groups[0] have no room for. near is the offer
+// beyondWindow returns the provider for a call that the new providers in groups[0] cannot take. near is the offer
 // of that group. The call goes farther only over an open connection, so that a slow start never makes it wait.
 func (p *Policy) beyondWindow(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
 	for i := 1; i < len(groups); i++ {
