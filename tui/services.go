@@ -46,8 +46,8 @@ func (p provider) usable() bool    { return p.available() && p.obstacle == "" }
 // serviceStats counts the calls that this node has forwarded or served.
 type serviceStats struct {
 	calls, errors, denied, running uint64
-	serving                        uint64 // the running calls that this node serves
-	servesErrors                   bool   // most of the recent ones ended with an error
+	serving                        int  // the running calls that this node serves
+	servesErrors                   bool // most of the recent ones ended with an error
 }
 
 // servicesOf returns the services in a snapshot, sorted by name.
@@ -213,7 +213,7 @@ func statsOf(all []*adminpb.ServiceStats, name string) (sum serviceStats) {
 			sum.denied += s.GetDenied() + s.GetRefused()
 			sum.running += uint64(s.GetRunning())
 			if s.GetSide() == "server" {
-				sum.serving += uint64(s.GetRunning())
+				sum.serving += int(s.GetRunning())
 				sum.servesErrors = s.GetMostlyErrors()
 			}
 		}

@@ -77,7 +77,7 @@ func (svc *service) localUse() string {
 }
 
 // callsLeft counts the calls that a draining route still serves.
-func (svc *service) callsLeft() string { return count(int(svc.stats.serving), "call") + " left" }
+func (svc *service) callsLeft() string { return count(svc.stats.serving, "call") + " left" }
 
 // callRate formats the calls per second since the previous snapshot.
 func (p *snapshot) callRate(svc *service) string {

@@ -71,7 +71,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	if !f.connected(ctx) || up.fallback() != "" {
 		return
 	}
-	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, "", func(*status.Status) { cancel() })
+	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, func(*status.Status) { cancel() })
 	if err != nil {
 		return
 	}
@@ -87,7 +87,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		context.AfterFunc(ctx, client.close)
 		method := tunnelMethod(f.service, f.application())
 		observe := func(e inflight.Event) {
-			call.Observe(e)
+			call.Record(e)
 			if seen.Observer != nil {
 				seen.Observer.Observe(method, e)
 			}

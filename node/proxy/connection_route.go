@@ -43,7 +43,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(e inflight.Event) {
 		e.Begins = false // the request has begun the call
-		call.Observe(e)
+		call.Record(e)
 		if e.Ends && e.Code == codes.OK {
 			rt.served.Add(1)
 		}
@@ -52,7 +52,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		responses: out.filter, service: rt.Service, application: rt.application(), authority: rt.backend.authority(),
 		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
 		judge: func() (pki.Roles, *status.Status) {
-			call.Observe(inflight.Event{Begins: true})
+			call.Observe(true, codes.OK)
 			return call.Judge()
 		},
 	}

@@ -128,7 +128,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 // relay passes a gRPC call to a provider.
 func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
 	ctx := in.Context()
-	call, err := f.rule.Begin(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
+	call, err := f.rule.BeginMethod(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
 	if err != nil {
 		return err
 	}

@@ -228,7 +228,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return r.unreachable(rt, in, err)
 	}
 	abort := conn.Aborter(ctx)
-	call, err := rt.rule.Begin(ctx, conn, caller, path.method, abort)
+	call, err := rt.rule.BeginMethod(ctx, conn, caller, path.method, abort)
 	if err != nil {
 		return unsent(in, err)
 	}

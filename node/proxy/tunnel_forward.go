@@ -111,7 +111,7 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 	load := calls.Open(kind, cancel)
 	defer load.Closed()
 	var err error
-	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, "", func(*status.Status) { cancel() }); err != nil {
+	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err != nil {
 		return err
 	}
 	return s.call.End(run(ctx))

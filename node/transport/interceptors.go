@@ -71,7 +71,7 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 		}
 		caller, _ := MemberFrom(ctx) // authorize has set it
 		conn := connectionFrom(ctx).load
-		if tracked.call, err = c.rule.Begin(ctx, conn, caller, name, conn.Aborter(ctx)); err != nil {
+		if tracked.call, err = c.rule.BeginMethod(ctx, conn, caller, name, conn.Aborter(ctx)); err != nil {
 			// The handler has not run, so the caller may send the call to another provider.
 			inflight.MarkUnsent(stream)
 			return err

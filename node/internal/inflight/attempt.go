@@ -91,7 +91,7 @@ type Attempt struct {
 
 // An Observer is the balancer's record of a peer. It learns of what happens before an attempt ends.
 type Observer interface {
-	// Observe counts a call within a whole gRPC connection, like [Call.Observe].
+	// Observe counts a call within a whole gRPC connection, like [Call.Record].
 	Observe(tunnelMethod string, event Event)
 
 	// Responded records that a probe has succeeded.

@@ -39,7 +39,7 @@ func TestDistinctMethodsAreBounded(t *testing.T) {
 		before := liveHeap()
 		for i := range calls {
 			method := "/a.B/M" + strconv.Itoa(i)
-			call, err := rule.Begin(t.Context(), conn, pki.Member{}, method, func(*status.Status) {})
+			call, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, method, func(*status.Status) {})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -53,7 +53,7 @@ func TestDistinctMethodsAreBounded(t *testing.T) {
 		if grown := liveHeap() - before; grown > 1<<20 {
 			t.Errorf("the heap has grown by %d bytes, want at most 1 MiB", grown)
 		}
-		if got := len(tracker.Stats()[0].Methods); got != callstats.MaxMethods+1 {
+		if got := len(*tracker.Stats()[0].Methods); got != callstats.MaxMethods+1 {
 			t.Errorf("got %d series, want %d and one for the rest", got, callstats.MaxMethods)
 		}
 		if lines := strings.Count(log.String(), "\n"); lines != 22 {

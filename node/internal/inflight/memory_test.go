@@ -83,7 +83,7 @@ func (s *fixture) open(w workload) *client {
 	c.conn.Queued(w.backlog)
 	s.heap.Add(int64(w.backlog))
 	for range w.calls {
-		call, err := s.rule.Begin(context.Background(), c.conn, pki.Member{}, "", func(why *status.Status) {
+		call, err := s.rule.Begin(context.Background(), c.conn, pki.Member{}, func(why *status.Status) {
 			if why.Code() == codes.ResourceExhausted {
 				c.aborted.Add(1)
 				c.calls.Add(-1)

@@ -38,8 +38,13 @@ type Event struct {
 	Refused      bool       // the route has ended the call in place of the backend
 }
 
-// Observe counts and logs what happens to the calls within a whole connection. Their methods and durations are unknown.
-func (c *Call) Observe(e Event) {
+// Observe is like [Call.Record] for a header block that ends a call only if its status is not OK.
+func (c *Call) Observe(begins bool, code codes.Code) {
+	c.Record(Event{Begins: begins, Ends: code != codes.OK, Code: code})
+}
+
+// Record counts and logs what happens to the calls within a whole connection. Their methods and durations are unknown.
+func (c *Call) Record(e Event) {
 	r, t := c.rule, c.rule.tracker
 	code := callstats.Known(e.Code)
 	t.mu.Lock()

@@ -60,10 +60,14 @@ func (t *Tracker) NewRule(side Side, service string, list allow.List) *Rule {
 	return r
 }
 
-// Begin admits a call that arrived on conn, or returns a status error. The method is the one that the backend sees, and
-// is empty for a tunnel. A forward passes the zero Member and uses [Call.SetPeer]. The tracker ends the call by calling
-// abort, which must not block. The caller must call [Call.End].
-func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, method string, abort func(*status.Status)) (*Call, error) {
+// Begin admits a tunnel that arrived on conn, or returns a status error. A forward passes the zero Member and uses
+// [Call.SetPeer]. The tracker ends the call by calling abort, which must not block. The caller must call [Call.End].
+func (r *Rule) Begin(ctx context.Context, conn *Conn, from pki.Member, abort func(*status.Status)) (*Call, error) {
+	return r.BeginMethod(ctx, conn, from, "", abort)
+}
+
+// BeginMethod is like [Rule.Begin] for a call to a method, as the backend sees it. An empty method means a tunnel.
+func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, method string, abort func(*status.Status)) (*Call, error) {
 	t, peer := r.tracker, from.ID
 	c := &Call{
 		ctx: ctx, rule: r, conn: conn, method: method, peer: peer, lastPeer: peer, chain: from.Chain, began: time.Now(), abort: abort,

@@ -25,7 +25,8 @@ type Stats struct {
 	Latency    [len(Buckets) + 1]uint64
 	LatencySum time.Duration
 
-	Methods []callstats.Count // the gRPC calls that have ended
+	// Methods counts the gRPC calls that have ended. It is a pointer so that Stats is comparable.
+	Methods *[]callstats.Count
 
 	// MostlyErrors is that of a provider's current rule. It is false for forwards, of which a service can have several.
 	MostlyErrors bool
@@ -56,7 +57,7 @@ func (t *Tracker) Stats() []Stats {
 	all := make([]Stats, 0, len(t.stats))
 	for _, s := range t.stats {
 		copied := s.Stats
-		copied.Methods = s.methods.Counts()
+		copied.Methods = new(s.methods.Counts())
 		copied.MostlyErrors = s.Side == Server && s.latest.outcomes.Summary(time.Now()).MostlyErrors()
 		all = append(all, copied)
 	}

@@ -18,7 +18,7 @@ import (
 func TestLargestStatusCodeCountsAsUnknown(t *testing.T) {
 	tracker := NewTracker(Config{})
 	rule := tracker.NewRule(Server, "a.B", allow.All)
-	call, err := rule.Begin(t.Context(), tracker.Open(Member, func() {}), pki.Member{}, "/a.B/C", func(*status.Status) {})
+	call, err := rule.BeginMethod(t.Context(), tracker.Open(Member, func() {}), pki.Member{}, "/a.B/C", func(*status.Status) {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,14 +34,14 @@ func TestRetiredRuleKeepsNoSeries(t *testing.T) {
 	tracker := NewTracker(Config{})
 	rule := tracker.NewRule(Server, "a.B", allow.All)
 	conn := tracker.Open(Member, func() {})
-	call, err := rule.Begin(t.Context(), conn, pki.Member{}, "/a.B/C", func(*status.Status) {})
+	call, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, "/a.B/C", func(*status.Status) {})
 	if err != nil {
 		t.Fatal(err)
 	}
 	call.Attribute(ByBackend, true)
 	rule.Retire(time.Hour, nil)
 	_ = call.End(nil)
-	if _, err := rule.Begin(t.Context(), conn, pki.Member{}, "/a.B/C", nil); err == nil || tracker.series != (callstats.Quota{}) {
+	if _, err := rule.BeginMethod(t.Context(), conn, pki.Member{}, "/a.B/C", nil); err == nil || tracker.series != (callstats.Quota{}) {
 		t.Errorf("got %v and the quota %v, want a refusal and no series in use", err, tracker.series)
 	}
 }

@@ -37,7 +37,7 @@ func serviceStats(s inflight.Stats) admin.ServiceStats {
 			out.Errors[code.String()] = n
 		}
 	}
-	for _, m := range s.Methods {
+	for _, m := range *s.Methods {
 		out.Methods = append(out.Methods, admin.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
 	}
 	for i, n := range s.Latency {
