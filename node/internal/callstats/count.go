@@ -1,6 +1,6 @@
 // Package callstats counts how calls end, by method and status code. Callers choose the names of methods, so every
 // count has a limit, and only names that are safe to display are kept. The package has no clock and no lock. It must not
-// influence which provider gets a call; package balance decides that.
+// influence how calls are balanced; package balance decides that.
 package callstats
 
 import (

@@ -21,7 +21,7 @@ func (s *Services) Describe(p *admin.Picture) {
 			MostlyErrors: f.MostlyErrors,
 		})
 	}
-	// The statistics are read last, so that a route that is listed as draining has no calls beyond those that they count.
+	// The statistics are read last, so that they count every call that a route accepted before it was listed as draining.
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
 	}
