@@ -120,6 +120,11 @@ func (n adminBackend) DataSettings() (source string, bytesPerSecond uint64) {
 	return cfg.Signature.Source, uint64(max(0, cfg.Data.Rate))
 }
 
+// SampleState returns the hash of the samples, and whether some may have no replica.
+func (n adminBackend) SampleState() (hash uint64, overCapacity bool, err error) {
+	return n.replicator.State()
+}
+
 // ChangeTags removes and sets tags in one change, and returns the resulting tags.
 func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]admin.Tag, error) {
 	if len(set)+len(remove) > 0 {

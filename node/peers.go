@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -69,9 +70,14 @@ type Peer struct {
 	Age       time.Duration // age of the latest heartbeat received from the peer
 
 	// Distance is the divergence between the peer's data signature and this node's, from 0 to 1. It
-	// is valid only if Comparable is true.
+	// is valid only if Comparable is true, which it is not for a running peer that is not active.
 	Distance   float64
 	Comparable bool
+
+	// DataSync says whether the peer holds the same data as this node. It is "same" or "different"
+	// according to their content hashes, "off" if the peer does not replicate, and otherwise "unknown".
+	// Only the peers that are alive and that this node gossips with directly are compared.
+	DataSync string
 
 	// Tags holds the labels that the peer set on itself. Do not use them for authorization.
 	Tags map[string]string
@@ -103,7 +109,7 @@ func peerOf(p gossip.Peer) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
 		Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
-		Roles: p.Roles,
+		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)),
 	}
 }
 

@@ -165,6 +165,8 @@ type Picture struct {
 	ServiceStats    []ServiceStats            // sorted by service, then by side
 	Relaying        Relaying                  // what this node relays for other members
 	Dials           map[pki.ID]Dials          // the latest connection attempts to peers
+
+	DataOverCapacity bool // whether this node and a peer are both full and hold different samples
 }
 
 // Relaying describes a node's work as a relay.
@@ -295,6 +297,7 @@ type Loaded struct {
 	Duplicates int      // number of samples that were already present
 	Stat       DataStat // totals after the load
 	Removed    int      // number of samples that ReplaceData deleted
+	Displaced  int      // number of other nodes' samples that were dropped because the store is full
 }
 
 // A DataOrigin is a node that loaded some of the stored samples.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"google.golang.org/grpc"
@@ -107,8 +108,10 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 	if err != nil {
 		return err
 	}
+	stat := statOf(loaded.Stat)
+	stat.OverCapacity = loaded.Displaced > 0
 	return stream.SendAndClose(&adminpb.LoadDataResponse{
-		Added: count(loaded.Added), Duplicates: count(loaded.Duplicates), Removed: count(loaded.Removed), Stat: statOf(loaded.Stat),
+		Added: count(loaded.Added), Duplicates: count(loaded.Duplicates), Removed: count(loaded.Removed), Stat: stat,
 	})
 }
 
@@ -168,7 +171,27 @@ func (s *service) DataStat(ctx context.Context, _ *adminpb.DataStatRequest) (*ad
 	}
 	resp := statOf(stat)
 	resp.Source, resp.Rate = s.node.DataSettings()
+	if node, ok := s.node.(sampleHasher); ok {
+		hash, overCapacity, err := node.SampleState()
+		if err != nil {
+			return nil, err
+		}
+		resp.Hash, resp.OverCapacity = hashText(hash), overCapacity
+	}
 	return resp, nil
+}
+
+// A sampleHasher is a Node that reports the hash of its samples, and whether some may have no replica.
+type sampleHasher interface {
+	SampleState() (hash uint64, overCapacity bool, err error)
+}
+
+// hashText formats a content hash. It returns "" for 0, which means that there is none.
+func hashText(hash uint64) string {
+	if hash == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", hash)
 }
 
 func statOf(stat DataStat) *adminpb.DataStatResponse {

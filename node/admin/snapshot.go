@@ -96,7 +96,7 @@ func selfOf(p Picture) *adminpb.Self {
 		Id: p.ID.String(), Name: p.Name, Version: p.Version, Release: p.Release, UptimeMs: millis(p.Now.Sub(p.Started)), AdminAddress: p.AdminAddress,
 		Pid:  count(os.Getpid()),
 		Tags: tagsOf(p.Tags), DiskError: utf8Of(p.DiskError), DataReceived: uint64(max(0, p.DataReceived)), TakeRate: p.TakeRate, GiveRate: p.GiveRate,
-		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected,
+		TakeLimited: p.TakeLimited, GiveLimited: p.GiveLimited, DataExpected: p.DataExpected, DataOverCapacity: p.DataOverCapacity,
 	}
 	self.HasRules = true
 	self.Routes = rulesOf(p.Routes)
@@ -131,6 +131,8 @@ func selfOf(p Picture) *adminpb.Self {
 	if mean, ok := meanDistance(g.Peers); ok {
 		self.Signature.MeanDistance = &mean
 	}
+	self.DataHash = hashText(g.DataHash)
+	self.DataSync = string(g.DataSync)
 	self.Depth = count(p.Chain.Depth())
 	self.Chain = chainOf(p.Chain)
 	self.Clients = clientsOf(g.Peers)
@@ -206,6 +208,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Group = peer.Path.Group
 	out.Position = count(peer.Position)
 	out.ShortLived = peer.ShortLived
+	out.DataSync = string(peer.DataSync)
 	if path := peer.Path; path.N > 0 { // the RTT has been measured
 		out.LatencyMs = proto.Float64(floatMillis(path.Distance))
 		out.MedianMs = proto.Float64(floatMillis(path.Median))

@@ -57,6 +57,7 @@ func (m *Machine) activate(id pki.ID) {
 	}
 	state := m.peerState(id)
 	state.mutual = false
+	state.data.current = false
 	m.reach.noteLink(id)
 	m.active.ids = slices.Insert(m.active.ids, i, id)
 	m.active.links = slices.Insert(m.active.links, i, link{state: state})

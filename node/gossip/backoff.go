@@ -39,9 +39,8 @@ type peerState struct {
 	broken time.Time // when it was last probed because of a closed connection
 	lost   uint64    // its incarnation, if it became unreachable while active
 
-	summary  summary.Peer
-	gives    bool   // its data may be replicated
-	dataHash uint64 // 0 if unknown
+	summary summary.Peer
+	data    dataReport
 }
 
 // peerState returns the state of a peer, which it creates if there is none.

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/view"
@@ -14,7 +15,7 @@ func (m *Machine) Givers() (out []transfers.Candidate) {
 		return nil
 	}
 	for _, id := range m.active.ids {
-		if e := m.view.Get(id); e != nil && e.State == view.Alive && m.peerState(id).gives {
+		if e := m.view.Get(id); e != nil && e.State == view.Alive && m.peerState(id).data.gives {
 			if c, ok := m.dataSource(e); ok {
 				out = append(out, c)
 			}
@@ -23,15 +24,31 @@ func (m *Machine) Givers() (out []transfers.Candidate) {
 	return out
 }
 
-// Give sets whether peers may replicate this node's data, starting with the next exchange.
-func (m *Machine) Give(gives bool) { m.cfg.Gives = gives }
+// Give sets whether peers may replicate this node's data, and informs the active peers.
+func (m *Machine) Give(gives bool) {
+	if gives != m.cfg.Gives {
+		m.cfg.Gives = gives
+		m.announceGiving(m.lastChange())
+	}
+}
+
+// announceGiving schedules an exchange with each active peer after replication was turned on or off. Until that
+// exchange, a peer would leave this node out of its verdict on whether data has replicated, or wait for it in vain.
+func (m *Machine) announceGiving(now time.Time) {
+	// Unlike scheduleExchange, this ignores how recently a peer was called.
+	m.early.peers = append(m.early.peers, m.active.ids...)
+	m.early.next = now.Add(soonDelay)
+}
+
+// lastChange approximates the current time in the methods that are not given one.
+func (m *Machine) lastChange() time.Time { return latest(m.published, m.pace.wokenAt) }
 
 // Hold sets the hash of this node's data, or 0 if it is unknown. Different data can have the same
 // data signature.
 func (m *Machine) Hold(hash uint64) {
 	if hash != m.dataHash {
 		m.dataHash = hash
-		m.wake(latest(m.published, m.pace.wokenAt))
+		m.wake(m.lastChange())
 	}
 }
 
@@ -44,10 +61,10 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	if own == nil || e.Summary == nil {
 		return c, false
 	}
-	peerHash := m.peerState(e.ID).dataHash
+	peerHash := m.peerState(e.ID).data.hash
 	c = transfers.Candidate{
 		ID: e.ID, Distance: 1, Hash: peerHash,
-		Manifests: e.Features&view.FeatureManifests != 0, Relayed: len(e.Relays) > 0,
+		Manifests: e.Features&view.FeatureManifests != 0, Buckets: e.Features&view.FeatureBuckets != 0, Relayed: len(e.Relays) > 0,
 	}
 	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
 	if own.Count == 0 || own.Dimension == e.Summary.Dimension {

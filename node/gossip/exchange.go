@@ -120,8 +120,6 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 // receiveExchange applies what an exchange request carries, and returns what its digest lacks.
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
 	m.compareState(now, now.Add(-CallTimeout), from, req.AliveHash, req.Hashes) // the request may have waited in a socket
-	state := m.peerState(from)
-	state.gives, state.dataHash = req.Gives, req.DataHash
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
 		m.receiveHint(now, from, req.Hints, true) // the response refutes them, since the digest lacks newer heartbeats
 	}
@@ -146,6 +144,8 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 		resp.Hashes[Grants] = 0 // like an equal hash, 0 means that there is nothing to pull, but it is not sent
 	}
 	resp.Passive = req.Active && m.linkClaimed(now, from)
+	// The report is stored after the claim, because activating a peer outdates its earlier report.
+	m.peerState(from).data = dataReport{gives: req.Gives, hash: req.DataHash, current: true}
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
 	if e := m.view.Get(from); e != nil && e.Server() {
 		resp.Hints = m.detector.HintsFor(now, from, req.Hints)
@@ -183,7 +183,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	}
 	m.linkConfirmed(now, c.to, resp)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
-	state.gives, state.dataHash = resp.Gives, resp.DataHash
+	state.data = dataReport{gives: resp.Gives, hash: resp.DataHash, current: true}
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
 	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)

@@ -89,6 +89,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if c.Mode == pki.Server && !isRenewal(before, c) {
 		m.wake(now)
 	}
+	if before != nil && isRestart(before, c) {
+		m.outdateDataReport(c.ID)
+	}
 	if before != nil && before.Period != c.Period {
 		m.detector.Repaced(c.ID)
 	}

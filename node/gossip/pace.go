@@ -136,6 +136,11 @@ func isRenewal(before *view.Entry, c *view.Contact) bool {
 	return newCertificate != newHashChain // a restart renews both
 }
 
+// isRestart reports whether a member record comes from a later start of the member than the record before it.
+func isRestart(before *view.Entry, c *view.Contact) bool {
+	return before.Epoch != c.Epoch && before.Incarnation != c.Incarnation
+}
+
 // quiet reports whether this node has asked to be called rarely. See [view.Contact.QuietPace].
 func (m *Machine) quiet() bool { return m.ownRecord.QuietPace() > 0 }
 

@@ -48,6 +48,9 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
 	m.reach.tendRelays(now)
+	if s.Gives != oldConfig.Gives {
+		m.announceGiving(now)
+	}
 	m.wake(now)
 	m.nextCheck = now
 	if soon := now.Add(m.jitteredInterval(now)); soon.Before(m.nextExchange) {

@@ -89,7 +89,7 @@ func (m *Machine) heldSummary(id pki.ID) uint64 {
 	return 0
 }
 
-// OtherDimensions returns the dimension of this node's data and the alive peers whose data has a
+// OtherDimensions returns the dimension of this node's data and the alive, active peers whose data has a
 // different one. A node without data has no dimension, and client-mode nodes do not replicate, so
 // both are left out. Callers must not modify or keep the entries.
 func (m *Machine) OtherDimensions() (own int, peers []*view.Entry) {
@@ -98,6 +98,7 @@ func (m *Machine) OtherDimensions() (own int, peers []*view.Entry) {
 		return 0, nil
 	}
 	return s.Dimension, lists.Filter(m.view.Entries(), func(e *view.Entry) bool {
-		return e.State == view.Alive && e.Summary != nil && e.Summary.Count > 0 && e.Summary.Dimension != s.Dimension
+		_, current := m.currentDataReport(e.ID)
+		return current && e.State == view.Alive && e.Summary != nil && e.Summary.Count > 0 && e.Summary.Dimension != s.Dimension
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"
@@ -54,6 +55,9 @@ type Snapshot struct {
 
 	Roles, MayGrant   pki.Roles // that this node holds, and that it may grant
 	RolesSynchronized bool      // see Machine.RolesSynchronized
+
+	DataHash uint64       // the hash of this node's data; 0 for none
+	DataSync summary.Sync // whether the active peers hold that data; Off if this node does not replicate
 }
 
 // A Peer is an entry of the view, together with this node's measurements of that peer.
@@ -61,6 +65,7 @@ type Peer struct {
 	view.Entry
 	Distance   float64       // divergence between the peer's data and this node's
 	Comparable bool          // whether Distance is valid
+	DataSync   summary.Sync  // whether the peer holds the same data as this node
 	Age        time.Duration // age of the peer's latest heartbeat
 	Delay      time.Duration // the part of Age that passed before a dead or unreachable peer went silent
 	Active     bool          // whether this node gossips with the peer directly
@@ -99,6 +104,8 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}
+	s.DataHash = m.dataHash
+	s.DataSync = m.overallDataSync()
 	s.Age = m.Beat(now).Age
 	evaluated := map[pki.ID]stale.Age{}
 	bound, ages := m.detector.Judgement()
@@ -165,7 +172,8 @@ func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
 		Entry: *e, Age: e.Age(now), Active: m.Active(e.ID),
 		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
 	}
-	p.Distance, p.Comparable = m.ownSummary.Distance(e)
+	p.Distance, p.Comparable = m.divergence(e)
+	p.DataSync = m.dataSync(e)
 	if e.State != view.Evicted {
 		p.Roles = m.records.rolesOf(e.Chain).Roles
 	}
@@ -198,7 +206,7 @@ func (m *Machine) Readings(now time.Time, buf []Reading) []Reading {
 			continue
 		}
 		r := Reading{ID: e.ID, Age: e.Age(now), Counts: e.Mode == pki.Server && !e.State.Fallen()}
-		r.Distance, r.Comparable = m.ownSummary.Distance(e)
+		r.Distance, r.Comparable = m.divergence(e)
 		if estimate := m.distances.Estimate(now, e); estimate.N > 0 {
 			r.Latency = estimate.Distance
 		}

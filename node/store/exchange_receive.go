@@ -18,6 +18,8 @@ type Pull struct {
 	Peer pki.ID
 	// Legacy selects the requests for a peer that does not know manifests.
 	Legacy bool
+	// Buckets allows the requests for a peer that compares bucket hashes.
+	Buckets bool
 	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
 	EvictedAt func(pki.ID) (time.Time, error)
 

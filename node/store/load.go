@@ -27,6 +27,7 @@ type Load struct {
 	Added     int // samples that are new
 	Duplicate int // samples that were already stored, or repeated in the load
 	Removed   int // samples of earlier loads that a replacing load deleted
+	Displaced int // received samples that were dropped because the store is full
 
 	s         *Samples
 	opt       LoadOptions
@@ -214,8 +215,10 @@ func (l *Load) Commit() (Stat, error) {
 	if l.opt.Replace {
 		l.Removed = max(0, l.before.Count-l.before.Received-len(l.kept))
 	}
+	predicted, displaced := l.predict()
 	if l.opt.DryRun {
-		return l.predict(), nil
+		l.Displaced = displaced
+		return predicted, nil
 	}
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
@@ -230,6 +233,7 @@ func (l *Load) Commit() (Stat, error) {
 	if err != nil {
 		return Stat{}, fmt.Errorf("load data: %w", inFile(err))
 	}
+	l.Displaced = displaced
 	return stat, nil
 }
 
@@ -268,19 +272,21 @@ func (l *Load) decide(t *sampleTx) error {
 	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
 }
 
-// predict returns the statistics that the store would have after the load.
-func (l *Load) predict() Stat {
+// predict returns the statistics that the store has after the load, and how many received samples no longer fit.
+func (l *Load) predict() (stat Stat, displaced int) {
 	// Received samples keep only the capacity that own samples leave, and are all dropped if the dimension changes.
-	received := min(l.before.Received-len(l.claimed), l.s.limits.samples-l.own())
+	received := l.before.Received - len(l.claimed)
 	dimension := l.before.Dimension
 	if l.dimension != 0 && l.dimension != dimension {
 		received, dimension = 0, l.dimension
 	}
+	displaced = max(0, l.own()+received-l.s.limits.samples)
+	received -= displaced
 	count := l.own() + received
 	if count == 0 {
-		return Stat{}
+		return Stat{}, 0
 	}
-	return Stat{Count: count, Dimension: dimension, Received: received, Bytes: int64(count) * int64(dimension) * valueSize}
+	return Stat{Count: count, Dimension: dimension, Received: received, Bytes: int64(count) * int64(dimension) * valueSize}, displaced
 }
 
 // Abort discards the load. It does nothing after Commit.

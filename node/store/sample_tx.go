@@ -61,6 +61,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 		if err := f(t); err != nil {
 			return err
 		}
+		tx.OnCommit(t.publish)
 		s.syncing.Store(new(time.Now()))
 		return t.end()
 	})
@@ -116,6 +117,13 @@ func (t *sampleTx) end() error {
 		return err
 	}
 	return t.index.save(t.Tx)
+}
+
+// publish updates what the store keeps in memory, once the transaction has committed.
+func (t *sampleTx) publish() {
+	if t.indexed {
+		t.s.hash.Store(t.index.hash())
+	}
 }
 
 func (t *sampleTx) setNumber(key string, n uint64) error {

@@ -113,6 +113,7 @@ type Stat struct {
 	Received  int   // how many came from peers
 	Bytes     int64 // of values
 	Sum       signature.Sum
+	Hash      uint64 // see [Samples.Hash]; only [Samples.Stat] sets it
 }
 
 // Samples returns the directory's samples.
@@ -302,8 +303,12 @@ func (s *Samples) prepare(now time.Time) (err error) {
 
 // Stat returns statistics about the stored samples.
 func (s *Samples) Stat() (stat Stat, err error) {
-	err = s.use("read data statistics", func(d *Dir) error {
-		return d.view(func(tx *bbolt.Tx) (err error) { stat, _, err = readState(tx); return err })
+	err = s.use("read data statistics", func(*Dir) error {
+		return s.read(func(t *sampleTx) error {
+			stat = t.stat
+			stat.Hash = t.index.hash()
+			return nil
+		})
 	})
 	return stat, err
 }

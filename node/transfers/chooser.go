@@ -38,6 +38,7 @@ type Candidate struct {
 	Count    uint64 // the peer's samples, or 0 if they have another dimension
 
 	Manifests bool // whether the peer supports sample manifests
+	Buckets   bool // whether the peer compares bucket hashes
 	Bulk      bool // whether the peer may be asked for more than MaxBatch
 	Relayed   bool // whether the peer has relays, whose bandwidth is scarce
 }

@@ -35,17 +35,18 @@ const (
 	FeatureDigests        = 16 // digests of up to MaxLongDigest versions
 	FeatureRelays         = 32 // dialing a peer through its relays
 
-	FeatureCompleteQueries = 64    // queries that reach every member, and lookups
-	FeatureRevocations     = 128   // the network-wide table of certificate revocations
-	FeatureAdmissions      = 256   // admission records, and token revocations that keep the expiry
-	FeatureSignedQueries   = 512   // the proof field of a query
-	FeatureManifests       = 1024  // sample labels and manifests in transfers
-	FeatureAbsences        = 2048  // reports of missing members in pushes
-	FeatureGrants          = 4096  // grants of roles
-	FeatureBulk            = 8192  // transfer responses of several messages
-	FeatureRecordOffers    = 16384 // offers of evictions, certificate revocations and grants
-	FeatureTLSPickup       = 32768 // as a relay, pickups over TLS
-	FeatureIdle            = 65536 // slower exchanges while nothing changes
+	FeatureCompleteQueries = 64     // queries that reach every member, and lookups
+	FeatureRevocations     = 128    // the network-wide table of certificate revocations
+	FeatureAdmissions      = 256    // admission records, and token revocations that keep the expiry
+	FeatureSignedQueries   = 512    // the proof field of a query
+	FeatureManifests       = 1024   // sample labels and manifests in transfers
+	FeatureAbsences        = 2048   // reports of missing members in pushes
+	FeatureGrants          = 4096   // grants of roles
+	FeatureBulk            = 8192   // transfer responses of several messages
+	FeatureRecordOffers    = 16384  // offers of evictions, certificate revocations and grants
+	FeatureTLSPickup       = 32768  // as a relay, pickups over TLS
+	FeatureIdle            = 65536  // slower exchanges while nothing changes
+	FeatureBuckets         = 131072 // comparison of bucket hashes in transfers
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |

@@ -380,9 +380,20 @@ type Self struct {
 	RolesState string `protobuf:"bytes,51,opt,name=roles_state,json=rolesState,proto3" json:"roles_state,omitempty"`
 	// The balancers that have a call in flight or had one in the last 30 s: up to 4 per service and 64
 	// in all. Those that overflow come first and idle ones last; otherwise, the one with the most calls leads.
-	Balancers     []*Balancer `protobuf:"bytes,55,rep,name=balancers,proto3" json:"balancers,omitempty"`
-	AllowanceMs   int64       `protobuf:"varint,56,opt,name=allowance_ms,json=allowanceMs,proto3" json:"allowance_ms,omitempty"` // The part of floor_ms that allows for slow gossip in an idle network.
-	Release       string      `protobuf:"bytes,57,opt,name=release,proto3" json:"release,omitempty"`                             // The version of g2g, even if a program reports its own in version. Empty before 0.5.
+	Balancers   []*Balancer `protobuf:"bytes,55,rep,name=balancers,proto3" json:"balancers,omitempty"`
+	AllowanceMs int64       `protobuf:"varint,56,opt,name=allowance_ms,json=allowanceMs,proto3" json:"allowance_ms,omitempty"` // The part of floor_ms that allows for slow gossip in an idle network.
+	Release     string      `protobuf:"bytes,57,opt,name=release,proto3" json:"release,omitempty"`                             // The version of g2g, even if a program reports its own in version. Empty before 0.5.
+	// The hash of the data that this node publishes, as opaque text; empty if there is none. Nodes
+	// with the same hash hold the same data.
+	DataHash string `protobuf:"bytes,58,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
+	// True if this node and a peer are both full and hold different samples, so that some samples may
+	// have no replica.
+	DataOverCapacity bool `protobuf:"varint,59,opt,name=data_over_capacity,json=dataOverCapacity,proto3" json:"data_over_capacity,omitempty"`
+	// The verdict on all active peers. It is "off" if this node does not replicate. Otherwise, it is
+	// "same" if at least one active peer is "same" and every other one is "same" or "off", "different"
+	// if one is "different", and else "unknown". Empty if the node has not joined a network or its
+	// version does not compare data.
+	DataSync      string `protobuf:"bytes,60,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -805,6 +816,27 @@ func (x *Self) GetAllowanceMs() int64 {
 func (x *Self) GetRelease() string {
 	if x != nil {
 		return x.Release
+	}
+	return ""
+}
+
+func (x *Self) GetDataHash() string {
+	if x != nil {
+		return x.DataHash
+	}
+	return ""
+}
+
+func (x *Self) GetDataOverCapacity() bool {
+	if x != nil {
+		return x.DataOverCapacity
+	}
+	return false
+}
+
+func (x *Self) GetDataSync() string {
+	if x != nil {
+		return x.DataSync
 	}
 	return ""
 }
@@ -2516,7 +2548,8 @@ type Peer struct {
 	LatencyMs *float64 `protobuf:"fixed64,23,opt,name=latency_ms,json=latencyMs,proto3,oneof" json:"latency_ms,omitempty"`
 	MedianMs  *float64 `protobuf:"fixed64,24,opt,name=median_ms,json=medianMs,proto3,oneof" json:"median_ms,omitempty"`
 	P99Ms     *float64 `protobuf:"fixed64,25,opt,name=p99_ms,json=p99Ms,proto3,oneof" json:"p99_ms,omitempty"`
-	// Divergence between the peer's data signature and this node's; unset if they are not comparable.
+	// Divergence between the peer's data signature and this node's; unset if they are not comparable,
+	// or if the peer is running but not active.
 	Distance *float64 `protobuf:"fixed64,26,opt,name=distance,proto3,oneof" json:"distance,omitempty"`
 	// The peer's usual heartbeat interval, measured as the median age that its heartbeats reach
 	// before the next one arrives.
@@ -2548,7 +2581,11 @@ type Peer struct {
 	ViaReason     string   `protobuf:"bytes,42,opt,name=via_reason,json=viaReason,proto3" json:"via_reason,omitempty"`     // Why the connection through via is not direct, as text for display. Empty without via.
 	// For a dead or unreachable peer, the estimated part of age_ms that passed before it went silent.
 	// Heartbeats travel slowly in an idle network.
-	DelayMs       int64 `protobuf:"varint,43,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	DelayMs int64 `protobuf:"varint,43,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	// How the peer's data compares with this node's: "same" or "different" according to their hashes,
+	// "off" if the peer does not replicate, or "unknown". Only a peer that is alive and active has
+	// another value than "unknown". Empty if this node's version does not compare data.
+	DataSync      string `protobuf:"bytes,44,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2882,6 +2919,13 @@ func (x *Peer) GetDelayMs() int64 {
 		return x.DelayMs
 	}
 	return 0
+}
+
+func (x *Peer) GetDataSync() string {
+	if x != nil {
+		return x.DataSync
+	}
+	return ""
 }
 
 type EventsRequest struct {
@@ -6531,8 +6575,13 @@ type DataStatResponse struct {
 	Received  uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // How many of the samples came from peers.
 	// The node's signature.source and data.rate settings, which determine whether samples replicate.
 	// Only DataStat sets them. Older nodes leave source empty.
-	Source        string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
-	Rate          uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	Source string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
+	Rate   uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
+	// The hash of the samples, as opaque text; empty if there is none. Only DataStat sets it.
+	Hash string `protobuf:"bytes,7,opt,name=hash,proto3" json:"hash,omitempty"`
+	// From DataStat, the same as Self.data_over_capacity. In the response to a load or its preview,
+	// true if the load displaces samples of other nodes because the store is full.
+	OverCapacity  bool `protobuf:"varint,8,opt,name=over_capacity,json=overCapacity,proto3" json:"over_capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6607,6 +6656,20 @@ func (x *DataStatResponse) GetRate() uint64 {
 		return x.Rate
 	}
 	return 0
+}
+
+func (x *DataStatResponse) GetHash() string {
+	if x != nil {
+		return x.Hash
+	}
+	return ""
+}
+
+func (x *DataStatResponse) GetOverCapacity() bool {
+	if x != nil {
+		return x.OverCapacity
+	}
+	return false
 }
 
 type DrawDataRequest struct {
@@ -9065,7 +9128,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"latency_ms\x18\x02 \x03(\x02R\tlatencyMs\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x03(\x02R\x05ageMs\x12\x1a\n" +
-	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xe3\x0e\n" +
+	"\bdistance\x18\x04 \x03(\x02R\bdistance\"\xcb\x0f\n" +
 	"\x04Self\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -9128,7 +9191,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"rolesState\x124\n" +
 	"\tbalancers\x187 \x03(\v2\x16.g2g.admin.v1.BalancerR\tbalancers\x12!\n" +
 	"\fallowance_ms\x188 \x01(\x03R\vallowanceMs\x12\x18\n" +
-	"\arelease\x189 \x01(\tR\areleaseJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
+	"\arelease\x189 \x01(\tR\arelease\x12\x1b\n" +
+	"\tdata_hash\x18: \x01(\tR\bdataHash\x12,\n" +
+	"\x12data_over_capacity\x18; \x01(\bR\x10dataOverCapacity\x12\x1b\n" +
+	"\tdata_sync\x18< \x01(\tR\bdataSyncJ\x04\b\x0e\x10\x0f\"\xd9\x02\n" +
 	"\vRelayStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x03(\tR\x03use\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12\x16\n" +
@@ -9292,7 +9358,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xc8\v\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xe5\v\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9340,7 +9406,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"shortLived\x12\x1d\n" +
 	"\n" +
 	"via_reason\x18* \x01(\tR\tviaReason\x12\x19\n" +
-	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x1a7\n" +
+	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x12\x1b\n" +
+	"\tdata_sync\x18, \x01(\tR\bdataSync\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -9651,14 +9718,16 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"DataOrigin\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\"\x11\n" +
-	"\x0fDataStatRequest\"\xa4\x01\n" +
+	"\x0fDataStatRequest\"\xdd\x01\n" +
 	"\x10DataStatResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
 	"\tdimension\x18\x02 \x01(\rR\tdimension\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\rR\breceived\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\x12\x12\n" +
-	"\x04rate\x18\x06 \x01(\x04R\x04rate\"'\n" +
+	"\x04rate\x18\x06 \x01(\x04R\x04rate\x12\x12\n" +
+	"\x04hash\x18\a \x01(\tR\x04hash\x12#\n" +
+	"\rover_capacity\x18\b \x01(\bR\foverCapacity\"'\n" +
 	"\x0fDrawDataRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"\x89\x01\n" +
 	"\tItemsTask\x12\x16\n" +

@@ -1,5 +1,6 @@
-// Package summary holds the data signature that a node most recently published and decides when to
-// send it to each peer. The state machine uses it, so it must not do I/O or read a clock.
+// Package summary holds the data signature that a node most recently published, decides when to
+// send it to each peer, and decides whether two nodes hold the same data. The state machine uses it,
+// so it must not do I/O or read a clock.
 package summary
 
 import (

@@ -50,8 +50,21 @@ type Publisher struct {
 // New returns a Publisher. It starts no goroutines.
 func New(cfg Config) *Publisher { return &Publisher{Config: cfg} }
 
-// Hooks produces a heartbeat as soon as a paused process resumes.
-func (p *Publisher) Hooks() driver.Hooks { return driver.Hooks{Before: p.catchUp} }
+// Hooks keeps the hash of the samples current, and produces a heartbeat as soon as a paused process resumes.
+func (p *Publisher) Hooks() driver.Hooks {
+	return driver.Hooks{Before: func(now time.Time, machine *gossip.Machine) {
+		p.refreshHash(machine)
+		p.catchUp(now, machine)
+	}}
+}
+
+// refreshHash gives the state machine the hash of the samples as of their latest commit. It runs before every turn
+// instead of with each heartbeat, so that nothing that follows a load can see the peers agree with the old hash.
+func (p *Publisher) refreshHash(machine *gossip.Machine) {
+	if p.Settings().Signature.Source == config.SourceData {
+		machine.Hold(p.Dir.Samples().Hash())
+	}
+}
 
 // Publish sets an application's data signature and content hash. It returns the sequence number of
 // the heartbeat.
@@ -66,18 +79,18 @@ func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, coun
 	if err != nil {
 		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, err)
 	}
-	return p.publish(ctx, s, hash)
+	return p.publish(ctx, s, func() uint64 { return hash })
 }
 
 // publish hands a signature and a content hash to the state machine. It waits while the event loop's inbox is
-// full instead of failing, so that a flood of requests cannot stop the heartbeat.
-func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash uint64) (sequence uint64, err error) {
+// full instead of failing, so that a flood of requests cannot stop the heartbeat. It reads the hash after that wait.
+func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash func() uint64) (sequence uint64, err error) {
 	if _, err := p.Self.Require(); err != nil {
 		return 0, fmt.Errorf("publish signature: %w", err)
 	}
 	err = driver.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, m *gossip.Machine) (err error) {
 		if sequence, err = m.Publish(now, s); err == nil {
-			m.Hold(hash)
+			m.Hold(hash())
 		}
 		return err
 	})
@@ -112,7 +125,7 @@ func (p *Publisher) ScanSamples() {
 		}
 		s := sum.Signature()
 		p.scanned.Store(&s)
-		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash())
+		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash)
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // catchUp has just published
 		}

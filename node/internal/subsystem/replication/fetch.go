@@ -44,6 +44,8 @@ type fetcher struct {
 	latest    time.Time // when new data last arrived
 	items     int       // the number of new items so far
 	announced bool      // its start was reported, so its end is too
+
+	fullSince time.Time // since when this node and a peer have been full with different samples; zero if they are not
 }
 
 // Fetch pulls missing data from peers until the node stops.
@@ -76,6 +78,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 	source := f.currentSource()
 	if source == nil {
 		f.expected.Store(0)
+		f.checkCapacity(time.Now(), nil, nil)
 		return pollEvery
 	}
 	if wait := f.in.debt(); wait > 0 {
@@ -86,6 +89,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		return pollEvery
 	}
 	defer f.expect(source, candidates)
+	f.checkCapacity(time.Now(), source, candidates)
 	for range 2 { // try a second peer if the first is busy
 		next, ok := f.chooser.Next(time.Now(), candidates)
 		if !ok {
@@ -150,6 +154,7 @@ func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candi
 		f.peers[peer.ID] = p
 	}
 	p.samples.Legacy = !peer.Manifests
+	p.samples.Buckets = peer.Buckets
 	return p
 }
 
@@ -188,6 +193,7 @@ func (f *fetcher) transfer(
 		return err
 	})
 	f.in.meter.Add(time.Now(), size)
+	f.out.meter.Add(time.Now(), len(have))
 	if !answered && !errors.Is(err, transport.ErrBusy) {
 		size = capacity // any part of it may have crossed the link
 	}
@@ -301,9 +307,12 @@ func (f *fetcher) checkQuiet(now time.Time) {
 		return
 	}
 	if f.announced {
-		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"fetched %d items in %s; peers have no new data",
-			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))})
+		detail := fmt.Sprintf("fetched %d items in %s; peers have no new data",
+			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))
+		if !f.fullSince.IsZero() {
+			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples, so some may have no replica", store.MaxSamples)
+		}
+		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
 	}
 	f.began = time.Time{}
 }

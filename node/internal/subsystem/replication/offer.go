@@ -34,6 +34,7 @@ func (r *Replicator) end(to pki.ID) {
 // of its own data. Unless Give fails, the caller must call the returned function once, with whether the member
 // acknowledged the batch.
 func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity int) ([][]byte, func(bool), error) {
+	r.in.meter.Add(time.Now(), len(have))
 	if caller, ok := transport.MemberFrom(ctx); ok && r.Self.AwaitRecordsFor(ctx, caller, false) != nil {
 		return nil, nil, transport.ErrBusy
 	}

@@ -64,6 +64,8 @@ type Replicator struct {
 	accepted   sync.WaitGroup // the running calls to Items.Accepted
 	dimensions dimensionWatch
 
+	overCapacity atomic.Bool // see checkCapacity
+
 	mu      sync.Mutex
 	source  dataSource // nil for none
 	rate    config.Bytes
@@ -88,11 +90,12 @@ func New(cfg Config) *Replicator {
 // Hooks watches for peers whose data is incompatible.
 func (r *Replicator) Hooks() driver.Hooks { return driver.Hooks{Periodic: r.checkDimensions} }
 
-// Describe adds the rates and the progress of replication to a snapshot.
+// Describe adds the rates, the progress and any shortfall of replication to a snapshot.
 func (r *Replicator) Describe(p *admin.Picture) {
 	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
 	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
 	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()
+	p.DataOverCapacity = r.overCapacity.Load()
 }
 
 // InboundBudget returns how many bytes the node may fetch now. It is negative after an overdraft.

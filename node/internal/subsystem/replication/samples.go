@@ -42,7 +42,13 @@ func (r *Replicator) Load(
 		}
 	}
 	stat, err := load.Commit()
-	return admin.Loaded{Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Stat: statOf(stat)}, err
+	if load.Displaced > 0 && !opt.DryRun {
+		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
+			"samples", load.Displaced, "limit", store.MaxSamples, "hint", capacityHint)
+	}
+	return admin.Loaded{
+		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
+	}, err
 }
 
 // loadSome adds the next batch to load, and reports whether more follow. A panic in next becomes an error.
@@ -129,6 +135,12 @@ func (r *Replicator) Stat() (admin.DataStat, error) {
 	}
 	stat, err := r.Dir.Samples().Stat()
 	return statOf(stat), err
+}
+
+// State returns the hash of the stored samples, and whether the network holds more than fit on a node.
+func (r *Replicator) State() (hash uint64, overCapacity bool, err error) {
+	stat, err := r.Dir.Samples().Stat()
+	return stat.Hash, r.overCapacity.Load(), err
 }
 
 func statOf(s store.Stat) admin.DataStat {
