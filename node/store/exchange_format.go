@@ -19,6 +19,8 @@ const (
 	requestLegacy    = 1 // samples and tombstones, without labels
 	requestSamples   = 2
 	requestManifests = 3
+	requestCompare   = 4 // the hashes of the ranges in the groups that differ
+	requestRanges    = 5 // like requestSamples, but only for some ranges
 )
 
 // The kinds of items.
@@ -30,12 +32,14 @@ const (
 	itemLabeled   = 5 // version, label, values
 	itemLabel     = 6 // label, hash
 	itemEnd       = 7 // cursor, hash of the manifests, hash of all data
+	itemGroup     = 8 // number of the group, names of the hashes of its ranges
 )
 
 const (
 	requestHead = 1 + 4 + 4*8 + 2
-	maxNamed    = 1000   // entries that a request names
-	maxWalk     = 10_000 // entries that are read for one request or answer
+	maxRequest  = 4 << 10 // bytes
+	maxNamed    = 1000    // entries that a request names
+	maxWalk     = 10_000  // entries that are read for one request or answer
 
 	// ItemFrame is the overhead of an item in a message, in bytes.
 	ItemFrame = 4
@@ -47,18 +51,33 @@ var ErrItems = errors.New("invalid sample data")
 // A request names the entries that a node has in a range of keys, so that a peer can send the rest.
 type request struct {
 	kind      byte
-	salt      uint32 // differs in each request, so that a collision of names does not persist
-	from, to  uint64 // key prefixes; to is exclusive, and 0 for no limit
-	ranks     uint64 // the salt of the ranks if the store is full, and otherwise 0
-	highest   uint64 // the highest rank that a full store accepts
-	dimension uint16 // 0 for any
-	names     []uint32
+	salt      uint32    // differs in each request, so that a collision of names does not persist
+	from, to  uint64    // key prefixes; to is exclusive, and 0 for no limit
+	ranks     uint64    // the salt of the ranks if the store is full, and otherwise 0
+	highest   uint64    // the highest rank that a full store accepts
+	dimension uint16    // 0 for any
+	only      *rangeSet // the ranges of a requestRanges; nil for all
+	names     []uint32  // of entries, or in a requestCompare, of the hash of each group
 }
+
+// headSize returns the size of the encoded request without its names.
+func (r *request) headSize() int {
+	if r.kind == requestRanges {
+		return requestHead + rangeSetSize
+	}
+	return requestHead
+}
+
+// maxNames returns how many names the request may have.
+func (r *request) maxNames() int { return min(maxNamed, (maxRequest-r.headSize())/4) }
 
 // name returns the fingerprint of one variant of an entry.
 func (r *request) name(prefix uint64, variant uint16) uint32 {
 	return uint32(signature.Mix(prefix ^ uint64(r.salt)<<32 ^ uint64(variant))) //nolint:gosec // 32 bits are intended
 }
+
+// hashName returns the fingerprint of the hash of a range or a group.
+func (r *request) hashName(hash uint64) uint32 { return r.name(hash, 0) }
 
 // has reports whether a parsed request names an entry.
 func (r *request) has(prefix uint64, variant uint16) bool {
@@ -72,16 +91,18 @@ func (r *request) encode() []byte {
 		b = binary.BigEndian.AppendUint64(b, x)
 	}
 	b = binary.BigEndian.AppendUint16(b, r.dimension)
+	if r.only != nil {
+		b = append(b, r.only[:]...)
+	}
 	for _, name := range r.names {
 		b = binary.BigEndian.AppendUint32(b, name)
 	}
 	return b
 }
 
-// parseRequest decodes and validates a request. It sorts the names, so that has can search them.
+// parseRequest decodes and validates a request. It sorts the names of entries, so that has can search them.
 func parseRequest(b []byte) (*request, error) {
-	namesSize := len(b) - requestHead
-	if namesSize < 0 || namesSize%4 != 0 || namesSize > 4*maxNamed || b[0] < requestLegacy || b[0] > requestManifests {
+	if !isRequest(b) {
 		return nil, fmt.Errorf("malformed data request (%d bytes): %w", len(b), ErrItems)
 	}
 	// The four 64-bit fields follow the kind (1 byte) and the salt (4 bytes).
@@ -90,11 +111,51 @@ func parseRequest(b []byte) (*request, error) {
 		kind: b[0], salt: binary.BigEndian.Uint32(b[1:]), from: uint64Field(0), to: uint64Field(1), ranks: uint64Field(2), highest: uint64Field(3),
 		dimension: binary.BigEndian.Uint16(b[requestHead-2:]),
 	}
-	for name := range slices.Chunk(b[requestHead:], 4) {
-		r.names = append(r.names, binary.BigEndian.Uint32(name))
+	if r.kind == requestRanges {
+		r.only = (*rangeSet)(b[requestHead:])
 	}
-	slices.Sort(r.names)
+	r.names = parseNames(b[r.headSize():])
+	if r.kind != requestCompare {
+		slices.Sort(r.names)
+	}
 	return r, nil
+}
+
+// isRequest reports whether b has a known kind of request, and a size that this kind allows.
+func isRequest(b []byte) bool {
+	if len(b) == 0 || b[0] < requestLegacy || b[0] > requestRanges {
+		return false
+	}
+	r := request{kind: b[0]}
+	namesSize := len(b) - r.headSize()
+	if r.kind == requestCompare {
+		return namesSize == 4*numGroups
+	}
+	return namesSize >= 0 && namesSize%4 == 0 && namesSize <= 4*r.maxNames()
+}
+
+// parseNames decodes a list of names. The length of b must be a multiple of 4.
+func parseNames(b []byte) (names []uint32) {
+	for name := range slices.Chunk(b, 4) {
+		names = append(names, binary.BigEndian.Uint32(name))
+	}
+	return names
+}
+
+// A group holds the names of the hashes of groupWidth consecutive ranges.
+type group struct {
+	number byte
+	names  []uint32
+}
+
+const groupSize = 2 + 4*groupWidth
+
+func (g group) encode() []byte {
+	b := []byte{itemGroup, g.number}
+	for _, name := range g.names {
+		b = binary.BigEndian.AppendUint32(b, name)
+	}
+	return b
 }
 
 // An entry is a sample, a tombstone, or just the label of a sample.
@@ -145,7 +206,8 @@ func (e ending) encode(requestKind byte) []byte {
 type answer struct {
 	manifests []manifest.Manifest
 	entries   []entry
-	dimension int // of the samples among the entries
+	groups    []group // in ascending order, which limits their number
+	dimension int     // of the samples among the entries
 	ending
 }
 
@@ -173,6 +235,8 @@ func (a *answer) parse(item []byte) error {
 		a.Cursor = uint64Field(0)
 	case kind == itemEnd && len(item) == endingSize:
 		a.ending = ending{uint64Field(0), uint64Field(1), uint64Field(2)}
+	case kind == itemGroup && len(item) == groupSize:
+		return a.addGroup(group{number: item[1], names: parseNames(item[2:])})
 	case kind == itemManifest:
 		m, err := manifest.Parse(item[1:])
 		a.manifests = append(a.manifests, m)
@@ -191,6 +255,15 @@ func (a *answer) parse(item []byte) error {
 	default:
 		return errItemKind
 	}
+	return nil
+}
+
+// addGroup adds a group to the answer, unless it is out of order.
+func (a *answer) addGroup(g group) error {
+	if n := len(a.groups); n > 0 && a.groups[n-1].number >= g.number {
+		return errors.New("bucket hashes are out of order")
+	}
+	a.groups = append(a.groups, g)
 	return nil
 }
 

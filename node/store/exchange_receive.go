@@ -1,94 +1,12 @@
 package store
 
 import (
-	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/manifest"
 	"github.com/g2g-net/g2g/pki"
 )
-
-const minNamed = 16
-
-// A Pull is the progress of fetching from one peer. A round of requests covers the peer's manifests
-// and then its samples. The zero Pull starts a round.
-type Pull struct {
-	Peer pki.ID
-	// Legacy selects the requests for a peer that does not know manifests.
-	Legacy bool
-	// Buckets allows the requests for a peer that compares bucket hashes.
-	Buckets bool
-	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
-	EvictedAt func(pki.ID) (time.Time, error)
-
-	last         request // without its names
-	samples      uint64  // cursor
-	manifests    uint64  // cursor
-	inSamples    bool    // whether the manifests are done
-	manifestHash uint64  // the peer's, when the scan of its manifests started
-	unused       int     // how many times the number of names is halved
-}
-
-// Request returns the next request of a pull, in at most size bytes if that is enough for a few names. During a load
-// it returns ErrLoading, because Accept would refuse the answer.
-func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
-	r := &request{kind: requestManifests, salt: rand.Uint32(), from: p.manifests}
-	if p.Legacy {
-		r.kind, r.from = requestLegacy, p.samples
-	} else if p.inSamples {
-		r.kind, r.from = requestSamples, p.samples
-	}
-	limit := max(minNamed, min(maxNamed>>p.unused, (size-requestHead)/4))
-	addName := func(prefix uint64, variant uint16) (more bool) {
-		if len(r.names) >= limit {
-			return false
-		}
-		r.names = append(r.names, r.name(prefix, variant))
-		return true
-	}
-	err := s.inspect("build data request", now, func(t *sampleTx) (err error) {
-		if s.loading {
-			return ErrLoading
-		}
-		if r.kind == requestManifests {
-			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return addName(h.Hash(), 0) })
-			return err
-		}
-		r.dimension = uint16(t.stat.Dimension) //nolint:gosec // at most signature.MaxDimension
-		// A full store sends its ranking, so that the peer omits the samples that would be discarded.
-		if t.stat.Count >= s.limits.samples {
-			r.ranks, r.highest = t.salt, t.highestRank()
-		}
-		r.to = t.walk(r.from, func(e entry) bool {
-			switch {
-			case p.Legacy:
-				return addName(e.prefix(), e.version)
-			case e.labeled:
-				return addName(e.prefix(), variantLabeled)
-			}
-			// Only a legacy request names tombstones.
-			return e.values == nil || addName(e.prefix(), variantUnlabeled)
-		})
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	encoded := r.encode()
-	p.last = *r
-	p.last.names = nil
-	return encoded, nil
-}
-
-// highestRank returns the rank of the received sample that is discarded first, or 0 if there is none.
-func (t *sampleTx) highestRank() uint64 {
-	if k, _ := t.bucket(bucketReceived).Cursor().Last(); k != nil {
-		return binary.BigEndian.Uint64(k)
-	}
-	return 0
-}
 
 // Accepted is the result of accepting an answer.
 type Accepted struct {
@@ -109,6 +27,9 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	a, err := parseAnswer(items)
 	if err != nil {
 		return Accepted{}, err
+	}
+	if len(a.groups) > 0 && p.last.kind != requestCompare {
+		return Accepted{}, fmt.Errorf("bucket hashes were not requested: %w", ErrItems)
 	}
 	const what = "store received data"
 	// apply runs f in a transaction, and then sweeps the samples that new manifests delete. The changes that f makes
@@ -138,9 +59,13 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 			err = apply(func(t *sampleTx, took *Accepted) error { return t.resolve(now, m, evicted, took) })
 		}
 	}
-	var own index
+	var own holdings
 	if err == nil {
-		err = s.inspect(what, now, func(t *sampleTx) error { own = t.index; return nil })
+		err = s.inspect(what, now, func(t *sampleTx) error {
+			own = t.holdings()
+			p.markDiffering(t, a.groups)
+			return nil
+		})
 	}
 	if err != nil {
 		return Accepted{Merged: took.Merged, Dropped: took.Dropped}, err // these changes take effect despite the error
@@ -149,39 +74,6 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
 	took.More = p.advance(a.ending, own)
 	return took, nil
-}
-
-// advance moves the pull to its next request, and reports whether that continues the same round.
-func (p *Pull) advance(end ending, own index) (more bool) {
-	if p.last.kind == requestManifests {
-		if p.last.from == 0 {
-			p.manifestHash = end.ManifestHash
-		}
-		p.manifests = end.Cursor
-		// Once both nodes have the same manifests, the rest of their scan is unnecessary.
-		if end.ManifestHash == own.ManifestHash {
-			p.manifests = 0
-		}
-		if p.manifests != 0 {
-			return true
-		}
-		// The manifests are done. The samples need a scan only if the two nodes' data differs.
-		p.inSamples = end.Hash != own.hash()
-		if !p.inSamples {
-			p.samples = 0
-		}
-		return p.inSamples
-	}
-	// Names beyond the point where the answer stopped were wasted.
-	if end.Cursor != 0 && (p.last.to == 0 || end.Cursor < p.last.to) {
-		p.unused = min(p.unused+1, 6)
-	} else {
-		p.unused = max(p.unused-1, 0)
-	}
-	p.samples = end.Cursor
-	// If the peer has manifests that this node may have missed, fetch those before more samples.
-	p.inSamples = p.samples != 0 && (end.ManifestHash == p.manifestHash || end.ManifestHash == own.ManifestHash)
-	return p.samples != 0
 }
 
 // accept stores the manifests and then the entries of an answer from a peer, and records the outcome in took.

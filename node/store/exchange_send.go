@@ -6,23 +6,28 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/manifest"
 )
 
-// In a requestSamples, the variant of a name says whether the sample has a label.
+// In a request for samples, the variant of a name says whether the sample has a label.
 const (
 	variantUnlabeled = 0
 	variantLabeled   = 1
 )
 
 // walk calls f for the samples and tombstones from a key prefix on, in the order of their keys,
-// until f returns false or maxWalk entries were read. It returns the prefix at which to continue,
-// or 0 if it reached the end.
-func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
-	start := binary.BigEndian.AppendUint64(nil, from)
+// until f returns false or maxWalk entries were read. It skips the keys outside the given ranges,
+// unless those are nil. It returns the prefix at which to continue, or 0 if it reached the end.
+func (t *sampleTx) walk(from uint64, only *rangeSet, f func(entry) bool) (cursor uint64) {
 	samples, versions := t.bucket(bucketSamples).Cursor(), t.bucket(bucketVersions).Cursor()
-	sampleKey, sampleValue := samples.Seek(start)
-	versionKey, versionValue := versions.Seek(start)
+	var sampleKey, sampleValue, versionKey, versionValue []byte
+	seek := func(prefix uint64) {
+		start := binary.BigEndian.AppendUint64(nil, prefix)
+		sampleKey, sampleValue = samples.Seek(start)
+		versionKey, versionValue = versions.Seek(start)
+	}
+	seek(from)
 	// Merge the two sorted buckets. A key that is in both yields one entry.
 	for seen := 0; sampleKey != nil || versionKey != nil; seen++ {
 		order := cmp.Compare(len(versionKey), len(sampleKey)) // a cursor that has ended comes last
@@ -45,6 +50,14 @@ func (t *sampleTx) walk(from uint64, f func(entry) bool) (cursor uint64) {
 		}
 		if seen == maxWalk {
 			return e.prefix()
+		}
+		wanted, ok := only.next(e.prefix())
+		if !ok {
+			break
+		}
+		if wanted != e.prefix() {
+			seek(wanted)
+			continue
 		}
 		if e.values == nil && !isTombstone(e.version) {
 			continue
@@ -71,6 +84,21 @@ func (t *sampleTx) walkManifests(from uint64, f func(h manifest.Header, encoded 
 		}
 	}
 	return 0, nil
+}
+
+// walkGroups is like walk for the groups whose hash differs from the one that a requestCompare names.
+func (t *sampleTx) walkGroups(r *request, f func(prefix uint64, g group) bool) (cursor uint64) {
+	hashes := t.rangeHashes()
+	for number := groupOf(r.from); number < numGroups; number++ {
+		if r.names[number] == r.hashName(hashes.groupHash(number)) {
+			continue
+		}
+		g := group{number: byte(number), names: lists.Map(hashes.group(number), r.hashName)}
+		if !f(groupStart(number), g) {
+			return groupStart(number)
+		}
+	}
+	return 0
 }
 
 // Answer returns the items that a peer's request asks for. They take at most limit bytes, counting
@@ -101,17 +129,20 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 	var confirms bool // the request names this node's manifest
 	read := func(t *sampleTx) (err error) {
 		end = ending{ManifestHash: t.index.ManifestHash, Hash: t.index.hash()}
-		if r.kind != requestManifests {
-			end.Cursor = t.walk(r.from, func(e entry) bool { return add(e.prefix(), r.missing(e)) })
-			return nil
+		switch r.kind {
+		case requestManifests:
+			end.Cursor, err = t.walkManifests(r.from, func(h manifest.Header, encoded []byte) bool {
+				if r.has(h.Hash(), 0) {
+					confirms = confirms || h.Origin == t.index.Owner
+					return add(h.Origin.Prefix(), nil)
+				}
+				return add(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
+			})
+		case requestCompare:
+			end.Cursor = t.walkGroups(r, func(prefix uint64, g group) bool { return add(prefix, g.encode()) })
+		default:
+			end.Cursor = t.walk(r.from, r.only, func(e entry) bool { return add(e.prefix(), r.missing(e)) })
 		}
-		end.Cursor, err = t.walkManifests(r.from, func(h manifest.Header, encoded []byte) bool {
-			if r.has(h.Hash(), 0) {
-				confirms = confirms || h.Origin == t.index.Owner
-				return add(h.Origin.Prefix(), nil)
-			}
-			return add(h.Origin.Prefix(), append([]byte{itemManifest}, encoded...))
-		})
 		return err
 	}
 	err = s.use("read data for peer", func(*Dir) error {

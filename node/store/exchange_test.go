@@ -427,7 +427,7 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 		good[:10],          // a truncated header
 		good[:len(good)-1], // a truncated name
 		append(append([]byte{}, good...), 1, 2, 3, 4), // one name added to a full request
-		append([]byte{4}, good[1:]...),                // an unknown kind
+		append([]byte{6}, good[1:]...),                // an unknown kind
 	} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)
@@ -504,7 +504,7 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 	testutil.Must(s.Clear(sampleTime, ownSamples))
 	flood(1000)
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
-		tx.walk(0, func(e entry) bool {
+		tx.walk(0, nil, func(e entry) bool {
 			if e.day != dayOf(sampleTime) {
 				t.Errorf("a tombstone has day %d, want the local day %d", e.day, dayOf(sampleTime))
 			}

@@ -160,7 +160,7 @@ func describeState(d *Dir) string {
 		s += err.Error()
 	}
 	_ = d.Samples().inspect("list", sampleTime, func(tx *sampleTx) error {
-		tx.walk(0, func(e entry) bool { s += fmt.Sprintf("%x %d\n", e.prefix(), e.version); return true })
+		tx.walk(0, nil, func(e entry) bool { s += fmt.Sprintf("%x %d\n", e.prefix(), e.version); return true })
 		return nil
 	})
 	for _, name := range []string{IdentityFile, FounderFile, ConfigFile} {
@@ -253,7 +253,7 @@ func loadSamples(s *Samples, all [][]float32) (Stat, *Load, error) {
 // their stored sum. It returns the first error.
 func scanSamples(s *Samples) error {
 	stat, err := s.Stat()
-	for i := 0; err == nil && i <= stat.Count*(stat.Dimension*valueSize+1)/min(passSamples, passBytes); i++ {
+	for i := 0; err == nil && i <= stat.Count*(stat.Dimension*valueSize+1)/s.limits.scanned; i++ {
 		_, err = s.Pass()
 	}
 	return err

@@ -42,6 +42,7 @@ type Load struct {
 	seen       map[sampleHash]struct{}
 	staged     signature.Sum // of the new samples
 	stagedHash uint64
+	prefixes   []uint64     // of the keys of the new samples
 	kept       []uint64     // the serial numbers of samples that an earlier load added too
 	claimed    []sampleHash // received samples that become this node's own
 	err        error
@@ -187,7 +188,11 @@ func (l *Load) stage(t *sampleTx, s stagedSample) error {
 	if err := l.staged.Add(sample); err != nil {
 		return err
 	}
+	if err := l.s.scan.stage(key, sample); err != nil {
+		return err
+	}
 	l.stagedHash ^= hashOf(key)
+	l.prefixes = append(l.prefixes, binary.BigEndian.Uint64(key))
 	if err := l.label(t, key); err != nil {
 		return err
 	}
@@ -228,6 +233,7 @@ func (l *Load) Commit() (Stat, error) {
 	if err != nil {
 		err = errors.Join(err, l.s.settle(l.now))
 	} else if err = l.s.settleDecided(l.now); err == nil {
+		l.s.toggleRanges(l.prefixes)
 		err = l.s.read(func(t *sampleTx) error { stat = t.stat; return nil })
 	}
 	if err != nil {

@@ -48,7 +48,9 @@ func TestSampleModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: sampleTime}
-			m.limits = sampleLimits{samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes}
+			m.limits = sampleLimits{
+				samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes, scanned: 20, uncompared: 10,
+			}
 			if seed%3 == 0 { // in every third history, the stores can become full
 				m.limits.samples = 70
 			}
@@ -85,6 +87,7 @@ func (m *sampleModel) step() {
 	nodes := m.running()
 	n, peer := nodes[m.random.IntN(len(nodes))], nodes[m.random.IntN(len(nodes))]
 	s := n.dir.Samples()
+	testutil.Must(s.Pass()) // the changes happen at any point of a scan, which must not mistake them for damage
 	switch op := m.random.IntN(100); {
 	case op < 25: // a load, which replaces the earlier ones if op < 15
 		m.load(n, op < 15)
@@ -130,9 +133,12 @@ func (m *sampleModel) load(n *modelNode, replace bool) {
 		}
 		for _, sample := range file {
 			_ = l.Add(sample) // Commit returns the error too
+			if m.random.IntN(20) == 0 {
+				testutil.Must(n.dir.Samples().Pass())
+			}
 		}
 		stat, err := l.Commit()
-		return fmt.Sprint(l.Added, l.Duplicate, l.Removed, stat.Count, stat.Received, stat.Dimension), err
+		return fmt.Sprint(l.Added, l.Duplicate, l.Removed, l.Displaced, stat.Count, stat.Received, stat.Dimension), err
 	}
 	predicted, err := load(true)
 	if len(wantOwn) > m.limits.samples {
@@ -188,12 +194,14 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 	own := map[int]bool{}
 	testutil.NoError(m.t, n.dir.Samples().inspect("check", m.now, func(tx *sampleTx) error {
 		var hash uint64
+		var ranges rangeHashes
 		count := 0
-		tx.walk(0, func(e entry) bool {
+		tx.walk(0, nil, func(e entry) bool {
 			if e.values == nil {
 				return true
 			}
 			hash, count = hash^hashOf(e.key), count+1
+			ranges.toggle(e.prefix())
 			if !testutil.Must(tx.isLive(e.label)) {
 				m.t.Errorf("a sample's label is not in its manifest")
 			}
@@ -208,6 +216,9 @@ func (m *sampleModel) loadedAt(n *modelNode) map[int]bool {
 			tx.index.Unlabeled != 0 || tx.deletions > uint64(m.limits.tombstones) || count-len(own) != tx.stat.Received {
 			m.t.Errorf("%d samples in %d rows with %d labels do not match %+v", count, rows, labels, tx.index)
 		}
+		if *tx.rangeHashes() != ranges {
+			m.t.Errorf("the hashes of the ranges do not match the samples")
+		}
 		return nil
 	}))
 	return own
@@ -218,6 +229,7 @@ func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) 
 	if n.pulls[peer] == nil {
 		n.pulls[peer] = &Pull{}
 	}
+	n.pulls[peer].Buckets = m.random.IntN(10) > 0 // the peer may be upgraded or rolled back at any time
 	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], limit)
 	if err != nil {
 		return Accepted{}, err

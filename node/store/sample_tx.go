@@ -24,7 +24,8 @@ type sampleTx struct {
 	salt      uint64 // of the ranks
 	deletions uint64 // the number of tombstones
 	index     index
-	indexed   bool // whether index describes the samples
+	indexed   bool     // whether index describes the samples
+	toggled   []uint64 // the key prefixes of the samples that were added or removed one by one
 
 	manifests  map[pki.ID]manifest.Manifest // a cache
 	cachedRuns int
@@ -45,8 +46,7 @@ func (s *Samples) read(f func(*sampleTx) error) error {
 func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) error {
 	s.detachSnapshots()
 	// Adding or removing a sample also updates the scan in progress, which must be undone if nothing is committed.
-	scanBefore := s.scan
-	scanBefore.sum = scanBefore.sum.Clone()
+	scanBefore := s.scan.clone()
 	committed := false
 	defer s.syncing.Store(nil)
 	err := s.inner.update(what, func(tx *bbolt.Tx) error {
@@ -75,6 +75,9 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 func (t *sampleTx) begin() (err error) {
 	if t.stat, t.load, err = readState(t.Tx); err != nil {
 		return err
+	}
+	if t.s.corrected != nil {
+		t.stat.Sum = t.s.corrected.Clone()
 	}
 	if t.deletions, err = number(t.Tx, keyDeletions); err != nil {
 		return err
@@ -121,6 +124,8 @@ func (t *sampleTx) end() error {
 
 // publish updates what the store keeps in memory, once the transaction has committed.
 func (t *sampleTx) publish() {
+	t.s.corrected = nil
+	t.s.toggleRanges(t.toggled)
 	if t.indexed {
 		t.s.hash.Store(t.index.hash())
 	}
@@ -220,13 +225,14 @@ func (t *sampleTx) remove(key []byte) error {
 	return t.setVersion(key, 1, 0) // version 1 is the default, so this deletes the entry
 }
 
-// count applies the addition or removal of a sample to the summary, to the hash, and to the sum of
+// count applies the addition or removal of a sample to the summary, to the hashes, and to the sum of
 // a scan that has already passed the sample.
 func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum, []float32) error) error {
 	t.s.steps.Add(1)
 	t.index.SampleHash ^= hashOf(key)
-	if p := &t.s.scan; p.load == t.load && p.next != nil && bytes.Compare(key, p.next) < 0 {
-		if err := apply(&p.sum, sample); err != nil {
+	t.toggled = append(t.toggled, binary.BigEndian.Uint64(key))
+	if t.s.scan.passed(key) {
+		if err := apply(&t.s.scan.sum, sample); err != nil {
 			return err
 		}
 	}

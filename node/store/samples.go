@@ -61,12 +61,15 @@ type sampleLimits struct {
 	samples       int
 	tombstones    int
 	batch         int // samples per transaction
+	scanned       int // samples that one Pass reads
+	uncompared    int // samples up to which a pull does not compare ranges
 	setBytes      int // of the node's own manifest
 	manifestBytes int64
 }
 
 var defaultLimits = sampleLimits{
 	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: manifest.MaxSet, manifestBytes: MaxManifestBytes,
+	scanned: passSamples, uncompared: maxUncompared,
 }
 
 // ErrLoading means that another load is in progress. Nothing was changed.
@@ -96,11 +99,15 @@ type Samples struct {
 	loading  bool
 	identity *pki.Identity // signs the node's manifest; nil until it is needed
 	scan     scan
+	ranges   *rangeHashes // nil until a comparison needs them
+
+	// corrected replaces the stored summary, whose mean a scan has found wrong, until the next write stores it.
+	corrected *signature.Sum
 
 	wroteRecent bool // this process has written keyRecent
 
-	received atomic.Int64 // as of the last Pass, like hash
-	hash     atomic.Uint64
+	received atomic.Int64  // as of the last Pass
+	hash     atomic.Uint64 // as of the last Pass or commit
 	steps    atomic.Uint64 // progress of changes: samples written, removed or examined
 	last     atomic.Pointer[passResult]
 	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil
@@ -124,6 +131,10 @@ func (s *Samples) close() error {
 	defer s.mu.Unlock()
 	if s.inner == nil {
 		return nil
+	}
+	if s.corrected != nil {
+		// If this fails, the first scan after the next start corrects the mean again.
+		_ = s.write("correct mean", time.Now(), func(*sampleTx) error { return nil })
 	}
 	return s.inner.closeState()
 }

@@ -284,9 +284,6 @@ func TestScanDetectsDamage(t *testing.T) {
 			return damage(b, append([]byte(nil), k...), v)
 		}))
 		err = scanSamples(s)
-		if want == "3 bytes" {
-			want = "49 stored samples" // a truncated sample is not counted
-		}
 		// The error must not blame state.db, although the text of ErrDamaged names that file.
 		if err == nil || !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), StateFile) {
 			t.Errorf("got %v, want %q", err, want)

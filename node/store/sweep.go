@@ -186,6 +186,9 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err := t.stat.Sum.Merge(staged); err != nil {
 		return false, err
 	}
+	if err := t.s.scan.sum.Merge(t.s.scan.staged); err != nil {
+		return false, err
+	}
 	if err := t.setNumber(keyLoad, t.load+1); err != nil {
 		return false, err
 	}
@@ -212,5 +215,6 @@ func (t *sampleTx) evict(n int) error {
 
 // endLoad deletes the records of a load that has begun or was decided.
 func (t *sampleTx) endLoad() error {
+	t.s.scan.staged = signature.Sum{}
 	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyLoading))
 }

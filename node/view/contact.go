@@ -51,7 +51,7 @@ const (
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

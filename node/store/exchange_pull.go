@@ -1,0 +1,256 @@
+package store
+
+import (
+	"encoding/binary"
+	"math/rand/v2"
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	minNamed = 16
+
+	// maxUncompared is the number of samples up to which naming them all is cheaper than comparing ranges.
+	maxUncompared = numGroups + rangeSetSize/4
+	// maxDiffering is the number of differing ranges above which skipping the others saves too little. Most ranges
+	// differ during a first copy, and between two full stores.
+	maxDiffering = numRanges * 3 / 4
+)
+
+// A phase is a part of a round.
+type phase int
+
+const (
+	phaseManifests phase = iota
+	phaseCompare         // finds the ranges that differ; a round may skip it
+	phaseSamples
+)
+
+// A Pull is the progress of fetching from one peer. A round of requests covers the peer's manifests
+// and then its samples. The zero Pull starts a round.
+type Pull struct {
+	Peer pki.ID
+	// Legacy selects the requests for a peer that does not know manifests.
+	Legacy bool
+	// Buckets allows the requests for a peer that compares hashes of key ranges.
+	Buckets bool
+	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
+	EvictedAt func(pki.ID) (time.Time, error)
+
+	last         request // without its names
+	phase        phase
+	manifests    uint64    // cursor
+	groups       uint64    // cursor
+	samples      uint64    // cursor
+	differing    *rangeSet // the ranges to scan for samples; nil for all
+	manifestHash uint64    // the peer's, when the scan of its manifests started
+	unused       int       // how many times the number of names is halved
+}
+
+// Request returns the next request of a pull, in at most size bytes if that is enough for a few names. During a load
+// it returns ErrLoading, because Accept would refuse the answer.
+func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
+	r := p.nextRequest()
+	limit := max(minNamed, min(r.maxNames()>>p.unused, (size-r.headSize())/4))
+	addName := func(prefix uint64, variant uint16) (more bool) {
+		if len(r.names) >= limit {
+			return false
+		}
+		r.names = append(r.names, r.name(prefix, variant))
+		return true
+	}
+	err := s.inspect("build data request", now, func(t *sampleTx) (err error) {
+		switch {
+		case s.loading:
+			return ErrLoading
+		case r.kind == requestManifests:
+			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return addName(h.Hash(), 0) })
+		case r.kind == requestCompare:
+			t.nameGroups(r)
+		default:
+			t.nameSamples(r, addName)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	encoded := r.encode()
+	p.last = *r
+	p.last.names = nil
+	return encoded, nil
+}
+
+// nextRequest returns the next request without a description of the stored data.
+func (p *Pull) nextRequest() *request {
+	// The peer may have been rolled back to an earlier g2g version in the middle of the round.
+	if p.differing != nil && !p.Buckets {
+		p.scanAll()
+	}
+	r := &request{salt: rand.Uint32(), from: p.samples}
+	switch {
+	case p.Legacy:
+		r.kind = requestLegacy
+	case p.phase == phaseManifests:
+		r.kind, r.from = requestManifests, p.manifests
+	case p.phase == phaseCompare:
+		r.kind, r.from = requestCompare, p.groups
+	case p.differing != nil:
+		r.kind, r.only = requestRanges, p.differing
+	default:
+		r.kind = requestSamples
+	}
+	return r
+}
+
+// nameGroups adds the name of each group's hash to a request.
+func (t *sampleTx) nameGroups(r *request) {
+	hashes := t.rangeHashes()
+	for number := range uint64(numGroups) {
+		r.names = append(r.names, r.hashName(hashes.groupHash(number)))
+	}
+}
+
+// nameSamples describes the stored samples in a request, as far as addName accepts their names.
+func (t *sampleTx) nameSamples(r *request, addName func(prefix uint64, variant uint16) (more bool)) {
+	r.dimension = uint16(t.stat.Dimension) //nolint:gosec // at most signature.MaxDimension
+	// A full store sends its ranking, so that the peer omits the samples that would be discarded.
+	if t.stat.Count >= t.s.limits.samples {
+		r.ranks, r.highest = t.salt, t.highestRank()
+	}
+	r.to = t.walk(r.from, r.only, func(e entry) bool {
+		switch {
+		case r.kind == requestLegacy:
+			return addName(e.prefix(), e.version)
+		case e.labeled:
+			return addName(e.prefix(), variantLabeled)
+		}
+		// Only a legacy request names tombstones.
+		return e.values == nil || addName(e.prefix(), variantUnlabeled)
+	})
+}
+
+// highestRank returns the rank of the received sample that is discarded first, or 0 if there is none.
+func (t *sampleTx) highestRank() uint64 {
+	if k, _ := t.bucket(bucketReceived).Cursor().Last(); k != nil {
+		return binary.BigEndian.Uint64(k)
+	}
+	return 0
+}
+
+// markDiffering records the ranges of the groups in which the peer may have samples that this node lacks.
+func (p *Pull) markDiffering(t *sampleTx, groups []group) {
+	if p.differing == nil || len(groups) == 0 {
+		return
+	}
+	own := t.rangeHashes()
+	empty := p.last.hashName(0)
+	for _, g := range groups {
+		keyRange := uint64(g.number) * groupWidth
+		for _, name := range g.names {
+			if name != empty && name != p.last.hashName(own.ranges[keyRange]) {
+				p.differing.add(keyRange)
+			}
+			keyRange++
+		}
+	}
+}
+
+// holdings is what a pull needs to know about this node's store. The zero value describes an empty one.
+type holdings struct {
+	index
+	worthComparing bool // comparing ranges finds all that the node needs, and is cheaper than naming its samples
+}
+
+func (t *sampleTx) holdings() holdings {
+	// The hash of a range covers neither labels nor tombstones, which only a sample without a label needs.
+	return holdings{index: t.index, worthComparing: t.index.Unlabeled == 0 && t.stat.Count > t.s.limits.uncompared}
+}
+
+// advance moves the pull to its next request, and reports whether that continues the same round.
+func (p *Pull) advance(end ending, own holdings) (more bool) {
+	switch {
+	case p.last.kind != requestLegacy && end.Hash == own.hash(): // the nodes hold the same data
+		return p.endRound()
+	case p.last.kind == requestManifests:
+		return p.advanceManifests(end, own)
+	case p.last.kind == requestCompare:
+		return p.advanceComparison(end)
+	}
+	return p.advanceSamples(end, own)
+}
+
+func (p *Pull) advanceManifests(end ending, own holdings) (more bool) {
+	if p.last.from == 0 {
+		p.manifestHash = end.ManifestHash
+	}
+	p.manifests = end.Cursor
+	// Once both nodes have the same manifests, the rest of their scan is unnecessary.
+	if end.ManifestHash == own.ManifestHash {
+		p.manifests = 0
+	}
+	sameSamples := end.Hash^end.ManifestHash == own.hash()^own.ManifestHash
+	switch {
+	case p.manifests != 0: // more manifests follow
+	case sameSamples: // only the peer lacks something
+		return p.endRound()
+	case p.samples != 0: // new manifests have interrupted a scan
+		p.phase = phaseSamples
+	case p.Buckets && own.worthComparing:
+		p.phase, p.differing = phaseCompare, &rangeSet{}
+	default:
+		p.scanAll()
+	}
+	return true
+}
+
+func (p *Pull) advanceComparison(end ending) (more bool) {
+	p.groups = end.Cursor
+	switch differing := p.differing.len(); {
+	case differing > maxDiffering:
+		p.scanAll()
+	case p.groups != 0: // more groups follow
+	case differing == 0:
+		return p.endRound()
+	default:
+		p.phase = phaseSamples
+	}
+	return true
+}
+
+func (p *Pull) advanceSamples(end ending, own holdings) (more bool) {
+	// Names beyond the point where the answer stopped were wasted.
+	if end.Cursor != 0 && (p.last.to == 0 || end.Cursor < p.last.to) {
+		p.unused = min(p.unused+1, 6)
+	} else {
+		p.unused = max(p.unused-1, 0)
+	}
+	p.samples = end.Cursor
+	if p.samples == 0 {
+		return p.endRound()
+	}
+	// If the peer has manifests that this node may have missed, fetch those before more samples.
+	if end.ManifestHash != p.manifestHash && end.ManifestHash != own.ManifestHash {
+		p.phase = phaseManifests
+	}
+	return true
+}
+
+// scanAll makes the round continue with the samples of all ranges.
+func (p *Pull) scanAll() {
+	p.phase = phaseSamples
+	p.groups = 0
+	p.differing = nil
+}
+
+// endRound makes the next request start a new round. It returns false, for advance to pass on.
+func (p *Pull) endRound() (more bool) {
+	p.phase = phaseManifests
+	p.manifests = 0
+	p.groups = 0
+	p.samples = 0
+	p.differing = nil
+	return false
+}
