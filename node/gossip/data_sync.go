@@ -10,7 +10,13 @@ import (
 type dataReport struct {
 	gives   bool   // its data may be replicated
 	hash    uint64 // 0 if unknown
+	ownHash uint64 // this node's hash when the report arrived
 	current bool   // the peer has neither restarted nor become active since
+}
+
+// takeDataReport stores what a peer has said about its data in an exchange.
+func (m *Machine) takeDataReport(from pki.ID, gives bool, hash uint64) {
+	m.peerState(from).data = dataReport{gives: gives, hash: hash, ownHash: m.dataHash, current: true}
 }
 
 // outdateDataReport stops trusting what a peer last said about its data.
@@ -71,6 +77,11 @@ func (m *Machine) overallDataSync() summary.Sync {
 	verdicts := make([]summary.Sync, len(m.active.ids))
 	for i := range verdicts {
 		verdicts[i] = m.dataSync(m.linked(i))
+		// An equal hash is evidence that a peer has the latest change. To be excused from that change, a peer must
+		// have said afterward that it does not replicate.
+		if verdicts[i] == summary.Off && m.active.links[i].state.data.ownHash != m.dataHash {
+			verdicts[i] = summary.Unknown
+		}
 	}
 	return summary.Overall(verdicts)
 }

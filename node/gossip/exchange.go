@@ -145,7 +145,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	resp.Passive = req.Active && m.linkClaimed(now, from)
 	// The report is stored after the claim, because activating a peer outdates its earlier report.
-	m.peerState(from).data = dataReport{gives: req.Gives, hash: req.DataHash, current: true}
+	m.takeDataReport(from, req.Gives, req.DataHash)
 	resp.Summary, resp.SummaryHeld = m.summaryFor(now, from), m.heldSummary(from)
 	if e := m.view.Get(from); e != nil && e.Server() {
 		resp.Hints = m.detector.HintsFor(now, from, req.Hints)
@@ -183,7 +183,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	}
 	m.linkConfirmed(now, c.to, resp)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
-	state.data = dataReport{gives: resp.Gives, hash: resp.DataHash, current: true}
+	m.takeDataReport(c.to, resp.Gives, resp.DataHash)
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
 	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)

@@ -391,8 +391,9 @@ type Self struct {
 	DataOverCapacity bool `protobuf:"varint,59,opt,name=data_over_capacity,json=dataOverCapacity,proto3" json:"data_over_capacity,omitempty"`
 	// The verdict on all active peers. It is "off" if this node does not replicate. Otherwise, it is
 	// "same" if at least one active peer is "same" and every other one is "same" or "off", "different"
-	// if one is "different", and else "unknown". Empty if the node has not joined a network or its
-	// version does not compare data.
+	// if one is "different", and else "unknown". A peer counts as "off" only if it has said so since
+	// this node's data last changed. Empty if the node has not joined a network or its version does
+	// not compare data.
 	DataSync      string `protobuf:"bytes,60,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

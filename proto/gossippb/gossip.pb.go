@@ -1254,8 +1254,8 @@ type ExchangeRequest struct {
 	Gives bool `protobuf:"varint,15,opt,name=gives,proto3" json:"gives,omitempty"`
 	// The table hash of the sender's records of this kind.
 	BroadcastsHash uint64 `protobuf:"fixed64,16,opt,name=broadcasts_hash,json=broadcastsHash,proto3" json:"broadcasts_hash,omitempty"`
-	// The hash of the sender's samples, or the one that its application published. It is 0 if unknown, as
-	// it is shortly after a load. See "Transfer".
+	// The hash of the sender's samples, or the one that its application published. It is 0 if there is
+	// none, or if the samples cannot be read. See "Transfer".
 	DataHash uint64 `protobuf:"fixed64,17,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
 	// The table hash of the sender's records of this kind.
 	RevocationsHash uint64 `protobuf:"fixed64,18,opt,name=revocations_hash,json=revocationsHash,proto3" json:"revocations_hash,omitempty"`
