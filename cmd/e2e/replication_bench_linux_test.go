@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,7 +29,7 @@ func BenchmarkReplication(b *testing.B) {
 		{"seven-receivers", 1, 7, 20_000, false},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			sites := distantSites(b, c.senders+c.receivers)
+			sites := distantSites(b, buildG2G(b), c.senders+c.receivers)
 			for i, s := range sites[:c.senders] {
 				from, n := 0, c.samples
 				if c.distinct {
@@ -58,10 +59,56 @@ func BenchmarkReplication(b *testing.B) {
 	}
 }
 
-// distantSites returns a network whose nodes are 100 ms apart, and do not replicate yet.
-func distantSites(b *testing.B, n int) (sites []*site) {
+// BenchmarkBaselineFirstCopy compares the time of a first copy of 10,000 samples with that of the g2g binary at the absolute
+// path BASELINE_BINARY, in the setting of BenchmarkReplication. Each iteration is one run of both, so use -benchtime 5x.
+func BenchmarkBaselineFirstCopy(b *testing.B) {
+	baseline := os.Getenv("BASELINE_BINARY")
+	if baseline == "" {
+		b.Skip("BASELINE_BINARY is not set")
+	}
+	binaries := [2]string{buildG2G(b), baseline}
+	for _, senders := range []int{1, 3} {
+		b.Run(fmt.Sprint("senders=", senders), func(b *testing.B) {
+			var ratios []float64
+			for b.Loop() {
+				var seconds [2]float64
+				first := len(ratios) % 2 // each build runs first equally often
+				for _, i := range []int{first, 1 - first} {
+					seconds[i] = timeFirstCopy(b, binaries[i], senders).Seconds()
+				}
+				b.Logf("%.2f s, baseline %.2f s", seconds[0], seconds[1])
+				ratios = append(ratios, seconds[0]/seconds[1])
+			}
+			b.Logf("ratio %.3f (%.3f to %.3f) in %d runs", median(ratios), slices.Min(ratios), slices.Max(ratios), len(ratios))
+		})
+	}
+}
+
+// timeFirstCopy returns how long one receiver takes to copy the samples that all senders have.
+func timeFirstCopy(b *testing.B, binary string, senders int) time.Duration {
+	const samples = 10_000
+	sites := distantSites(b, binary, senders+1)
+	for _, s := range sites[:senders] {
+		if _, err := loadSeries(s, 0, samples); err != nil {
+			b.Fatal(err)
+		}
+	}
+	await(b, sites, fmt.Sprintf("alive==%d", senders))
+	for _, s := range sites {
+		s.run("config", "set", "data.rate", "64MiB")
+	}
+	took, _ := awaitSamples(b, sites, senders, samples)
+	for _, s := range sites {
+		s.kill()
+	}
+	return took
+}
+
+// distantSites returns a network whose nodes run a binary, are 100 ms apart, and do not replicate yet.
+func distantSites(b *testing.B, binary string, n int) (sites []*site) {
 	for i := range n {
 		s, link := newSite(b, fmt.Sprint("n", i)), listenLoopback(b)
+		s.binary = binary
 		s.env = []string{"G2G_GOSSIP_ADVERTISE=" + link.Addr().String()}
 		if i == 0 {
 			s.found()
