@@ -81,9 +81,21 @@ func (p *Progress) show() {
 	case p.t.Quiet || p.ended:
 	case p.t.Live:
 		p.shown = true
-		fmt.Fprintf(p.t.Err, "%sg2g: %s (%s)", clearLine, Printable(p.step), Span(time.Since(p.started)))
+		fmt.Fprint(p.t.Err, clearLine+progressLine(Printable(p.step), Span(time.Since(p.started)), terminalWidth(p.t.Err)))
 	case p.step != p.written:
 		p.written = p.step
 		fmt.Fprintf(p.t.Err, "g2g: %s (%s)\n", Printable(p.step), Span(time.Since(p.started)))
 	}
+}
+
+// progressLine formats a step for a terminal of the given width, which is 0 if it is unknown. It cuts a step that is
+// too long, because clearLine erases only the last row of a line that has wrapped.
+func progressLine(step, elapsed string, width int) string {
+	const prefix, ellipsis = "g2g: ", "..."
+	suffix := " (" + elapsed + ")"
+	available := width - 1 - len(prefix) - len(suffix) // some terminals wrap as soon as the last column is written
+	if runes := []rune(step); width > 0 && len(runes) > available {
+		step = string(runes[:available-len(ellipsis)]) + ellipsis
+	}
+	return prefix + step + suffix
 }

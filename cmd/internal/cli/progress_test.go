@@ -57,3 +57,19 @@ func TestProgressIsSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestProgressLineFitsTheTerminal(t *testing.T) {
+	for _, c := range []struct {
+		step  string
+		width int
+		want  string
+	}{
+		{strings.Repeat("é", 67), 80, "g2g: " + strings.Repeat("é", 67) + " (2.0s)"},
+		{strings.Repeat("é", 68), 80, "g2g: " + strings.Repeat("é", 64) + "... (2.0s)"},
+		{strings.Repeat("é", 200), 0, "g2g: " + strings.Repeat("é", 200) + " (2.0s)"},
+	} {
+		if got := progressLine(c.step, "2.0s", c.width); got != c.want {
+			t.Errorf("width %d: got %q, want %q", c.width, got, c.want)
+		}
+	}
+}
