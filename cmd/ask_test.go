@@ -328,6 +328,7 @@ func TestCompletionUsesTheRunningNode(t *testing.T) {
 		"wait --dir DIR --for peer:node-b=d": "\npeer:node-b=dead\n",
 		"wait --dir DIR --for peer:node-c":   "\npeer:node-c\tdead server\n",
 		"wait --dir DIR --for al":            "\nalive>=\n",
+		"wait --dir DIR --for rep":           "\nreplicated\n",
 		"token revoke --dir DIR _":           "00000000000000aa\tserver for b\n:4",
 		"ping --dir DIR _":                   "node-b\talive server\n",
 		"services remove --dir DIR _":        "b.example:1\tadded\nc.example:1\tadded\n:4",

@@ -121,6 +121,7 @@ func TestDidYouMean(t *testing.T) {
 		"peers --dri x":         "--dir",
 		"peers --sort agee":     "age",
 		"wait --for lte==0":     "late",
+		"wait --for replicate":  "replicated",
 		"service":               "g2g catalog",
 		"seed":                  "g2g seeds",
 		"services lst":          "g2g services list",

@@ -32,13 +32,14 @@ const (
 	subjectPeers     = "peers"
 	subjectClients   = "clients"
 
+	subjectReplicated = "replicated"
 	SubjectSignatures = "signatures"
 	subjectOrder      = "order"
 	subjectGroups     = "groups"
 )
 
 // Simple are the conditions that consist of a single word.
-var Simple = []string{SubjectJoined, subjectReady, subjectHealthy, SubjectConverged}
+var Simple = []string{SubjectJoined, subjectReady, subjectHealthy, SubjectConverged, subjectReplicated}
 
 // Counted are the subjects that can be compared with a number.
 var Counted = []string{subjectPeers, StateAlive, StateLate, StateDead, StateLeft, StateEvicted, Unreachable, subjectClients, subjectOrder, subjectGroups}
@@ -109,7 +110,7 @@ func parseSignatures(text string) (Condition, error) {
 func unknownCondition(text string) error {
 	words := slices.Concat(Simple, []string{SubjectSignatures}, Counted)
 	name, _, _ := strings.Cut(strings.NewReplacer(">", " ", "<", " ", "=", " ", "!", " ").Replace(text), " ")
-	hint := "valid conditions include joined, converged, 'alive==4', 'peers>=4' and peer:NAME=STATE"
+	hint := "valid conditions include joined, converged, replicated, 'alive==4', 'peers>=4' and peer:NAME=STATE"
 	if near := cli.Nearest(name, words); len(near) > 0 && near[0] != name {
 		hint = cli.DidYouMean(near)
 	}
@@ -137,6 +138,8 @@ type outcome struct {
 	Met       bool     `json:"met"`
 	Seen      string   `json:"seen"`
 	Who       []string `json:"who"` // the nodes that the condition failed on
+
+	hint string // what to do if the condition is not met in time; empty for the general advice
 }
 
 // evaluate evaluates the condition against a snapshot.
@@ -161,6 +164,8 @@ func (c Condition) evaluate(p Picture) outcome {
 		c.evaluateHealth(p, &o)
 	case SubjectPeer:
 		c.evaluatePeer(p, &o)
+	case subjectReplicated:
+		evaluateReplicated(p, &o)
 	case SubjectSignatures:
 		c.evaluateSignatures(p, &o)
 	default:

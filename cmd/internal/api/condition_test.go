@@ -96,7 +96,7 @@ func TestConditionsAgainstASnapshot(t *testing.T) {
 
 // The text of a parsed condition parses to the same condition, and evaluating it does not panic.
 func FuzzParseCondition(f *testing.F) {
-	for _, text := range []string{"joined", "alive==4", "peer:a=dead", "peer:a=b=left", "late<0"} {
+	for _, text := range []string{"joined", "replicated", "alive==4", "peer:a=dead", "peer:a=b=left", "late<0"} {
 		f.Add(text)
 	}
 	p := PictureOf(clitest.FakePicture())

@@ -7,6 +7,31 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// The verdicts on whether a peer holds the same data as this node.
+const (
+	SyncSame      = "same"
+	SyncDifferent = "different"
+	SyncOff       = "off" // the peer does not replicate
+	SyncUnknown   = "unknown"
+)
+
+const (
+	capacityWarning = "the network holds more samples than a node can store, so some may have no replica"
+	// CapacityAdvice is the remedy for samples that may have no replica.
+	CapacityAdvice = "back up the nodes that load data, or load fewer samples"
+)
+
+// CapacityFields returns the row that warns of samples without a replica, if the node is over capacity.
+func CapacityFields(overCapacity bool) []cli.Field {
+	if !overCapacity {
+		return nil
+	}
+	return []cli.Field{{Label: "capacity", Value: capacityWarning + "; " + CapacityAdvice}}
+}
+
+// TooOldToCompareData reports whether the node is a member whose version reports neither data hashes nor verdicts.
+func (s selfView) TooOldToCompareData() bool { return s.Network != "" && s.DataSync == "" }
+
 // ReplicationView holds the rates and the progress of a node's replication.
 type ReplicationView struct {
 	TakeRate    uint64 `json:"take_rate"` // recent bytes per second

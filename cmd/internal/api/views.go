@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/base64"
 	"time"
 	"unicode/utf8"
@@ -38,6 +39,7 @@ type selfView struct {
 	PartialView bool
 	Diagnosed   bool   // false if the node is too old to check its own heartbeat, port and disk latency
 	RolesState  string // empty if the node has not joined, or is too old to have roles
+	DataSync    string // the verdict on all active peers; empty if the node has not joined, or is too old to compare data
 	Status      StatusView
 
 	HasRules bool // false if the node is too old to report the fields below
@@ -113,11 +115,13 @@ type PeerCounts struct {
 	Unreachable int `json:"unreachable"`
 }
 
-// TransferView holds a node's sample counts and replication rates.
+// TransferView holds a node's sample counts, replication rates and data hash.
 type TransferView struct {
 	Own      uint64 `json:"own"`
 	Received uint64 `json:"received"` // from peers
 	ReplicationView
+	Hash         string `json:"hash"`          // as published to peers; empty if there is none
+	OverCapacity bool   `json:"over_capacity"` // some samples may have no replica
 }
 
 // SignatureView summarizes a node's data signature.
@@ -147,7 +151,8 @@ type PeerView struct {
 	Addresses    []string          `json:"addresses"`
 	AgeMS        int64             `json:"age_ms"`
 	LimitMS      int64             `json:"limit_ms"`
-	Distance     *float64          `json:"distance"` // divergence from this node; null if not comparable
+	Distance     *float64          `json:"distance"`  // divergence from this node; null if not comparable
+	DataSync     string            `json:"data_sync"` // SyncSame, SyncDifferent, SyncOff or SyncUnknown
 	Sequence     uint64            `json:"sequence"`
 	Epoch        uint64            `json:"epoch"`
 	LeafNotAfter *time.Time        `json:"leaf_not_after"`
@@ -271,7 +276,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
-		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(),
+		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(), DataSync: s.GetDataSync(),
 		HasRules: s.GetHasRules(), Routes: routesOf(s), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
 		Balancers: balancersOf(s, peers), ServiceStats: viewsOf(s.GetServiceStats(), serviceStatsOf),
 		Status: StatusView{
@@ -285,7 +290,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			Signature: signatureOf(s.GetSignature()),
 			Data: TransferView{
 				Own: s.GetSignature().GetCount() - min(s.GetDataReceived(), s.GetSignature().GetCount()), Received: s.GetDataReceived(),
-				ReplicationView: replicationOf(s),
+				ReplicationView: replicationOf(s), Hash: s.GetDataHash(), OverCapacity: s.GetDataOverCapacity(),
 			},
 			Leaf: cert, Isolated: s.GetIsolated(), Converged: s.GetConverged(), DiskError: s.GetDiskError(), Evicted: s.GetEvicted(),
 			MemberFrom: AtSecond(s.GetMemberFrom()), MemberUntil: AtSecond(s.GetMemberUntil()), StandingToken: standingTokenID,
@@ -328,7 +333,7 @@ func PeerOf(p *adminpb.Peer) PeerView {
 		ID: p.GetId(), Name: p.GetName(), Mode: p.GetMode(), State: p.GetState(), Reason: p.GetReason(),
 		Unreachable: p.GetUnreachable(), Addresses: cli.NonNil(p.GetAddresses()), AgeMS: p.GetAgeMs(), LimitMS: p.GetLimitMs(), Distance: p.Distance,
 		Sequence: p.GetSequence(), Epoch: cert.Epoch, LeafNotAfter: cert.NotAfter, Services: cli.NonNil(p.GetServices()), Serves: cli.NonNil(p.GetServes()), Tags: tags,
-		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(),
+		Depth: p.GetDepth(), NominatedBy: p.GetNominatedBy(), Active: p.GetActive(), DataSync: cmp.Or(p.GetDataSync(), SyncUnknown),
 		Group: p.GetGroup(), Position: p.GetPosition(), LatencyMS: p.LatencyMs, MedianMS: p.MedianMs, P99MS: p.P99Ms,
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
 		Leaf: cert, chain: viewsOf(p.GetChain(), linkOf), offers: health.Offers(p),

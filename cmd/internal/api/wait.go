@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,6 +120,8 @@ func (w *Waiter) describeConditions(wantMet bool) string {
 	var texts []string
 	for _, o := range w.outcomes {
 		switch {
+		case o.Met && wantMet && o.Condition == subjectReplicated: // it may cover only part of the network
+			texts = append(texts, o.Condition+" ("+o.Seen+")")
 		case o.Met && wantMet:
 			texts = append(texts, o.Condition)
 		case !o.Met && !wantMet:
@@ -144,8 +147,20 @@ func (w *Waiter) timedOut(timeout time.Duration) error {
 	return &cli.Failure{
 		Why: fmt.Errorf("timed out after %s (%d of %s not met)%s",
 			timeout, missed, cli.Count(len(w.outcomes), "condition"), lines.String()),
-		Hint: "run g2g peers and g2g events to inspect the network", Code: cli.ExitTimeout,
+		Hint: w.timeoutHint(), Code: cli.ExitTimeout,
 	}
+}
+
+// timeoutHint joins the advice for the conditions that are not met, without repeating any.
+func (w *Waiter) timeoutHint() string {
+	var hints []string
+	for _, o := range w.outcomes {
+		hint := cmp.Or(o.hint, "run g2g peers and g2g events to inspect the network")
+		if !o.Met && !slices.Contains(hints, hint) {
+			hints = append(hints, hint)
+		}
+	}
+	return strings.Join(hints, "; ")
 }
 
 // outcomeLine formats one line of the timeout error, with the condition padded to the given width.

@@ -24,7 +24,8 @@ publishes a statistical summary of them, called its data signature.
 
 Loaded data replicates to all members of the network, with two exceptions: client-mode nodes, and
 nodes that set signature.source = "application". To turn off replication on a node, set
-data.rate = "0" in its g2g.toml.`
+data.rate = "0" in its g2g.toml. To wait until the active peers have the data, run
+"g2g wait --for replicated" on the node that loaded it.`
 
 // A dataView is the JSON output of g2g data stat.
 type dataView struct {
@@ -33,6 +34,8 @@ type dataView struct {
 	Bytes     int64 `json:"bytes"`
 	Received  int   `json:"received"` // samples that came from peers
 	api.ReplicationView
+	Hash         string `json:"hash"`          // of the samples; empty if there is none
+	OverCapacity bool   `json:"over_capacity"` // only a running node can know
 }
 
 // A loadedView is the result of a load.
@@ -48,6 +51,8 @@ type loadedView struct {
 	LeftOut    []string `json:"left_out"` // lines and columns that are part of no sample
 	Bad        int      `json:"bad"`      // invalid lines; if there are any, nothing was added
 	Faults     []string `json:"faults"`   // the first few invalid lines
+
+	displaces bool // received samples are dropped because the store is full
 }
 
 // NewDataCommand returns the data command.
@@ -56,7 +61,7 @@ func NewDataCommand(a *cli.App) *cobra.Command {
 		Use:     "data",
 		Short:   "Load and inspect replicated data",
 		Long:    "Loads, inspects and deletes data. Only origins and purge need a running node.\n\n" + dataLong,
-		Example: "  g2g data load vectors.csv\n  g2g data stat",
+		Example: "  g2g data load vectors.csv\n  g2g wait --for replicated\n  g2g data stat",
 	}, dataLoadCommand(a), dataStatCommand(a), dataSampleCommand(a), dataClearCommand(a),
 		dataOriginsCommand(a), dataPurgeCommand(a))
 }
@@ -105,9 +110,14 @@ size in bytes.
 The size includes only the sample values. The database file is larger because it also contains
 partly filled and free pages.
 
+Nodes that show the same hash hold the same samples, which equal counts do not prove. A node that
+has never held data has no hash.
+
 If the node is running, the command also shows the rates of replication over the last ten seconds,
-its progress, and whether this node's data.rate is the limit.`,
-		Example: "  g2g data stat -o json",
+its progress, and whether this node's data.rate is the limit. A capacity line ("over_capacity" in
+JSON) appears once this node and a peer are both full and still hold different samples. The network
+then holds more samples than a node can store, so some may have no replica.`,
+		Example: "  g2g data stat\n  g2g data stat -o json | jq -r .hash",
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
@@ -122,20 +132,31 @@ its progress, and whether this node's data.rate is the limit.`,
 				{Label: "received", Value: strconv.Itoa(stat.Received)},
 				{Label: "dimension", Value: strconv.Itoa(stat.Dimension)},
 				{Label: "bytes", Value: strconv.FormatInt(stat.Bytes, 10)},
+				{Label: "hash", Value: stat.Hash},
 			}
 			if node, running := d.(nodeData); running {
-				if p, err := node.Picture(c.Context()); err != nil {
-					a.Warn("cannot show the progress of replication: %v", err)
-				} else {
-					stat.ReplicationView = p.Self.Status.Data.ReplicationView
-					fields = append(fields, cli.Field{Label: "rates", Value: stat.Rates()})
-					fields = append(fields, stat.Fields(uint64(max(0, stat.Count)))...)
-				}
+				fields = append(fields, addReplication(c.Context(), a, node, &stat)...)
 			}
+			fields = append(fields, api.CapacityFields(stat.OverCapacity)...)
 			return cli.WriteObject(a.Out, f.Value, stat, "", fields)
 		})
 	}
 	return c
+}
+
+// addReplication adds the rates and the progress of a running node's replication to stat, and returns their rows.
+func addReplication(ctx context.Context, a *cli.App, node nodeData, stat *dataView) []cli.Field {
+	p, err := node.Picture(ctx)
+	if err != nil {
+		a.Warn("cannot show the progress of replication: %v", err)
+		return nil
+	}
+	// Without the warning, two missing hashes would look equal.
+	if stat.Count > 0 && p.Self.TooOldToCompareData() {
+		a.Warn("the running node is too old to report the hash of its samples; restart it with this version of g2g")
+	}
+	stat.ReplicationView = p.Self.Status.Data.ReplicationView
+	return append([]cli.Field{{Label: "rates", Value: stat.Rates()}}, stat.Fields(uint64(max(0, stat.Count)))...)
 }
 
 func dataClearCommand(a *cli.App) *cobra.Command {

@@ -32,7 +32,10 @@ func (c nodeData) stat(ctx context.Context) (*adminpb.DataStatResponse, error) {
 }
 
 func dataOf(s *adminpb.DataStatResponse) dataView {
-	return dataView{Count: int(s.GetCount()), Dimension: int(s.GetDimension()), Bytes: s.GetBytes(), Received: int(s.GetReceived())}
+	return dataView{
+		Count: int(s.GetCount()), Dimension: int(s.GetDimension()), Bytes: s.GetBytes(), Received: int(s.GetReceived()),
+		Hash: s.GetHash(), OverCapacity: s.GetOverCapacity(),
+	}
 }
 
 func (c nodeData) Draw(ctx context.Context, n int) ([][]float32, error) {
@@ -115,7 +118,7 @@ func (l *nodeLoad) Commit() (loadedView, error) {
 	stat := dataOf(reply.GetStat())
 	return loadedView{
 		Added: int(reply.GetAdded()), Duplicates: int(reply.GetDuplicates()), Removed: int(reply.GetRemoved()),
-		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,
+		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes, displaces: stat.OverCapacity,
 	}, nil
 }
 

@@ -40,6 +40,9 @@ With --replace, the command also deletes any sample that was loaded on this node
 in FILE. These deletions replicate to peers too. If the dimension changes, the command warns, and on
 a terminal it asks for confirmation.
 
+A node that is full drops samples that it received from peers to make room for its own. The command
+warns if that happens, because those samples may then have no replica.
+
 With --dry-run, the command still validates the whole file.`
 
 type loadOptions struct {
@@ -72,7 +75,7 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		Use:   "load FILE|-",
 		Short: "Load samples from a file and replicate them",
 		Long:  "Loads samples from FILE, or from standard input if FILE is -.\n\n" + dataLong + "\n\n" + dataLoadLong,
-		Example: `  g2g data load vectors.csv
+		Example: `  g2g data load vectors.csv && g2g wait --for replicated
   g2g data load --sep ';' --columns 2-4,x export.txt
   g2g data load --replace --dry-run embeddings.npy
   zcat vectors.jsonl.gz | g2g data load -`,
@@ -225,6 +228,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if result.loadedView, err = load.Commit(); err != nil {
 		return err
 	}
+	warnIfDisplacing(a, &result)
 	result.Header = report.Header
 	result.Labels = report.Labels
 	result.Faults = []string{}
@@ -238,6 +242,21 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		saveColumnNames(a, dir, store.Header{Names: names, Sample: varied})
 	}
 	return printLoad(a, result, o)
+}
+
+// warnIfDisplacing prints a warning, and adds it to the result, if the load drops replicas for lack of capacity.
+func warnIfDisplacing(a *cli.App, r *loadResultView) {
+	if !r.displaces {
+		return
+	}
+	verb := "displaced"
+	if r.DryRun {
+		verb = "would displace"
+	}
+	warning := fmt.Sprintf("this load %s samples of other nodes, which may then have no replica, because a node stores at most %d; %s",
+		verb, store.MaxSamples, api.CapacityAdvice)
+	r.Warnings = append(r.Warnings, warning)
+	a.Warn("%s", warning)
 }
 
 // noteDuration prints how long the added samples take to replicate at data.rate, if that exceeds a minute.

@@ -3,6 +3,7 @@ package data
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -31,7 +32,17 @@ type stoppedData struct{ samples *store.Samples }
 
 func (s stoppedData) Stat(context.Context) (dataView, error) {
 	stat, err := s.samples.Stat()
-	return dataView{Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes, Received: stat.Received}, err
+	return dataView{
+		Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes, Received: stat.Received, Hash: hashText(stat.Hash),
+	}, err
+}
+
+// hashText formats a hash as a running node does. It returns "" for 0, which means that there is none.
+func hashText(hash uint64) string {
+	if hash == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%016x", hash)
 }
 
 func (s stoppedData) Draw(_ context.Context, n int) ([][]float32, error) {
@@ -57,5 +68,6 @@ func (l stoppedLoad) Commit() (loadedView, error) {
 	stat, err := l.Load.Commit()
 	return loadedView{
 		Added: l.Added, Duplicates: l.Duplicate, Removed: l.Removed, Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,
+		displaces: l.Displaced > 0,
 	}, err
 }

@@ -44,11 +44,13 @@ func signatureShowCommand(a *cli.App) *cobra.Command {
 		Short: "Show a node's data signature and divergence",
 		Long: `Shows the data signature (mean, histogram and sample count) of PEER, or of this node if PEER is
 omitted. If the peer cannot be reached, the command shows the last signature received from it, in
-which a mean with more than 128 dimensions is projected onto fewer.
+which a mean with more than 128 dimensions is projected onto fewer. Unless the peer is an active
+peer, that signature can be much older than its heartbeat.
 
-Divergence ("distance" in JSON) measures how much the peer's data differs from this node's, from 0
-to 1. It is undefined if either signature has no samples, or if they differ in their dimensions or
-histogram bins.
+Divergence ("distance" in JSON) measures how much the peer's signature differs from this node's,
+from 0 to 1. It is undefined if either signature has no samples, or if they differ in their
+dimensions or histogram bins. Different data can have a divergence of 0. To check that nodes hold
+the same data, use "g2g wait --for replicated", or compare the data hash in "g2g status".
 
 PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the peer is not found.`,
 		Example:           "  g2g signature show\n  g2g signature show node-b -o json | jq .distance",

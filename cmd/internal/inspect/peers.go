@@ -30,8 +30,11 @@ The table has the columns that fit 80 characters, and those that it is sorted by
 in +N has N more items. With -o wide, the table has all columns in full. They include:
 
   AGE         age of the peer's latest heartbeat
-  DIVERGENCE  how much the peer's data differs from this node's, from 0 to 1 (called "distance" in
-              JSON)
+  DATA-SYNC   whether the peer holds the same data as this node, according to their hashes: same,
+              different, off if it does not replicate, or unknown, as for any peer that is not an
+              active peer (one that this node gossips with directly)
+  DIVERGENCE  how much the peer's data signature differs from this node's, from 0 to 1 (called
+              "distance" in JSON); unknown for a running peer that is not active
   POS         the peer's position in the query order (see "g2g order")
   VIA         for a peer that has relays: the relay that carries this node's connection to it,
               "direct", or in parentheses the peer's relays if the path is not known
@@ -275,6 +278,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "MODE", Spare: 4, Need: hasClients, Cell: func(p api.PeerView) string { return p.Mode }},
 		{Title: "ROLES", Optional: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Roles) }},
 		{Title: "AGE", Spare: 5, Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
+		{Title: "DATA-SYNC", Wide: true, Cell: func(p api.PeerView) string { return p.DataSync }},
 		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},
 		{Title: "GROUP", Spare: 3, Cell: func(p api.PeerView) string { return p.Group }},
 		{Title: "POS", Wide: true, Cell: func(p api.PeerView) string { return countText(p.Position) }},

@@ -22,6 +22,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	},
 	"age":           func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) },
 	"sequence":      func(a, b api.PeerView) int { return cmp.Compare(a.Sequence, b.Sequence) },
+	"data_sync":     func(a, b api.PeerView) int { return cmp.Compare(a.DataSync, b.DataSync) },
 	"divergence":    func(a, b api.PeerView) int { return compareKnown(a.Distance, b.Distance) },
 	"epoch":         func(a, b api.PeerView) int { return cmp.Compare(a.Epoch, b.Epoch) },
 	"group":         func(a, b api.PeerView) int { return cmp.Compare(a.Group, b.Group) },

@@ -22,7 +22,8 @@ func NewStatusCommand(a *cli.App) *cobra.Command {
 		Use:   "status",
 		Short: "Show the status of this node",
 		Long: `Shows this node's health, identity, network, addresses and certificate, the number of peers in each
-state, and a summary of its data. A relay line appears if the node uses relays or is one.
+state, and a summary of its data. A relay line appears if the node uses relays or is one. A capacity
+line appears if some samples may have no replica (see "g2g data stat"); that is not a finding.
 
 Exits with status 3 if the node is not running or does not respond. Findings do not affect the exit
 status; to test for them in a script, use "g2g doctor" or "g2g wait --for healthy".`,
@@ -142,7 +143,8 @@ func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 			cli.Count(int(s.LimitN), "heartbeat age"))},
 		{Label: "signature", Value: signatureText(s.Signature)},
 		{Label: "data", Value: fmt.Sprintf("%d local, %d received; %s", s.Data.Own, s.Data.Received, s.Data.Rates())},
-	}, s.Data.Fields(s.Data.Own+s.Data.Received), []cli.Field{
+		{Label: "data hash", Value: s.Data.Hash},
+	}, s.Data.Fields(s.Data.Own+s.Data.Received), api.CapacityFields(s.Data.OverCapacity), []cli.Field{
 		{Label: "certificate", Value: api.CertText(s.Leaf, now)},
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},

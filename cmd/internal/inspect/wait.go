@@ -26,6 +26,8 @@ Conditions:
   ready            this node passes its readiness check
   healthy          this node reports no findings in g2g status, not even warnings
   converged        this node and its active peers agree on which members are alive
+  replicated       every active peer that replicates holds the same data as this node, and
+                   there is at least one
   peers>=N         number of known peers, in any state or mode
   alive==N         number of server-mode peers that are alive; you can also count
                    late, dead, left, evicted or unreachable peers
@@ -36,13 +38,21 @@ Conditions:
   peer:NAME=STATE  the named peer is alive, late, dead, left, evicted or unreachable
 
 The active peers are the peers that this node gossips with directly. Each side of a partition
-converges on its own, so use healthy or alive==N to detect one. Data divergence measures how much a
-peer's data differs from this node's, from 0 to 1.
+converges on its own, so use healthy or alive==N to detect one.
+
+After loading or deleting data, wait for replicated on the same node. It compares content hashes,
+and reports how many members it checked. It does not wait for members that are not active peers,
+such as dead ones and most of a large network. To check one of those, compare the hash that
+g2g data stat shows on both nodes.
+
+Data divergence measures how much a peer's data signature differs from this node's, from 0 to 1.
+Different data can have the same signature, so a low divergence does not prove replication.
 
 Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
 interpret the operators.`,
 		Example: `  g2g wait --for joined
   g2g wait --for 'alive==4' --for converged --timeout 30s
+  g2g wait --for replicated --timeout 5m
   g2g wait --any --for peer:node-b=dead --for peer:node-b=left`,
 		Args: cli.ExactArgs(0),
 	}

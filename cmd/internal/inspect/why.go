@@ -31,6 +31,9 @@ type whyView struct {
 	Position whyPlaceView `json:"position"`
 
 	Connection connectionView `json:"connection"`
+
+	DataSync string `json:"data_sync"`
+	whyData  string // explains DataSync
 }
 
 // A whyAgeView holds the heartbeat data that determines the peer's state.
@@ -108,7 +111,7 @@ peer's relays, and each address at which the latest attempt to connect to the pe
 
 The command also explains the peer's position in the query order, or why it is excluded. It shows
 the recent round-trip times (RTTs) to the peer, the resulting estimate, and the range of RTTs in its
-latency group.
+latency group. The last line says whether the peer holds the same data as this node.
 
 PEER is a node name, an ID or a unique ID prefix. If no peer matches, or with --service, the argument
 is a SERVICE, which may have tags. The command then tests this node's route and forwards for it: the
@@ -206,6 +209,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		Group:      whyGroup(p, peer, reply.GetFloor()),
 		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
 		Connection: connectionOf(peer),
+		DataSync:   peer.DataSync, whyData: whyDataSync(p, peer),
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
@@ -392,6 +396,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 			v.Group.Floor, 100*v.Group.Floor)},
 		{Label: "position", Value: position},
 		{Label: "", Value: v.Position.Why},
+		{Label: "data", Value: v.DataSync + ": " + v.whyData},
 	})
 	if len(v.Roles) > 0 {
 		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
