@@ -149,9 +149,9 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 		}
 	}
 	d.names(p)
-	d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
+	responsive := d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
 	if p.Self.Status.Mode != api.ModeClient {
-		d.dimensions(ctx, node, alive)
+		d.dimensions(ctx, node, dimensionSuspects(alive, responsive))
 	}
 }
 
@@ -164,8 +164,19 @@ func adviceFor(failure, fallback string) string {
 	return fallback
 }
 
-// dimensions warns about peers whose data has a different dimension than this node's.
-func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.PeerView) {
+// dimensionSuspects returns the peers whose data signatures doctor fetches. If a fetch fails, the node substitutes the
+// signature from gossip, which can be arbitrarily old unless the peer is active. Any other peer must therefore have just
+// responded to a ping, which also bounds the number of requests.
+func dimensionSuspects(alive []api.PeerView, responsive map[string]bool) []api.PeerView {
+	return api.Matching(alive, func(peer api.PeerView) bool {
+		sameDimension := peer.Distance != nil || peer.DataSync == api.SyncSame
+		current := peer.Active || responsive[peer.ID]
+		return current && !sameDimension
+	})
+}
+
+// dimensions warns about those of the peers whose data has a different dimension than this node's.
+func (d *doctor) dimensions(ctx context.Context, node *api.Client, peers []api.PeerView) {
 	own, err := node.Signature(ctx, "")
 	if err != nil || own.Count == 0 {
 		return // other checks report a node that does not respond
@@ -173,9 +184,7 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, alive []api.P
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
 	names := map[int][]string{} // by dimension
-	// A peer with a known divergence has the same dimension, so only the others need a request.
-	incomparable := api.Matching(alive, func(peer api.PeerView) bool { return peer.Distance == nil })
-	for batch := range slices.Chunk(incomparable, maxPinged) {
+	for batch := range slices.Chunk(peers, maxPinged) {
 		signatures := make([]api.ShownSignature, len(batch))
 		var wait sync.WaitGroup
 		for i, peer := range batch {
@@ -213,7 +222,8 @@ func (d *doctor) names(p api.Picture) {
 }
 
 // pingPeers pings each peer once, concurrently. It warns of each failure, and reports how many peers responded.
-func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.PeerView) {
+// It returns the IDs of those peers.
+func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.PeerView) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	errs := make([]error, len(peers))
@@ -231,10 +241,10 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 		})
 	}
 	wait.Wait()
-	answered := 0
+	responsive := map[string]bool{}
 	for i, err := range errs {
 		if err == nil {
-			answered++
+			responsive[peers[i].ID] = true
 			continue
 		}
 		hint := "check that this machine can connect to " + peers[i].DialTargets()
@@ -243,9 +253,10 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 		}
 		d.warn("peers", adviceFor(err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
 	}
-	if answered > 0 {
-		d.ok("peers", "%d of %s responded to a ping", answered, cli.Count(len(peers), "peer"))
+	if len(responsive) > 0 {
+		d.ok("peers", "%d of %s responded to a ping", len(responsive), cli.Count(len(peers), "peer"))
 	}
+	return responsive
 }
 
 // clocks compares the issue times of the peers' certificates with the local clock.

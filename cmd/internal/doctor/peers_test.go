@@ -1,0 +1,25 @@
+package doctor
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+)
+
+// Doctor fetches a data signature only if the dimension is in doubt, and if the answer cannot be an outdated one.
+func TestDimensionSuspects(t *testing.T) {
+	alive := []api.PeerView{
+		{ID: "active", Active: true},
+		{ID: "active and comparable", Active: true, Distance: new(0.5)},
+		{ID: "active and the same", Active: true, DataSync: api.SyncSame},
+		{ID: "inactive and responsive"},
+		{ID: "inactive and silent"},
+	}
+	suspects := dimensionSuspects(alive, map[string]bool{"active and comparable": true, "inactive and responsive": true})
+	got := cli.Map(suspects, func(p api.PeerView) string { return p.ID })
+	if want := []string{"active", "inactive and responsive"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
