@@ -34,7 +34,8 @@ func TestOldDataDirectoryOpens(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	peer.start()
-	await(t, []*site{old, peer}, "signatures<0.0001")
+	await(t, []*site{old, peer}, "replicated")
+	await(t, []*site{old, peer}, "signatures<0.0001") // status takes its counts from the data signature
 	if out := old.run("status"); old.ready["name"] != "old" || !strings.Contains(out, "3 local, 2 received") {
 		t.Errorf("status after replication: want the name old with 3 local and 2 received samples, got %s", out)
 	}

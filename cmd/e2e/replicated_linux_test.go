@@ -1,0 +1,178 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+// rowsFile writes a table with the rows numbered from first to last, and returns its path.
+func rowsFile(t *testing.T, first, last int) string {
+	t.Helper()
+	var table strings.Builder
+	for i := first; i <= last; i++ {
+		fmt.Fprintf(&table, "%d.5,%d.25\n", i, i%97)
+	}
+	path := filepath.Join(t.TempDir(), "rows.csv")
+	if err := os.WriteFile(path, []byte(table.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// A dataReport has the fields that these tests read from g2g data stat and g2g data load.
+type dataReport struct {
+	Hash         string
+	Added, Count int
+	Duplicates   int
+	Warnings     []string
+}
+
+// runData runs a subcommand of g2g data, and returns its JSON output.
+func (s *site) runData(args ...string) (report dataReport) {
+	s.t.Helper()
+	if err := json.Unmarshal([]byte(s.run("data", append(args, "-o", "json")...)), &report); err != nil {
+		s.t.Fatal(err)
+	}
+	return report
+}
+
+// holdsExactly reports whether the node stores the rows of a file and no others. It does not rely on hashes.
+func (s *site) holdsExactly(file string) bool {
+	s.t.Helper()
+	preview := s.runData("load", "--dry-run", file)
+	stored := s.runData("stat").Count
+	return preview.Added+preview.Duplicates == stored && preview.Count == stored
+}
+
+// awaitRows waits until the node stores the rows of a file and no others.
+func (s *site) awaitRows(file string) {
+	s.t.Helper()
+	pollUntil(s.t, clitest.Timeout, func() error {
+		if !s.holdsExactly(file) {
+			return fmt.Errorf("%s does not hold the expected rows:\n%s", s.name, s.run("data", "stat"))
+		}
+		return nil
+	})
+}
+
+// waitReplicated runs g2g wait --for replicated, and returns its messages and whether it succeeded.
+func (s *site) waitReplicated(timeout time.Duration) (messages string, met bool) {
+	out, err := s.command("g2g", "wait", "--dir", s.dir, "--for", "replicated", "--timeout", timeout.String()).CombinedOutput()
+	return string(out), err == nil
+}
+
+// Once replicated holds on the loading node, its replicating peers have the same hash. The wait counts a peer that does not
+// replicate, and never vouches for one that is frozen or stopped.
+func TestWaitForReplicated(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
+	origin, replica, frozen, off := newSite(t, "origin"), newSite(t, "replica"), newSite(t, "frozen"), newSite(t, "off")
+	off.env = []string{"G2G_DATA_RATE=0"}
+	network(t, []*site{origin, replica, frozen, off})
+
+	origin.run("data", "load", rowsFile(t, 1, 500))
+	messages, _ := origin.waitReplicated(clitest.Timeout)
+	clitest.WantContains(t, messages, ": replicated (checked 3 of 3 other members: 2 same, 1 not replicating)\n")
+	checkSameHash(t, origin, replica, frozen)
+	if got := off.runData("stat"); got.Count != 0 || got.Hash != "" {
+		t.Errorf("the node with data.rate 0 has %d samples and the hash %q, want none", got.Count, got.Hash)
+	}
+
+	if err := frozen.process.Process.Signal(syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	origin.run("data", "load", rowsFile(t, 501, 501))
+	// On a slow machine, the frozen peer may already have stopped being active.
+	if messages, met := origin.waitReplicated(time.Second); met && !strings.Contains(messages, "not checked: 1 ") {
+		t.Errorf("the wait vouched for a frozen peer: %s", messages)
+	}
+	frozen.kill()
+	messages, _ = origin.waitReplicated(clitest.Timeout)
+	clitest.WantContains(t, messages, ": replicated (checked 2 of 3 other members: 1 same, 1 not replicating; not checked: 1 ")
+	checkSameHash(t, origin, replica)
+	checkWarnsOfDisplacement(t, replica)
+
+	replica.stop()
+	checkSameHash(t, origin, replica)
+	checkWarnsOfDisplacement(t, replica)
+}
+
+func checkSameHash(t *testing.T, origin *site, replicas ...*site) {
+	t.Helper()
+	want := origin.runData("stat").Hash
+	if published := origin.snapshot().Self.Status.Data.Hash; want == "" || published != want {
+		t.Errorf("%s has the hash %q in data stat and %q in status, want the same nonempty one", origin.name, want, published)
+	}
+	for _, s := range replicas {
+		if got := s.runData("stat").Hash; got != want {
+			t.Errorf("%s has the hash %q, want %q", s.name, got, want)
+		}
+	}
+}
+
+// checkWarnsOfDisplacement previews a load that leaves no capacity for the samples that the node has received.
+func checkWarnsOfDisplacement(t *testing.T, s *site) {
+	t.Helper()
+	preview := s.runData("load", "--dry-run", rowsFile(t, 1001, 1000+store.MaxSamples))
+	clitest.WantContains(t, strings.Join(preview.Warnings, "\n"), "this load would displace samples of other nodes")
+}
+
+// Version 0.5 does not compare bucket hashes. Changes still replicate to it and from it, replicated covers it, and it can take over
+// the store of a current node.
+func TestBeforeBucketHashesReplicates(t *testing.T) {
+	parallel(t)
+	old, current, other := oldSite(t), newSite(t, "current"), newSite(t, "other")
+	all := []*site{old, current, other}
+	for _, s := range all {
+		s.env = []string{"G2G_GOSSIP_INTERVAL=250ms", "G2G_SIGNATURE_PERIOD=250ms"} // every step waits for several of each
+	}
+	network(t, all)
+	// The rows of the current node end at 3000, where those of the old node begin.
+	for _, step := range []struct {
+		name        string
+		loader      *site
+		load        []string
+		first, last int // the rows that every node must then hold
+	}{
+		{"load", current, []string{rowsFile(t, 1001, 3000)}, 1001, 3000},
+		{"load", old, []string{rowsFile(t, 3001, 5000)}, 1001, 5000},
+		{"one row", current, []string{rowsFile(t, 1000, 1000)}, 1000, 5000},
+		{"one row", old, []string{rowsFile(t, 5001, 5001)}, 1000, 5001},
+		{"replacement", current, []string{"--replace", rowsFile(t, 1500, 3000)}, 1500, 5001},
+		{"replacement", old, []string{"--replace", rowsFile(t, 3001, 4500)}, 1500, 4500},
+	} {
+		want := rowsFile(t, step.first, step.last)
+		step.loader.runData(append([]string{"load"}, step.load...)...)
+		if step.loader == old {
+			current.awaitRows(want) // until then, the current node may not know of the change
+		}
+		messages, _ := current.waitReplicated(clitest.Timeout)
+		clitest.WantContains(t, messages, ": replicated (checked 2 of 2 other members: 2 same)\n")
+		for _, s := range all {
+			if !s.holdsExactly(want) {
+				t.Fatalf("%s on %s: %s does not hold the rows %d to %d:\n%s",
+					step.name, step.loader.name, s.name, step.first, step.last, s.run("data", "stat"))
+			}
+		}
+	}
+
+	// No peer is left to supply a row that the rollback loses.
+	for _, s := range all {
+		s.stop()
+	}
+	current.binary = old.binary
+	current.start()
+	if !current.holdsExactly(rowsFile(t, 1500, 4500)) {
+		t.Errorf("version 0.5 does not find every row in the current node's store:\n%s", current.run("data", "stat"))
+	}
+}
