@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,20 +14,61 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// tutorialStep matches a block of commands and, if the page shows it, their output.
-var tutorialStep = regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```\n)?")
+var (
+	// tutorialStep matches a block of commands and, if the page shows it, their output.
+	tutorialStep = regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```\n)?")
+	// randomValue matches the short node IDs and the content hashes, which differ in each network.
+	randomValue = regexp.MustCompile(`\b(?:g2gn1_\w{8}|[0-9a-f]{16})\b`)
+	// byteRate matches a transfer rate, which depends on timing.
+	byteRate = regexp.MustCompile(`\d+ K?B/s`)
+)
 
-func TestTutorial(t *testing.T) { followTutorial(t, "bash") }
+func TestTutorial(t *testing.T) { followTutorial(t, guideText(t, "tutorial.md"), "bash") }
 
 // In an interactive zsh, "#" starts no comment, a pattern without a match is an error, and a variable is not split into words.
 func TestTutorialInZsh(t *testing.T) {
-	followTutorial(t, "zsh", "--no-rcs", "--interactive", "--no-zle", "--no-prompt-sp")
+	followTutorial(t, guideText(t, "tutorial.md"), "zsh", "--no-rcs", "--interactive", "--no-zle", "--no-prompt-sp")
 }
 
-// followTutorial runs the commands of docs/tutorial.md as printed, in one shell, and compares the
-// output that the page shows. A network namespace keeps the page's fixed ports private, and a PID
+// The data guide continues from step 3 of the tutorial, and ends with the tutorial's cleanup.
+func TestTutorialWithDataGuide(t *testing.T) {
+	tutorial := guideText(t, "tutorial.md")
+	setup, _, hasSetup := strings.Cut(tutorial, "\n## 4. ")
+	_, cleanup, hasCleanup := strings.Cut(tutorial, "\n## 7. Clean up\n")
+	if !hasSetup || !hasCleanup {
+		t.Fatal("the tutorial no longer has the steps that the data guide refers to")
+	}
+	testenv.NeedPrograms(t, "gzip")
+	followTutorial(t, setup+guideText(t, "data.md")+cleanup, "bash")
+}
+
+// guideText returns the text of a page in the docs directory.
+func guideText(t *testing.T, name string) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// withPlaceholders replaces the values in an output that differ between runs. Equal IDs or hashes get the same
+// placeholder, so a page that shows equal hashes matches only an output that has equal hashes.
+func withPlaceholders(output string) string {
+	var seen []string
+	output = randomValue.ReplaceAllStringFunc(output, func(value string) string {
+		if !slices.Contains(seen, value) {
+			seen = append(seen, value)
+		}
+		return fmt.Sprintf("VALUE%d", slices.Index(seen, value))
+	})
+	return byteRate.ReplaceAllString(output, "RATE")
+}
+
+// followTutorial runs the commands of a page as printed, in one shell, and compares the output
+// that the page shows. A network namespace keeps the page's fixed ports private, and a PID
 // namespace stops the background processes if a step fails.
-func followTutorial(t *testing.T, program string, options ...string) {
+func followTutorial(t *testing.T, page, program string, options ...string) {
 	t.Helper()
 	testenv.Long(t)
 	testenv.NeedRoot(t, "create namespaces")
@@ -35,12 +78,8 @@ func followTutorial(t *testing.T, program string, options ...string) {
 	}
 	parallel(t)
 	testenv.DependOn(t, "../../main.go", "../../node/example")
-	page, err := os.ReadFile("../../docs/tutorial.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	const separator = "end of step\n"
-	steps := tutorialStep.FindAllStringSubmatch(string(page), -1)
+	steps := tutorialStep.FindAllStringSubmatch(page, -1)
 	var script strings.Builder
 	script.WriteString("set -euo pipefail\nip link set lo up\n")
 	for _, step := range steps {
@@ -69,12 +108,12 @@ func followTutorial(t *testing.T, program string, options ...string) {
 	for i, step := range steps {
 		if want := step[2]; want != "" {
 			compared++
-			if !strings.HasSuffix("\n"+outputs[i], "\n"+want) {
+			if !strings.HasSuffix("\n"+withPlaceholders(outputs[i]), "\n"+withPlaceholders(want)) {
 				t.Errorf("%sprinted:\n%sbut the page shows:\n%s", step[1], outputs[i], want)
 			}
 		}
 	}
-	if shown := strings.Count(string(page), "```text"); compared == 0 || compared != shown {
+	if shown := strings.Count(page, "```text"); compared == 0 || compared != shown {
 		t.Errorf("compared %d of the page's %d outputs", compared, shown)
 	}
 }
