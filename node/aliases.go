@@ -229,6 +229,7 @@ type DataStat = admin.DataStat
 //	Duplicates int      // number of samples that were already present
 //	Stat       DataStat // totals after the load
 //	Removed    int      // number of samples that ReplaceData deleted
+//	Displaced  int      // number of other nodes' samples that were dropped because the store is full
 type Loaded = admin.Loaded
 
 // Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated].

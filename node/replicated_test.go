@@ -247,6 +247,26 @@ func TestMissingCapacityIsReported(t *testing.T) {
 	})
 }
 
+// After a deletion, a node does not expect the samples that a peer's data signature still counts.
+func TestNoProgressAfterADeletion(t *testing.T) {
+	testenv.Medium(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		// The origin's data signature lags far behind its hash.
+		a := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Period = 20 * time.Second })
+		b := nw.joinServer(1, a)
+		nodes := []*testNode{a, b}
+		a.loadSeries(0, 3)
+		nw.waitFor(time.Minute, "the peer has the origin's data signature", func() bool { return b.peer(a.ID()).Comparable })
+		testutil.Must(a.ClearData(context.Background(), false))
+		nw.waitForSamples(time.Minute, nodes, 0)
+		nw.advance(2 * time.Second)
+		if expected := b.replication().DataExpected; expected > 0 {
+			t.Errorf("the peer expects %d samples, want none", expected)
+		}
+		stopAll(nodes)
+	})
+}
+
 // The rates include requests, which are most of what a node sends while it fetches.
 func TestRatesIncludeRequests(t *testing.T) {
 	testenv.Medium(t)

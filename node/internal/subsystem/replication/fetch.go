@@ -133,8 +133,12 @@ func (f *fetcher) sources(m *gossip.Machine) []transfers.Candidate {
 func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
 	var most uint64
 	if _, isSamples := source.(sampleSource); isSamples && !f.began.IsZero() {
+		own := f.Dir.Samples().Hash()
 		for _, c := range candidates {
-			most = max(most, c.Count)
+			// A peer with the same hash has nothing more, although its count may still be that from before a deletion.
+			if c.Hash == 0 || c.Hash != own {
+				most = max(most, c.Count)
+			}
 		}
 	}
 	f.expected.Store(min(most, store.MaxSamples))
