@@ -57,6 +57,8 @@ func whyNotReplicated(s StatusView, c syncCoverage) (cause, hint string) {
 		return "this node has no peer to replicate to", "add a server-mode member with g2g nominate"
 	case c.unknownCount() > 0:
 		return "", "peers report their hashes with gossip, so try a longer --timeout; run g2g why PEER to inspect one"
+	case c.same > 0:
+		return "a peer that does not replicate has not confirmed that since the last change", "try a longer --timeout"
 	case c.off > 0:
 		return "no active peer replicates", `on a peer, set data.rate above "0" and keep signature.source = "data"`
 	}

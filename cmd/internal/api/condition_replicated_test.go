@@ -114,6 +114,12 @@ func TestReplicated(t *testing.T) {
 			seen: "no active peer replicates; checked 1 of 1 other member: 1 not replicating", hint: "on a peer, set data.rate",
 		},
 		{
+			name: "an outdated excuse", snapshot: nodeWithData(SyncUnknown, same, off),
+			seen: "a peer that does not replicate has not confirmed that since the last change; " +
+				"checked 2 of 2 other members: 1 same, 1 not replicating",
+			hint: "--timeout",
+		},
+		{
 			name: "this node does not replicate", snapshot: nodeWithData(SyncOff, same),
 			seen: `this node does not replicate, because data.rate is "0" or signature.source is "application"`,
 			hint: "g2g config set data.rate",

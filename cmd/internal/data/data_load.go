@@ -40,8 +40,8 @@ With --replace, the command also deletes any sample that was loaded on this node
 in FILE. These deletions replicate to peers too. If the dimension changes, the command warns, and on
 a terminal it asks for confirmation.
 
-A node that is full drops samples that it received from peers to make room for its own. The command
-warns if that happens, because those samples may then have no replica.
+A node that is full drops samples that it received from peers in favor of its own. The command warns
+if that happens, because those samples may then have no replica.
 
 With --dry-run, the command still validates the whole file.`
 
