@@ -31,6 +31,9 @@ var (
 	tokenExpiry = describe("g2g_standing_token_expiry_timestamp_seconds",
 		"Unix time at which the node's standing token stops admitting new nodes. Absent if it has none or the token is revoked.")
 
+	overCapacity = describe("g2g_data_over_capacity",
+		"1 while this node and a peer are both full and hold different samples, so that samples may have no replica, otherwise 0.")
+
 	serviceCalls = describe("g2g_service_calls_total",
 		"Number of calls or tunnels, by service and side (server for a route or Go service, client for a forward).", "service", "side")
 	serviceErrors = describe("g2g_service_errors_total",
@@ -61,7 +64,7 @@ var (
 
 	descriptions = []*prometheus.Desc{
 		buildInfo, member, ready, findings, peers, isolated, converged, certExpiry, membershipExpiry, tokenExpiry,
-		events, calls, readBytes, writtenBytes,
+		events, calls, readBytes, writtenBytes, overCapacity,
 		serviceCalls, serviceErrors, serviceDenied, serviceRunning, serviceLatency, methodCalls,
 		routeUp, forwardDenied, forwardFailing,
 		relays, relayEdges, relayConnections, relayBytes, relayWait, natConnections,
@@ -136,6 +139,7 @@ func (m metrics) addReport(p report) {
 	m.addRelays(p)
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
+	m.flag(overCapacity, p.DataOverCapacity)
 	m.gauge(certExpiry, float64(p.Leaf.NotAfter.Unix()))
 	type group struct {
 		mode  pki.Mode

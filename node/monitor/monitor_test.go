@@ -67,6 +67,7 @@ func memberPicture() admin.Picture {
 	p := admin.Picture{Name: "node-a", Version: "v1.2.3", GossipAddress: "192.0.2.7:7401", Gossip: &gossip.Snapshot{Converged: true}}
 	p.Leaf.NotAfter = time.Unix(1_800_000_000, 0)
 	p.DiskDelay = time.Minute // causes the finding disk_slow
+	p.DataOverCapacity = true // causes no finding
 	p.Gossip.MemberUntil = 1_900_000_000
 	p.Gossip.TokenExpiry = 1_850_000_000
 	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
@@ -90,6 +91,9 @@ g2g_certificate_expiry_timestamp_seconds 1.8e+09
 # HELP g2g_converged 1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.
 # TYPE g2g_converged gauge
 g2g_converged 1
+# HELP g2g_data_over_capacity 1 while this node and a peer are both full and hold different samples, so that samples may have no replica, otherwise 0.
+# TYPE g2g_data_over_capacity gauge
+g2g_data_over_capacity 1
 # HELP g2g_events_total Number of events emitted, by kind.
 # TYPE g2g_events_total counter
 g2g_events_total{kind="clone"} 0

@@ -26,8 +26,8 @@ const referenceHeader = `# Metrics reference
 
 A node started with ` + "`g2g serve --monitor 127.0.0.1:7403`" + ` serves these Prometheus metrics at ` + "`/metrics`" + `,
 along with the standard Go runtime and process metrics. Counters reset when the node restarts. The metrics for peers,
-relays, isolation, convergence and certificates appear once the node has joined a network. The service metrics exist only
-for the node's own routes, forwards and Go services. They do not cover the calls that a Go program makes itself. The
+relays, isolation, convergence, data and certificates appear once the node has joined a network. The service metrics exist
+only for the node's own routes, forwards and Go services. They do not cover the calls that a Go program makes itself. The
 service label is the name of the rule, so all services of a gRPC application share one value, and the requests under
 an HTTP proxy's rule for every service have the value ` + "`*`" + `.
 
