@@ -39,6 +39,11 @@ func (h hostile) optionalNumber() *float64 {
 	return &v
 }
 
+func (h hostile) dataSync() string {
+	values := []string{syncSame, syncDifferent, syncOff, syncUnknown, "", "odd"}
+	return values[h.IntN(len(values))]
+}
+
 func (h hostile) leaf() *adminpb.Leaf {
 	if h.IntN(4) == 0 {
 		return nil
@@ -52,7 +57,7 @@ func (h hostile) peer() *adminpb.Peer {
 		Id: h.text(), Name: h.text(), Mode: []string{"server", "client", ""}[h.IntN(3)], State: states[h.IntN(len(states))], Reason: h.text(),
 		Unreachable: h.IntN(4) == 0, AgeMs: h.integer(), LimitMs: h.integer(), Leaf: h.leaf(), LatencyMs: h.optionalNumber(), MedianMs: h.optionalNumber(), P99Ms: h.optionalNumber(),
 		Distance: h.optionalNumber(), OwnMs: h.integer(), Group: []string{"", "A", "B", "ZZ", "日"}[h.IntN(5)], Position: uint32(h.IntN(5)),
-		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.integer(), LastExchangeMs: h.integer(),
+		Witnesses: uint32(h.IntN(4)), FirstSeenMs: h.integer(), LastExchangeMs: h.integer(), DataSync: h.dataSync(),
 	}
 	for range h.IntN(4) {
 		p.Addresses, p.Services, p.Roles = append(p.Addresses, h.text()), append(p.Services, h.text()), append(p.Roles, h.text())
@@ -92,6 +97,7 @@ func (h hostile) snapshot(at int64) *adminpb.Snapshot {
 		LimitN: uint32(h.IntN(20)), MeanMs: h.number(), SdMs: h.number(), Isolated: h.IntN(9) == 0, Leaf: h.leaf(),
 		Signature: &adminpb.Signature{Count: uint64(h.integer()), MeanDistance: h.optionalNumber()},
 		Roles:     []string{h.text()}, MayGrant: []string{h.text()}, RolesState: h.text(),
+		DataSync: h.dataSync(), DataHash: h.text(), DataOverCapacity: h.IntN(9) == 0,
 		Routes:       []*adminpb.ProxyRule{{Service: h.text(), Error: h.text(), Denied: []string{h.text()}, Drain: h.IntN(2) == 0}},
 		ServiceStats: []*adminpb.ServiceStats{{Service: h.text(), Side: h.text(), Methods: h.methods()}},
 		Forwards: []*adminpb.ProxyRule{{

@@ -81,6 +81,7 @@ var helpLegend = helpColumn{
 	{{bad, "✗ "}, {plain, "dead"}}, {{dim, "○ "}, {plain, "left"}}, {{bad, "⊘ "}, {plain, "evicted"}}, {{bold, "~ "}, {plain, "relayed"}},
 	{{good, "▮ "}, {plain, "heartbeat"}}, {{dim, "· "}, {plain, "no heartbeat"}}, {{bold, "┃ "}, {plain, "failure threshold"}},
 	{{bold, "! "}, {plain, "needs attention"}}, {{bold, "↓ "}, {plain, "data converging"}},
+	{{bold, "* "}, {plain, "replication off"}},
 }
 
 // servicesLegend explains the terms of the services page.

@@ -14,7 +14,7 @@ var blocks = []rune(" ▁▂▃▄▅▆▇█")
 // the bottom one. A column shows the highest of its samples, and stays empty if they are missing. A
 // positive limit is drawn as a horizontal line.
 func plot(a area, samples []float32, limit float64, format func(float64) string) {
-	const axisWidth = 8
+	const axisWidth, minTop = 8, 0.05
 	cols, rows := a.w-axisWidth-1, a.h-1
 	_, top := bounds(samples)
 	if cols < 4 || rows < 1 {
@@ -25,7 +25,7 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 		return
 	}
 	// Leave space above the samples and the limit. The minimum keeps noise around 0 from filling the chart.
-	top = max(top*1.5, limit*1.1, driftThreshold)
+	top = max(top*1.5, limit*1.1, minTop)
 	if rows > 1 {
 		a.right(axisWidth-2, rows-1, dim, "0")
 	}

@@ -49,13 +49,11 @@ var sorts = [sortKeys]struct {
 	byName:     {"name", nameColumn, func(*adminpb.Peer) row { return row{} }},
 }
 
-// worstFirstRank ranks failing peers first, then the healthy peers whose data have diverged, and then all others.
+// worstFirstRank ranks failing peers first, and then all others. It leaves rankAlive free for the healthy peers
+// whose data need attention, which only the whole snapshot can identify.
 func worstFirstRank(p *adminpb.Peer) row {
-	switch {
-	case stateRank(p) < rankAlive: // most recent failure first, as in the summary line
+	if stateRank(p) < rankAlive { // most recent failure first, as in the summary line
 		return row{rank: stateRank(p), key: -float64(p.GetAgeMs())}
-	case diverged(p):
-		return row{rank: stateRank(p), key: letterOf(p.GetGroup())}
 	}
 	return row{rank: stateRank(p) + 1, key: letterOf(p.GetGroup())} // not by age, which would reorder healthy peers every second
 }
@@ -120,6 +118,9 @@ func (s *scene) rows() []*adminpb.Peer {
 		if s.ui.filter.matches(p) {
 			r := sorts[s.ui.sort].rank(p)
 			r.peer, r.text = p, name(p)
+			if s.ui.sort == byWorst && s.snap.dataNeedsAttention(p) {
+				r.rank = min(r.rank, rankAlive)
+			}
 			sorted = append(sorted, r)
 		}
 	}

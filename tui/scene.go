@@ -100,6 +100,8 @@ type snapshot struct {
 	services      []*service
 	relays        []*relayUse
 	hasData       bool                    // samples are in use, so the views compare them
+	byHash        bool                    // see comparesHashes
+	outliers      []*adminpb.Peer         // see outliersOf
 	hasRoles      bool                    // roles are in use, so the views show them
 	countsErrors  bool                    // the node reports the error rates of providers
 	provisional   bool                    // the latency groups are likely to change
@@ -123,6 +125,8 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	snap.relays = relaysOf(s)
 	snap.hasRoles = hasRoles(s)
 	snap.hasData = hasData(s)
+	snap.byHash = comparesHashes(s)
+	snap.outliers = outliersOf(snap)
 	snap.countsErrors = countsErrors(s.GetSelf())
 	// Alerts depend on the loss and the services, so they come after both.
 	snap.alerts = alertsOf(snap)

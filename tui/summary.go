@@ -194,56 +194,6 @@ func orderVerdict(s *scene) phrase {
 	return phrase{say(3, first, word{plain, " queried first"}), say(0, first, word{plain, " first"})}
 }
 
-// dataVerdict says how this node's data compare with those of its peers. It returns nil if no data are in use.
-func dataVerdict(s *scene) phrase {
-	if !s.snap.hasData {
-		return nil
-	}
-	mean := meanDistance(s.snap.Snapshot)
-	if self := s.snap.GetSelf(); percentReceived(self) != "" && (math.IsNaN(mean) || mean < driftThreshold) {
-		// A part of the data can look in sync with the whole, so show the progress instead.
-		brief := word{bold | warn, "receiving " + percentReceived(self)}
-		return phrase{say(8, word{bold | warn, "receiving " + progressText(self)}), say(3, word{plain, "data "}, brief), say(0, brief)}
-	}
-	if math.IsNaN(mean) {
-		return phrase{say(8, word{dim, "no data to compare"}), say(0, word{dim, "data -"})}
-	}
-	if outliers := s.snap.outliers(); len(outliers) > 0 {
-		who := somePeers(outliers, 1)
-		value := distance(distanceOf(outliers[0]))
-		long := "▲ data outlier: " + who + " diverges by " + value
-		if len(outliers) > 1 {
-			long = "▲ data outliers: " + who + " diverge by up to " + value
-		}
-		return phrase{
-			say(7, word{bold | bad, long}),
-			say(1, word{bold | bad, "▲ data outlier " + who + " " + value}),
-			say(0, word{bold | bad, "▲ outlier " + who}),
-		}
-	}
-	level := levelOf(mean)
-	direction := s.trend(mean)
-	value := distance(mean)
-	st := bold | level.style
-	brief := phrase{say(0, word{st, level.text + " " + value + direction.arrow}), say(0, word{st, "data " + value + direction.arrow})}
-	lost := s.snap.lost
-	compared := lost.Known - len(lost.Peers) // the current data of the lost peers is unknown
-	partial := say(0, word{st, fmt.Sprintf("%s (%d/%d)", level.text, compared, lost.Known)})
-	switch {
-	case direction == settled && compared == lost.Known:
-		return phrase{say(3, word{st, "data in sync"}), say(0, word{st, "in sync"})}
-	case direction == settled:
-		return phrase{say(4, word{st, fmt.Sprintf("data in sync with %d of %d", compared, lost.Known)}), partial}
-	case lost.Majority:
-		value += fmt.Sprintf(" (%d of %d)", compared, lost.Known)
-		brief = phrase{partial}
-	}
-	return append(phrase{
-		say(12, word{plain, "data "}, word{st, level.text + " " + value + ", " + direction.word}),
-		say(4, word{plain, "data "}, word{st, level.text + " " + value + " " + direction.arrow}),
-	}, brief...)
-}
-
 // expiryVerdict names the certificate that expires next.
 func expiryVerdict(s *scene) phrase {
 	if len(s.snap.expiries) == 0 {

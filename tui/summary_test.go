@@ -109,7 +109,7 @@ func TestTrendComparesTheSamePeers(t *testing.T) {
 		}
 		m.Update(snapshotMsg{s})
 	}
-	if got := m.trendOf(10); got != steady {
+	if got := m.trendOf(m.snap.GetPeers(), 10, roundingError); got != steady {
 		t.Errorf("the data did not change, but the trend is %v, want %v", got, steady)
 	}
 }

@@ -92,17 +92,8 @@ var columns = [columnKinds]column{
 	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 6, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
-	barColumn: {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
-	distanceColumn: {title: "DATA", help: "divergence (0 to 1); shown only if there is data", width: 5, cell: func(s *scene, p *adminpb.Peer) word {
-		switch d := s.snap.currentDistance(p); {
-		case d >= divergedThreshold:
-			return word{bold | bad, distance(d) + "!"}
-		case d >= driftThreshold:
-			return word{warn, distance(d)}
-		default:
-			return word{plain, distance(d)}
-		}
-	}},
+	barColumn:      {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
+	distanceColumn: {title: "DATA", help: "same, or divergence; * if replication is off", width: 5, cell: dataCell},
 	expiryColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := expiryOf("", p.GetLeaf(), s.snap.GetTimeMs())
 		st := end.style

@@ -117,11 +117,21 @@ sleep 5
 "$g2g" token revoke --yes "$("$g2g" token list -o json | jq -r '.[] | select(.standing).token_id')"
 unset G2G_LEAF_LIFE
 
-# A node joins that has different data and does not replicate.
-"$g2g" nominate | "$g2g" join - --dir "$work/lab" --name lab --listen 127.0.0.1:0 --register 127.0.0.1:0
-G2G_DATA_RATE=0 "$g2g" serve --dir "$work/lab" >/dev/null 2>&1 &
-"$g2g" wait --for order==12 --for 'groups==4' --timeout 120s
+# lab NAME FILE adds a node that does not replicate, and loads the file into it.
+lab() {
+	"$g2g" nominate | "$g2g" join - --dir "$work/$1" --name "$1" --listen 127.0.0.1:0 --register 127.0.0.1:0
+	G2G_DATA_RATE=0 "$g2g" serve --dir "$work/$1" >/dev/null 2>&1 &
+	"$g2g" wait --for "peer:$1=alive" --timeout 120s
+	"$g2g" data load "$2" --dir "$work/$1" -q
+}
+
+# Two such nodes hold a part of the network's data, and the third holds data of another kind.
+cat "$work"/{1..4}.csv >"$work/part-1.csv"
+cat "$work"/{5..8}.csv >"$work/part-2.csv"
 awk 'BEGIN { for (i = 0; i < 4000; i++) print rand() + 9 "," rand() - 9 "," rand() + 9 "," rand() }' >"$work/lab.csv"
-"$g2g" data load "$work/lab.csv" --dir "$work/lab" -q
+lab test-1 "$work/part-1.csv"
+lab test-2 "$work/part-2.csv"
+lab lab "$work/lab.csv"
+"$g2g" wait --for order==14 --for 'groups==4' --timeout 120s
 sleep 62
 record outlier
