@@ -109,20 +109,21 @@ func differsVerdict(s *scene) phrase {
 	}
 }
 
-// offVerdict says where replication is off, and gives the mean divergence. It is no warning, because that is a setting.
+// offVerdict says where replication is off, and by how much the data differ if the divergence shows that they do. It is no
+// warning, because that is a setting.
 func offVerdict(s *scene, where string) phrase {
 	label := word{plain, "replication off"}
 	long := word{plain, "data replication off " + where}
 	peers := s.snap.dataPeers()
 	mean := s.snap.meanDistanceOf(peers)
-	if math.IsNaN(mean) {
+	if math.IsNaN(mean) || mean <= roundingError {
 		return phrase{say(8, long), say(0, label)}
 	}
 	value := divergence(offLevel, mean)
 	direction := s.hashTrend(peers)
 	return phrase{
-		say(9, long, word{plain, ", divergence "}, word{bold, value + ", " + direction.word}),
-		say(4, label, word{plain, ", divergence "}, word{bold, value + " " + direction.arrow}),
+		say(9, word{plain, "data "}, word{bold, "differs by " + value + ", " + direction.word}, word{plain, "; replication off " + where}),
+		say(4, word{plain, "data "}, word{bold, "differs " + value + " " + direction.arrow}, word{plain, ", replication off"}),
 		say(0, label, word{bold, " " + value + direction.arrow}),
 		say(0, label),
 	}

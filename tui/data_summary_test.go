@@ -93,10 +93,10 @@ func TestDataHeadline(t *testing.T) {
 			syncSame, peers{same(), dataPeer(syncOff, 0.8)}, nil, "data in sync with 1 of 2; replication off on p2, divergence 0.80",
 		},
 		"every peer is off": {
-			syncUnknown, peers{dataPeer(syncOff, 0.5)}, nil, "data replication off on p1, divergence 0.50, steady",
+			syncUnknown, peers{dataPeer(syncOff, 0.5)}, nil, "data differs by 0.50, steady; replication off on p1",
 		},
 		"this node is off": {
-			syncOff, peers{same()}, nil, "data replication off on this node, divergence <0.01, steady",
+			syncOff, peers{same()}, nil, "data replication off on this node",
 		},
 		"receiving": {
 			syncDifferent, peers{dataPeer(syncDifferent, 0.5)}, func(self *adminpb.Self) { self.DataExpected = 400 },
