@@ -45,6 +45,7 @@ type Pull struct {
 	groups       uint64    // cursor
 	samples      uint64    // cursor
 	differing    *rangeSet // the ranges to scan for samples; nil for all
+	outdated     bool      // the peer has changed since the comparison began, so other ranges may differ too
 	manifestHash uint64    // the peer's, when the scan of its manifests started
 	unused       int       // how many times the number of names is halved
 }
@@ -169,17 +170,36 @@ func (t *sampleTx) holdings() holdings {
 	return holdings{index: t.index, worthComparing: t.index.Unlabeled == 0 && t.stat.Count > t.s.limits.uncompared}
 }
 
+// sameSamples reports whether the peer that sent an ending holds the same samples, whatever its manifests.
+func (h holdings) sameSamples(end ending) bool {
+	return end.Hash^end.ManifestHash == h.hash()^h.ManifestHash
+}
+
 // advance moves the pull to its next request, and reports whether that continues the same round.
 func (p *Pull) advance(end ending, own holdings) (more bool) {
 	switch {
-	case p.last.kind != requestLegacy && end.Hash == own.hash(): // the nodes hold the same data
-		return p.endRound()
+	case p.last.kind == requestLegacy: // its answer has no hashes
+		return p.advanceSamples(end)
+	case end.Hash == own.hash():
+		p.reset()
+		return false
 	case p.last.kind == requestManifests:
 		return p.advanceManifests(end, own)
-	case p.last.kind == requestCompare:
+	}
+	peerChanged := end.ManifestHash != p.manifestHash
+	if peerChanged && p.differing != nil {
+		p.outdated = true
+	}
+	// A comparison is never interrupted, because it would start again, and not finish while the peer keeps loading.
+	if p.last.kind == requestCompare {
 		return p.advanceComparison(end)
 	}
-	return p.advanceSamples(end, own)
+	more = p.advanceSamples(end)
+	// If the peer has manifests that this node may have missed, fetch those before more samples.
+	if peerChanged && end.ManifestHash != own.ManifestHash {
+		p.phase = phaseManifests
+	}
+	return more
 }
 
 func (p *Pull) advanceManifests(end ending, own holdings) (more bool) {
@@ -191,11 +211,11 @@ func (p *Pull) advanceManifests(end ending, own holdings) (more bool) {
 	if end.ManifestHash == own.ManifestHash {
 		p.manifests = 0
 	}
-	sameSamples := end.Hash^end.ManifestHash == own.hash()^own.ManifestHash
 	switch {
 	case p.manifests != 0: // more manifests follow
-	case sameSamples: // only the peer lacks something
-		return p.endRound()
+	case own.sameSamples(end): // only the peer lacks something
+		p.reset()
+		return false
 	case p.samples != 0: // new manifests have interrupted a scan
 		p.phase = phaseSamples
 	case p.Buckets && own.worthComparing:
@@ -213,14 +233,14 @@ func (p *Pull) advanceComparison(end ending) (more bool) {
 		p.scanAll()
 	case p.groups != 0: // more groups follow
 	case differing == 0:
-		return p.endRound()
+		return p.endScan()
 	default:
 		p.phase = phaseSamples
 	}
 	return true
 }
 
-func (p *Pull) advanceSamples(end ending, own holdings) (more bool) {
+func (p *Pull) advanceSamples(end ending) (more bool) {
 	// Names beyond the point where the answer stopped were wasted.
 	if end.Cursor != 0 && (p.last.to == 0 || end.Cursor < p.last.to) {
 		p.unused = min(p.unused+1, 6)
@@ -229,11 +249,7 @@ func (p *Pull) advanceSamples(end ending, own holdings) (more bool) {
 	}
 	p.samples = end.Cursor
 	if p.samples == 0 {
-		return p.endRound()
-	}
-	// If the peer has manifests that this node may have missed, fetch those before more samples.
-	if end.ManifestHash != p.manifestHash && end.ManifestHash != own.ManifestHash {
-		p.phase = phaseManifests
+		return p.endScan()
 	}
 	return true
 }
@@ -245,12 +261,19 @@ func (p *Pull) scanAll() {
 	p.differing = nil
 }
 
-// endRound makes the next request start a new round. It returns false, for advance to pass on.
-func (p *Pull) endRound() (more bool) {
+// endScan follows the last samples, and reports whether the round starts over because its comparison is outdated.
+func (p *Pull) endScan() (more bool) {
+	more = p.outdated
+	p.reset()
+	return more
+}
+
+// reset makes the next request the first of a round.
+func (p *Pull) reset() {
 	p.phase = phaseManifests
 	p.manifests = 0
 	p.groups = 0
 	p.samples = 0
 	p.differing = nil
-	return false
+	p.outdated = false
 }

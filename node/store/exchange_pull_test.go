@@ -122,6 +122,76 @@ func TestRequestsOfARound(t *testing.T) {
 	}
 }
 
+// exchangeOnce sends one request of p, and returns its kind and the result.
+func exchangeOnce(p *Pull, caller, responder *Samples) (kind byte, took Accepted) {
+	request := testutil.Must(caller.Request(sampleTime, p, 2<<10))
+	return request[0], testutil.Must(caller.Accept(sampleTime, p, testutil.Must(responder.Answer(sampleTime, request, 2<<10))))
+}
+
+// A round brings every sample, whatever happens after any of its requests.
+func TestInterruptedRounds(t *testing.T) {
+	const shared = 2 * maxUncompared
+	for name, interrupt := range map[string]func(p *Pull, origin *Samples){
+		"the origin loads more":     func(_ *Pull, origin *Samples) { addSeries(t, origin, 9000, 50) },
+		"the origin is rolled back": func(p *Pull, _ *Samples) { p.Buckets = false },
+	} {
+		for _, after := range []byte{requestManifests, requestCompare, requestRanges} {
+			origin, replica := replicatedPair(t, shared)
+			addSeries(t, origin, shared, 60)
+			p := &Pull{Buckets: true}
+			for kind := byte(0); kind != after; {
+				kind, _ = exchangeOnce(p, replica, origin)
+			}
+			interrupt(p, origin)
+			cost := measureRound(t, p, replica, origin, 2<<10)
+			if replica.Hash() != origin.Hash() {
+				t.Errorf("%s after a request of kind %d: the hashes differ after the round", name, after)
+			}
+			if !p.Buckets && slices.Max(cost.kinds) > requestManifests {
+				t.Errorf("%s after a request of kind %d: it got requests of kinds %v", name, after, cost.kinds)
+			}
+		}
+	}
+}
+
+// A round ends early if the peer only lacks a manifest, or if another peer has sent the samples meanwhile.
+func TestRoundsEndEarly(t *testing.T) {
+	origin, replica := replicatedPair(t, 2*maxUncompared)
+	addSeries(t, origin, 0, 1) // a duplicate, which changes only the manifest
+	if _, took := exchangeOnce(&Pull{Buckets: true}, origin, replica); took.More || took.SameManifests || !took.SameSamples {
+		t.Errorf("got %+v, want the end of the round, with the same samples and other manifests", took)
+	}
+
+	addSeries(t, origin, 5000, 1)
+	p := &Pull{}
+	if _, took := exchangeOnce(p, replica, origin); !took.More || !took.SameManifests || took.SameSamples {
+		t.Errorf("got %+v, want more requests, with the same manifests and other samples", took)
+	}
+	pull(t, replica, origin)
+	if _, took := exchangeOnce(p, replica, origin); took.More {
+		t.Error("the scan continues although the hashes are equal")
+	}
+}
+
+// The hashes of the ranges cover only committed samples, and are rebuilt if they have missed a change.
+func TestRangeHashesAreRebuilt(t *testing.T) {
+	s := emptyStore(t)
+	addSeries(t, s, 0, 20)
+	current := func() (h rangeHashes) {
+		testutil.NoError(t, s.inspect("check", sampleTime, func(tx *sampleTx) error { h = *tx.rangeHashes(); return nil }))
+		return h
+	}
+	want := current()
+	load := testutil.Must(s.Begin(sampleTime, LoadOptions{}))
+	testutil.NoError(t, load.Add([]float32{99}))
+	testutil.NoError(t, load.flush())
+	s.ranges.toggle(1)
+	if current() != want {
+		t.Error("the hashes differ from those of the committed samples")
+	}
+	testutil.NoError(t, load.Abort())
+}
+
 // A node that is ahead does not describe its samples to a peer that has none in the ranges that differ.
 func TestEmptyRangesAreNotScanned(t *testing.T) {
 	ahead, behind := emptyStore(t), emptyStore(t)

@@ -18,6 +18,9 @@ type Accepted struct {
 	Dropped  int  // the number of the node's own samples that such a manifest deleted
 	NoRoom   bool // a manifest was ignored because of MaxManifestBytes
 
+	// These compare the peer's answer with this node's store afterward. Both are false for a legacy peer.
+	SameManifests, SameSamples bool
+
 	disputed []manifest.Manifest
 }
 
@@ -72,6 +75,10 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	}
 	// The answer holds only its ending, and the peer's cursor has not moved.
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
+	if !p.Legacy {
+		took.SameManifests = a.ManifestHash == own.ManifestHash
+		took.SameSamples = own.sameSamples(a.ending)
+	}
 	took.More = p.advance(a.ending, own)
 	return took, nil
 }

@@ -44,15 +44,14 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		}
 		return s.read(func(t *sampleTx) (err error) {
 			s.received.Store(int64(t.stat.Received))
-			if sum, err = t.verifyNext(); err == nil {
-				s.hash.Store(t.index.hash())
-			}
+			s.hash.Store(t.index.hash())
+			sum, err = t.verifyNext()
 			return err
 		})
 	})
 	if err != nil {
 		s.last.Store(nil)
-		s.hash.Store(0) // the node must not claim to hold samples that it cannot read
+		s.suspect.Store(true)
 		return signature.Sum{}, err
 	}
 	s.last.Store(&passResult{s.steps.Load(), sum})
@@ -69,4 +68,13 @@ func (s *Samples) awaitsDisk() bool {
 func (s *Samples) Received() int { return int(s.received.Load()) }
 
 // Hash returns a hash of the samples and manifests as of the last Pass or change, or 0 if it is unknown.
-func (s *Samples) Hash() uint64 { return s.hash.Load() }
+// After a Pass has failed, it is 0 until a scan has ended without an error.
+func (s *Samples) Hash() uint64 { return s.trusted(s.hash.Load()) }
+
+// trusted returns a stored hash, or 0 if the samples that it describes may be missing or unreadable.
+func (s *Samples) trusted(hash uint64) uint64 {
+	if s.suspect.Load() {
+		return 0
+	}
+	return hash
+}

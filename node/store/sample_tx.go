@@ -76,7 +76,8 @@ func (t *sampleTx) begin() (err error) {
 	if t.stat, t.load, err = readState(t.Tx); err != nil {
 		return err
 	}
-	if t.s.corrected != nil {
+	// A write that was reported as failed can still have changed the samples, which outdates a correction.
+	if t.s.corrected != nil && t.s.corrected.SameSamples(t.stat.Sum) {
 		t.stat.Sum = t.s.corrected.Clone()
 	}
 	if t.deletions, err = number(t.Tx, keyDeletions); err != nil {

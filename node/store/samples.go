@@ -108,6 +108,7 @@ type Samples struct {
 
 	received atomic.Int64  // as of the last Pass
 	hash     atomic.Uint64 // as of the last Pass or commit
+	suspect  atomic.Bool   // a Pass has failed, and no scan has succeeded since
 	steps    atomic.Uint64 // progress of changes: samples written, removed or examined
 	last     atomic.Pointer[passResult]
 	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil
@@ -317,7 +318,7 @@ func (s *Samples) Stat() (stat Stat, err error) {
 	err = s.use("read data statistics", func(*Dir) error {
 		return s.read(func(t *sampleTx) error {
 			stat = t.stat
-			stat.Hash = t.index.hash()
+			stat.Hash = s.trusted(t.index.hash())
 			return nil
 		})
 	})

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -60,7 +62,7 @@ func TestLoadsDoNotRestartTheScan(t *testing.T) {
 	}
 }
 
-// The hash changes with a commit, not with the next Pass. A store that fails its check has none.
+// The hash changes with a commit, not with the next Pass.
 func TestHashIsCurrent(t *testing.T) {
 	s := storeWithSamples(t, 1, 10)
 	before := s.Hash()
@@ -69,12 +71,58 @@ func TestHashIsCurrent(t *testing.T) {
 	if got, want := s.Hash(), stat(t, s).Hash; got == before || got != want {
 		t.Errorf("got the hash %x after a load and %x before it, want %x", got, before, want)
 	}
+}
 
+// A store that has lost a sample has no hash, although most steps of its scans succeed and it still accepts writes.
+func TestDamagedStoreHasNoHash(t *testing.T) {
+	s := storeWithSamples(t, 1, 10)
+	s.limits.scanned = 5
+	var key, value []byte
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
-		key, _ := tx.bucket(bucketSamples).Cursor().First()
-		return tx.bucket(bucketSamples).Put(key, make([]byte, 12))
+		k, v := tx.bucket(bucketSamples).Cursor().First()
+		key, value = bytes.Clone(k), bytes.Clone(v)
+		return tx.bucket(bucketSamples).Delete(key)
 	}))
-	if _, err := s.Pass(); err == nil || s.Hash() != 0 {
-		t.Errorf("with a damaged sample, got the error %v and the hash %x, want an error and no hash", err, s.Hash())
+	if err := scanSamples(s); !errors.Is(err, ErrDamaged) {
+		t.Fatalf("got %v, want ErrDamaged", err)
 	}
+	testutil.Must(s.Pass())
+	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error { return tx.bucket(bucketSamples).Put(key, value) }))
+	if s.Hash() != 0 || stat(t, s).Hash != 0 {
+		t.Error("the store has a hash before a scan has succeeded")
+	}
+	_ = scanSamples(s) // the scan in progress has missed the sample
+	testutil.NoError(t, scanSamples(s))
+	if s.Hash() == 0 {
+		t.Error("the store has no hash after a scan has succeeded")
+	}
+}
+
+// A correction from before a change of the samples is not stored, because that would look like damage.
+func TestOutdatedCorrectionIsIgnored(t *testing.T) {
+	s := emptyStore(t)
+	addSeries(t, s, 0, 10)
+	s.corrected = new(sumOf(t, series(0, 9, 1)))
+	addSeries(t, s, 10, 1)
+	expectSampleCount(t, 11, s)
+	testutil.NoError(t, scanSamples(s))
+}
+
+// A write that fails leaves no trace in the scan or in a pending correction.
+func TestFailedWritesLeaveTheScanIntact(t *testing.T) {
+	path := t.TempDir()
+	s := storeAfterOutlier(t, path).Samples()
+	for range 25 {
+		testutil.Must(s.Pass())
+	}
+	abandon := errors.New("abandoned")
+	err := editSamples(s, func(tx *sampleTx) error {
+		key, _ := tx.bucket(bucketSamples).Cursor().First()
+		testutil.NoError(t, tx.remove(bytes.Clone(key)))
+		return abandon
+	})
+	if mean := testutil.Must(s.Pass()).Signature().Mean[0]; !errors.Is(err, abandon) || mean != 499.5 {
+		t.Errorf("got the mean %v after the error %v, want 499.5", mean, err)
+	}
+	testutil.NoError(t, scanSamples(s))
 }
