@@ -41,6 +41,8 @@ type peerState struct {
 
 	summary summary.Peer
 	data    dataReport
+
+	givingChanged bool // replication was turned on or off after this node last began an exchange with it
 }
 
 // peerState returns the state of a peer, which it creates if there is none.

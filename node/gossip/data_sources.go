@@ -35,9 +35,11 @@ func (m *Machine) Give(gives bool) {
 // announceGiving schedules an exchange with each active peer after replication was turned on or off. Until that
 // exchange, a peer would leave this node out of its verdict on whether data has replicated, or wait for it in vain.
 func (m *Machine) announceGiving(now time.Time) {
-	// Unlike scheduleExchange, this ignores how recently a peer was called.
-	m.early.peers = append(m.early.peers, m.active.ids...)
-	m.early.next = now.Add(soonDelay)
+	m.wake(now)
+	for _, id := range m.active.ids {
+		m.peerState(id).givingChanged = true
+		m.queueExchange(now, id)
+	}
 }
 
 // lastChange approximates the current time in the methods that are not given one.

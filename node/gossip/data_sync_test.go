@@ -6,6 +6,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // replicatingNetwork returns three idle nodes with the same hash. All but the last one replicate.
@@ -59,6 +60,12 @@ func TestOutdatedDataReportsProveNothing(t *testing.T) {
 func TestTurningReplicationOnIsAnnounced(t *testing.T) {
 	for name, turnOn := range map[string]func(n *testNode){
 		"Give": func(n *testNode) { n.Give(true) },
+		"Give during an exchange": func(n *testNode) {
+			n.announceGiving(n.nw.now)
+			n.runEarlyExchanges(n.nw.now)
+			n.Give(true)
+			n.runEarlyExchanges(n.nw.now)
+		},
 		"Configure": func(n *testNode) {
 			settings := n.cfg.Settings
 			settings.Gives = true
@@ -106,5 +113,23 @@ func TestInactivePeersAreNotCompared(t *testing.T) {
 	observer.deactivate(wider.ID())
 	if divergence, dimension := compared(); divergence || dimension {
 		t.Errorf("inactive peers: got a divergence %t and another dimension %t, want neither", divergence, dimension)
+	}
+	observer.view.Get(alike.ID()).State = view.Dead
+	if divergence, _ := compared(); !divergence {
+		t.Error("a dead peer has lost its last divergence")
+	}
+}
+
+// A client-mode node does not replicate, whatever its settings and its peers' hashes.
+func TestClientIsNeverInSync(t *testing.T) {
+	nw, observer, _, _ := replicatingNetwork(t)
+	client := nw.addNode("client", observer, pki.Client)
+	client.step(func() {
+		client.Hold(7)
+		client.Give(true)
+	})
+	nw.advance(10 * time.Second)
+	if got := client.overallDataSync(); got != summary.Off {
+		t.Errorf("the verdict is %s, want off", got)
 	}
 }

@@ -68,6 +68,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	}
 	state.exchanging = true
 	state.exchanged = now
+	state.givingChanged = false
 	salt := m.cfg.Random.Uint64()
 	maxEntries := view.MaxDigest
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
@@ -184,6 +185,9 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	m.linkConfirmed(now, c.to, resp)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
 	m.takeDataReport(c.to, resp.Gives, resp.DataHash)
+	if state.givingChanged { // this exchange was in flight then, so it prevented the one with the news
+		m.queueExchange(now, c.to)
+	}
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
 	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)
@@ -238,13 +242,18 @@ func (m *Machine) scheduleExchange(now time.Time, id pki.ID) {
 		return
 	}
 	state.lastSoon = now
+	m.queueExchange(now, id)
+}
+
+// queueExchange schedules an early exchange with a peer, however recent the last one is.
+func (m *Machine) queueExchange(now time.Time, id pki.ID) {
 	m.early.peers = append(m.early.peers, id)
 	if m.early.next.IsZero() {
 		m.early.next = now.Add(soonDelay)
 	}
 }
 
-// runEarlyExchanges begins the exchanges that scheduleExchange has queued.
+// runEarlyExchanges begins the exchanges that queueExchange has scheduled.
 func (m *Machine) runEarlyExchanges(now time.Time) {
 	m.early.next = time.Time{}
 	peers := m.early.peers
