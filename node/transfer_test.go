@@ -71,9 +71,7 @@ func TestFewNewSamplesSpread(t *testing.T) {
 		nodes[1].loadSamples(2, 3, 0)
 		took = nw.waitForSamples(time.Minute, nodes, 8003)
 		t.Log(took)
-		if got := f.eventDetails(gossip.KindDiffering); len(got) == 0 {
-			t.Error("no event reports that the data differs")
-		}
+		nw.waitFor(time.Second, "an event reports that the data differs", func() bool { return len(f.eventDetails(gossip.KindDiffering)) > 0 })
 		nw.advance(time.Minute)
 		if got := nodes[2].eventDetails(gossip.KindAlike); len(got) == 0 || !strings.Contains(got[0], "fetched 8000 items") && !strings.Contains(got[0], "fetched 8003 items") {
 			t.Errorf("got events %q, want the first to report the fetched samples", got)

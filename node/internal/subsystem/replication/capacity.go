@@ -1,15 +1,14 @@
 package replication
 
 import (
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
-// capacityPatience is how long two full stores must differ before the node reports a shortfall. Until then, one of
-// them may only be behind with a replacement.
+// capacityPatience is how long two full stores must differ before the node reports a shortfall. Until then, the
+// peer's count may be from before a deletion.
 const capacityPatience = 10 * time.Second
 
 // capacityHint is the remedy for a network that holds more samples than a node can store.
@@ -34,15 +33,31 @@ func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []t
 		"limit", store.MaxSamples, "hint", capacityHint)
 }
 
-// fullAndDifferent reports whether this node and one of the candidates are full, and have different hashes. A
-// candidate of another dimension has a count of 0.
+// fullAndDifferent reports whether this node and one of the candidates are full, and hold different samples.
 func (f *fetcher) fullAndDifferent(candidates []transfers.Candidate) bool {
 	samples := f.Dir.Samples()
-	own := samples.Hash()
-	fullAndOther := func(c transfers.Candidate) bool { return c.Count == store.MaxSamples && c.Hash != 0 && c.Hash != own }
-	if !slices.ContainsFunc(candidates, fullAndOther) {
+	if !f.fullPeerDiffers(samples.Hash(), candidates) {
 		return false
 	}
 	stat, err := samples.Stat()
 	return err == nil && stat.Count == store.MaxSamples // the heartbeat reports an error
+}
+
+// fullPeerDiffers reports whether a candidate is full and holds other samples than those with the hash own. Differing
+// hashes are not enough, because they also differ until every node has heard of a change and has reported that. A
+// transfer must have shown other samples under the same manifests. A candidate of another dimension has a count of 0.
+func (f *fetcher) fullPeerDiffers(own uint64, candidates []transfers.Candidate) (differs bool) {
+	for _, c := range candidates {
+		p := f.peers[c.ID]
+		if p == nil {
+			continue
+		}
+		if c.Hash == own {
+			p.otherSamples = false // the nodes have converged since that transfer
+		}
+		if p.otherSamples && c.Count == store.MaxSamples {
+			differs = true
+		}
+	}
+	return differs
 }

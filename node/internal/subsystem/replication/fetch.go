@@ -30,6 +30,9 @@ type peerState struct {
 	link    transfers.Link
 	samples store.Pull
 	blind   bool // the last request did not describe any data
+
+	// otherSamples is set if the peer had other samples when it last had the same manifests as this node.
+	otherSamples bool
 }
 
 // A fetcher pulls data from one peer at a time. It belongs to the goroutine that runs Fetch.
@@ -39,11 +42,7 @@ type fetcher struct {
 	peers    map[pki.ID]*peerState
 	reported map[gossip.Kind]time.Time // when each kind of event was last emitted
 
-	// The current sync, which lasts while new data keeps arriving.
-	began     time.Time // zero if there is none
-	latest    time.Time // when new data last arrived
-	items     int       // the number of new items so far
-	announced bool      // its start was reported, so its end is too
+	progress
 
 	fullSince time.Time // since when this node and a peer have been full with different samples; zero if they are not
 }
@@ -77,6 +76,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 	f.checkQuiet(time.Now())
 	source := f.currentSource()
 	if source == nil {
+		f.flowing = false
 		f.expected.Store(0)
 		f.checkCapacity(time.Now(), nil, nil)
 		return pollEvery
@@ -84,6 +84,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 	if wait := f.in.debt(); wait > 0 {
 		return wait
 	}
+	f.flowing = false
 	var candidates []transfers.Candidate
 	if err := f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = f.sources(m) }); err != nil {
 		return pollEvery
@@ -126,22 +127,6 @@ func (f *fetcher) sources(m *gossip.Machine) []transfers.Candidate {
 		}
 	}
 	return candidates
-}
-
-// expect records how many samples the current sync should end with, which is the highest count among the
-// candidates. It records 0 if no sync of samples is in progress.
-func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
-	var most uint64
-	if _, isSamples := source.(sampleSource); isSamples && !f.began.IsZero() {
-		own := f.Dir.Samples().Hash()
-		for _, c := range candidates {
-			// A peer with the same hash has nothing more, although its count may still be that from before a deletion.
-			if c.Hash == 0 || c.Hash != own {
-				most = max(most, c.Count)
-			}
-		}
-	}
-	f.expected.Store(min(most, store.MaxSamples))
 }
 
 // stateOf returns the state for a peer, and creates it if necessary. If there is state for too many peers, it
@@ -285,40 +270,6 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 		f.Log.Debug("failed to reach a peer for data", "peer", from.ID.Short(), "error", err)
 	}
 	return 0
-}
-
-// recordProgress counts new items, and emits an event if they start a sync.
-func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfers.Candidate) {
-	if fresh == 0 {
-		return
-	}
-	if f.began.IsZero() {
-		f.began, f.items = now, 0
-		sum := 0.0
-		for _, c := range candidates {
-			sum += c.Distance
-		}
-		f.announced = f.report(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"fetching missing data from peers (mean divergence %.3f)", sum/float64(len(candidates)))})
-	}
-	f.items, f.latest = f.items+fresh, now
-}
-
-// checkQuiet ends the current sync if nothing new has arrived for a while.
-func (f *fetcher) checkQuiet(now time.Time) {
-	f.chooser.Forget(now)
-	if f.began.IsZero() || now.Sub(f.latest) < quietPeriod {
-		return
-	}
-	if f.announced {
-		detail := fmt.Sprintf("fetched %d items in %s; peers have no new data",
-			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))
-		if !f.fullSince.IsZero() {
-			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples, so some may have no replica", store.MaxSamples)
-		}
-		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
-	}
-	f.began = time.Time{}
 }
 
 // report emits an event, unless one of its kind was emitted recently. It reports whether it did.

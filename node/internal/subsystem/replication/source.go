@@ -107,6 +107,9 @@ func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) 
 	if errors.Is(err, store.ErrItems) {
 		return batchResult{}, badItems{err}
 	}
+	if took.SameManifests {
+		p.otherSamples = !took.SameSamples
+	}
 	if took.Overrode {
 		s.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
 			"hint", "run g2g data clear here to delete them")
