@@ -61,6 +61,9 @@ func (t *sampleTx) updateRecent(update func(*recentChanges)) error {
 
 // signChange signs the manifest for a load or a deletion.
 func (t *sampleTx) signChange(version uint64, live manifest.Set, replaces bool) error {
+	if !t.isInPlace() {
+		return errDetached
+	}
 	if err := t.sign(version, live); err != nil {
 		return err
 	}

@@ -68,7 +68,8 @@ func (s *Samples) awaitsDisk() bool {
 func (s *Samples) Received() int { return int(s.received.Load()) }
 
 // Hash returns a hash of the samples and manifests as of the last Pass or change, or 0 if it is unknown.
-// After a Pass has failed, it is 0 until a scan has ended without an error.
+// After a Pass has failed, it is 0 until a scan has ended without an error. It is also 0 from the end of a scan
+// that finds the file deleted or moved.
 func (s *Samples) Hash() uint64 { return s.trusted(s.hash.Load()) }
 
 // trusted returns a stored hash, or 0 if the samples that it describes may be missing or unreadable.

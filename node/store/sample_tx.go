@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
+	"os"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -130,6 +132,20 @@ func (t *sampleTx) publish() {
 	if t.indexed {
 		t.s.hash.Store(t.index.hash())
 	}
+}
+
+var errDetached = errors.New("the file was deleted or moved while the node was running; restart the node")
+
+// isInPlace reports whether the open database is still the directory's samples.db. If not, its samples and any change
+// to them are gone at the next start.
+func (t *sampleTx) isInPlace() bool {
+	d := t.s.inner
+	open, err := d.file.Stat()
+	if err != nil {
+		return false
+	}
+	current, err := d.root.Stat(SamplesFile)
+	return err == nil && os.SameFile(open, current)
 }
 
 func (t *sampleTx) setNumber(key string, n uint64) error {

@@ -108,7 +108,7 @@ type Samples struct {
 
 	received atomic.Int64  // as of the last Pass
 	hash     atomic.Uint64 // as of the last Pass or commit
-	suspect  atomic.Bool   // a Pass has failed, and no scan has succeeded since
+	suspect  atomic.Bool   // a Pass has failed since the last scan, or that scan found the file gone
 	steps    atomic.Uint64 // progress of changes: samples written, removed or examined
 	last     atomic.Pointer[passResult]
 	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil

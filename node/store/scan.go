@@ -66,7 +66,7 @@ func (t *sampleTx) verifyNext() (signature.Sum, error) {
 		return signature.Sum{}, fmt.Errorf("%w: the %d stored samples do not match the saved summary of %d samples",
 			ErrDamaged, recomputed.Count(), t.stat.Count)
 	}
-	t.s.suspect.Store(false)
+	t.s.suspect.Store(!t.isInPlace())
 	if slices.Equal(recomputed.Signature().Mean, t.stat.Sum.Signature().Mean) {
 		return t.stat.Sum, nil
 	}
