@@ -241,7 +241,7 @@ func (m *dataModel) problem() string {
 func (m *dataModel) settle() {
 	m.t.Helper()
 	m.waitForAlivePeers(2*time.Minute, m.nodes(), len(m.members())-1)
-	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.advance(2 * time.Second) { // hashes lag behind
+	for deadline, matches := time.Now().Add(3*time.Minute), 0; matches < 2; m.advance(2 * time.Second) {
 		problem := m.problem()
 		matches++
 		if problem != "" {

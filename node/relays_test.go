@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/summary"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -211,6 +212,9 @@ func TestEverythingWorksThroughARelay(t *testing.T) {
 		_ = conn.Close()
 		a.loadSamples(1, 300, 0)
 		n.waitForSamples(time.Minute, []*testNode{pub, a, b}, 300)
+		n.waitFor(time.Minute, "the origin learns through the relay that its samples have replicated", func() bool {
+			return a.gossipSnapshot().DataSync == summary.Same && a.peer(b.ID()).DataSync == summary.Same
+		})
 		for _, node := range n.all() {
 			if kinds, ready := node.diagnosis(); len(kinds) > 0 || !ready {
 				t.Errorf("%s has the findings %v, want none", node.name, kinds)

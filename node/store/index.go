@@ -27,7 +27,10 @@ type index struct {
 }
 
 // hashOf returns a sample's contribution to the hash of a set.
-func hashOf(key []byte) uint64 { return signature.Mix(binary.BigEndian.Uint64(key)) }
+func hashOf(key []byte) uint64 { return hashOfPrefix(binary.BigEndian.Uint64(key)) }
+
+// hashOfPrefix is hashOf for the first 8 bytes of the key, which are all that it depends on.
+func hashOfPrefix(prefix uint64) uint64 { return signature.Mix(prefix) }
 
 // hash returns a value that is equal on two nodes if neither has anything to fetch from the other.
 func (x index) hash() uint64 {

@@ -3,8 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"math/bits"
-
-	"github.com/g2g-net/g2g/node/signature"
 )
 
 // To find out where their samples differ, two nodes compare hashes of ranges of keys. The protocol
@@ -37,7 +35,7 @@ type rangeHashes struct {
 
 // toggle adds the sample with a key prefix, or removes it again.
 func (h *rangeHashes) toggle(prefix uint64) {
-	hash := signature.Mix(prefix)
+	hash := hashOfPrefix(prefix)
 	h.ranges[rangeOf(prefix)] ^= hash
 	h.total ^= hash
 }

@@ -12,12 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
-// NewWaitCommand returns the wait command.
-func NewWaitCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "wait --for COND...",
-		Short: "Wait until the network meets a condition",
-		Long: `Waits until the local node is running and all the given conditions are true from its point of view.
+const waitLong = `Waits until the local node is running and all the given conditions are true from its point of view.
 On timeout, the command exits with status 6 and reports the last observed state of each condition,
 including the peers involved.
 
@@ -49,7 +44,14 @@ Data divergence measures how much a peer's data signature differs from this node
 Different data can have the same signature, so a low divergence does not prove replication.
 
 Counts can be compared with >=, <=, ==, !=, > or <. Quote conditions so that the shell does not
-interpret the operators.`,
+interpret the operators.`
+
+// NewWaitCommand returns the wait command.
+func NewWaitCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "wait --for COND...",
+		Short: "Wait until the network meets a condition",
+		Long:  waitLong,
 		Example: `  g2g wait --for joined
   g2g wait --for 'alive==4' --for converged --timeout 30s
   g2g wait --for replicated --timeout 5m
