@@ -92,7 +92,16 @@ func (b *branch) connect() {
 	b.policy.mu.Lock()
 	b.link = l
 	b.policy.mu.Unlock()
-	l.dial(b.target.endpoints(b.generation, b.owner()))
+	b.dial()
+}
+
+// dial passes the peer's paths to the link, as the node's pool arranges them.
+func (b *branch) dial() {
+	t := b.target
+	if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
+		t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
+	}
+	b.link.dial(t.endpoints(b.generation, b.owner()))
 }
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.
@@ -105,10 +114,7 @@ func (b *branch) update(t target) {
 	}
 	b.policy.mu.Unlock()
 	if b.link != nil && addressesChanged {
-		if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
-			t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
-		}
-		b.link.dial(t.endpoints(b.generation, b.owner()))
+		b.dial()
 	}
 }
 
@@ -120,7 +126,7 @@ func (b *branch) reconnect() {
 		defer b.policy.calls.Unlock()
 		if b.link != nil {
 			b.generation++
-			b.link.dial(b.target.endpoints(b.generation, b.owner()))
+			b.dial()
 		}
 	}()
 }

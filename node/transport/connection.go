@@ -37,6 +37,7 @@ type connection struct {
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
+	replaced atomic.Bool // set by Pool.leaveDetours; it stays open only for its calls in flight
 
 	info      credentials.TLSInfo // what gRPC passes to calls
 	handshake time.Duration       // how long the handshake took

@@ -62,9 +62,10 @@ func (l *Loan) Return() {
 	}
 }
 
-// KeepPaths adds the paths by which the peer's direct connections began to its current ones.
+// KeepPaths adds the paths by which the peer's direct connections began to its current ones. If this node is
+// one of the peer's relays, it also moves that path ahead of the other relays.
 func (l *Loan) KeepPaths(paths []string) []string {
-	return l.pool.config.Registry.Direct.KeepPaths(l.id, paths)
+	return l.pool.config.Registry.Direct.KeepPaths(l.id, l.pool.ownLinkFirst(paths))
 }
 
 // Note records the state of the connection.

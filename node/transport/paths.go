@@ -35,9 +35,6 @@ func (p *Pool) route(conn net.Conn, path string) routed {
 	return r
 }
 
-// isOwn reports whether the given relay address is this node's own.
-func (p *Pool) isOwn(relay string) bool { return p.config.Hub != nil && p.config.IsOwn(relay) }
-
 // proxied reports whether a dialer made a connection through an outbound proxy.
 func proxied(conn net.Conn) bool {
 	_, ok := conn.(interface{ Proxied() })
@@ -49,10 +46,19 @@ func proxied(conn net.Conn) bool {
 // connect leaves it to the dialer to apply limit.
 func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.Duration) (net.Conn, error) {
 	address, relayed := view.SplitPath(path)
-	// This node is the peer's relay, so the hub can reach the peer without a dial.
-	if relayed && p.isOwn(address) {
-		if conn, err := p.config.Hub.Dial(ctx, id); !errors.Is(err, relay.ErrNoEdge) {
-			return conn, err
+	if p.isOwnLink(path) { // the hub can reach the peer without a dial
+		began := time.Now()
+		conn, err := p.config.Hub.Dial(ctx, id)
+		if err == nil {
+			return conn, nil
+		}
+		if !errors.Is(err, relay.ErrNoEdge) {
+			p.config.Registry.dials.failed(ctx, id, path, began, err)
+			return nil, err
+		}
+	} else if relayed {
+		if err := p.yieldToOwnLink(ctx, id); err != nil {
+			return nil, err
 		}
 	}
 	ctx = direct.WithDialLimit(ctx, limit)
@@ -82,8 +88,11 @@ func (p *Pool) Move(id pki.ID, paths []string) {
 }
 
 // PreferDirect tries the paths of a peer that come before its relays. If the peer answers there, new
-// calls use a new connection.
+// calls use a new connection. They also do if they go through another relay although this node's own link works.
 func (p *Pool) PreferDirect(ctx context.Context, id pki.ID, paths []string) {
+	if p.leaveDetours(ctx, id, paths) {
+		return
+	}
 	for _, path := range paths {
 		if _, relayed := view.SplitPath(path); relayed {
 			return
@@ -138,6 +147,13 @@ func (l *dialLog) connected(id pki.ID, path, via string, session *direct.Session
 	d := l.of(id)
 	d.Via, d.session = via, session
 	delete(d.Failures, path)
+}
+
+// forgetFailure records that a path works, although no connection uses it yet.
+func (l *dialLog) forgetFailure(id pki.ID, path string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.of(id).Failures, path)
 }
 
 // failed records that an attempt to connect by path has failed. ctx is the attempt's context, and began is when it

@@ -166,7 +166,7 @@ func (p *Pool) slot(id pki.ID, addresses []string) (peer *pooled, evicted []*grp
 			return nil, nil, ErrPoolFull
 		}
 	}
-	return newPooled(addresses), evicted, nil
+	return newPooled(p.ownLinkFirst(addresses)), evicted, nil
 }
 
 // ready returns the peer's connection for u if it is established, or nil.
@@ -188,6 +188,7 @@ func (p *Pool) ready(id pki.ID, u use) *grpc.ClientConn {
 // move applies the addresses of a newer member record. It also keeps the paths of working direct connections, which
 // gRPC would otherwise close. p.mu must be held.
 func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
+	addresses = p.ownLinkFirst(addresses)
 	unchanged := slices.Equal(peer.addresses, addresses) && len(peer.listed) == len(addresses)
 	if len(addresses) == 0 || unchanged {
 		return

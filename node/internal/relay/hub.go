@@ -308,6 +308,13 @@ func (e *edge) setThrottled(throttled bool) {
 	chans.TrySend(e.session.Changed, struct{}{})
 }
 
+// Attached reports whether a member uses this node as its relay now.
+func (h *Hub) Attached(id pki.ID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.edges[keyOf(id)].attached()
+}
+
 // Idle reports whether the hub has no edges, so that no connection can be for it.
 func (h *Hub) Idle() bool {
 	h.mu.Lock()

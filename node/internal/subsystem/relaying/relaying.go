@@ -91,6 +91,7 @@ type relayedPeer struct {
 	paths    []string
 	directAt time.Time // when to try a direct connection next
 	warnedAt time.Time
+	detour   detourRetry
 }
 
 // New returns the state of a node without relays. It starts no goroutines.
@@ -235,6 +236,7 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 		r.peers[id] = peer
 		if !now.Before(peer.directAt) || !slices.Equal(peer.paths, paths) {
 			peer.paths, peer.directAt = paths, now.Add(DirectEvery)
+			peer.detour = detourRetry{next: now.Add(firstDetourRetry)} // PreferDirect makes the first attempt
 			r.retryDirect(id, len(carriers) > 0)
 			r.Loop.Go(func() {
 				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
@@ -242,6 +244,7 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 				m.Pool.PreferDirect(ctx, id, paths)
 			})
 		}
+		r.leaveDetour(now, id, peer, carriers)
 		r.warnThrottled(now, machine, id, peer, carriers)
 	}
 }
@@ -264,7 +267,8 @@ func (r *Relays) enforceOptOut(now time.Time) {
 // the relays that those calls go through.
 func (r *Relays) warnThrottled(now time.Time, machine *gossip.Machine, id pki.ID, p *relayedPeer, carriers []string) {
 	for _, via := range machine.Relays(id) {
-		if via.Throttled && slices.Contains(carriers, via.Address) && now.Sub(p.warnedAt) >= DirectEvery {
+		limited := via.Throttled && !r.isOwn(via.Address) // a relay does not limit its own calls
+		if limited && slices.Contains(carriers, via.Address) && now.Sub(p.warnedAt) >= DirectEvery {
 			p.warnedAt = now
 			r.Events.Emit(gossip.Notice{
 				Kind: gossip.KindRelay, Severity: gossip.Warning, Peer: id, Name: machine.Held(id).Name,
