@@ -203,6 +203,9 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.OffersRelay = peer.OffersRelay
 	dials := p.Dials[peer.ID]
 	out.Via = relays.via(peer.ID, dials.Via, out.Relays)
+	if out.GetVia().GetId() == p.ID.String() {
+		out.Via.Throttled = false // a relay does not limit its own calls
+	}
 	out.DialFailures = dialFailuresOf(dials.Failures)
 	out.ViaReason = dials.Reason
 	out.Group = peer.Path.Group
