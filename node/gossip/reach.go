@@ -40,6 +40,7 @@ type peerReach struct {
 	called   time.Time    // when it last called this node, other than to join
 	relayed  time.Time    // when its relays last changed
 	followed bool         // this node has checked whether those relays can call it
+	crossed  crossCall    // its latest call although it has no IP version in common with this node
 	relay    relayBackoff // as a relay for this node
 }
 

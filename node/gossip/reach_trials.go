@@ -76,6 +76,7 @@ func (rc *reachability) noteCall(now time.Time, peer pki.ID, req Message) {
 	rc.test.called = rc.testsReach()
 	if _, join := req.(JoinRequest); rc.test.called && !join {
 		rc.peers.of(peer).called = now
+		rc.noteCrossCall(now, peer)
 	}
 }
 
@@ -263,6 +264,10 @@ func (rc *reachability) beginTrial(now time.Time, e *view.Entry) *trial {
 	t := &trial{peer: e.ID, name: e.Name, doubted: e.ID == rc.test.doubter}
 	if t.doubted {
 		rc.peers.of(e.ID).tested = now
+	}
+	if e.Unreachable && rc.callsAcross(now, e) {
+		t.reached = true
+		return t
 	}
 	if e.Unreachable { // it cannot even be asked
 		for _, a := range addresses {
