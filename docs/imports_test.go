@@ -54,6 +54,7 @@ var layers = map[string]int{
 	"node/internal/offers":      3,
 	"node/internal/manifest":    1,
 	"node/internal/direct":      3,
+	"node/internal/nat64":       3,
 	"node/internal/relay":       1,
 	"node/internal/balance":     1,
 	"node/internal/replay":      1,

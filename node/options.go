@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/transport"
 )
@@ -115,9 +116,10 @@ type Options struct {
 
 	// Dial opens the connections that carry the node's TLS traffic. The default dials TCP. If
 	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers. With a custom Dial,
-	// connections through a relay never become direct.
+	// connections through a relay never become direct, and IPv4 addresses are not translated for NAT64.
 	Dial     transport.Dialer
 	dialFrom direct.Dialer
+	hasRoute func(netip.Addr) bool
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
 	// are passed to Dial unresolved. If both are nil, the system resolver is used.
@@ -159,6 +161,7 @@ func (o Options) withDefaults() Options {
 			o.Resolve = dialer.SystemResolver
 		}
 		o.Dial, o.dialFrom = direct.Dial, direct.DialFrom // package dialer applies the limits on dials to peers
+		o.hasRoute = nat64.SystemHasRoute
 	}
 	if o.hosts == nil {
 		o.hosts = dialer.SystemHosts()

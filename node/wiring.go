@@ -42,7 +42,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.dialer = dialer.New(dialer.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
-		Connect: opt.Dial, Resolve: opt.Resolve, Hosts: opt.hosts, Advertise: n.advertise, Alerts: opt.alerts,
+		Connect: opt.Dial, Resolve: opt.Resolve, HasRoute: opt.hasRoute, Hosts: opt.hosts, Advertise: n.advertise, Alerts: opt.alerts,
 	})
 	n.heartbeat = heartbeat.New(heartbeat.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
@@ -57,7 +57,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	}
 	n.relays = relaying.New(relaying.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Settings: settings,
-		Dial: n.dialer.Dial, DialFrom: opt.dialFrom, Relocate: n.queries.Relocate,
+		Dial: n.dialer.Dial, DialFrom: n.dialer.TranslateFrom(opt.dialFrom), Relocate: n.queries.Relocate,
 	})
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),

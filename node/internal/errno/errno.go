@@ -10,13 +10,15 @@ import (
 
 // winsock holds the numbers that Windows uses. No other platform has errors with these numbers.
 var winsock = map[syscall.Errno]syscall.Errno{
-	syscall.EADDRINUSE:   10048,
-	syscall.ENETDOWN:     10050,
-	syscall.ENETUNREACH:  10051,
-	syscall.EPIPE:        10053, // WSAECONNABORTED
-	syscall.ECONNRESET:   10054,
-	syscall.ECONNREFUSED: 10061,
-	syscall.EHOSTUNREACH: 10065,
+	syscall.EAFNOSUPPORT:  10047,
+	syscall.EADDRINUSE:    10048,
+	syscall.EADDRNOTAVAIL: 10049,
+	syscall.ENETDOWN:      10050,
+	syscall.ENETUNREACH:   10051,
+	syscall.EPIPE:         10053, // WSAECONNABORTED
+	syscall.ECONNRESET:    10054,
+	syscall.ECONNREFUSED:  10061,
+	syscall.EHOSTUNREACH:  10065,
 }
 
 // Is reports whether err is target or its Winsock equivalent.

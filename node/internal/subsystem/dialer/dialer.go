@@ -1,7 +1,8 @@
 // Package dialer finds and reaches other hosts. It owns the DNS cache, the addresses that the node
 // advertises, the dials of seed addresses, the rules for addresses that others ask the node to dial,
 // and the advice for a node that reaches no peer. Connections to peers start here, and are opened by
-// Options.Dial, directly or to the proxy in outbound.proxy. Routes use Options.Dial without this package.
+// Options.Dial: directly, through NAT64 or to the proxy in outbound.proxy. Routes use Options.Dial without
+// this package.
 //
 // It must not keep connections, which the pool in package transport does, must not decide when a
 // seed is dialed, which the state machine does, and must not import another subsystem.
@@ -29,6 +30,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/eventlog"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -54,6 +56,10 @@ type Config struct {
 	Connect transport.Dialer
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 
+	// HasRoute reports whether Connect has a route to an address. If it is nil, Connect receives IPv4 addresses
+	// untranslated even on a network with NAT64.
+	HasRoute func(netip.Addr) bool
+
 	// Hosts returns the IP addresses at which others can reach this host.
 	Hosts func() []netip.Addr
 
@@ -70,6 +76,7 @@ type Dialer struct {
 	registration   atomic.Pointer[[]string] // the result of TokenAddresses
 	foreignSeed    rate.Sometimes           // limits the warnings about seed addresses
 	logins         outbound.Backoff
+	nat64          *nat64.Translator
 
 	// Owned by the event loop.
 	addresses ownAddresses
@@ -81,6 +88,7 @@ func New(cfg Config) *Dialer {
 	return &Dialer{
 		Config: cfg, names: newDNSCache(cfg.Resolve), untrustedNames: newDNSCache(cfg.Resolve),
 		reachTests: make(chan struct{}, maxReachTests), foreignSeed: rate.Sometimes{Interval: 10 * time.Minute},
+		nat64: nat64.New(nat64.Config{HasRoute: cfg.HasRoute, Resolve: cfg.Resolve, Hosts: cfg.Hosts}),
 	}
 }
 
@@ -93,6 +101,7 @@ func (d *Dialer) Hooks() driver.Hooks {
 func (d *Dialer) Close() {
 	d.names.cancel()
 	d.untrustedNames.cancel()
+	d.nat64.Close()
 }
 
 // Dial connects to host:port.
@@ -139,13 +148,23 @@ func dialFirst(ctx context.Context, addresses []string, dial transport.Dialer) (
 	return transport.First(ctx, addresses, dial, func(c net.Conn) { _ = c.Close() })
 }
 
-// connect opens a direct connection to one address. If the first attempt hangs, it starts a second one in
-// parallel, because the kernel repeats a lost SYN only after [Timeout]. An address with a host name gets a
-// single attempt, which only ctx limits, because Connect has to look up the name.
+// connect opens a connection to one address without a proxy, and through NAT64 if this host has no IPv4 route. An
+// address with a host name gets a single attempt, which only ctx limits, because Connect has to look up the name.
 func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) {
-	if _, err := netip.ParseAddrPort(address); err != nil {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
 		return d.Connect(ctx, address)
 	}
+	conn, err := d.connectIP(ctx, address)
+	if ip := to.Addr().Unmap(); err != nil && d.nat64.Applies(ip, err) {
+		return d.connectTranslated(ctx, netip.AddrPortFrom(ip, to.Port()), err)
+	}
+	return conn, err
+}
+
+// connectIP connects to an IP address and port. If the first attempt hangs, it starts a second one in parallel,
+// because the kernel repeats a lost SYN only after [Timeout].
+func (d *Dialer) connectIP(ctx context.Context, address string) (net.Conn, error) {
 	deadline := time.Now().Add(max(Timeout, direct.DialLimit(ctx)))
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -199,7 +218,8 @@ func (d *Dialer) DialFor(observed string) transport.Dialer {
 
 // CheckAddress returns an error if this node must not dial address for another node, which connected from the
 // host observed. Only a node on this host may name a loopback address, and only one on this link a link-local one.
-func (*Dialer) CheckAddress(address, observed string) error {
+// No node may name either kind inside a NAT64 address.
+func (d *Dialer) CheckAddress(address, observed string) error {
 	a, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil //nolint:nilerr // DialFor checks the addresses of a host name
@@ -209,6 +229,8 @@ func (*Dialer) CheckAddress(address, observed string) error {
 	switch {
 	case to.IsUnspecified() || to.IsMulticast():
 		return fmt.Errorf("address %s is not a unicast address", address)
+	case d.nat64.Forbidden(to):
+		return fmt.Errorf("refusing to dial NAT64 address %s, which stands for an IPv4 address that is not public", address)
 	case to.IsLoopback() && (err != nil || !from.IsLoopback()):
 		return fmt.Errorf("refusing to dial loopback address %s for a node that connected from %s", address, observed)
 	case to.IsLinkLocalUnicast() && (err != nil || !from.IsLinkLocalUnicast()):
@@ -238,7 +260,7 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	_, isDNSError := errors.AsType[*net.DNSError](err)
 	// These failures say nothing about the member.
 	proxyUnusable := proxied && (isDNSError || outbound.LoginFailed(err))
-	if proxyUnusable || errors.Is(err, outbound.ErrDown) {
+	if proxyUnusable || errors.Is(err, outbound.ErrDown) || errors.Is(err, nat64.ErrPending) {
 		return transport.ErrBusy
 	}
 	if err != nil && d.Loop.Overloaded() {

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/errno"
+	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/refusal"
@@ -31,6 +32,7 @@ const (
 	remedyTLSAlert
 	remedyProxy
 	remedyHandshake
+	remedyIPv4
 	remedyNetwork
 	remedyDNS
 	remedyFirewall
@@ -49,6 +51,8 @@ var advice = [remedyCount]string{
 	remedyProxy:    "check outbound.proxy, and that the proxy allows connections to the gossip ports of peers",
 	remedyHandshake: "if the peers are running, check the path MTU with " + mtuCommand(runtime.GOOS) + ", " +
 		"and lower this machine's MTU if only smaller packets get through",
+	remedyIPv4: "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers, " +
+		"or add an IPv6 address to gossip.advertise on a peer that has one",
 	remedyNetwork: "check this machine's network connection, and for peers behind NAT, that they can connect to " +
 		"its gossip port and that relay.offer is on" + localNetworkAdvice(runtime.GOOS),
 	remedyDNS: admin.DNSAdvice,
@@ -142,6 +146,8 @@ func remedyFor(err error) remedy {
 		return remedyProxy
 	case errors.Is(err, transport.ErrHandshakeTimeout):
 		return remedyHandshake
+	case strings.Contains(err.Error(), nat64.NoRoute):
+		return remedyIPv4
 	case admin.DNSFailure(err.Error()):
 		return remedyDNS
 	case errno.Mentions(err, syscall.ENETUNREACH), errno.Mentions(err, syscall.EHOSTUNREACH), errno.Mentions(err, syscall.ENETDOWN):

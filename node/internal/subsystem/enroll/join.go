@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/transport"
@@ -307,6 +308,9 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	}
 	advice := "this node is isolated until you " + exposeAdvice(out.Acceptor)
 	switch {
+	case !dialedBack && strings.Contains(err.Error(), nat64.NoRoute):
+		advice = nat64.NoRoute + ", so this node is isolated until its network has IPv4 or NAT64, or gossip.advertise on " +
+			out.Acceptor.Name + " includes an IPv6 address that leads to that port"
 	case dialedBack && e.Settings().Relay.Offer:
 		advice = "members that can connect to this node will use it as their relay; for a direct path, " + exposeAdvice(out.Acceptor)
 	case dialedBack:
