@@ -158,6 +158,10 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 // adviceFor returns the advice for a dial that failed with the given message: the DNS advice if a lookup failed,
 // and otherwise fallback.
 func adviceFor(failure, fallback string) string {
+	if strings.Contains(failure, "no IPv4 route") {
+		return "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers, " +
+			"or have the peer advertise an IPv6 address"
+	}
 	if admin.DNSFailure(failure) {
 		return admin.DNSAdvice
 	}

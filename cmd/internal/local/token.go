@@ -112,6 +112,11 @@ func StartFailure(err error) error {
 	return err
 }
 
+// lacksIPv4 reports whether the text of a join's error says that this machine could dial none of the IPv4 addresses.
+func lacksIPv4(text string) bool {
+	return strings.Contains(text, "no IPv4 route") && !strings.Contains(text, "through NAT64")
+}
+
 // JoinFailure adds a hint to the error of a failed join.
 func JoinFailure(err error) error {
 	f := cli.Explain(err)
@@ -122,6 +127,9 @@ func JoinFailure(err error) error {
 	case f.Code == cli.ExitUnreachable && strings.Contains(err.Error(), "outbound.proxy"): // the admin socket keeps only the text
 		f.Hint = "check that the member is running; if this machine needs a proxy, check outbound.proxy " +
 			"(--outbound-proxy URL or env), and that the proxy allows that port"
+	case f.Code == cli.ExitUnreachable && lacksIPv4(err.Error()):
+		f.Hint = "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers; " +
+			"or give a running member that advertises an IPv6 address with --at [ADDRESS]:PORT"
 	case f.Code == cli.ExitUnreachable && admin.DNSFailure(err.Error()):
 		f.Hint = admin.DNSAdvice + ", or give a running member's IP address with --at HOST:PORT"
 	case f.Code == cli.ExitUnreachable:

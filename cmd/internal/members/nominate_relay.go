@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -36,7 +37,8 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 	// A relay that registers on its gossip port needs no probe, because the node is connected to that port.
 	sharesPort := func(relay api.RelayView) bool { return slices.Contains(relay.Addresses, relay.RegisterAddress) }
 	addresses := r.RegisterAddresses()
-	if len(addresses) > 0 && !slices.ContainsFunc(r.Relays, sharesPort) && !anyAccepts(ctx, addresses) {
+	// Without a route, the probe proves nothing: the node itself may reach its relays through NAT64.
+	if slices.ContainsFunc(addresses, hasRoute) && !slices.ContainsFunc(r.Relays, sharesPort) && !anyAccepts(ctx, addresses) {
 		a.Warn("cannot connect to the registration port of any of this node's relays (%s), so joining with this token "+
 			"may fail; open that port, or pass another member's registration address with --at", strings.Join(addresses, ", "))
 	}
@@ -44,6 +46,20 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 		a.Hint("the token contains the addresses of this node's current relays, which can change before it expires; " +
 			"consider --at with a stable DNS name")
 	}
+}
+
+// hasRoute reports whether this machine has a route to host:port, and assumes so for a name. It sends no packet.
+func hasRoute(address string) bool {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return true
+	}
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
+	if err != nil {
+		return false
+	}
+	_ = conn.Close()
+	return true
 }
 
 // anyAccepts reports whether any of the addresses accepts a TCP connection within relayProbeTimeout.
