@@ -83,13 +83,14 @@ func TestIPv6OnlyNodeBehindNAT64(t *testing.T) {
 func TestCallerBehindNAT64LeavesItsPeerReachable(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		vm := nw.startFounder(ipv4Only)
-		laptop := nw.joinServer(1, vm, behindNAT64, func(tn *testNode) { tn.cfg.Relay.Use = []string{config.RelayNone} })
+		nw.joinServer(1, vm, ipv4Only) // a member tests its reachability only while it has an active peer
+		laptop := nw.joinServer(2, vm, behindNAT64, func(tn *testNode) { tn.cfg.Relay.Use = []string{config.RelayNone} })
 		nw.advance(30 * time.Second)
 		if status := vm.gossipSnapshot().Relay; status.Needed {
 			t.Errorf("the IPv4 member wants a relay: %v", status.Failures)
 		}
 		laptop.changeRelay(func(c *config.Relay) { c.Use = config.Default().Relay.Use })
-		nw.waitFor(10*time.Second, "the node has a relay", func() bool { return len(laptop.relayNames()) == 1 })
+		nw.waitFor(10*time.Second, "the node has a relay", func() bool { return len(laptop.relayNames()) > 0 })
 	})
 }
 

@@ -36,7 +36,7 @@ func TestRelayCallsItsEdgeOverItsOwnLink(t *testing.T) {
 				began := time.Now() // the clock is virtual
 				err := call()
 				if took := time.Since(began); err != nil || took > 200*time.Millisecond {
-					n.t.Errorf("%s from %s: got %v after %v, want success without a wait for another path", kind, relay.name, err, took)
+					n.t.Errorf("%s from %s: got %v after %v, want success at once", kind, relay.name, err, took)
 				}
 			}
 			if _, err := relay.Query(n.t.Context(), Query{RequireAll: true}); err != nil {

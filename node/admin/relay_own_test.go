@@ -12,7 +12,8 @@ import (
 func TestOwnLinkIsNotThrottled(t *testing.T) {
 	const own, other = "192.0.2.1:7401", "192.0.2.2:7401"
 	var edge gossip.Peer
-	edge.Contact = &view.Contact{ID: pki.ID{2}, Relays: []view.Relay{{Address: other, Throttled: true}, {Address: own, Throttled: true}}}
+	relays := []view.Relay{{Address: other, Throttled: true}, {Address: own, Throttled: true}}
+	edge.Contact = &view.Contact{ID: pki.ID{2}, Relays: relays}
 	for via, want := range map[string]bool{own: false, other: true} {
 		p := Picture{
 			Gossip: &gossip.Snapshot{Contact: &view.Contact{Addresses: []string{own}, OffersRelay: true}},

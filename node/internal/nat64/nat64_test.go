@@ -119,7 +119,8 @@ func expect(t *testing.T, translator *Translator, when, want string, wantTime ti
 func TestAppliesOnlyWithoutAnIPv4Route(t *testing.T) {
 	h, translator := newFakeHost(t, "")
 	const wsaAFNoSupport, wsaAddrNotAvail, wsaNetUnreach, wsaHostUnreach = 10047, 10049, 10051, 10065
-	for _, code := range slices.Concat(noRouteErrors, []syscall.Errno{wsaAFNoSupport, wsaAddrNotAvail, wsaNetUnreach, wsaHostUnreach}) {
+	winsock := []syscall.Errno{wsaAFNoSupport, wsaAddrNotAvail, wsaNetUnreach, wsaHostUnreach}
+	for _, code := range slices.Concat(noRouteErrors, winsock) {
 		if !translator.Applies(public, &net.OpError{Op: "dial", Err: code}) {
 			t.Errorf("error %d is not recognized", code)
 		}
