@@ -1548,11 +1548,14 @@ type PathCheck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TimeMs int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Of the last call or requested test, in Unix milliseconds.
 	// "socket", "no_provider", "excluded", "protocol", "unreachable", "relay", "denied" or "backend"; empty if the path works.
-	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
-	ProviderId    string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
-	ProviderName  string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
-	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                               // The error or, if the path works, what could not be tested.
-	RolesCommand  string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
+	Cause        string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	ProviderId   string `protobuf:"bytes,3,opt,name=provider_id,json=providerId,proto3" json:"provider_id,omitempty"` // Empty if there is no provider.
+	ProviderName string `protobuf:"bytes,4,opt,name=provider_name,json=providerName,proto3" json:"provider_name,omitempty"`
+	Message      string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`                               // The error or, if the path works, what could not be tested.
+	RolesCommand string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
+	// With the cause "unreachable" or "relay": only new connections fail. The provider has passed the
+	// same test over the connection that the forward already has, which also carries new calls.
+	OpenWorks     bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1627,6 +1630,13 @@ func (x *PathCheck) GetRolesCommand() string {
 		return x.RolesCommand
 	}
 	return ""
+}
+
+func (x *PathCheck) GetOpenWorks() bool {
+	if x != nil {
+		return x.OpenWorks
+	}
+	return false
 }
 
 // ConnectRequest holds bytes for the service. Only the first message has service and allow.
@@ -9280,7 +9290,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"error_rate\x18\t \x01(\x01R\terrorRate\x121\n" +
 	"\x06errors\x18\n" +
 	" \x03(\v2\x19.g2g.admin.v1.MethodCallsR\x06errors\x12#\n" +
-	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xbf\x01\n" +
+	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xde\x01\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9288,7 +9298,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"providerId\x12#\n" +
 	"\rprovider_name\x18\x04 \x01(\tR\fproviderName\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12#\n" +
-	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\"T\n" +
+	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\x12\x1d\n" +
+	"\n" +
+	"open_works\x18\a \x01(\bR\topenWorks\"T\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +
@@ -9911,7 +9923,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xf8\x18\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xc2\x19\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -9932,7 +9944,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Found\x12\x1a.g2g.admin.v1.FoundRequest\x1a\x1b.g2g.admin.v1.FoundResponse\x12C\n" +
 	"\x06Rotate\x12\x1b.g2g.admin.v1.RotateRequest\x1a\x1c.g2g.admin.v1.RotateResponse\x12?\n" +
 	"\x04Ping\x12\x19.g2g.admin.v1.PingRequest\x1a\x1a.g2g.admin.v1.PingResponse0\x01\x12@\n" +
-	"\x05Query\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse\x12=\n" +
+	"\x05Query\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse\x12H\n" +
+	"\vStreamQuery\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse0\x01\x12=\n" +
 	"\x04Find\x12\x19.g2g.admin.v1.FindRequest\x1a\x1a.g2g.admin.v1.FindResponse\x12H\n" +
 	"\aMembers\x12\x1c.g2g.admin.v1.MembersRequest\x1a\x1d.g2g.admin.v1.MembersResponse0\x01\x12I\n" +
 	"\bServices\x12\x1d.g2g.admin.v1.ServicesRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12M\n" +
@@ -10184,78 +10197,80 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	53,  // 84: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
 	55,  // 85: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
 	105, // 86: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	109, // 87: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	111, // 88: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	57,  // 89: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	60,  // 90: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	61,  // 91: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	102, // 92: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	62,  // 93: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	64,  // 94: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	67,  // 95: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	69,  // 96: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	67,  // 97: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	71,  // 98: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	73,  // 99: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	75,  // 100: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	77,  // 101: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	80,  // 102: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	82,  // 103: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	79,  // 104: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	85,  // 105: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	109, // 106: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	13,  // 107: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	89,  // 108: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	93,  // 109: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	96,  // 110: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	98,  // 111: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	100, // 112: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 113: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 114: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	27,  // 115: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	29,  // 116: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	31,  // 117: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	35,  // 118: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	44,  // 119: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 120: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 121: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 122: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	41,  // 123: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	46,  // 124: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	50,  // 125: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	92,  // 126: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	52,  // 127: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	54,  // 128: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	56,  // 129: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	106, // 130: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	110, // 131: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	112, // 132: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	58,  // 133: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	58,  // 134: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	58,  // 135: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	103, // 136: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	63,  // 137: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	65,  // 138: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	68,  // 139: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	70,  // 140: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	68,  // 141: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	72,  // 142: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	74,  // 143: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	76,  // 144: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	66,  // 145: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	81,  // 146: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	83,  // 147: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	78,  // 148: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	86,  // 149: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 150: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	14,  // 151: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	90,  // 152: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	94,  // 153: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	97,  // 154: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	99,  // 155: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	101, // 156: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	113, // [113:157] is the sub-list for method output_type
-	69,  // [69:113] is the sub-list for method input_type
+	105, // 87: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	109, // 88: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	111, // 89: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	57,  // 90: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	60,  // 91: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	61,  // 92: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	102, // 93: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	62,  // 94: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	64,  // 95: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	67,  // 96: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	69,  // 97: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	67,  // 98: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	71,  // 99: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	73,  // 100: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	75,  // 101: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	77,  // 102: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	80,  // 103: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	82,  // 104: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	79,  // 105: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	85,  // 106: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	109, // 107: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	13,  // 108: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	89,  // 109: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	93,  // 110: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	96,  // 111: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	98,  // 112: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	100, // 113: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	2,   // 114: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 115: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	27,  // 116: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	29,  // 117: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	31,  // 118: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	35,  // 119: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	44,  // 120: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 121: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 122: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 123: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	41,  // 124: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	46,  // 125: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	50,  // 126: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	92,  // 127: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	52,  // 128: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	54,  // 129: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	56,  // 130: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	106, // 131: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	106, // 132: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	110, // 133: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	112, // 134: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	58,  // 135: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 136: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 137: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	103, // 138: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	63,  // 139: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	65,  // 140: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	68,  // 141: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	70,  // 142: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	68,  // 143: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	72,  // 144: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	74,  // 145: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	76,  // 146: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	66,  // 147: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	81,  // 148: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	83,  // 149: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	78,  // 150: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	86,  // 151: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 152: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	14,  // 153: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	90,  // 154: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	94,  // 155: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	97,  // 156: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	99,  // 157: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	101, // 158: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	114, // [114:159] is the sub-list for method output_type
+	69,  // [69:114] is the sub-list for method input_type
 	69,  // [69:69] is the sub-list for extension type_name
 	69,  // [69:69] is the sub-list for extension extendee
 	0,   // [0:69] is the sub-list for field type_name

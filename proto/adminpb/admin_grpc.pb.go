@@ -40,6 +40,7 @@ const (
 	Admin_Rotate_FullMethodName           = "/g2g.admin.v1.Admin/Rotate"
 	Admin_Ping_FullMethodName             = "/g2g.admin.v1.Admin/Ping"
 	Admin_Query_FullMethodName            = "/g2g.admin.v1.Admin/Query"
+	Admin_StreamQuery_FullMethodName      = "/g2g.admin.v1.Admin/StreamQuery"
 	Admin_Find_FullMethodName             = "/g2g.admin.v1.Admin/Find"
 	Admin_Members_FullMethodName          = "/g2g.admin.v1.Admin/Members"
 	Admin_Services_FullMethodName         = "/g2g.admin.v1.Admin/Services"
@@ -116,6 +117,9 @@ type AdminClient interface {
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PingResponse], error)
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryResponse, error)
+	// StreamQuery is like Query, but also sends answers while the query runs, in messages that have no
+	// other field. The last message has a coverage, and is the whole result, including those answers.
+	StreamQuery(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
 	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
 	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error)
 	// Members lists the members of the whole network by querying all of them.
@@ -402,6 +406,25 @@ func (c *adminClient) Query(ctx context.Context, in *QueryRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *adminClient) StreamQuery(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_StreamQuery_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[QueryRequest, QueryResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_StreamQueryClient = grpc.ServerStreamingClient[QueryResponse]
+
 func (c *adminClient) Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FindResponse)
@@ -414,7 +437,7 @@ func (c *adminClient) Find(ctx context.Context, in *FindRequest, opts ...grpc.Ca
 
 func (c *adminClient) Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_Members_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_Members_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -493,7 +516,7 @@ func (c *adminClient) PublishSignature(ctx context.Context, in *PublishSignature
 
 func (c *adminClient) LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[5], Admin_LoadData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_LoadData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -516,7 +539,7 @@ func (c *adminClient) ClearData(ctx context.Context, in *ClearDataRequest, opts 
 
 func (c *adminClient) PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_PreviewData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_PreviewData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -539,7 +562,7 @@ func (c *adminClient) PurgeData(ctx context.Context, in *PurgeDataRequest, opts 
 
 func (c *adminClient) DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_DataOrigins_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_DataOrigins_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -568,7 +591,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -607,7 +630,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -640,7 +663,7 @@ func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ..
 
 func (c *adminClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Connect_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Connect_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -653,7 +676,7 @@ type Admin_ConnectClient = grpc.BidiStreamingClient[ConnectRequest, ConnectRespo
 
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -758,6 +781,9 @@ type AdminServer interface {
 	Ping(*PingRequest, grpc.ServerStreamingServer[PingResponse]) error
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
 	Query(context.Context, *QueryRequest) (*QueryResponse, error)
+	// StreamQuery is like Query, but also sends answers while the query runs, in messages that have no
+	// other field. The last message has a coverage, and is the whole result, including those answers.
+	StreamQuery(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
 	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
 	Find(context.Context, *FindRequest) (*FindResponse, error)
 	// Members lists the members of the whole network by querying all of them.
@@ -881,6 +907,9 @@ func (UnimplementedAdminServer) Ping(*PingRequest, grpc.ServerStreamingServer[Pi
 }
 func (UnimplementedAdminServer) Query(context.Context, *QueryRequest) (*QueryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Query not implemented")
+}
+func (UnimplementedAdminServer) StreamQuery(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error {
+	return status.Error(codes.Unimplemented, "method StreamQuery not implemented")
 }
 func (UnimplementedAdminServer) Find(context.Context, *FindRequest) (*FindResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Find not implemented")
@@ -1276,6 +1305,17 @@ func _Admin_Query_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Admin_StreamQuery_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(QueryRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).StreamQuery(m, &grpc.GenericServerStream[QueryRequest, QueryResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_StreamQueryServer = grpc.ServerStreamingServer[QueryResponse]
 
 func _Admin_Find_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FindRequest)
@@ -1828,6 +1868,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Ping",
 			Handler:       _Admin_Ping_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "StreamQuery",
+			Handler:       _Admin_StreamQuery_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -3855,7 +3855,10 @@ type QueryAnswers struct {
 	// In the last message, if `all` is set or the query is `g2g.find`: `COVERAGE_COMPLETE` if no entry
 	// was dropped, `COVERAGE_PARTIAL` if one was, and unspecified if a node without feature flag 64 took
 	// part.
-	Coverage      Coverage `protobuf:"varint,4,opt,name=coverage,proto3,enum=g2g.gossip.v1.Coverage" json:"coverage,omitempty"`
+	Coverage Coverage `protobuf:"varint,4,opt,name=coverage,proto3,enum=g2g.gossip.v1.Coverage" json:"coverage,omitempty"`
+	// Set if the responder is still collecting, and the last answer so far does not continue in the
+	// next message. The requester can use the answers so far even if the rest never arrives.
+	Interim       bool `protobuf:"varint,5,opt,name=interim,proto3" json:"interim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3916,6 +3919,13 @@ func (x *QueryAnswers) GetCoverage() Coverage {
 		return x.Coverage
 	}
 	return Coverage_COVERAGE_UNSPECIFIED
+}
+
+func (x *QueryAnswers) GetInterim() bool {
+	if x != nil {
+		return x.Interim
+	}
+	return false
 }
 
 type QueryMember struct {
@@ -4802,12 +4812,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\aanswers\x18\x02 \x01(\v2\x1b.g2g.gossip.v1.QueryAnswersH\x00R\aanswersB\x06\n" +
 	"\x04step\"#\n" +
 	"\rQueryAccepted\x12\x12\n" +
-	"\x04seen\x18\x01 \x01(\bR\x04seen\"\xca\x01\n" +
+	"\x04seen\x18\x01 \x01(\bR\x04seen\"\xe4\x01\n" +
 	"\fQueryAnswers\x124\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1a.g2g.gossip.v1.QueryAnswerR\aanswers\x12\x19\n" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x124\n" +
 	"\amembers\x18\x03 \x03(\v2\x1a.g2g.gossip.v1.QueryMemberR\amembers\x123\n" +
-	"\bcoverage\x18\x04 \x01(\x0e2\x17.g2g.gossip.v1.CoverageR\bcoverage\"M\n" +
+	"\bcoverage\x18\x04 \x01(\x0e2\x17.g2g.gossip.v1.CoverageR\bcoverage\x12\x18\n" +
+	"\ainterim\x18\x05 \x01(\bR\ainterim\"M\n" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
