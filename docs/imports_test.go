@@ -41,6 +41,7 @@ var layers = map[string]int{
 	"node/internal/errno":       0,
 	"node/internal/lists":       0,
 	"node/internal/chans":       0,
+	"node/internal/interim":     0,
 	"node/internal/records":     0,
 	"node/internal/admissions":  1,
 	"node/internal/roles":       1,

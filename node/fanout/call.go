@@ -5,7 +5,10 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/interim"
 )
 
 const (
@@ -36,6 +39,9 @@ type outcome struct {
 	sent     time.Duration // when the request was sent, since the work began
 	took     time.Duration // from then until the acknowledgment
 	response Response
+
+	interim bool // the call continues, and response holds only its answers so far
+	taken   int  // how many of the answers were in earlier interim outcomes
 }
 
 // send starts a call to p in the background, and reports whether it did. It does not if p is too far
@@ -45,6 +51,7 @@ func (w *work) send(p Peer) bool {
 	if ok {
 		w.asked++
 		w.running++
+		w.calling[p.ID] = true
 		go func() { w.outcomes <- w.call(p, r) }()
 	}
 	return ok
@@ -107,7 +114,17 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 		defer hedge.Stop()
 	}
 	seen := false
-	response, err := carrier.Ask(w.ctx, p.ID, r, func(duplicate bool) {
+	ctx := w.ctx
+	if !isLookup(r.Name) {
+		ctx = interim.With(ctx, func(soFar Response) {
+			early := out
+			early.interim = true
+			early.response.Answers = slices.Clone(soFar.Answers) // the carrier goes on changing its list
+			w.outcomes <- early
+			out.taken = len(soFar.Answers)
+		})
+	}
+	response, err := carrier.Ask(ctx, p.ID, r, func(duplicate bool) {
 		if hedge != nil {
 			hedge.Stop()
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/interim"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -20,6 +21,7 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	if e.hasSeen(r.ID) {
 		return nil, nil
 	}
+	ctx, report := interim.Take[[]Answer](ctx)
 	ctx, t := e.admit(ctx, from, r)
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -41,6 +43,7 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
 	w.parts.Store(1) // for run; answer adds one for the handler
 	w.req.hold = w.hold
+	w.report = report
 	e.add(from, load{running: 1})
 	return w, nil
 }

@@ -59,7 +59,7 @@ func (r Result) gap() string {
 		}
 		return "missed " + strings.Join(names, ", ")
 	case r.Coverage == Partial:
-		return "part of the result exceeded a size limit"
+		return "part of the result did not arrive in time or exceeded a size limit"
 	}
 	return "cannot confirm that the query reached every member"
 }

@@ -30,8 +30,12 @@ type work struct {
 	sampling bool
 	spare    []Peer // peers that may still be asked, in order
 	outcomes chan outcome
-	slow     chan struct{} // a peer of a sampling query is slow to acknowledge it
-	running  int           // calls in flight
+	slow     chan struct{}   // a peer of a sampling query is slow to acknowledge it
+	running  int             // calls in flight
+	calling  map[pki.ID]bool // the peers of those calls
+
+	report   func([]Answer) // receives answers before the query ends, and must not block; may be nil
+	reported map[pki.ID]bool
 
 	asked, seen, failed, instead, short int
 }
@@ -39,6 +43,9 @@ type work struct {
 // run collects answers until every call and the handler have ended, or the budget expires.
 func (w *work) run() {
 	w.outcomes, w.slow = make(chan outcome), make(chan struct{})
+	w.calling, w.reported = map[pki.ID]bool{}, map[pki.ID]bool{}
+	reportDue, stopReports := w.reportTicks()
+	defer stopReports()
 	var answered <-chan handled
 	if !isLookup(w.req.Name) || w.engine.cfg.Directory == nil {
 		answered = w.answer()
@@ -62,6 +69,8 @@ func (w *work) run() {
 			w.take(out)
 		case <-w.slow:
 			w.fallBack()
+		case <-reportDue:
+			w.reportAnswers()
 		case <-w.ctx.Done():
 		}
 	}
@@ -127,9 +136,14 @@ func (w *work) keep(a Answer, rank uint64) bool {
 	return w.answers.add(a, rank)
 }
 
-// take records the outcome of a call.
+// take records the outcome of a call, or the answers that arrive before it ends.
 func (w *work) take(out outcome) {
+	if out.interim {
+		w.takeAnswers(out)
+		return
+	}
 	w.running--
+	delete(w.calling, out.peer.ID)
 	if out.busy {
 		w.note(out.peer.member(Busy)) // also if it accepted later and then ran out of time
 	}
@@ -142,19 +156,27 @@ func (w *work) take(out outcome) {
 	default:
 		w.failed++
 	}
+	// The peer may count as reached, but the list of the members that it missed is lost.
+	w.roster.partial = w.roster.partial || out.taken > 0
 	w.note(out.peer.member(out.missed))
 	w.fallBack()
 }
 
-// merge adds a peer's response. It converts the peer's elapsed times to local ones by adding the
+// takeAnswers adds the new answers of a call. It converts the peer's elapsed times to local ones by adding the
 // time at which the request was sent and half of the wait for the acknowledgment.
-func (w *work) merge(out outcome) {
+func (w *work) takeAnswers(out outcome) {
 	now := time.Since(w.began)
-	r := out.response
-	for _, a := range r.Answers {
+	answers := out.response.Answers
+	for _, a := range answers[min(out.taken, len(answers)):] {
 		a.Elapsed = min(now, out.sent+out.took/2+a.Elapsed)
 		w.takeRelayed(a, out.peer.ID)
 	}
+}
+
+// merge adds a peer's response.
+func (w *work) merge(out outcome) {
+	w.takeAnswers(out)
+	r := out.response
 	w.answers.leaveOut(r.LeftOut)
 	w.roster.absorb(r.Coverage)
 	// A member that adds no entry to the roster does not need the memory that was reserved for it.
@@ -200,9 +222,9 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 	w.note(m)
 }
 
-// response returns what this node sends back to the peer that asked it.
+// response returns what this node sends back to the peer that asked it, after its reports.
 func (w *work) response() Response {
-	r := Response{Answers: w.answers.answers, LeftOut: w.answers.leftOut}
+	r := Response{Answers: w.unreported(), LeftOut: w.answers.leftOut}
 	if w.req.All || w.req.Name == findQuery {
 		r.Coverage = w.roster.coverage()
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/interim"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -31,7 +33,7 @@ const (
 	// maxSharedQuestion limits the payload of a flood on a gossip connection.
 	maxSharedQuestion = 16 << 10
 	// maxParts limits the response messages for one query. The largest valid result takes about
-	// 150.
+	// 150, and interim answers add up to 16.
 	maxParts = 192
 	// queryGrace is how long a query may overrun its budget. After that, the sender has given up
 	// and unsent answers are discarded.
@@ -50,7 +52,11 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	}
 	deadline := time.Now().Add(r.Budget + queryGrace)
 	isNew := false
-	response, err := s.Queries.Serve(stream.Context(), member.ID, r, func(seen bool) error {
+	var sends interim.Queue
+	ctx := interim.With(stream.Context(), func(answers []fanout.Answer) {
+		sends.Add(func() error { return sendInterim(stream, answers) })
+	})
+	response, err := s.Queries.Serve(ctx, member.ID, r, func(seen bool) error {
 		isNew = !seen
 		return stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Accepted{Accepted: &gossippb.QueryAccepted{Seen: seen}}})
 	})
@@ -62,7 +68,9 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	case !isNew: // a duplicate gets only the acknowledgment
 		return nil
 	}
-	return within(time.Until(deadline), errUnread, func() error { return sendAnswers(stream, response) })
+	return within(time.Until(deadline), errUnread, func() error {
+		return sends.Finish(func() error { return sendAnswers(stream, response) })
+	})
 }
 
 var errUnread = status.Error(codes.DeadlineExceeded, "the answers were not read in time")
@@ -70,6 +78,18 @@ var errUnread = status.Error(codes.DeadlineExceeded, "the answers were not read 
 func sendAnswers(stream grpc.ServerStreamingServer[gossippb.QueryResponse], r fanout.Response) error {
 	for answers := range wire.EncodeQueryAnswers(r) {
 		if err := stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: answers}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendInterim sends answers ahead of the rest of the response.
+func sendInterim(stream grpc.ServerStreamingServer[gossippb.QueryResponse], answers []fanout.Answer) error {
+	parts := slices.Collect(wire.EncodeQueryAnswers(fanout.Response{Answers: answers}))
+	parts[len(parts)-1].Interim = true
+	for _, part := range parts {
+		if err := stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: part}}); err != nil {
 			return err
 		}
 	}
@@ -149,7 +169,17 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 	if first.GetAccepted().GetSeen() {
 		return fanout.Response{}, nil
 	}
+	return p.gatherAnswers(ctx, to, stream, r)
+}
+
+// gatherAnswers reads the response to r. Whenever the peer marks a message as interim, it passes the response so far to the
+// function that ctx has for interim results.
+func (p *Pool) gatherAnswers(
+	ctx context.Context, to pki.ID, stream grpc.ServerStreamingClient[gossippb.QueryResponse], r fanout.Request,
+) (fanout.Response, error) {
+	_, report := interim.Take[fanout.Response](ctx)
 	answers := r.Gather()
+	afterFull, warmed := false, false
 	for i := range maxParts {
 		next, err := stream.Recv()
 		if errors.Is(err, io.EOF) && i > 0 {
@@ -161,13 +191,22 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
 			return fanout.Response{}, err
 		}
-		// A response of several messages needs a larger window than gossip's, so open the application connection
-		// for the next query.
-		if i == 1 {
+		if next.GetAnswers().GetInterim() && report != nil {
+			soFar, err := answers.Response()
+			if err != nil {
+				return fanout.Response{}, err
+			}
+			report(soFar)
+		}
+		// A response that overflows a message needs a larger window than gossip's, so open the application
+		// connection for the next query.
+		if afterFull && !warmed {
+			warmed = true
 			if programConn, err := p.get(to, forPrograms, nil); err == nil {
 				programConn.Connect()
 			}
 		}
+		afterFull = !next.GetAnswers().GetInterim()
 	}
 	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }

@@ -26,12 +26,13 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	if err != nil {
 		return fanout.Result{}, err
 	}
-	listCtx, cancel := context.WithCancel(ctx)
+	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
+	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
+	listCtx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	var listing Listing
 	l := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}
 	listed := make(chan error, 1)
-	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
 	go func() {
 		var err error
 		listing, err = f.list(listCtx, l, budget)
