@@ -7,12 +7,37 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/interim"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
+
+// A query leaves a share of its caller's time, up to maxReplyMargin, for the reply to arrive.
+const (
+	replyMarginShare = 10
+	maxReplyMargin   = 2 * time.Second
+)
+
+// StreamQuery is like Query, but also sends the answers as they arrive.
+func (s *service) StreamQuery(pb *adminpb.QueryRequest, stream grpc.ServerStreamingServer[adminpb.QueryResponse]) error {
+	var sends interim.Queue
+	ctx := interim.With(stream.Context(), func(answers []fanout.Answer) {
+		sends.Add(func() error {
+			return stream.Send(&adminpb.QueryResponse{Answers: resultOf(fanout.Result{Answers: answers}).GetAnswers()})
+		})
+	})
+	result, err := s.Query(ctx, pb)
+	return sends.Finish(func() error {
+		if err != nil {
+			return err
+		}
+		return stream.Send(result)
+	})
+}
 
 // Query sends a query across the network and collects the answers.
 func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
@@ -20,13 +45,21 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > maxMs {
 		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), maxMs)
 	}
+	// On an overloaded machine, the query may start so late that its timeout would outlast the caller's.
+	if deadline, ok := ctx.Deadline(); ok {
+		margin := min(time.Until(deadline)/replyMarginShare, maxReplyMargin)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-margin))
+		defer cancel()
+	}
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(), RequireAnswers: pb.GetMatching(),
 	})
 	// A partial result is still a response, and its coverage shows what is missing.
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
-	if err != nil && !busy && !errors.Is(err, fanout.ErrIncomplete) {
+	expired := errors.Is(err, context.DeadlineExceeded) && len(r.Reached)+len(r.Missed) > 0
+	if err != nil && !busy && !expired && !errors.Is(err, fanout.ErrIncomplete) {
 		return nil, err
 	}
 	out := resultOf(r)
