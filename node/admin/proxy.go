@@ -132,7 +132,7 @@ func (s *service) requireForward(ctx context.Context, service string) error {
 func checkOf(c health.Check) *adminpb.PathCheck {
 	return &adminpb.PathCheck{
 		TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
-		RolesCommand: c.RolesCommand,
+		RolesCommand: c.RolesCommand, OpenWorks: c.OpenWorks,
 	}
 }
 

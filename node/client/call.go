@@ -90,7 +90,7 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	awaitsResponse := attempt != nil && !attempt.Tunnel && !attempt.Stream && attempt.Responses.Load() == 0
 	silent := !info.BytesReceived || awaitsResponse
 	switch {
-	case !info.BytesSent:
+	case !info.BytesSent, attempt != nil && attempt.Test:
 		return balance.Unsent
 	case inflight.IsUnsent(info.Trailer), code == codes.Unavailable && len(info.Trailer) == 0:
 		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its

@@ -130,7 +130,11 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 	if cause == "" {
 		return cause
 	}
-	if last := u.failure.Load(); last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
+	last := u.failure.Load()
+	if last != nil && (*last)[0].OpenWorks { // the call's failure is newer than that test
+		last = nil
+	}
+	if last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
 		// The call reached no peer or confirms the remembered failure. Only update the time, because the remembered
 		// checks may come from a retest of all providers.
 		u.failure.CompareAndSwap(last, new(dated(*last, time.Now())))
@@ -165,12 +169,21 @@ func dated(checks []health.Check, at time.Time) []health.Check {
 	return checks
 }
 
+// progress returns a number that is higher the further a call gets at the provider of c.
+func progress(c health.Check) int {
+	switch {
+	case c.Cause == "":
+		return len(health.Causes) + 1
+	case c.OpenWorks:
+		return len(health.Causes)
+	}
+	return slices.Index(health.Causes, c.Cause)
+}
+
 // remember sorts checks so that the provider at which a call gets furthest is first, and returns the first maxChecks.
 // Unless that provider works, it stores them as the forward's failure and starts the retests.
 func (u *upstream) remember(checks []health.Check) []health.Check {
-	// Success is not among the causes. Its index of -1 becomes the highest uint.
-	rank := func(c health.Check) uint { return uint(slices.Index(health.Causes, c.Cause)) }
-	slices.SortStableFunc(checks, func(a, b health.Check) int { return cmp.Compare(rank(b), rank(a)) })
+	slices.SortStableFunc(checks, func(a, b health.Check) int { return cmp.Compare(progress(b), progress(a)) })
 	checks = slices.Clone(checks[:min(len(checks), maxChecks)])
 	if checks[0].Cause == "" {
 		u.failure.Store(nil)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -39,6 +40,11 @@ func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Chec
 	}
 	up := newUpstream(f.config, rule, nil)
 	defer up.close()
+	for _, e := range *f.entries.Load() {
+		if cached := e.upstreams.current().services.lookup(rule.Name()); cached != nil && cached.Address == rule.Address {
+			up.lent = cached.openConn()
+		}
+	}
 	return up.check(ctx)
 }
 
@@ -70,6 +76,11 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 		probes.Go(func() { probed[i] = u.probe(ctx, usable[i]) })
 	}
 	probes.Wait()
+	if len(usable) > 0 {
+		u.testOpen(ctx, probed, true)
+	} else { // only then does the balancer stay connected to providers that are out of the query order
+		u.testOpen(ctx, checks, false)
+	}
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -118,9 +129,7 @@ func (u *upstream) untested(p gossip.Place) health.Check {
 	return checkOf(p, "", "it answers, but its version of g2g is too old to test its allow list")
 }
 
-// sendProbe makes the call that tests the path to p, and returns nil if the provider accepts it. An older provider
-// treats it as a normal call: it opens a tunnel, which sendProbe closes without data, or passes on a method that no
-// backend has.
+// sendProbe tests the path to p over a new connection, and returns nil if the provider accepts the test.
 func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) error {
 	only := u.selection()
 	only.Find = nil
@@ -130,6 +139,12 @@ func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) e
 		return err
 	}
 	defer conn.Close()
+	return u.sendProbeOver(ctx, conn, seen)
+}
+
+// sendProbeOver makes the call that tests a path, and returns nil if the provider accepts it. An older provider treats it
+// as a normal call: it opens a tunnel, which sendProbeOver closes without data, or passes on a method that no backend has.
+func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, seen *reach) error {
 	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")), probeTime)
 	defer cancel()
 	method := checkMethod(u.Name(), u.Protocol == config.ProtocolGRPCApp)

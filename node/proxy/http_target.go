@@ -155,6 +155,16 @@ func (c *serviceCache) acquire(service string, create func() *forward) (f *forwa
 	}
 }
 
+// lookup returns the upstream of a service, or nil if it has none.
+func (c *serviceCache) lookup(service string) *upstream {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if entry := c.entries[service]; entry != nil {
+		return entry.upstreams.current()
+	}
+	return nil
+}
+
 // leastRecentlyUsed returns the service that has had no tunnel for longest, or "". The caller holds the lock.
 func (c *serviceCache) leastRecentlyUsed() (oldest string) {
 	for service, entry := range c.entries {

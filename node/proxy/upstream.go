@@ -128,6 +128,7 @@ type upstream struct {
 
 	mu   sync.Mutex
 	made *grpc.ClientConn
+	lent *grpc.ClientConn // for a test of one service of a proxy: the proxy's open connection for it, if any
 }
 
 // auxiliary reports whether a service describes its server rather than doing a job of its own.

@@ -39,11 +39,17 @@ type Check struct {
 	Message  string    `json:"message"`
 	Advice   string    `json:"advice"` // set by ChecksOf
 
+	// OpenWorks means that only new connections fail. The provider passed the test over the forward's open connection.
+	OpenWorks bool `json:"open_works"`
+
 	RolesCommand string `json:"-"` // grants the role that is missing, if one is; part of the advice
 }
 
 // String returns the cause, the provider and the message.
 func (c Check) String() string {
+	if c.OpenWorks {
+		return fmt.Sprintf("provider %s: %s", c.Name, c.Message)
+	}
 	if c.Name == "" {
 		return fmt.Sprintf("%s: %s", c.Cause, c.Message)
 	}
@@ -57,7 +63,7 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 		c := Check{
 			Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
 			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
-			RolesCommand: pb.GetRolesCommand(),
+			RolesCommand: pb.GetRolesCommand(), OpenWorks: pb.GetOpenWorks(),
 		}
 		checks = append(checks, c)
 	}
@@ -113,6 +119,9 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	switch {
 	case service == "*" && c.Cause == "": // the message says that services are tested one by one
 		return ""
+	case c.OpenWorks:
+		return fmt.Sprintf("do not restart either node before a relay for %s is running or its address is reachable; "+
+			"on this node, g2g why %s shows what failed", name, c.Provider)
 	case c.Cause == CauseNoProvider && self != "" && c.Provider == self && !forward.GetLocal():
 		return localAdvice(forward)
 	case c.Cause == CauseDenied && self != "" && c.Provider == self:
@@ -250,8 +259,12 @@ func (d *diagnosis) forwards() {
 	if len(failing) > 1 {
 		detail += fmt.Sprintf(" (and %d more in g2g forward list)", len(failing)-1)
 	}
-	if len(failing) > 0 {
-		d.add(Forward, detail, advice)
+	if len(failing) == 0 {
+		return
+	}
+	d.add(Forward, detail, advice)
+	if !slices.ContainsFunc(failing, func(c Check) bool { return !c.OpenWorks }) {
+		d.findings[len(d.findings)-1].Summary = "a forward cannot reconnect"
 	}
 }
 

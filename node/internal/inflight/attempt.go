@@ -74,6 +74,7 @@ type Attempt struct {
 	Waits     bool     // the call waits for a healthy provider instead of trying unhealthy ones
 	Stream    bool     // the method is known not to be unary
 	Tunnel    bool
+	Test      bool // the call only tests the path, so its result does not affect balancing
 
 	// The caller counts the messages. An empty one in a tunnel is a half-close instead.
 	Requests, Responses              atomic.Int64
