@@ -192,6 +192,8 @@ func (svc *service) obstacleTo(peer *adminpb.Peer) string {
 		return "lacks the role " + strings.Join(allowedRoles, " or ")
 	case !isAllowed:
 		return obstacles[health.CauseExcluded]
+	case failedCheck >= 0 && svc.checks[failedCheck].OpenWorks:
+		return "takes no new connections"
 	case failedCheck >= 0:
 		return obstacles[svc.checks[failedCheck].Cause]
 	}
@@ -248,6 +250,8 @@ func (svc *service) down() bool {
 // status returns the most serious condition of the service, with its glyph and color.
 func (svc *service) status() word {
 	switch {
+	case len(svc.checks) > 0 && !slices.ContainsFunc(svc.forwards, isBroken):
+		return word{bold | warn, "▲ degraded"}
 	case svc.down():
 		return word{bold | bad, "✗ down"}
 	case len(svc.checks) > 0:
@@ -270,6 +274,11 @@ func (svc *service) status() word {
 		return word{good, "○ " + draining}
 	}
 	return word{good, "● up"}
+}
+
+// isBroken reports whether a forward is failing even over its open connections.
+func isBroken(f *adminpb.ProxyRule) bool {
+	return len(f.GetChecks()) > 0 && !f.GetChecks()[0].GetOpenWorks()
 }
 
 // problem describes why the service fails and on which node, or returns "". In a partial view, the lack of

@@ -3,8 +3,13 @@ package api
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -44,6 +49,7 @@ type QueryView struct {
 
 	Counted bool `json:"-"` // the node looked for the matching members
 	Busy    bool `json:"-"` // the result is partial because of overload
+	CutOff  bool `json:"-"` // the node's result did not arrive, so only the answers so far are known
 
 	Asked, Seen, Failed, Instead, Short uint32 `json:"-"`
 }
@@ -93,12 +99,56 @@ type ComponentView struct {
 // queryGrace is how long the client waits beyond the query's timeout.
 const queryGrace = 5 * time.Second
 
-// Query runs a query across the network.
+// Query runs a query across the network. If the node times out or stops, or ctx is canceled, it returns the error together
+// with a view that has CutOff set.
 func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView, error) {
-	reply, err := within(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace, c.RPC.Query, q)
-	if err != nil {
-		return QueryView{}, err
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace)
+	defer cancel()
+	var result *adminpb.QueryResponse
+	var answers []*adminpb.QueryAnswer
+	err := each(ctx, c.RPC.StreamQuery, q, func(part *adminpb.QueryResponse) error {
+		if part.GetCoverage() != "" {
+			result = part
+		} else {
+			answers = append(answers, part.GetAnswers()...)
+		}
+		return nil
+	})
+	if status.Code(err) == codes.Unimplemented { // an older node, which has not run the query
+		result, err = c.RPC.Query(ctx, q)
 	}
+	switch code := status.Code(err); {
+	case result != nil:
+		return queryViewOf(result), nil
+	case errors.Is(ctx.Err(), context.DeadlineExceeded), code == codes.DeadlineExceeded:
+		return cutOffView(answers), TimeoutError(c.Dir)
+	case ctx.Err() != nil:
+		return cutOffView(answers), context.Cause(ctx)
+	case err == nil, code == codes.Unavailable:
+		return cutOffView(answers), c.ended(err)
+	case cli.CodeOf(err) == cli.ExitUnreachable: // the unary call has timed out
+		return cutOffView(answers), err
+	}
+	return QueryView{}, err
+}
+
+// cutOffView returns the view of a query of which only the given answers have arrived.
+func cutOffView(answers []*adminpb.QueryAnswer) QueryView {
+	slices.SortStableFunc(answers, func(a, b *adminpb.QueryAnswer) int {
+		return cmp.Or(cmp.Compare(a.GetHops(), b.GetHops()), cmp.Compare(a.GetElapsedUs(), b.GetElapsedUs()))
+	})
+	v := queryViewOf(&adminpb.QueryResponse{Answers: answers, Coverage: Partial})
+	v.CutOff = true
+	for _, a := range v.Answers {
+		v.Reached = append(v.Reached, MemberView{ID: a.ID, Name: a.Name})
+	}
+	slices.SortStableFunc(v.Reached, func(a, b MemberView) int { return cmp.Compare(a.Name, b.Name) })
+	v.ReachedCount = len(v.Reached)
+	return v
+}
+
+// queryViewOf converts the node's result.
+func queryViewOf(reply *adminpb.QueryResponse) QueryView {
 	v := QueryView{
 		Answers: cli.NonNil(cli.Map(reply.GetAnswers(), answerOf)), Links: []GraphLink{}, Components: []ComponentView{},
 		LeftOut:  reply.GetLeftOut(),
@@ -114,7 +164,7 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	if matching.GetExhaustive() {
 		v.MatchingCount = new(v.Succeeded() + v.UnansweredCount)
 	}
-	return v, nil
+	return v
 }
 
 // Answered returns the number of nodes that had a handler for the query.

@@ -58,7 +58,9 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	// An idle forward produces no finding, so list the forwards that would fail unless a finding covers a forward.
 	if !slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Forward }) {
 		for _, f := range p.Self.Forwards {
-			if c, failing := f.Failure(); failing {
+			if c, failing := f.Failure(); c.OpenWorks {
+				fields = append(fields, cli.Field{Label: "forward", Value: f.Service + ": " + c.String()})
+			} else if failing {
 				fields = append(fields, cli.Field{Label: "forward", Value: f.Service + " is idle, but would fail: " + c.String()})
 			}
 		}

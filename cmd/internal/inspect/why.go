@@ -124,6 +124,9 @@ counts every error but a cancellation, and a second table has each provider's th
 The command says when calls overflow beyond the nearest latency group, and why. On both the calling
 and the providing node, it also counts the calls to each gRPC method.
 
+A test needs a new connection. If that fails, as while the only relay is down, the test is repeated
+over the forward's open connection. The command then says if that one works, and still fails.
+
 Errors of real calls and overflow do not fail a test. Neither does a draining route, unless it leaves
 a forward without a provider.
 

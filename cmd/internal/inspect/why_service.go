@@ -207,6 +207,8 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 			add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
 		}
 		switch {
+		case c.OpenWorks:
+			add("  limited", c.Message)
 		case c.Cause != "":
 			add("  fails at", stepOfCause[c.Cause]+": "+c.Message)
 		case c.Message != "":

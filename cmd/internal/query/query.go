@@ -39,6 +39,9 @@ By default, the exit status is 0 if any node answered, even with an error. It is
   --require-all      The query must reach every live member, matching or not (status 3), and no
                      handler may fail (status 1). Dead members and missing handlers pass.
 
+A query that runs out of time prints the answers that it has, with a warning. If this node hangs or
+stops, the command prints the answers so far and exits with status 3, or with 130 if you interrupt it.
+
 Every query is signed, so that a handler with an "allow" list can check who sent it.
 
 Answers are limited to 1 MiB each and 4 MiB in total. Increase --timeout if you expect large
@@ -168,6 +171,9 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		a.Warn("the running node is too old to count members that were stopped; restart it with this version of g2g")
 	}
 	v, err := awaitAnswers(ctx, a, node, q, o.format)
+	if v.CutOff {
+		return reportCutOff(a, v, o, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -188,6 +194,9 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		if err := printQuery(a, v, o); err != nil {
 			return err
 		}
+	}
+	if ranOutOfTime(v) && v.Answered() > 0 {
+		a.Warn("the result is incomplete, because the query ran out of time")
 	}
 	// If nodes were busy, or --require-all found the coverage incomplete, the errors below explain the lack of
 	// answers.

@@ -62,10 +62,20 @@ func otherMissed(v api.QueryView) []api.MemberView {
 	return api.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
 }
 
+// ranOutOfTime reports whether a member that may match the query was too slow for it, or a relay was.
+func ranOutOfTime(v api.QueryView) bool {
+	if v.MatchingCount != nil && v.UnansweredCount == 0 {
+		return false
+	}
+	lostRelay := v.Coverage == api.Partial && v.MissedCount == 0 && v.LeftOut == 0 && v.Failed > 0
+	return lostRelay || slices.ContainsFunc(v.Missed, func(m api.MemberView) bool { return m.Reason == fanout.Timeout.String() })
+}
+
 // describeQuery summarizes a result in one line.
 func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 	parts := append([]string{describeCount(v)}, describeUnanswered(v)...)
-	if !v.Counted || v.Coverage == api.Unknown || len(otherMissed(v)) > 0 {
+	unnamedLoss := v.Coverage == api.Partial && v.MissedCount == 0
+	if !v.Counted || v.Coverage == api.Unknown || unnamedLoss || len(otherMissed(v)) > 0 {
 		parts = append(parts, describeCoverage(v, q))
 	}
 	if v.LeftOut > 0 {

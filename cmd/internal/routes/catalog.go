@@ -87,8 +87,12 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
 	case want.Service != "" && (len(entries) == 0 || entries[0].Available == 0):
+		why := fmt.Errorf("%s has no available provider", want)
+		if len(entries) > 0 && slices.ContainsFunc(entries[0].Providers, onlyOpenWorks) {
+			why = fmt.Errorf("open connections to %s work, but new ones cannot be made", want)
+		}
 		return &cli.Failure{
-			Why: fmt.Errorf("%s has no available provider", want), Code: cli.ExitNobody,
+			Why: why, Code: cli.ExitNobody,
 			Hint: "run g2g why --service " + cli.ShellWord(want.String()) + ", or g2g route list on the node that should provide it",
 		}
 	case len(entries) == 0:
@@ -184,8 +188,14 @@ func (o offer) lastError() string {
 	if o.LastError == nil {
 		return ""
 	}
+	if o.LastError.OpenWorks {
+		return o.LastError.Message
+	}
 	return string(o.LastError.Cause) + ": " + o.LastError.Message
 }
+
+// onlyOpenWorks reports whether a forward reaches the provider over an open connection, but cannot make another.
+func onlyOpenWorks(p api.ProviderView) bool { return p.LastError != nil && p.LastError.OpenWorks }
 
 // snapshotWithRules returns a snapshot of the node. If the node is too old to report its routes and forwards, it
 // fails with an error that names command.
