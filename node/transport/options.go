@@ -35,13 +35,20 @@ func dialOptions() []grpc.DialOption {
 // calls may have no deadline, so keepalive pings must detect a dead connection.
 func programOptions(l Limits) []grpc.DialOption {
 	return []grpc.DialOption{
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: patience.PingTimeout}),
+		programKeepalive(patience.PingTimeout),
 		grpc.WithMaxHeaderListSize(programHeaders),
 		grpc.WithReadBufferSize(programBuffer),
 		grpc.WithWriteBufferSize(programBuffer),
 		grpc.WithStaticConnWindowSize(l.connWindow()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(int(l.MaxMessage)), grpc.MaxCallSendMsgSize(int(l.MaxMessage))),
 	}
+}
+
+// programKeepalive returns the keepalive of a connection for application calls. It also pings without calls, because
+// some NATs forget a flow after 30 s, and the next call would vanish. An unused connection closes after a minute, so a
+// pause costs at most three pings, which is far less than a handshake.
+func programKeepalive(timeout time.Duration) grpc.DialOption {
+	return grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: timeout, PermitWithoutStream: true})
 }
 
 // bulkOptions returns the overrides of programOptions for bulk transfers. Each batch is a new stream, whose

@@ -47,7 +47,7 @@ const (
 	programStreams = inflight.MaxPerMember + 2*maxOwnCalls
 	maxOwnCalls    = 256 // concurrent calls of g2g's own methods on such a connection
 
-	programPing = patience.Ping // idle time before a keepalive ping during a call
+	programPing = patience.Ping // idle time before a caller's keepalive ping
 
 	// A registration takes seconds, so a connection that lasts longer has been abandoned.
 	registrationStreams  = 4

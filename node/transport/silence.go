@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/keepalive"
 
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
@@ -28,7 +27,7 @@ var (
 func (p *Pool) PatientOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		// gRPC also makes the timeout the socket's TCP_USER_TIMEOUT, which counts from the first lost segment.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: patience.ResumeLimit}),
+		programKeepalive(patience.ResumeLimit),
 		grpc.WithStatsHandler(callCounter{p.config.Registry}),
 		connectParams(true),
 	}

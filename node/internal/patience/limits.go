@@ -16,7 +16,7 @@ const (
 	// a session may have been idle before the outage began.
 	ResumeLimit = Limit + Ping
 
-	// Ping is how long a connection with open calls is silent before gRPC pings it.
+	// Ping is how long a connection is silent before gRPC pings it.
 	Ping = 20 * time.Second
 
 	// PingTimeout is how long the answer may take if the caller is not patient, or has an alternative.

@@ -106,7 +106,7 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	pingDue := s.began.Add(Ping)
 	busyWhenDue := f.Busy && now.After(pingDue)
 	if s.pinged.IsZero() && (busyWhenDue || f.LastCall.After(pingDue)) {
-		s.pinged = latest(pingDue, f.LastCall) // an idle connection is pinged with its next call
+		s.pinged = latest(pingDue, f.LastCall) // the ping of an idle connection counts from its next call
 	}
 	if s.outage.IsZero() && (f.Doubted || f.Deaf) {
 		s.outage = now
