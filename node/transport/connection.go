@@ -37,7 +37,8 @@ type connection struct {
 	verdict  atomic.Pointer[verdict]
 	ending   sync.Once
 	pings    pings
-	replaced atomic.Bool // set by Pool.leaveDetours; it stays open only for its calls in flight
+	replaced atomic.Bool           // set by Pool.leaveDetours; it stays open only for its calls in flight
+	paced    atomic.Pointer[paced] // set after the handshake if it has a session, and on some others
 
 	info      credentials.TLSInfo // what gRPC passes to calls
 	handshake time.Duration       // how long the handshake took
@@ -51,7 +52,7 @@ type connection struct {
 
 	pingedUntil time.Time // if inbound, when gRPC may stop pinging it because of its age
 
-	// Used if it has an owner. Only Pool.Review accesses acknowledged and watch.
+	// Used if it has an owner, and acknowledged also if it is direct. Only Pool.Review accesses acknowledged and watch.
 	sent         sentCalls
 	aborted      atomic.Pointer[error] // see abort
 	acknowledged time.Time             // see lastProgress

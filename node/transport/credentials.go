@@ -175,7 +175,8 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for pacing
 	// too.
 	if open.via != "" || c.calls != nil {
-		return pace(conn, false, open.via != "", open.session), info, nil
+		open.paced.Store(pace(conn, false, open.via != "", open.session))
+		return open.paced.Load(), info, nil
 	}
 	return conn, info, nil
 }
@@ -202,7 +203,7 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 // certificate, if there is one, in open.claims.
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
-	open.session.Negotiate(config, false)
+	open.session.Negotiate(config, pki.ID{}, false)
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	if c.port == portRegistration {
 		config.ClientAuth = tls.NoClientCert
@@ -278,7 +279,8 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	proxiedCalls := c.programs && route.proxied
 	// A relay or proxy buffers data, so the connection needs pacing from the start.
 	if c.via != "" || proxiedCalls {
-		return pace(conn, true, true, c.session), open.info, nil
+		open.paced.Store(pace(conn, true, true, c.session))
+		return open.paced.Load(), open.info, nil
 	}
 	return conn, open.info, nil
 }
@@ -307,7 +309,7 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	if c.via != "" {
 		config.ServerName = relay.ServerName(c.expected, c.programs)
-		c.session.Negotiate(config, c.programs)
+		c.session.Negotiate(config, c.expected, c.programs)
 	}
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {

@@ -23,6 +23,10 @@ const (
 // receiptPrefix starts an HTTP/2 PING frame with the ACK flag, which gRPC ignores. A [receipt] follows.
 var receiptPrefix = []byte{0, 0, 8, pingFrame, ackFlag, 0, 0, 0, 0, 'g', '2'}
 
+// probeFrame is an empty HTTP/2 SETTINGS frame, which the peer must acknowledge. Unlike a PING, it does not count
+// against a server's keepalive policy.
+var probeFrame = []byte{0, 0, 0, settingsFrame, 0, 0, 0, 0, 0}
+
 // A paced connection keeps the queue short on a path through a relay or proxy, whose socket buffers
 // would otherwise hold megabytes of one stream ahead of all other streams and of keepalive pings.
 //
@@ -40,7 +44,7 @@ type paced struct {
 
 	received atomic.Uint32
 	reading  atomic.Bool
-	due      atomic.Bool   // a receipt is waiting to be sent
+	due      atomic.Bool   // a receipt is waiting to be sent, or a probe once the connection is direct
 	arrived  chan struct{} // has an element after a receipt has arrived
 
 	writing sync.Mutex // serializes the writes of gRPC and of receipts
@@ -65,9 +69,6 @@ func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced 
 // Read passes all data on to gRPC. It also processes the receipts in that data, and schedules a receipt of its own when
 // pacing starts and after every receiptBytes.
 func (c *paced) Read(b []byte) (int, error) {
-	if c.session.Direct() {
-		return c.Conn.Read(b)
-	}
 	c.reading.Store(true)
 	n, err := c.Conn.Read(b)
 	c.reading.Store(false)
@@ -78,6 +79,9 @@ func (c *paced) Read(b []byte) (int, error) {
 		if ended && c.in.start[4] == ackFlag { // byte 4 of a frame holds its flags
 			c.acknowledged(c.in.start[:])
 		}
+	}
+	if c.session.Direct() {
+		return n, err
 	}
 	total := c.received.Add(uint32(n)) //nolint:gosec // offsets wrap
 	if c.active && (!wasActive || total-c.covered >= receiptBytes) {
@@ -91,7 +95,7 @@ func (c *paced) Read(b []byte) (int, error) {
 }
 
 // acknowledged handles the start of a frame that has the ACK flag. A receipt advances the send window. The
-// acknowledgment of gRPC's initial SETTINGS frame gives the first RTT sample.
+// acknowledgment of gRPC's initial SETTINGS frame gives the first RTT sample, and any later one answers a probe.
 func (c *paced) acknowledged(frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,12 +103,19 @@ func (c *paced) acknowledged(frame []byte) {
 	if !isReceipt {
 		if frame[3] == settingsFrame { // byte 3 of a frame holds its type
 			c.window.measured(time.Since(c.began))
+			c.session.Answered()
 		}
 		return
 	}
 	c.active = true
 	c.window.deliver(time.Now(), receipt{binary.BigEndian.Uint32(fields), binary.BigEndian.Uint16(fields[4:])})
 	chans.TrySend(c.arrived, struct{}{})
+}
+
+// probe makes the peer of a direct connection send an answer, which the session gets. It does not block.
+func (c *paced) probe() {
+	c.due.Store(true)
+	go c.sendReceipt()
 }
 
 // sendReceipt sends the receipt that is due. If gRPC is in the middle of a frame, Write does that later.
@@ -117,13 +128,18 @@ func (c *paced) sendReceipt() {
 	}
 }
 
-// insertReceipt writes a receipt if one is due and can be inserted. The caller holds c.writing.
+// insertReceipt writes a receipt if one is due and can be inserted. A direct connection needs no receipts, and gets a
+// probe instead. The caller holds c.writing.
 func (c *paced) insertReceipt() {
-	if c.gap && c.due.CompareAndSwap(true, false) {
-		frame := binary.BigEndian.AppendUint32(bytes.Clone(receiptPrefix), c.received.Load())
-		frame = binary.BigEndian.AppendUint16(frame, uint16(time.Since(c.began).Milliseconds())) //nolint:gosec // it wraps
-		_, _ = c.write(frame)                                                                    // gRPC notices a failure itself
+	if !c.gap || !c.due.CompareAndSwap(true, false) {
+		return
 	}
+	frame := probeFrame
+	if !c.session.Direct() {
+		frame = binary.BigEndian.AppendUint32(bytes.Clone(receiptPrefix), c.received.Load())
+		frame = binary.BigEndian.AppendUint16(frame, uint16(time.Since(c.began).Milliseconds())) //nolint:gosec // it wraps
+	}
+	_, _ = c.write(frame) // gRPC notices a failure itself
 }
 
 // Write sends b. It inserts a due receipt between two frames, and blocks there while the send window is full.

@@ -45,10 +45,12 @@ func (o channelOwner) Redial() { (&Channel{pool: o.pool, id: o.id, use: forPatie
 
 // Review closes or replaces the silent connections of patient callers, and closes the inbound connections of callers
 // that have vanished. path describes the path to a peer through the given relay, or the direct path if relay is empty.
-// Review returns the peers to probe. Only one goroutine may call it, about once a second.
+// Review also looks for stalled direct connections.
+// It returns the peers to probe. Only one goroutine may call it, about once a second.
 func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience.Path) (probe []pki.ID) {
 	r := p.config.Registry
 	r.closeAbandoned(now)
+	probe = p.reviewDirect(now)
 	for _, conns := range r.byOwner() {
 		for i, c := range conns {
 			newest := i == len(conns)-1

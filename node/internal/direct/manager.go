@@ -26,7 +26,7 @@ const (
 	minBackoff = 15 * time.Second
 	maxBackoff = time.Hour
 
-	maxRemembered = 1024             // failures, and lost sessions
+	maxRemembered = 1024             // failures, stalls, and lost sessions
 	silence       = 90 * time.Second // more than a working connection has between keepalive pings
 )
 
@@ -42,6 +42,7 @@ type Manager struct {
 	mu       sync.Mutex
 	sessions map[pki.ID][]*Session // oldest first
 	failures []failure             // oldest first
+	stalls   []stall               // oldest first
 	lost     []lostSession
 }
 
@@ -76,6 +77,19 @@ func (m *Manager) full(programs bool) bool {
 	return n >= maxAttempts/2 // the other half is reserved for programs
 }
 
+// callerObstacle returns the state that says why a caller does not ask for an attempt, or Trying if it does.
+func (m *Manager) callerObstacle(s *Session, programs bool) State {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case !m.stalledUntil(s).IsZero():
+		return Stalled
+	case m.full(programs):
+		return Busy
+	}
+	return Trying
+}
+
 // start tracks a session until it closes. If its state is Trying and the limits allow, it also starts
 // an attempt in the background. It returns the resulting state.
 func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
@@ -83,10 +97,17 @@ func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 	defer m.mu.Unlock()
 	// Trying is zero, so this picks the first obstacle, if there is one.
 	state = cmp.Or(s.outcome.State, m.obstacle(), state)
+	if state == Trying {
+		s.remote = to.Addr()
+	}
+	stalledUntil := m.stalledUntil(s)
 	switch {
 	case state != Trying:
 	case !dialable(to):
 		state = Private
+	case !stalledUntil.IsZero():
+		state = Stalled
+		s.retryAt = stalledUntil
 	case time.Now().Before(m.failureOf(s).until):
 		state = Failed
 	case m.full(s.programs):
@@ -119,7 +140,7 @@ func (m *Manager) failureOf(s *Session) failure {
 	}), blank)
 }
 
-// run makes an attempt and records its result. Only the edge backs off, so that the ends always agree.
+// run makes an attempt and records its result. Only the edge backs off after a failure, so that the ends always agree.
 func (m *Manager) run(s *Session, to netip.AddrPort) {
 	release := time.AfterFunc(time.Minute, func() { m.attempts.Add(-1) })
 	err := s.attempt(to)
@@ -150,9 +171,9 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 	}
 }
 
-// remember appends latest to list, and drops the oldest elements beyond maxRemembered.
-func remember[T failure | lostSession](list []T, latest T) []T {
-	return append(list[max(0, len(list)+1-maxRemembered):], latest)
+// remember appends newest to list, and drops the oldest elements beyond maxRemembered.
+func remember[T failure | stall | lostSession](list []T, newest T) []T {
+	return append(list[max(0, len(list)+1-maxRemembered):], newest)
 }
 
 // Outcome describes a connection that this node has made. If that connection is direct or closed, it describes any

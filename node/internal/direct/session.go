@@ -47,13 +47,23 @@ type Session struct {
 	direct  atomic.Bool
 	heard   atomic.Int64 // the time from began to the latest read
 
+	// For detecting a stall.
+	traffic  atomic.Uint64 // bytes in both directions
+	asked    atomic.Int64  // the time from began to the first write since the latest read; 0 if there is none
+	answered atomic.Bool
+	watch    watch
+
 	// Constant once the manager tracks the session.
 	peer     pki.ID
 	programs bool
 	key      []byte
-	id       uint64 // the same at both ends
+	id       uint64     // the same at both ends
+	remote   netip.Addr // the peer's public address, if known
+	retryAt  time.Time  // when the edge's backoff after a stall ends
 
-	outcome Outcome // guarded by the manager
+	// Guarded by the manager.
+	outcome Outcome
+	retried bool // see [Manager.Retry]
 }
 
 // Wrap returns a session on a socket to a relay, from which read bytes of the peer have been taken already.
@@ -68,21 +78,31 @@ func (s *Session) Direct() bool { return s != nil && s.direct.Load() }
 func (s *Session) Read(b []byte) (int, error) {
 	n, err := s.movable.Read(b)
 	s.heard.Store(int64(time.Since(s.began)))
+	s.asked.Store(0)
+	s.traffic.Add(uint64(n)) //nolint:gosec // not negative
 	return n, err
+}
+
+func (s *Session) Write(b []byte) (int, error) {
+	s.asked.CompareAndSwap(0, int64(time.Since(s.began)))
+	s.traffic.Add(uint64(len(b)))
+	return s.movable.Write(b)
 }
 
 // inbound reports whether this node is the edge, to which the peer has connected.
 func (s *Session) inbound() bool { return s.origin.Path == "" }
 
 // Negotiate adds [Protocol] to the configuration of the handshake, unless this end is a caller that
-// could not dial. An edge accepts it in any case, in order to send its reason. s may be nil.
-func (s *Session) Negotiate(config *tls.Config, programs bool) {
+// would not dial. An edge accepts it in any case, in order to send its reason. Only a caller knows peer and
+// programs yet. s may be nil.
+func (s *Session) Negotiate(config *tls.Config, peer pki.ID, programs bool) {
 	if s == nil {
 		return
 	}
+	s.peer = peer
 	s.outcome.State = s.manager.obstacle()
-	if !s.inbound() && s.manager.full(programs) {
-		s.outcome.State = cmp.Or(s.outcome.State, Busy)
+	if !s.inbound() && s.outcome.State == Trying {
+		s.outcome.State = s.manager.callerObstacle(s, programs)
 	}
 	if s.inbound() || s.outcome.State == Trying {
 		config.NextProtos = append([]string{Protocol}, config.NextProtos...)
@@ -128,6 +148,12 @@ func (s *Session) sendOffer(w io.Writer) error {
 	if state = s.manager.start(s, state, s.origin.Caller); state != Trying {
 		ownAddress = netip.AddrPort{}
 	}
+	// Older callers retry only after Failed, and ignore its address. The port holds the seconds of the backoff.
+	if state == Stalled {
+		state = Failed
+		seconds := max(time.Until(s.retryAt), 0)/time.Second + 1
+		ownAddress = netip.AddrPortFrom(netip.Addr{}, uint16(seconds)) //nolint:gosec // at most maxBackoff
+	}
 	_, err := w.Write(AppendAddress([]byte{byte(state)}, ownAddress))
 	return err
 }
@@ -140,7 +166,12 @@ func (s *Session) receiveOffer(r io.Reader) error {
 	}
 	state := min(State(offer[0]), Unsupported) // a peer cannot claim Direct or an unknown state
 	s.outcome.remote = state != Trying
-	s.manager.start(s, state, ParseAddress([AddressSize]byte(offer[1:])))
+	address := ParseAddress([AddressSize]byte(offer[1:]))
+	if state == Failed && address.Port() != 0 { // see sendOffer
+		state = Stalled
+		s.retryAt = time.Now().Add(min(time.Duration(address.Port())*time.Second, maxBackoff))
+	}
+	s.manager.start(s, state, address)
 	return nil
 }
 

@@ -2,7 +2,7 @@ package direct
 
 import "strings"
 
-// A State says whether a connection is direct, or why it is not. The values are part of the protocol.
+// A State says whether a connection is direct, or why it is not. The values up to Unsupported are part of the protocol.
 type State uint8
 
 // The states of a [Session].
@@ -16,6 +16,7 @@ const (
 	CustomDialer
 	Unsupported
 	Direct
+	Stalled // an earlier direct connection has stalled; an offer has it as Failed
 )
 
 var states = [...]struct{ label, reason string }{
@@ -28,6 +29,7 @@ var states = [...]struct{ label, reason string }{
 	CustomDialer: {"dialer", "NODE uses a custom Options.Dial"},
 	Unsupported:  {"unsupported", "the peer or its link to the relay does not support direct connections"},
 	Direct:       {"direct", ""},
+	Stalled:      {"failed", "a direct connection went silent while the relay still worked; a firewall may be dropping them"},
 }
 
 // An Outcome is the state of a connection to a peer.

@@ -2,12 +2,15 @@ package relaying
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/outbound"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -25,19 +28,36 @@ func (r *Relays) obstacle() direct.State {
 	return direct.Trying
 }
 
-// retryDirect replaces the connections to a peer if new ones may become direct, because each connection makes only
-// one attempt. If the last attempt failed, a retry is worth its handshakes only if the calls of programs use the
-// relay, or if another connection to the peer has become direct.
-func (r *Relays) retryDirect(peer pki.ID, carriesPrograms bool) {
-	m := r.Self.Member()
-	dials, _ := m.Registry.Dials(peer)
-	worthwhile := carriesPrograms || r.Direct.KeepPaths(peer, nil) != nil
-	state := dials.Outcome.State
-	unsuccessful := state == direct.Failed || state == direct.Disabled
-	worthRetrying := unsuccessful && worthwhile
-	if state == direct.Busy || worthRetrying {
-		m.Pool.Redial(peer)
+// retryDirect replaces the connections to a relayed peer if new ones may become direct. Every DirectEvery, and when the
+// peer's paths change, it also tries the peer's own addresses.
+func (r *Relays) retryDirect(now time.Time, id pki.ID, peer *relayedPeer, paths []string) {
+	pool := r.Self.Member().Pool
+	if !slices.Equal(ownPaths(peer.paths), ownPaths(paths)) {
+		r.Direct.Moved(id)
 	}
+	due := !now.Before(peer.directAt) || !slices.Equal(peer.paths, paths)
+	if r.Direct.Retry(id, due) {
+		pool.Redial(id)
+	}
+	if !due {
+		return
+	}
+	peer.paths = paths
+	peer.directAt = now.Add(DirectEvery)
+	peer.detour = detourRetry{next: now.Add(firstDetourRetry)} // PreferDirect makes the first attempt
+	r.Loop.Go(func() {
+		ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
+		defer cancel()
+		pool.PreferDirect(ctx, id, paths)
+	})
+}
+
+// ownPaths returns the paths that do not lead through a relay.
+func ownPaths(paths []string) []string {
+	return lists.Filter(paths, func(path string) bool {
+		_, relayed := view.SplitPath(path)
+		return !relayed
+	})
 }
 
 // reconcile exchanges the lists of lost direct connections with a peer, in the background and with retries. It is

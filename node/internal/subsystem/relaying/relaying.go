@@ -234,16 +234,7 @@ func (r *Relays) maintain(now time.Time, machine *gossip.Machine) {
 			peer = &relayedPeer{paths: paths, directAt: now.Add(DirectEvery)}
 		}
 		r.peers[id] = peer
-		if !now.Before(peer.directAt) || !slices.Equal(peer.paths, paths) {
-			peer.paths, peer.directAt = paths, now.Add(DirectEvery)
-			peer.detour = detourRetry{next: now.Add(firstDetourRetry)} // PreferDirect makes the first attempt
-			r.retryDirect(id, len(carriers) > 0)
-			r.Loop.Go(func() {
-				ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
-				defer cancel()
-				m.Pool.PreferDirect(ctx, id, paths)
-			})
-		}
+		r.retryDirect(now, id, peer, paths)
 		r.leaveDetour(now, id, peer, carriers)
 		r.warnThrottled(now, machine, id, peer, carriers)
 	}
