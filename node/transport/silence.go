@@ -50,7 +50,7 @@ func (o channelOwner) Redial() { (&Channel{pool: o.pool, id: o.id, use: forPatie
 func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience.Path) (probe []pki.ID) {
 	r := p.config.Registry
 	r.closeAbandoned(now)
-	probe = p.reviewDirect(now)
+	probe = p.reviewDirect(now, path)
 	for _, conns := range r.byOwner() {
 		for i, c := range conns {
 			newest := i == len(conns)-1

@@ -4,14 +4,17 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // reviewDirect probes the direct connections that have fallen silent, and returns to the relay if one has stalled. It
 // closes nothing, so open calls keep the limits of package patience. It returns the peers to call.
-func (p *Pool) reviewDirect(now time.Time) (call []pki.ID) {
+func (p *Pool) reviewDirect(now time.Time, path func(pki.ID, string) patience.Path) (call []pki.ID) {
 	for c, peerHeard := range p.config.Registry.directConnections() {
 		signs := direct.Signs{LastRead: time.Unix(0, c.lastRead.Load()), PeerHeard: peerHeard, RTT: c.handshake}
+		known := path(c.claims.ID, "")
+		signs.Outage = known.Doubted || known.Deaf
 		if c.session.Probing() { // the probe may wait behind an upload
 			signs.LastRead = c.lastProgress(now)
 		}

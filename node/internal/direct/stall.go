@@ -38,6 +38,7 @@ type Signs struct {
 	LastRead  time.Time     // when the connection last showed that it works
 	PeerHeard time.Time     // when anything last arrived from the peer, on any connection
 	RTT       time.Duration // an upper bound
+	Outage    bool          // gossip cannot reach the peer, or this node has lost its own link
 }
 
 // An Action is what to do about a direct connection.
@@ -60,6 +61,7 @@ type watch struct {
 	since   time.Time     // see retransmittingSince; later data does not change it, because each direction backs off by itself
 	reached time.Time     // when the peer was known to be reachable, although the answer was overdue
 	stalled bool
+	outage  time.Time // when Signs.Outage was last set
 }
 
 // Answered records the answer to a probe. s may be nil.
@@ -83,8 +85,13 @@ func (s *Session) Review(now time.Time, signs Signs) Action {
 		}
 		*w = watch{traffic: w.traffic, pause: w.pause}
 	}
+	if signs.Outage {
+		w.outage = now
+	}
+	// A silence that includes an outage proves nothing, because the peer may have closed the connection unnoticed.
+	excused := w.outage.After(signs.LastRead)
 	switch {
-	case w.stalled:
+	case w.stalled, excused:
 		return Wait
 	case s.Probing():
 		return s.awaitAnswer(now, signs)
@@ -122,8 +129,9 @@ func (s *Session) usedSinceProbe() bool {
 	return traffic-s.watch.traffic >= min(traffic/probeShare, maxUnprobed)
 }
 
-// awaitAnswer decides whether an unanswered probe means a stall. An outage silences the connection too, and TCP doubles
-// its pauses. So once the peer is known to be reachable, the connection gets as long again as it has been silent.
+// awaitAnswer decides whether an unanswered probe means a stall. An outage that gossip has missed silences a connection too,
+// and TCP doubles its pauses. So once the peer is known to be reachable, the connection gets as long again as it
+// has been silent.
 func (s *Session) awaitAnswer(now time.Time, signs Signs) Action {
 	w := &s.watch
 	overdue := latest(w.probed, signs.LastRead).Add(signs.RTT + answerTime)

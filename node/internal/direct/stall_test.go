@@ -44,10 +44,11 @@ func TestWhenADirectConnectionHasStalled(t *testing.T) {
 	for name, c := range map[string]struct {
 		gossip    bool
 		rtt       time.Duration
-		reconnect int // when another connection with the peer begins
-		outage    int // until when the peer is silent on all connections
-		data      int // when other data than an answer arrives
-		answer    int // when the answer arrives
+		reconnect int  // when another connection with the peer begins
+		outage    int  // until when the peer is silent on all connections
+		noticed   bool // gossip notices that outage
+		data      int  // when other data than an answer arrives
+		answer    int  // when the answer arrives
 		want      int
 	}{
 		"flow dropped":                   {want: 6},
@@ -56,6 +57,7 @@ func TestWhenADirectConnectionHasStalled(t *testing.T) {
 		"answered":                       {answer: 2},
 		"answered on a slow path":        {rtt: 3 * time.Second, answer: 12},
 		"outage and TCP's backoff":       {outage: 15, answer: 30},
+		"closed during an outage":        {outage: 8, noticed: true},
 		"peer gone":                      {outage: 100},
 		"idle gossip":                    {gossip: true},
 		"gossip that had to reconnect":   {gossip: true, reconnect: 3, want: 10},
@@ -78,6 +80,7 @@ func TestWhenADirectConnectionHasStalled(t *testing.T) {
 				if c.answer > 0 && second >= c.answer {
 					signs.LastRead = time.Now()
 				}
+				signs.Outage = c.noticed && second < c.outage
 				if second >= c.outage {
 					signs.PeerHeard = time.Now()
 				}
