@@ -195,8 +195,8 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 			return err
 		}
 	}
-	if ranOutOfTime(v) && v.Answered() > 0 {
-		a.Warn("the result is incomplete, because the query ran out of time")
+	if why := whyTooLate(v); why != "" && v.Answered() > 0 {
+		a.Warn("the result is incomplete, because %s", why)
 	}
 	// If nodes were busy, or --require-all found the coverage incomplete, the errors below explain the lack of
 	// answers.

@@ -62,13 +62,25 @@ func otherMissed(v api.QueryView) []api.MemberView {
 	return api.Matching(v.Missed, func(m api.MemberView) bool { return !matches[m.ID] })
 }
 
-// ranOutOfTime reports whether a member that may match the query was too slow for it, or a relay was.
-func ranOutOfTime(v api.QueryView) bool {
-	if v.MatchingCount != nil && v.UnansweredCount == 0 {
-		return false
+// whyTooLate says why the answers of members that may match the query came too late for it. It returns "" if none did.
+func whyTooLate(v api.QueryView) string {
+	absent := v.Missed
+	if v.MatchingCount != nil {
+		absent = v.Unanswered
 	}
-	lostRelay := v.Coverage == api.Partial && v.MissedCount == 0 && v.LeftOut == 0 && v.Failed > 0
-	return lostRelay || slices.ContainsFunc(v.Missed, func(m api.MemberView) bool { return m.Reason == fanout.Timeout.String() })
+	has := func(reason fanout.Reason) bool {
+		return slices.ContainsFunc(absent, func(m api.MemberView) bool { return m.Reason == reason.String() })
+	}
+	// A relay that hangs or stops after its early answers counts as reached, so only the members behind it are named, if any.
+	unnamedLoss := v.MatchingCount == nil && v.Coverage == api.Partial && v.MissedCount == 0 && v.LeftOut == 0
+	lostRelay := v.Failed > 0 && (unnamedLoss || has(fanout.NotRelayed))
+	switch {
+	case has(fanout.Timeout):
+		return "the query ran out of time"
+	case lostRelay, has(fanout.Lost):
+		return "some answers did not arrive in time"
+	}
+	return ""
 }
 
 // describeQuery summarizes a result in one line.
