@@ -35,6 +35,9 @@ const (
 	// maxParts limits the response messages for one query. The largest valid result takes about
 	// 150, and interim answers add up to 16.
 	maxParts = 192
+	// maxInterim limits the interim messages of one response that are passed on early. Each costs a pass over all
+	// the answers so far. A peer has no reason to send more, and their answers still count when its response ends.
+	maxInterim = 16
 	// queryGrace is how long a query may overrun its budget. After that, the sender has given up
 	// and unsent answers are discarded.
 	queryGrace = time.Second
@@ -180,6 +183,7 @@ func (p *Pool) gatherAnswers(
 	_, report := interim.Take[fanout.Response](ctx)
 	answers := r.Gather()
 	afterFull, warmed := false, false
+	reports := 0
 	for i := range maxParts {
 		next, err := stream.Recv()
 		if errors.Is(err, io.EOF) && i > 0 {
@@ -191,7 +195,8 @@ func (p *Pool) gatherAnswers(
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
 			return fanout.Response{}, err
 		}
-		if next.GetAnswers().GetInterim() && report != nil {
+		if next.GetAnswers().GetInterim() && report != nil && reports < maxInterim {
+			reports++
 			soFar, err := answers.Response()
 			if err != nil {
 				return fanout.Response{}, err
