@@ -47,9 +47,13 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	lost := takeLost(&listing, s, r)
 	r.Unanswered = unanswered(s, l, listing, r)
 	r.Exhaustive = listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
+	// The end of the listing's budget must not look like the end of the caller's context.
+	listedTooLate := errors.Is(why, context.DeadlineExceeded) && ctx.Err() == nil
 	switch {
 	case len(r.Unanswered) > 0:
 		why = errors.New("no answer from " + nameMissed(r.Unanswered))
+	case listedTooLate:
+		why = errors.New("cannot tell which members match: this node was too slow to list them")
 	case why != nil: // the listing has failed
 	case len(lost) > 0:
 		why = errors.New("cannot tell which members match: " + nameSome(lost) + " went silent and did not return")
