@@ -3,12 +3,14 @@ package direct
 import (
 	"bytes"
 	"crypto/tls"
+	"math"
 	"net/netip"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -176,6 +178,38 @@ func TestCallerFollowsTheStallOfTheEdge(t *testing.T) {
 		time.Sleep(minStallBackoff + time.Second)
 		if got := []bool{early, caller.Retry(s.peer, false), caller.Retry(s.peer, true)}; !slices.Equal(got, []bool{false, true, false}) {
 			t.Errorf("retries during the backoff, after it, and again: got %v, want only the second", got)
+		}
+	})
+}
+
+// A peer cannot report a pause of more than an hour, and a node remembers only the latest 1,024 stalls.
+func TestStallLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newRefusing()
+		s := m.session(t, 1, Origin{Path: "path"})
+		s.programs = true
+		longestPause := AppendAddress([]byte{byte(Failed)}, netip.AddrPortFrom(netip.Addr{}, math.MaxUint16))
+		testutil.NoError(t, s.receiveOffer(bytes.NewReader(longestPause)))
+		time.Sleep(time.Hour - time.Second)
+		if m.Retry(s.peer, false) {
+			t.Error("got a retry during the reported pause")
+		}
+		time.Sleep(time.Second)
+		if !m.Retry(s.peer, false) {
+			t.Error("got no retry an hour after the peer reported a longer pause")
+		}
+
+		stalled := m.direct(t, true, true)
+		for range 1100 {
+			stalled.remote = stalled.remote.Next() // each address is another route
+			m.recordStall(stalled)
+		}
+		if got := len(m.stalls); got != 1024 {
+			t.Errorf("got %d remembered stalls, want 1024", got)
+		}
+		latestRoute := Origin{Caller: netip.AddrPortFrom(stalled.remote, 50000), Edge: edgeAt}
+		if state, _ := offer(m.session(t, 1, latestRoute)); state != Failed {
+			t.Errorf("on the route of the latest stall: offered state %d, want Failed", state)
 		}
 	})
 }
