@@ -1,9 +1,11 @@
 package cmd
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -60,6 +62,39 @@ func TestQueryThatIsCutOff(t *testing.T) {
 			clitest.WantContains(t, got.err, cause)
 		}
 	}
+}
+
+// An unfinishedNode sends one answer, calls sent, and then keeps the query open.
+type unfinishedNode struct {
+	*clitest.FakeNode
+	sent func()
+}
+
+func (n unfinishedNode) StreamQuery(_ *adminpb.QueryRequest, stream grpc.ServerStreamingServer[adminpb.QueryResponse]) error {
+	err := stream.Send(earlyAnswer())
+	n.sent()
+	<-stream.Context().Done()
+	return err
+}
+
+// An interrupted query prints the answers so far. Nothing shows when the command has read an answer, so the test
+// interrupts later each time until it has.
+func TestInterruptedQuery(t *testing.T) {
+	for delay := 10 * time.Millisecond; delay < 3*time.Second; delay *= 2 {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		interrupt := func() { cancel(cli.ErrInterrupted) }
+		fake := &clitest.FakeNode{}
+		clitest.ServeAdmin(t, fake, unfinishedNode{FakeNode: fake, sent: func() { time.AfterFunc(delay, interrupt) }})
+		got := runUntil(ctx, "", nil, "query", "-q", "-o", "name", "--dir", fake.Dir)
+		if got.code != cli.ExitInterrupted {
+			t.Fatalf("got exit %d and %q, want exit 130", got.code, got.err)
+		}
+		if got.out == "web1\n" {
+			clitest.WantContains(t, got.err, "the result is incomplete, with 1 answer so far")
+			return
+		}
+	}
+	t.Error("the command never printed the answer that preceded the interrupt")
 }
 
 func TestSummaryOfAQueryThatIsCutOff(t *testing.T) {
