@@ -45,8 +45,8 @@ func programOptions(l Limits) []grpc.DialOption {
 }
 
 // programKeepalive returns the keepalive of a connection for application calls. It also pings without calls, because
-// some NATs forget a flow after 30 s, and the next call would vanish. An unused connection closes after a minute, so a
-// pause costs at most three pings, which is far less than a handshake.
+// some NATs forget a flow after 30 s, and the next call would vanish. A caller's connections close a minute after its last
+// call, so a pause costs three pings, which is far less than a handshake.
 func programKeepalive(timeout time.Duration) grpc.DialOption {
 	return grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: timeout, PermitWithoutStream: true})
 }
