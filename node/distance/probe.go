@@ -23,6 +23,10 @@ const (
 	idleLife      = 45 * time.Second // how long a probe's connection is assumed to stay open
 )
 
+// idlePerPeer stretches idleSpacing in a larger view. A handshake costs as much CPU time as several exchanges, and all
+// members become idle together. At idleSpacing, hundreds of them would be busier than before, for minutes.
+const idlePerPeer = 40 * time.Millisecond
+
 // Limits on the probes of providers. See [Tracker.PingProviders].
 const (
 	providersAtOnce  = 32               // probes in flight
@@ -82,7 +86,7 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 func (t *Tracker) spacing(now time.Time, e *view.Entry, unmeasured bool) time.Duration {
 	switch needsHandshakes := t.roundRobin > maxKeptOpen; {
 	case unmeasured && needsHandshakes && len(e.Relays) == 0 && t.Idle:
-		return idleSpacing
+		return min(max(idleSpacing, time.Duration(t.roundRobin)*idlePerPeer), firstSpacing)
 	case unmeasured:
 		return firstSpacing
 	case needsHandshakes && now.Sub(t.shifted) > steadySpacing:
