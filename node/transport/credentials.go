@@ -275,6 +275,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		}
 		return nil, nil, err
 	}
+	route.watch.endHandshake()
 	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
 	proxiedCalls := c.programs && route.proxied
 	// A relay or proxy buffers data, so the connection needs pacing from the start.

@@ -22,6 +22,7 @@ type routed struct {
 	path    string
 	proxied bool
 	session *direct.Session
+	watch   *watched // part of raw; nil unless the connection is watched
 }
 
 // route wraps a connection that was dialed by a path. If the path leads through another node as the relay, the

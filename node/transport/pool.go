@@ -327,7 +327,8 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, 
 	} else if isGossip && p.config.Broken != nil {
 		// Closing a connection waits for its reader, and the pool closes some with its lock held,
 		// so the reader must not wait for that lock.
-		c.raw = &watched{raw: c.raw, broken: func() { go p.broken(id) }}
+		c.watch = &watched{raw: c.raw, broken: func() { go p.broken(id) }}
+		c.raw = c.watch
 	}
 	return c, nil
 }

@@ -13,16 +13,33 @@ import (
 // watched is a raw connection that reports when the remote host closes it. A running peer ends TLS
 // first, so that the raw stream is not read to its end. A reset is not reported, because firewalls
 // send resets too.
+//
+// Nor is a close before the peer has accepted the connection. A running peer drops handshakes when it has too
+// many, and has no TLS session to end then. Reporting that as an exit would make every member probe it at once.
 type watched struct {
 	raw
 	broken func()
 	closed atomic.Bool
+
+	// Only the connection's reader uses these.
+	secured  bool // this end has finished the TLS handshake, which it does before the peer
+	accepted bool // the peer has sent data since
 }
 
-// Read calls w.broken once when it reaches EOF.
+// endHandshake records that this end has finished the TLS handshake. w may be nil.
+func (w *watched) endHandshake() {
+	if w != nil {
+		w.secured = true
+	}
+}
+
+// Read calls w.broken once when an accepted connection reaches EOF.
 func (w *watched) Read(b []byte) (int, error) {
 	n, err := w.raw.Read(b)
-	if errors.Is(err, io.EOF) && !w.closed.Swap(true) {
+	if n > 0 && w.secured {
+		w.accepted = true
+	}
+	if w.accepted && errors.Is(err, io.EOF) && !w.closed.Swap(true) {
 		w.broken()
 	}
 	return n, err
