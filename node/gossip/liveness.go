@@ -43,7 +43,7 @@ func (m detectorHost) Probe(now time.Time, e *view.Entry, failed bool) {
 }
 
 func (m detectorHost) Suspect(now time.Time, to pki.ID, hints []Hint) {
-	m.wake(now)
+	m.noteDoubt(now)
 	m.send(now, to, HintRequest{Hints: hints})
 	m.effects.lastSend().Timeout = m.responseTimeout(to)
 }
@@ -156,7 +156,7 @@ func (m *Machine) reportFailure(now time.Time, c *call, how Failure) {
 		})
 	}
 	if m.detector.Suspects(c.to) {
-		m.wake(now)
+		m.noteDoubt(now)
 	}
 }
 
@@ -227,7 +227,7 @@ func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, inExchan
 	for i, h := range hints {
 		e := m.view.Get(h.ID)
 		if h.ID == m.ID() {
-			m.wake(now)
+			m.noteDoubt(now)
 			e = m.ownEntry()
 			if !h.Stalled {
 				m.reach.doubtReach(from) // the peer suspects this node because its calls fail

@@ -14,6 +14,7 @@ const (
 	idleIntervals     = 10                // the same while a whole view is idle
 	calmAtMost        = 10 * time.Second  // upper limit for both, unless the interval is longer
 	calmAfter         = time.Minute       // a view is calm or idle this long after the last change
+	doubtLasts        = 10 * time.Second  // a view is not idle for this long after the last sign of a possible failure
 	calmCheckInterval = 2 * checkInterval // between checks of a calm view
 
 	quietActive  = 4               // active peers of a quiet node, at most
@@ -25,6 +26,7 @@ const (
 type pace struct {
 	changedAt time.Time // the last call of markChanged
 	wokenAt   time.Time // the last call of wake
+	doubtedAt time.Time // the last call of noteDoubt
 	calledAt  time.Time // the last call from a server-mode peer
 	features  uint32    // as last published
 	nextDials time.Time // when a quiet node next makes the dials that can wait
@@ -54,7 +56,12 @@ func (m *Machine) calm(now time.Time) bool {
 
 // idle reports whether a whole view has been stable, and the ring probe works.
 func (m *Machine) idle(now time.Time) bool {
-	return m.ring.answered && now.Sub(m.pace.wokenAt) >= calmAfter
+	return m.ring.answered && m.pace.undisturbed(now)
+}
+
+// undisturbed reports whether there has been no recent change, and no recent sign of a failure.
+func (p *pace) undisturbed(now time.Time) bool {
+	return now.Sub(p.wokenAt) >= calmAfter && now.Sub(p.doubtedAt) >= doubtLasts
 }
 
 // checkSpacing returns the time between checks while no peer is late. In a calm view, nothing is
@@ -81,10 +88,23 @@ func (m *Machine) markChanged(now time.Time) {
 
 // wake restores the normal rate of exchanges in a whole view.
 func (m *Machine) wake(now time.Time) {
-	if now.Sub(m.pace.wokenAt) >= calmAfter && m.mode() == pki.Server && !m.view.Full() && !m.quiet() {
+	m.endIdle(now)
+	m.pace.wokenAt = now
+}
+
+// noteDoubt restores the normal rate of exchanges in a whole view for as long as a peer may have failed. A suspicion
+// reaches every member, so if a refuted one counted as a change, it would keep the whole network busy for calmAfter.
+// That load would cause the next.
+func (m *Machine) noteDoubt(now time.Time) {
+	m.endIdle(now)
+	m.pace.doubtedAt = now
+}
+
+// endIdle brings the next exchange forward if it may have been scheduled at the idle pace.
+func (m *Machine) endIdle(now time.Time) {
+	if m.pace.undisturbed(now) && m.mode() == pki.Server && !m.view.Full() && !m.quiet() {
 		m.nextExchange = earliest(m.nextExchange, now.Add(soonDelay))
 	}
-	m.pace.wokenAt = now
 }
 
 // checkPace keeps the normal rate while the failure of some member would show only in heartbeat ages. It also
@@ -100,8 +120,11 @@ func (m *Machine) checkPace(now time.Time) {
 		if e.Features&view.FeatureIdle == 0 {
 			return true
 		}
-		offRing := e.Unreachable || e.Interval != m.ownRecord.Interval // ring probes do not cover it at this node's pace
-		return e.QuietPace() == 0 && offRing
+		return e.QuietPace() == 0 && e.Interval != m.ownRecord.Interval // ring probes do not cover it at this node's pace
+	}
+	skippedByRing := func(e *view.Entry) bool { return e.Unreachable && liveness.Monitored(e) && e.QuietPace() == 0 }
+	if slices.ContainsFunc(m.view.Entries(), skippedByRing) {
+		m.noteDoubt(now)
 	}
 	if m.quiet() || m.ownRecord.Features&view.FeatureIdle == 0 || slices.ContainsFunc(m.view.Entries(), needsAges) {
 		m.wake(now)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -99,6 +100,24 @@ func TestRenewalsWakeNobody(t *testing.T) {
 			t.Errorf("%s is no longer idle, or lacks a renewed member record (idle: %t)", tn.name, tn.idle(nw.now))
 		}
 	}
+}
+
+// A false suspicion reaches every member, but keeps the network from idling only briefly.
+func TestRefutedSuspicionIsNoChange(t *testing.T) {
+	nw := convergedNetwork(t, 1, 8, untilIdle)
+	reporter, suspect := nw.nodes[0], nw.nodes[1]
+	reporter.step(func() {
+		detectorHost{reporter.Machine}.Suspect(nw.now, nw.nodes[2].ID(), []Hint{liveness.HintOf(reporter.Held(suspect.ID()), true)})
+	})
+	nw.advance(time.Second)
+	if reporter.idle(nw.now) {
+		t.Error("the reporter is idle during a suspicion")
+	}
+	nw.advance(doubtLasts + time.Second)
+	if n := countIdle(nw.nodes); n != len(nw.nodes) {
+		t.Errorf("%d of %d nodes are idle after the refutation", n, len(nw.nodes))
+	}
+	nw.expectNoAlarms()
 }
 
 // The servers of an idle network detect a partition within 25 s, and a client does within a minute. All members of the
