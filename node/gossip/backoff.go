@@ -12,6 +12,7 @@ import (
 // peerState holds the backoff, timers and other local state for one peer.
 type peerState struct {
 	next         time.Time // no dial before
+	backlogEnds  time.Time // no dial before, not even to probe a suspect; see noteBacklog
 	tried        time.Time // last join
 	joining      bool
 	exchanging   bool
@@ -52,8 +53,17 @@ func (m *Machine) peerState(id pki.ID) *peerState { return m.peerStates.of(id) }
 func (s *peerState) resetBackoff() {
 	s.failures = 0
 	s.delay = 0
-	s.next = time.Time{}
+	s.allowDial()
 }
+
+// allowDial ends the current wait, so that the peer may be dialed at once.
+func (s *peerState) allowDial() {
+	s.next = time.Time{}
+	s.backlogEnds = time.Time{}
+}
+
+// mayDial reports whether the peer's backoff has ended.
+func (s *peerState) mayDial(now time.Time) bool { return !now.Before(s.next) && !s.backlogged(now) }
 
 // broughtNothing records that an exchange brought no new member record, and doubles the wait for the next early
 // exchange. A digest may list peers that its sender does not forward because they have failed, or that do not fit into
@@ -69,7 +79,7 @@ func jittered(random *rand.Rand, d time.Duration) time.Duration {
 
 // dialDue reports whether the peer may be dialed. A node without active peers uses a shorter backoff.
 func (m *Machine) dialDue(now time.Time, state *peerState) bool {
-	if !now.Before(state.next) {
+	if state.mayDial(now) {
 		return true
 	}
 	return len(m.active.ids) == 0 && now.Sub(state.tried) >= isolatedRetry

@@ -66,6 +66,7 @@ type testNode struct {
 	backup          Saved
 	interval        time.Duration // of exchanges and heartbeats; 0 for a second
 	called          int           // requests received
+	backlogged      bool          // it finishes no handshake, so every call to it fails
 	lacks           uint32        // the feature flags that its member record omits
 	timerGeneration int           // incremented to cancel the pending timer
 	events          []Notice
@@ -383,6 +384,11 @@ func (nw *testNetwork) deliver(caller *testNode, s Send) {
 	lost := func() bool { return nw.partitioned(caller, callee) || nw.random.Float64() < nw.loss }
 	if callee == nil || lost() || len(s.Addresses) == 0 {
 		nw.schedule(s.Timeout, fail)
+		return
+	}
+	if callee.backlogged {
+		callee.called++
+		nw.schedule(s.Timeout, failAs(Backlogged))
 		return
 	}
 	if nw.slow {

@@ -53,7 +53,7 @@ func (m *Machine) measure(now time.Time) {
 	m.distances.Idle = m.idle(now)
 	var dialable func(pki.ID) bool
 	if m.unreachable {
-		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && !now.Before(m.peerState(id).next) }
+		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && m.peerState(id).mayDial(now) }
 	}
 	m.sendPings(now, m.distances.Pings(now, m.active.ids, m.busy(now), dialable))
 }

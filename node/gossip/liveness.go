@@ -23,6 +23,7 @@ const (
 	Declined                  // the peer responded with a rejection
 	Absent                    // the connection was refused, because the port is closed or a firewall rejects it
 	Congested                 // it timed out while application data kept moving between the two nodes
+	Backlogged                // like Unanswered, but the host accepted a connection whose handshake did not finish
 )
 
 // Hint names a peer that seems to have failed.

@@ -51,7 +51,7 @@ func (m *Machine) reroute(now time.Time, e *view.Entry, before []view.Relay) {
 	if !m.reach.relaysChanged(now, e, before) {
 		return
 	}
-	m.peerState(e.ID).next = time.Time{}
+	m.peerState(e.ID).allowDial()
 	m.effects.Rerouted = append(m.effects.Rerouted, e.ID)
 	m.distances.ContactsChanged()
 	if e.Unreachable && len(e.Relays) > 0 && liveness.Monitored(e) && !m.left {

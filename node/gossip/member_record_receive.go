@@ -91,6 +91,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	}
 	if before != nil && isRestart(before, c) {
 		m.outdateDataReport(c.ID)
+		m.peerState(c.ID).backlogEnds = time.Time{}
 	}
 	if before != nil && before.Period != c.Period {
 		m.detector.Repaced(c.ID)
@@ -134,7 +135,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		m.aliveChanged(now)
 	}
 	if moved {
-		m.peerState(c.ID).next = time.Time{} // the backoff was for the old addresses
+		m.peerState(c.ID).allowDial() // the backoff was for the old addresses
 		if len(oldRelays) > 0 {
 			m.effects.Rerouted = append(m.effects.Rerouted, c.ID)
 		}

@@ -73,6 +73,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	if state.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
 		state.resetBackoff()
 	}
+	state.backlogEnds = time.Time{}
 	state.warm = true
 	m.reached(now, c.to)
 	switch resp := resp.(type) {
@@ -105,6 +106,10 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return
 	}
 	delete(m.calls, id)
+	if how == Backlogged {
+		m.noteBacklog(now, c.to)
+		how = Unanswered
+	}
 	state := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:

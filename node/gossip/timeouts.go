@@ -123,7 +123,9 @@ func (m *Machine) ReplyLate(now time.Time, id pki.ID, begun time.Time) {
 	if e == nil || m.left {
 		return
 	}
-	r := &m.peerState(id).roundTrips
+	state := m.peerState(id)
+	state.backlogEnds = time.Time{}
+	r := &state.roundTrips
 	if r.answered.After(begun) {
 		return // a later call has shown what the path is like now
 	}

@@ -46,6 +46,8 @@ type Node interface {
 	Active() []pki.ID
 	// Probe asks a peer for its latest heartbeat. failed is set if a call to it has just failed.
 	Probe(now time.Time, e *view.Entry, failed bool)
+	// Backlogged reports whether a probe should wait because the peer has not finished a recent handshake.
+	Backlogged(now time.Time, e *view.Entry) bool
 	// Suspect reports suspected peers to a member.
 	Suspect(now time.Time, to pki.ID, hints []Hint)
 	// Refute reports to a member that the given peers are alive.

@@ -103,7 +103,7 @@ func (j *Detector) allowProbe(now time.Time, s *suspicion) bool {
 		return true
 	}
 	waitedLonger := func(o *suspicion) bool {
-		return !o.probing && latest(o.probed, o.since).Before(latest(s.probed, s.since))
+		return !o.probing && !j.awaitsBacklog(now, o) && latest(o.probed, o.since).Before(latest(s.probed, s.since))
 	}
 	return !slices.ContainsFunc(j.suspects, waitedLonger) && j.takeProbeTurn(now)
 }

@@ -121,6 +121,33 @@ func TestOverloadedNodeDetectsAnExitAtOnce(t *testing.T) {
 	w.expectState(w.peers[0], "dead silent")
 }
 
+// A suspect with a backlog of handshakes gets no probe until its exit is reported. It does not keep other suspects
+// from their turns.
+func TestBackloggedSuspectIsSpared(t *testing.T) {
+	for name, lateness := range map[string]time.Duration{"healthy node": 0, "overloaded node": overslept} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 20)
+			w.runLate(10, lateness)
+			spared, other := w.peers[0], w.peers[1]
+			w.actions = nil
+			spared.backlogged = true
+			spared.stalls()
+			w.runLate(10, lateness)
+			other.stops()
+			w.runLate(20, lateness)
+			if w.did("probe "+spared.name) || !w.did("probe "+other.name) {
+				t.Fatalf("got actions %q, want probes of %s but none of %s", w.actions, other.name, spared.name)
+			}
+			w.kill(spared)
+			w.reportExit(w.peers[2], spared)
+			w.runLate(1, lateness)
+			if !w.did("probe " + spared.name) {
+				t.Errorf("%s was not probed after its exit", spared.name)
+			}
+		})
+	}
+}
+
 // When a whole machine is paused repeatedly, all its nodes suspend their heartbeats until some seconds after the last pause.
 // The node must not declare those peers dead.
 func TestHaltedNodeWaitsForHaltedPeers(t *testing.T) {

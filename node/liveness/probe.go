@@ -51,7 +51,7 @@ func (j *Detector) Stop() {
 // skipped if another peer answers first.
 func (j *Detector) probe(now time.Time, s *suspicion) {
 	probing := lists.Count(j.suspects, func(o *suspicion) bool { return o.probing })
-	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || !j.allowProbe(now, s) {
+	if s.probing || probing >= maxProbing || j.awaitsGossip(now, s) || j.awaitsBacklog(now, s) || !j.allowProbe(now, s) {
 		return
 	}
 	s.probing = true
@@ -66,6 +66,12 @@ func (j *Detector) probe(now time.Time, s *suspicion) {
 func (j *Detector) awaitsGossip(now time.Time, s *suspicion) bool {
 	relayMayHaveFailed := len(j.suspects) > fewSuspects && len(s.entry.Relays) > 0
 	return relayMayHaveFailed && !s.entry.Active && s.probed.IsZero() && now.Sub(s.since) < relayRecovery
+}
+
+// awaitsBacklog reports whether a suspect is spared probes until it has caught up with its handshakes. One whose
+// process has exited has none.
+func (j *Detector) awaitsBacklog(now time.Time, s *suspicion) bool {
+	return !s.exited && j.cfg.Node.Backlogged(now, s.entry)
 }
 
 // scheduleControl schedules a control probe for the given time, unless one is due earlier.

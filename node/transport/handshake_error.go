@@ -4,11 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/errno"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -70,3 +73,19 @@ type handshakeError struct{ call, cause error }
 func (e *handshakeError) Error() string              { return e.call.Error() }
 func (e *handshakeError) Unwrap() []error            { return []error{e.call, e.cause} }
 func (e *handshakeError) GRPCStatus() *status.Status { return status.Convert(e.call) }
+
+// HandshakeUnfinished reports whether an error from [Pool.WithHandshakeError] says that the peer's host accepted a
+// connection, but that the handshake then timed out or was cut off, as a full gate does.
+func HandshakeUnfinished(err error) bool {
+	failed, ok := errors.AsType[*handshakeError](err)
+	return ok && unfinished(failed.cause)
+}
+
+// unfinished reports whether a handshake has failed because it timed out or was cut off.
+func unfinished(err error) bool { return errors.Is(err, ErrHandshakeTimeout) || cutOff(err) }
+
+// cutOff reports whether an error means that the remote host closed the connection.
+func cutOff(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) ||
+		errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE)
+}

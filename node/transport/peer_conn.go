@@ -131,6 +131,8 @@ type callStats struct {
 	dialNews chan struct{}        // closed when the next dial ends; nil if nobody waits
 	dialSlow bool                 // the last dial ran out of time
 	answer   answer               // of the unary call that began last
+
+	dialedAfter uint64 // the value of calls when the last dial began
 }
 
 // An answer is the timing of a call that succeeded.
@@ -164,7 +166,15 @@ func (t *callStats) dialStarted() (began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dialAt = time.Now()
+	t.dialedAfter = t.calls
 	return t.dialAt
+}
+
+// dialWanted reports whether a call is in flight, or has been made since the latest dial began.
+func (t *callStats) dialWanted() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.running > 0 || t.calls > t.dialedAfter
 }
 
 // hangs reports whether a dial has been in progress for at least d.

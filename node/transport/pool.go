@@ -312,6 +312,10 @@ func connectParams(slowPath bool) grpc.DialOption {
 // dial opens the raw connection for l and records the result in l's statistics. It watches a gossip connection for a
 // close by the remote host.
 func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, address string, limit time.Duration) (net.Conn, error) {
+	// gRPC would keep redialing after the calls have ended, and so add to the backlog of a peer that is too busy.
+	if cause := l.handshake.get(); isGossip && unfinished(cause) && !l.dialWanted() {
+		return nil, cause
+	}
 	began := l.dialStarted()
 	conn, err := p.connect(ctx, id, address, limit)
 	l.dialEnded(began, address, err)

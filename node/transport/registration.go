@@ -5,17 +5,14 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"sync/atomic"
-	"syscall"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/g2g-net/g2g/node/internal/errno"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -123,8 +120,7 @@ func registrationHandshake(
 // end closed the connection, which is what a full gate does.
 func handshakeFailure(err error) error {
 	err = fmt.Errorf("%w: %w", ErrUnreachable, err)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe) ||
-		errno.Is(err, syscall.ECONNRESET) || errno.Is(err, syscall.EPIPE) {
+	if cutOff(err) {
 		return markCrowded(err)
 	}
 	return err

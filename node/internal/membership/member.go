@@ -130,6 +130,8 @@ func (s *Self) Classify(to pki.ID, begun time.Time, err error) gossip.Failure {
 		// Data arrived in the second half of the wait. Earlier data does not count, because a peer may have sent it
 		// just before it failed.
 		return gossip.Congested
+	case transport.HandshakeUnfinished(err):
+		return gossip.Backlogged
 	}
 	return gossip.Unanswered
 }

@@ -1,0 +1,50 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// A member is starved of CPU time: it makes no heartbeats and finishes no handshakes. The others declare it dead. The
+// rate of their dials does not grow with their number, and they reach the member again as soon as it recovers.
+func TestBackloggedMemberIsDialedRarely(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	const members, window = 64, time.Minute
+	nw := convergedNetwork(t, 1, members, 20*time.Second)
+	starved, others := nw.nodes[members-1], nw.nodes[:members-1]
+	starved.backlogged = true
+	starved.nextHeartbeat = time.Time{}
+	nw.waitFor(time.Minute, allListAs(starved, view.Dead, others...))
+
+	starved.called = 0
+	nw.advance(window)
+	// The spacing leaves out MaxActive members, and is random.
+	if most := 2 * int(window/backlogSpacing); starved.called > most {
+		t.Errorf("got %d dials in %s, want at most %d", starved.called, window, most)
+	}
+
+	starved.backlogged = false
+	starved.nextHeartbeat = nw.now
+	starved.step(func() {})
+	nw.waitFor(30*time.Second, allListAs(starved, view.Alive, others...))
+	for _, tn := range others {
+		if tn.peerState(starved.ID()).backlogged(nw.now) {
+			t.Errorf("%s still postpones its dials after the recovery", tn.name)
+		}
+	}
+}
+
+// In a small network, an unfinished handshake postpones nothing.
+func TestSmallNetworkIgnoresBacklog(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	for range 2 {
+		a.noteBacklog(nw.now, b.ID())
+		if a.peerState(b.ID()).backlogged(nw.now) {
+			t.Fatal("the next dial is postponed")
+		}
+	}
+}
