@@ -89,7 +89,7 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 		c := candidate{id: a.ID, outsideView: viewFull && !inView, draw: m.cfg.Random.Uint64()}
 		if state := m.peerStates[a.ID]; state != nil {
 			c.tried = state.tried
-			triedRecently := now.Sub(state.tried) < isolatedRetry || state.backlogged(now)
+			triedRecently := now.Sub(state.tried) < isolatedRetry || state.backlog.holds(now)
 			if len(m.active.ids) == 0 { // the peer may have been about to start
 				triedRecently = !m.dialDue(now, state)
 			}

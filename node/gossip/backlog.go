@@ -3,6 +3,8 @@ package gossip
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -11,27 +13,41 @@ import (
 // suspended, or has more handshakes waiting than it has CPU time for. Every member suspects it, so if each retried at
 // a fixed pace, its load would grow with the network and it would never catch up.
 
-// backlogSpacing is the time between two such dials that all members together aim for.
-const backlogSpacing = 250 * time.Millisecond
+const (
+	backlogSpacing = 250 * time.Millisecond // between such dials, for all members together
+	maxBacklogWait = time.Minute            // between those of one member, before jitter
+)
+
+// A backlog is a period in which a peer has finished none of this node's handshakes. The zero value is none.
+type backlog struct {
+	began    time.Time
+	nextDial time.Time // none before, not even to probe a suspect
+}
+
+// holds reports whether dials to the peer should wait.
+func (b backlog) holds(now time.Time) bool { return now.Before(b.nextDial) }
 
 // noteBacklog postpones the next dial to a peer after an unfinished handshake.
 func (m *Machine) noteBacklog(now time.Time, id pki.ID) {
-	state := m.peerState(id)
+	b := &m.peerState(id).backlog
 	// The handshake of a relayed peer may have been delayed by its relay, and the next one can use another.
-	if len(m.Relays(id)) > 0 || state.backlogged(now) {
+	if len(m.Relays(id)) > 0 || b.holds(now) {
 		return
 	}
-	// In a network of up to MaxActive peers, all are connected anyway.
-	wait := time.Duration(max(0, len(m.view.IDs())-MaxActive)) * backlogSpacing
-	if state.backlogEnds.IsZero() {
-		wait /= 4 // one unfinished handshake may be due to a short pause
+	if now.Sub(b.nextDial) > maxBacklogWait {
+		b.began = now // any earlier one is over
 	}
-	state.backlogEnds = now.Add(jittered(m.cfg.Random, wait))
+	// The peer's active peers are connected to it, so only the others add to its backlog.
+	dialers := max(0, lists.Count(m.view.Entries(), liveness.Monitored)-MaxActive)
+	// The wait starts at zero and doubles, so that the two probes that a verdict needs are not delayed.
+	wait := min(now.Sub(b.began), time.Duration(dialers)*backlogSpacing, maxBacklogWait)
+	b.nextDial = now.Add(jittered(m.cfg.Random, wait))
 }
 
-// backlogged reports whether dials to the peer should wait because it did not finish a handshake.
-func (s *peerState) backlogged(now time.Time) bool { return now.Before(s.backlogEnds) }
+func (m detectorHost) Backlogged(now time.Time, e *view.Entry) bool { return m.backlogged(now, e.ID) }
 
-func (m detectorHost) Backlogged(now time.Time, e *view.Entry) bool {
-	return m.peerState(e.ID).backlogged(now)
+// backlogged reports whether dials to a peer should wait because it has not finished a handshake.
+func (m *Machine) backlogged(now time.Time, id pki.ID) bool {
+	state := m.peerStates[id]
+	return state != nil && state.backlog.holds(now)
 }

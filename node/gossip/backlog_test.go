@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// A member is starved of CPU time: it makes no heartbeats and finishes no handshakes. The others declare it dead. The
+// A member is starved of CPU time: it makes no heartbeats and finishes no handshakes. The others soon declare it dead. The
 // rate of their dials does not grow with their number, and they reach the member again as soon as it recovers.
 func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 	testenv.Long(t)
@@ -16,10 +16,11 @@ func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 	const members, window = 64, time.Minute
 	nw := convergedNetwork(t, 1, members, 20*time.Second)
 	starved, others := nw.nodes[members-1], nw.nodes[:members-1]
-	starved.backlogged = true
+	starved.overwhelmed = true
 	starved.nextHeartbeat = time.Time{}
-	nw.waitFor(time.Minute, allListAs(starved, view.Dead, others...))
+	nw.waitFor(10*time.Second, allListAs(starved, view.Dead, others...))
 
+	nw.advance(window / 2) // lets the waits grow
 	starved.called = 0
 	nw.advance(window)
 	// The spacing leaves out MaxActive members, and is random.
@@ -27,12 +28,12 @@ func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 		t.Errorf("got %d dials in %s, want at most %d", starved.called, window, most)
 	}
 
-	starved.backlogged = false
+	starved.overwhelmed = false
 	starved.nextHeartbeat = nw.now
 	starved.step(func() {})
 	nw.waitFor(30*time.Second, allListAs(starved, view.Alive, others...))
 	for _, tn := range others {
-		if tn.peerState(starved.ID()).backlogged(nw.now) {
+		if tn.backlogged(nw.now, starved.ID()) {
 			t.Errorf("%s still postpones its dials after the recovery", tn.name)
 		}
 	}
@@ -41,10 +42,9 @@ func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 // In a small network, an unfinished handshake postpones nothing.
 func TestSmallNetworkIgnoresBacklog(t *testing.T) {
 	nw, a, b := convergedPair(t)
-	for range 2 {
-		a.noteBacklog(nw.now, b.ID())
-		if a.peerState(b.ID()).backlogged(nw.now) {
-			t.Fatal("the next dial is postponed")
-		}
+	a.noteBacklog(nw.now.Add(-10*time.Second), b.ID())
+	a.noteBacklog(nw.now, b.ID())
+	if a.backlogged(nw.now, b.ID()) {
+		t.Error("the next dial is postponed")
 	}
 }

@@ -12,7 +12,6 @@ import (
 // peerState holds the backoff, timers and other local state for one peer.
 type peerState struct {
 	next         time.Time // no dial before
-	backlogEnds  time.Time // no dial before, not even to probe a suspect; see noteBacklog
 	tried        time.Time // last join
 	joining      bool
 	exchanging   bool
@@ -31,6 +30,7 @@ type peerState struct {
 	lastAlarm    time.Time // about invalid data
 	lastPulled   time.Time // when an exchange with it last succeeded
 	roundTrips   roundTrips
+	backlog      backlog
 
 	awaited time.Time // when it was last probed because calls wait for it
 	working time.Time // when it last answered while dead, with a recent heartbeat
@@ -59,11 +59,11 @@ func (s *peerState) resetBackoff() {
 // allowDial ends the current wait, so that the peer may be dialed at once.
 func (s *peerState) allowDial() {
 	s.next = time.Time{}
-	s.backlogEnds = time.Time{}
+	s.backlog = backlog{}
 }
 
 // mayDial reports whether the peer's backoff has ended.
-func (s *peerState) mayDial(now time.Time) bool { return !now.Before(s.next) && !s.backlogged(now) }
+func (s *peerState) mayDial(now time.Time) bool { return !now.Before(s.next) && !s.backlog.holds(now) }
 
 // broughtNothing records that an exchange brought no new member record, and doubles the wait for the next early
 // exchange. A digest may list peers that its sender does not forward because they have failed, or that do not fit into

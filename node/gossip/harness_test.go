@@ -66,7 +66,7 @@ type testNode struct {
 	backup          Saved
 	interval        time.Duration // of exchanges and heartbeats; 0 for a second
 	called          int           // requests received
-	backlogged      bool          // it finishes no handshake, so every call to it fails
+	overwhelmed     bool          // it finishes no handshake, so every call to it fails
 	lacks           uint32        // the feature flags that its member record omits
 	timerGeneration int           // incremented to cancel the pending timer
 	events          []Notice
@@ -386,7 +386,7 @@ func (nw *testNetwork) deliver(caller *testNode, s Send) {
 		nw.schedule(s.Timeout, fail)
 		return
 	}
-	if callee.backlogged {
+	if callee.overwhelmed {
 		callee.called++
 		nw.schedule(s.Timeout, failAs(Backlogged))
 		return

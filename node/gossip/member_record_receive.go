@@ -91,7 +91,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	}
 	if before != nil && isRestart(before, c) {
 		m.outdateDataReport(c.ID)
-		m.peerState(c.ID).backlogEnds = time.Time{}
+		m.peerState(c.ID).backlog = backlog{}
 	}
 	if before != nil && before.Period != c.Period {
 		m.detector.Repaced(c.ID)

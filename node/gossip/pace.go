@@ -122,7 +122,10 @@ func (m *Machine) checkPace(now time.Time) {
 		}
 		return e.QuietPace() == 0 && e.Interval != m.ownRecord.Interval // ring probes do not cover it at this node's pace
 	}
-	skippedByRing := func(e *view.Entry) bool { return e.Unreachable && liveness.Monitored(e) && e.QuietPace() == 0 }
+	skippedByRing := func(e *view.Entry) bool {
+		unprobed := e.Unreachable || m.backlogged(now, e.ID)
+		return unprobed && liveness.Monitored(e) && e.QuietPace() == 0
+	}
 	if slices.ContainsFunc(m.view.Entries(), skippedByRing) {
 		m.noteDoubt(now)
 	}

@@ -73,7 +73,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	if state.failures > 0 { // otherwise, keep the backoff of a peer that declined to be active
 		state.resetBackoff()
 	}
-	state.backlogEnds = time.Time{}
+	state.backlog = backlog{}
 	state.warm = true
 	m.reached(now, c.to)
 	switch resp := resp.(type) {

@@ -124,7 +124,7 @@ func (m *Machine) ReplyLate(now time.Time, id pki.ID, begun time.Time) {
 		return
 	}
 	state := m.peerState(id)
-	state.backlogEnds = time.Time{}
+	state.backlog = backlog{}
 	r := &state.roundTrips
 	if r.answered.After(begun) {
 		return // a later call has shown what the path is like now

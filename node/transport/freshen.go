@@ -97,7 +97,6 @@ func (p *Pool) dialFallback(now time.Time, id pki.ID, peer *pooled) (dropped []*
 	dropped, free := peer.freeFallback(now)
 	if l := peer.conns[forFallback]; free && p.open(id, forFallback, peer) == nil {
 		l.keptUntil = now.Add(slowHandshakeTimeout)
-		l.handshake.set(nil) // the result of an earlier connection would prevent the dial
 		l.conn.Connect()
 	}
 	return dropped

@@ -313,7 +313,9 @@ func connectParams(slowPath bool) grpc.DialOption {
 // close by the remote host.
 func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, address string, limit time.Duration) (net.Conn, error) {
 	// gRPC would keep redialing after the calls have ended, and so add to the backlog of a peer that is too busy.
-	if cause := l.handshake.get(); isGossip && unfinished(cause) && !l.dialWanted() {
+	// A fallback dials without calls by design.
+	onDemand := isGossip && !l.slowPath.Load()
+	if cause := l.handshake.get(); onDemand && unfinished(cause) && !l.dialWanted() {
 		return nil, cause
 	}
 	began := l.dialStarted()
