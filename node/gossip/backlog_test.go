@@ -8,7 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// A member is starved of CPU time: it makes no heartbeats and finishes no handshakes. The others soon declare it dead. The
+// A member is starved of CPU time: it makes no heartbeats and finishes no handshakes. The others declare it dead. The
 // rate of their dials does not grow with their number, and they reach the member again as soon as it recovers.
 func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 	testenv.Long(t)
@@ -18,7 +18,7 @@ func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 	starved, others := nw.nodes[members-1], nw.nodes[:members-1]
 	starved.overwhelmed = true
 	starved.nextHeartbeat = time.Time{}
-	nw.waitFor(10*time.Second, allListAs(starved, view.Dead, others...))
+	nw.waitFor(time.Minute, allListAs(starved, view.Dead, others...))
 
 	nw.advance(window / 2) // lets the waits grow
 	starved.called = 0
@@ -37,6 +37,19 @@ func TestBackloggedMemberIsDialedRarely(t *testing.T) {
 			t.Errorf("%s still postpones its dials after the recovery", tn.name)
 		}
 	}
+}
+
+// A member that is suspended finishes no handshakes either. It sends nothing that would refute the first probes, so
+// its verdict is not delayed.
+func TestBacklogDelaysNoFirstVerdict(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	const members = 64
+	nw := convergedNetwork(t, 1, members, 20*time.Second)
+	suspended := nw.nodes[members-1]
+	suspended.overwhelmed = true
+	nw.partitioned = func(caller, _ *testNode) bool { return caller == suspended }
+	nw.waitFor(7*time.Second, allListAs(suspended, view.Dead, nw.nodes[:members-1]...))
 }
 
 // In a small network, an unfinished handshake postpones nothing.
