@@ -24,7 +24,8 @@ const panicText = "internal error"
 // handled is the result of the local handler.
 type handled struct {
 	Answer
-	busy bool // the handler returned ErrBusy
+	busy    bool // the handler returned ErrBusy
+	expired bool // it failed after the query had ended, and probably because of that
 }
 
 // answer starts the local handler and returns a channel that receives its answer.
@@ -51,6 +52,7 @@ func (w *work) answer() <-chan handled {
 			answered <- a
 		}()
 		a.Body, a.Error, a.busy = w.handle(maxAnswerBytes)
+		a.expired = a.Error != "" && w.ctx.Err() != nil
 	}()
 	return answered
 }

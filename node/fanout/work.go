@@ -114,6 +114,8 @@ func (w *work) note(m Member) (added bool) {
 // takeOwn records the result of the local handler.
 func (w *work) takeOwn(a handled) {
 	switch {
+	case a.expired: // as if the result had come a moment later, so that a timeout never counts as an answer
+		w.note(w.self(Timeout))
 	case a.busy && w.req.All: // in a sample, only an answer can carry the error
 		w.note(w.self(Busy))
 	case a.Unknown && !w.req.Links: // there is no answer to keep
