@@ -10,9 +10,11 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/wire"
@@ -148,6 +150,16 @@ func (n adminBackend) Config() admin.Config {
 		c.Settings = append(c.Settings, admin.Setting{Key: e.Key, Value: e.Value, Origin: "program", Live: keys[i].Live})
 	}
 	return c
+}
+
+// Query is like [Node.Query], but fails if the node's own stop may have cut the query short. The result would
+// otherwise blame the peers.
+func (n adminBackend) Query(ctx context.Context, q Query) (fanout.Result, error) {
+	r, err := n.Node.Query(ctx, q)
+	if r.Coverage == fanout.Partial && n.life.StopRequested.Reached() {
+		return r, nodeerr.Also(ErrStopped, admin.ErrUnreachable)
+	}
+	return r, err
 }
 
 // ReloadConfig reloads the configuration through Options.Reloader.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -42,5 +43,45 @@ func TestAnswerOfAWaitingRelay(t *testing.T) {
 			nw.settle()
 		}
 		stopAll(nodes)
+	})
+}
+
+// A handler that fails because the query has run out of time races with the end of the query. Its node counts as timed
+// out, whichever comes first.
+func TestExpiredHandlerIsNoAnswer(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(1)
+		nw.settle()
+		testutil.NoError(nw.t, nodes[0].HandleQuery("slow", func(ctx context.Context, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}))
+		for range 200 {
+			r, _ := nodes[0].Query(nw.t.Context(), Query{Name: "slow", Budget: 100 * time.Millisecond})
+			if len(r.Answers) > 0 || len(r.Missed) != 1 || r.Missed[0].Reason != fanout.Timeout {
+				t.Errorf("got answers %v and missed %v, want only a timeout", r.Answers, r.Missed)
+				break
+			}
+		}
+		stopAll(nodes)
+	})
+}
+
+// If a node stops during a command's query, the command must not take the partial result for the fault of a peer.
+func TestQueryOfAStoppingNodeFails(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		nw.settle()
+		testutil.NoError(nw.t, nodes[1].HandleQuery("slow", func(ctx context.Context, _ []byte) ([]byte, error) {
+			go stopAll(nodes[:1])
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}))
+		_, err := adminBackend{nodes[0].Node}.Query(nw.t.Context(), Query{Name: "slow", Budget: 20 * time.Second})
+		if !errors.Is(err, ErrStopped) {
+			t.Errorf("got error %v, want %v", err, ErrStopped)
+		}
+		nw.advance(time.Minute)
+		stopAll(nodes[1:])
 	})
 }
