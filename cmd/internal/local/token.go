@@ -112,9 +112,10 @@ func StartFailure(err error) error {
 	return err
 }
 
-// lacksIPv4 reports whether the text of a join's error says that this machine could dial none of the IPv4 addresses.
+// lacksIPv4 reports whether the text of a join's error says that this machine has neither an IPv4 route nor NAT64.
 func lacksIPv4(text string) bool {
-	return strings.Contains(text, "no IPv4 route") && !strings.Contains(text, "through NAT64")
+	hasGateway := strings.Contains(text, "through NAT64") || strings.Contains(text, "only for public addresses")
+	return strings.Contains(text, "no IPv4 route") && !hasGateway
 }
 
 // JoinFailure adds a hint to the error of a failed join.
