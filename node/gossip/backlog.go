@@ -5,7 +5,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/liveness"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -43,8 +42,6 @@ func (m *Machine) noteBacklog(now time.Time, id pki.ID) {
 	wait := min(now.Sub(b.began), time.Duration(dialers)*backlogSpacing, maxBacklogWait)
 	b.nextDial = now.Add(jittered(m.cfg.Random, wait))
 }
-
-func (m detectorHost) Backlogged(now time.Time, e *view.Entry) bool { return m.backlogged(now, e.ID) }
 
 // backlogged reports whether dials to a peer should wait because it has not finished a handshake.
 func (m *Machine) backlogged(now time.Time, id pki.ID) bool {

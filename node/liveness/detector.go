@@ -46,8 +46,6 @@ type Node interface {
 	Active() []pki.ID
 	// Probe asks a peer for its latest heartbeat. failed is set if a call to it has just failed.
 	Probe(now time.Time, e *view.Entry, failed bool)
-	// Backlogged reports whether a probe should wait because the peer has not finished a recent handshake.
-	Backlogged(now time.Time, e *view.Entry) bool
 	// Suspect reports suspected peers to a member.
 	Suspect(now time.Time, to pki.ID, hints []Hint)
 	// Refute reports to a member that the given peers are alive.
@@ -89,8 +87,9 @@ type Config struct {
 // only while [Health] says that they can be trusted.
 type Detector struct {
 	Health
-	Recipients func(active []pki.ID) []pki.ID // if set, orders or extends the peers that may receive a report
-	Quiet      time.Duration                  // the time between this node's routine calls if it is quiet, or 0
+	Recipients func(active []pki.ID) []pki.ID      // if set, orders or extends the peers that may receive a report
+	Backlogged func(now time.Time, id pki.ID) bool // if set, reports whether a peer's unfinished handshakes postpone its probes
+	Quiet      time.Duration                       // the time between this node's routine calls if it is quiet, or 0
 
 	cfg         Config
 	detector    *stale.Detector

@@ -254,7 +254,7 @@ func (j *Detector) probeNext(now time.Time) {
 			continue
 		}
 		silence := min(e.Age(now), now.Sub(e.Direct.Met))
-		due := silence >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil && !j.cfg.Node.Backlogged(now, e)
+		due := silence >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil && !j.backlogged(now, e.ID)
 		if due && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}

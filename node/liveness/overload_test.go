@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // runLate simulates some seconds in which the driver is late once a second, by the given delay. A delay that is long enough
@@ -130,7 +132,7 @@ func TestBackloggedSuspectIsSpared(t *testing.T) {
 			w.runLate(10, lateness)
 			spared, other := w.peers[0], w.peers[1]
 			w.actions = nil
-			spared.backlogged = true
+			w.detector.Backlogged = func(_ time.Time, id pki.ID) bool { return id == spared.id }
 			spared.stalls()
 			w.runLate(10, lateness)
 			other.stops()

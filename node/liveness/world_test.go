@@ -51,7 +51,6 @@ type peer struct {
 	beats            bool // it produces heartbeats, which reach the node by gossip
 	calls            bool // it calls the node once a second
 	answers, refuses bool
-	backlogged       bool      // the node's latest handshake with it did not finish
 	closed           time.Time // when its host closed its connections
 }
 
@@ -338,10 +337,6 @@ func (w *world) Refute(_ time.Time, to pki.ID, live []pki.ID) {
 	for _, id := range live {
 		w.actions = append(w.actions, "refute "+w.name(id), fmt.Sprintf("refute %s to %s", w.name(id), w.name(to)))
 	}
-}
-
-func (w *world) Backlogged(_ time.Time, e *view.Entry) bool {
-	return slices.ContainsFunc(w.peers, func(p *peer) bool { return p.id == e.ID && p.backlogged })
 }
 
 func (w *world) Drop(_ time.Time, e *view.Entry) {
