@@ -57,12 +57,16 @@ func (c *checkResult) health() Health {
 }
 
 // watch checks the backend until ctx ends. It checks a TCP backend only from a failed connection to
-// the next successful one, because many TCP servers log or count every connection.
-func (r *route) watch(ctx context.Context, changed func(RouteStatus)) {
+// the next successful one, because many TCP servers log or count every connection. loopOf is [Routes.loopOf].
+func (r *route) watch(ctx context.Context, changed func(RouteStatus), loopOf func(*route) error) {
 	for {
 		err := r.nextCheck(ctx)
 		if ctx.Err() != nil {
 			return
+		}
+		// Once a looping route is unhealthy, its forward reports only that, which would hide the cause.
+		if err != nil {
+			err = cmp.Or(loopOf(r), err)
 		}
 		before := r.checked.Load()
 		result := &checkResult{err: err}

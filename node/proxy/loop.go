@@ -48,12 +48,18 @@ func addrPortOf(a net.Addr) netip.AddrPort {
 // ended at a forward that could send the call here again. A check after connecting would be too late, because a forward
 // treats every connection as a new tunnel, which would connect again. The first call therefore comes back once.
 func (r *Routes) checkLoop(ctx context.Context, rt *route) error {
+	if from, ok := peer.FromContext(ctx); !ok || from.Addr.Network() != network {
+		return nil // a peer's call may go on through a forward, whose own call is then checked
+	}
+	return r.loopOf(rt)
+}
+
+// loopOf returns errLoop if the route's latest connection to its backend has ended at a forward that uses the node's own
+// routes.
+func (r *Routes) loopOf(rt *route) error {
 	to, forwards := rt.reached.Load(), r.forwards
 	if to == nil || forwards == nil {
 		return nil
-	}
-	if from, ok := peer.FromContext(ctx); !ok || from.Addr.Network() != network {
-		return nil // a peer's call may go on through a forward, whose own call is then checked
 	}
 	for _, e := range *forwards.entries.Load() {
 		if up := e.upstreams.current(); includesSelf(up.Passage) && to.is(up.Socket(), e.port.address) {

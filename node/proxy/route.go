@@ -169,7 +169,7 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		r.watchers.Go(func() { rt.endCallsIfFrozen(ctx, detector) })
 	}
 	if !rule.NoHealthCheck {
-		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed) })
+		r.watchers.Go(func() { rt.watch(ctx, r.config.Changed, r.loopOf) })
 	}
 	if rt.listener == nil {
 		r.config.Log.Info("routing service to backend", "service", rule.Service, "backend", rule.Address)

@@ -31,7 +31,7 @@ func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member)
 func (r *Routes) Check(ctx context.Context, service string) string {
 	if rt := (*r.table.Load())[service]; rt != nil {
 		if err := rt.checkNow(ctx); err != nil {
-			return err.Error()
+			return cmp.Or(r.loopOf(rt), err).Error()
 		}
 	}
 	return ""
