@@ -203,7 +203,7 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 // certificate, if there is one, in open.claims.
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
-	open.session.Negotiate(config, pki.ID{}, false)
+	open.session.Negotiate(config, false)
 	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	if c.port == portRegistration {
 		config.ClientAuth = tls.NoClientCert
@@ -310,7 +310,8 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	if c.via != "" {
 		config.ServerName = relay.ServerName(c.expected, c.programs)
-		c.session.Negotiate(config, c.expected, c.programs)
+		c.session.Expect(c.expected)
+		c.session.Negotiate(config, c.programs)
 	}
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return currentCert(c.source) }
 	config.VerifyConnection = func(s tls.ConnectionState) (err error) {

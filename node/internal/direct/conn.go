@@ -29,6 +29,8 @@ type movable struct {
 	cancel   context.CancelFunc
 	drained  chan struct{} // closed when reads switch
 
+	beforeWrite func([]byte) // may be nil; constant once the stream is in use
+
 	reading sync.Mutex
 	writing sync.Mutex
 	written uint64 // guarded by writing
@@ -170,6 +172,9 @@ func (c *movable) readFirst(b []byte) (int, error) {
 }
 
 func (c *movable) Write(b []byte) (int, error) {
+	if c.beforeWrite != nil {
+		c.beforeWrite(b)
+	}
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	n, err := c.out.Write(b)

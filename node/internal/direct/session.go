@@ -69,7 +69,9 @@ type Session struct {
 // Wrap returns a session on a socket to a relay, from which read bytes of the peer have been taken already.
 func (m *Manager) Wrap(socket net.Conn, o Origin, read uint64) *Session {
 	o.Tune(socket)
-	return &Session{movable: newMovable(socket, read), origin: o, manager: m, began: time.Now(), outcome: Outcome{Via: o.Via}}
+	s := &Session{movable: newMovable(socket, read), origin: o, manager: m, began: time.Now(), outcome: Outcome{Via: o.Via}}
+	s.beforeWrite = s.noteWrite
+	return s
 }
 
 // Direct reports whether the connection has left its relay. s may be nil.
@@ -83,23 +85,29 @@ func (s *Session) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (s *Session) Write(b []byte) (int, error) {
+// noteWrite records that b is about to be written.
+func (s *Session) noteWrite(b []byte) {
 	s.asked.CompareAndSwap(0, int64(time.Since(s.began)))
 	s.traffic.Add(uint64(len(b)))
-	return s.movable.Write(b)
+}
+
+// Expect names the peer that a caller has dialed. Call it before Negotiate. s may be nil.
+func (s *Session) Expect(peer pki.ID) {
+	if s != nil {
+		s.peer = peer
+	}
 }
 
 // inbound reports whether this node is the edge, to which the peer has connected.
 func (s *Session) inbound() bool { return s.origin.Path == "" }
 
 // Negotiate adds [Protocol] to the configuration of the handshake, unless this end is a caller that
-// would not dial. An edge accepts it in any case, in order to send its reason. Only a caller knows peer and
+// would not dial. An edge accepts it in any case, in order to send its reason. Only a caller knows
 // programs yet. s may be nil.
-func (s *Session) Negotiate(config *tls.Config, peer pki.ID, programs bool) {
+func (s *Session) Negotiate(config *tls.Config, programs bool) {
 	if s == nil {
 		return
 	}
-	s.peer = peer
 	s.outcome.State = s.manager.obstacle()
 	if !s.inbound() && s.outcome.State == Trying {
 		s.outcome.State = s.manager.callerObstacle(s, programs)
