@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A middlebox is a connection whose writes vanish for good once drops has returned true. drops gets the bytes written so
+// A middlebox is a connection that discards every write once drops has returned true. drops gets the bytes written so
 // far, and the time since the last traffic.
 type middlebox struct {
 	vanishing
