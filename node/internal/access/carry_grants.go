@@ -3,11 +3,55 @@ package access
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/pki"
 )
+
+// An origin says why a grant about a chain was signed. It affects only warnings, never roles.
+//
+// The format of a grant cannot grow, so the origin is a number of seconds that is added to [pki.Grant.Until]. That
+// field only says when to discard the grant.
+type origin int64
+
+const (
+	copiedByRetirement origin = 1
+	setByOperator      origin = 2
+)
+
+// neverExpires is the time to which an origin is added if the subject does not expire.
+const neverExpires = 1 << 62
+
+// until returns the [pki.Grant.Until] of a grant about l that has this origin.
+func (o origin) until(l *link) int64 {
+	if l.standing {
+		return l.Chain.IssuedAt() + int64(o)
+	}
+	return neverExpires + int64(o)
+}
+
+// maxGrantLead is how much older than a retirement the grants are that were signed with it, in milliseconds.
+const maxGrantLead = uint64(10 * time.Second / time.Millisecond)
+
+// isCopy reports whether a retirement signed g, which is a grant about l.
+func (n *Network) isCopy(g pki.Grant, l *link) bool {
+	switch {
+	case !g.Token.IsZero(), g.Until == setByOperator.until(l):
+		return false
+	case g.Until == copiedByRetirement.until(l):
+		return true
+	}
+	// Release 0.5 and earlier state no origin. Their copies come just before their signer's eviction of an ancestor.
+	for above := l.parent; above != nil; above = above.parent {
+		r := n.held(g.Signer, subject{node: above.id})
+		if r.Out && g.Version <= r.Version && r.Version-g.Version <= maxGrantLead {
+			return true
+		}
+	}
+	return false
+}
 
 // carryGrants adds grants that preserve the roles of the members that the plan keeps. The plan may evict the signers of
 // their present grants, and an evicted signer's grants give no roles.
@@ -36,9 +80,7 @@ func (p *planner) carryGrants() {
 			continue
 		}
 		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
-		if l.standing {
-			g.Until = l.Chain.IssuedAt()
-		}
+		g.Until = copiedByRetirement.until(l)
 		p.addGrant(g)
 		grantsAfter = p.rolesAfter()
 	}
@@ -64,17 +106,19 @@ func (p *planner) warnOfReinstatedRoles() {
 		if token, pod := l.Chain.StandingToken(); pod {
 			command = "g2g roles set --token " + token.String()
 		}
+		was := p.decision(unevicted, l)
+		flag := p.founderFlag(after, l, was.Effect)
 		_, verdicts := p.explain(unevicted, l)
-		switch was := p.decision(unevicted, l); {
+		switch {
 		case len(p.Warnings) >= maxWarnings:
 			p.warn("more members may return with other roles than they had; check them with g2g roles")
 			return
 		case slices.ContainsFunc(verdicts, p.signedWhileEvicted):
-			p.warn("%s has a grant that its signer made while evicted, and returns with %s; to change that, run %s ROLE",
-				m.Label(), cmp.Or(m.RolesAfter.Roles.String(), "no roles"), command)
+			p.warn("%s has a grant that its signer made while evicted, and returns with %s; to change that, run %s ROLE%s",
+				m.Label(), cmp.Or(m.RolesAfter.Roles.String(), "no roles"), command, flag)
 		case was.Effect != p.decision(after, l).Effect:
-			p.warn("%s returns without the roles that %s gave it, because an eviction voids that grant; if they are right, run %s %s --may-grant '%s'",
-				m.Label(), p.label(was.Signer.ID()), command, cmp.Or(was.Effect.Roles.String(), "--none"), was.Effect.MayGrant)
+			p.warn("%s returns without the roles that %s gave it, because an eviction voids that grant; if they are right, run %s %s --may-grant '%s'%s",
+				m.Label(), p.label(was.Signer.ID()), command, cmp.Or(was.Effect.Roles.String(), "--none"), was.Effect.MayGrant, flag)
 		}
 	}
 }

@@ -77,6 +77,15 @@ func (n *Network) runOn(signer pki.Key) string {
 	return fmt.Sprintf("run this on %s, or pass --founder-key FILE", n.label(signer.ID()))
 }
 
+// founderFlag returns the flag to append to a g2g roles set command in a warning, if the plan is for the founder
+// key or only that key can carry the command out.
+func (p *planner) founderFlag(after *roles.Set, l *link, want roles.Result) string {
+	if p.signer == p.Founder || roles.NeedsFounder(after, l.Chain, want.Roles.Union(want.MayGrant)) {
+		return " --founder-key FILE"
+	}
+	return ""
+}
+
 // CheckAuthority returns a [Refusal] unless the owner of a chain may grant the roles.
 func (n *Network) CheckAuthority(chain pki.Chain, wanted pki.Roles) error {
 	may := n.Granted.Of(chain).MayGrant
@@ -113,6 +122,9 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		return Plan{}, err
 	}
 	g.Signer = signer
+	if g.Token.IsZero() {
+		g.Until = setByOperator.until(target)
+	}
 	current := n.Granted.ForToken(signer, own, g.Token)
 	if target != nil {
 		current, _ = n.explain(n.Granted, target)

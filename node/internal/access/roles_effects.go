@@ -57,14 +57,15 @@ func (p *planner) checkAncestorsHeard() error {
 func (p *planner) warnOfOwnGrants(token pki.TokenID, want roles.Result) {
 	after := p.rolesAfter()
 	for _, l := range p.bySubject[subject{token: token}] {
+		command := "g2g roles set " + l.id.Short() + p.founderFlag(after, l, want)
 		switch got := after.Of(l.Chain); {
 		case l.denied != nil || !p.isCurrent(l): // no member has access through this chain now
 		case !got.MayGrant.Without(want.MayGrant).IsZero():
-			p.warn("%s has a grant of its own, holds %s and may grant %s; change that with g2g roles set %s",
-				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), got.MayGrant, l.id.Short())
+			p.warn("%s has a grant of its own, holds %s and may grant %s; change that with %s",
+				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), got.MayGrant, command)
 		case got.Roles != want.Roles:
-			p.warn("%s has a grant of its own and holds %s; change that with g2g roles set %s",
-				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), l.id.Short())
+			p.warn("%s has a grant of its own and holds %s; change that with %s",
+				p.label(l.id), cmp.Or(got.Roles.String(), "no roles"), command)
 		}
 	}
 }

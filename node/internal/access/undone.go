@@ -14,15 +14,14 @@ import (
 // A retirement signs again only the removals that have reached its signer. One that arrives later cannot
 // apply, because anyone with the retired key can backdate it. This file reports those to the operator.
 
-const (
-	// undoneWarningPeriod is how long after a retirement its undone removals are reported. The report must
-	// end, because a deliberate reinstatement leaves the same records.
-	undoneWarningPeriod = 30 * 24 * time.Hour
-	// maxGrantLead is how much older than a retirement the grants are that were signed with it.
-	maxGrantLead = 10 * time.Second
-)
+// undoneWarningPeriod is how long after a retirement its undone evictions are reported. The report must end, because a
+// deliberate reinstatement leaves the same records. Undone removals of roles are reported until the roles are set.
+const undoneWarningPeriod = 30 * 24 * time.Hour
 
-// UndoneRemovals warns of the evictions and removals of roles that a recent retirement has voided.
+// asRetirer says who can repeat a removal. The founder key is needed if it signed the retirement.
+const asRetirer = "on the node that evicted the signer, or with --founder-key FILE if you used that key"
+
+// UndoneRemovals warns of the evictions and removals of roles that a retirement has voided.
 func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 	var undoneEvictions, undoneRoleRemovals []string
 	for _, s := range n.Existing {
@@ -42,26 +41,22 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 	if len(undoneEvictions) > 0 {
 		warnings = append(warnings, LimitWarning{
 			"rulings", "these evictions or revocations ended when their signer was evicted: " + listFirst(undoneEvictions),
-			"unless you meant to restore that access, repeat g2g evict or g2g token revoke where you evicted the signer",
+			"unless you meant to restore that access, repeat g2g evict or g2g token revoke " + asRetirer,
 		})
 	}
 	if len(undoneRoleRemovals) > 0 {
 		warnings = append(warnings, LimitWarning{
 			"roles", "these removals of roles ended when their signer was evicted: " + listFirst(undoneRoleRemovals),
-			"remove or confirm the roles with g2g roles set where you evicted the signer",
+			"remove or confirm the roles with g2g roles set " + asRetirer,
 		})
 	}
 	return warnings
 }
 
-// retiredAfter returns the record that evicted a signer, and reports whether that record is newer than version and
-// within undoneWarningPeriod.
-func (n *Network) retiredAfter(signer *link, version uint64) (pki.Ruling, bool) {
+// retiredAfter reports whether the record that evicts a signer is newer than version and within undoneWarningPeriod.
+func (n *Network) retiredAfter(signer *link, version uint64) bool {
 	e, ok := errors.AsType[*pki.Eviction](signer.denied)
-	if !ok {
-		return pki.Ruling{}, false
-	}
-	return e.Ruling, version < e.Ruling.Version && n.Now.Sub(time.Unix(signedAt(e.Ruling), 0)) < undoneWarningPeriod
+	return ok && version < e.Ruling.Version && n.Now.Sub(time.Unix(signedAt(e.Ruling), 0)) < undoneWarningPeriod
 }
 
 // isUndone reports whether an eviction has ended with its signer, and no higher signer has decided on its subject.
@@ -70,36 +65,63 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 		return false
 	}
 	signer := n.byChain[s.Chain.Hash()]
-	if _, ok := n.retiredAfter(signer, s.Version); !ok {
+	if !n.retiredAfter(signer, s.Version) {
 		return false
 	}
+	copied := false
+	for _, other := range n.about[subjectOf(s.Ruling)] {
+		if other.Version <= s.Version || !n.hasAuthority(other.Sealer, signer) {
+			continue
+		}
+		// A copy is dated like the retirement that made it. It decides nothing, and may be of an earlier version of s.
+		if !other.Out || other.Version != n.held(other.Sealer, subject{node: signer.id}).Version {
+			return false
+		}
+		copied = true
+	}
+	if copied {
+		return n.isEvaded(s.Ruling)
+	}
 	_, why := n.status(s)
-	return why == whySignerEvicted && !slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other rulings.Sealed) bool {
-		return other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
-	})
+	return why == whySignerEvicted
 }
 
-// regainedRoles returns the roles that l got back when the signer of its grant was retired. A retirement copies the
-// retired signer's grants. If it missed that signer's last grant, the copy can give more than the last grant does.
+// isEvaded reports whether a link has access although r alone would deny it.
+func (n *Network) isEvaded(r pki.Ruling) bool {
+	alone := pki.NewRulings([]pki.Ruling{r})
+	for _, top := range n.bySubject[subjectOf(r)] {
+		for l := range top.subtree() {
+			if hasAccess(l) && !n.allows(alone, l) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// regainedRoles returns the roles that l holds or may grant only because a retirement copied an outdated grant. They are
+// what the deciding copy gives beyond the grant that an operator set, which may lie below several copies.
 func (n *Network) regainedRoles(l *link) (regained pki.Roles) {
 	inUse := hasAccess(l)
 	if !inUse && l.standing {
 		inUse = slices.ContainsFunc(l.children, hasAccess) // a revoked token can have kept members
 	}
-	if !inUse || l.parent == nil || l.parent.standing {
+	if !inUse || l.viaStandingToken() {
 		return regained
 	}
 	_, verdicts := n.explain(n.Granted, l)
-	// The copy decides, and the retired signer's last grant comes next in precedence.
-	if len(verdicts) < 2 || verdicts[1].Why != roles.SignerEvicted || verdicts[1].Signer.ID() == l.id {
+	// A member's own grant only adds roles, and a verdict without a version is about grants that are not known.
+	verdicts = slices.DeleteFunc(verdicts, func(v roles.Verdict) bool { return v.Signer.ID() == l.id || v.Version == 0 })
+	i := slices.IndexFunc(verdicts, func(v roles.Verdict) bool { return !n.isCopy(v.Grant, l) })
+	if i <= 0 {
 		return regained
 	}
-	copied, last := verdicts[0], verdicts[1]
-	retirement, ok := n.retiredAfter(l.ancestor(last.Signer), last.Version)
-	// A grant is a copy only if the signer of the retirement made it just before the retirement.
-	if !ok || copied.Signer != retirement.Sealer || copied.Version > retirement.Version ||
-		retirement.Version-copied.Version > uint64(maxGrantLead/time.Millisecond) {
+	copied, original := verdicts[0], verdicts[i]
+	// A removal that was signed after the retirement was never in force.
+	evictedAt := n.EvictedAt(original.Signer.ID())
+	signedWhileEvicted := !evictedAt.IsZero() && original.Version >= pki.Ruling{}.Next(evictedAt)
+	if signedWhileEvicted && original.Version > verdicts[i-1].Version {
 		return regained
 	}
-	return copied.Effect.Roles.Without(last.Roles).Union(copied.Effect.MayGrant.Without(last.MayGrant))
+	return copied.Effect.Roles.Without(original.Roles).Union(copied.Effect.MayGrant.Without(original.MayGrant))
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,7 +41,7 @@ func (w *world) partitioned(first, second func()) {
 }
 
 // If a signer is retired by someone who has not seen its removal, the removal is undone. A warning says so until the
-// removal is repeated or the warning period ends.
+// removal is repeated, however often the retirement is signed again.
 func TestUndoneRemovalsAreReported(t *testing.T) {
 	type fixture struct {
 		*world
@@ -53,12 +54,13 @@ func TestUndoneRemovalsAreReported(t *testing.T) {
 	for name, c := range map[string]struct {
 		remove func(s fixture, by *member)
 		want   string
+		lasts  bool // beyond undoneWarningPeriod
 	}{
-		"eviction":        {func(s fixture, by *member) { s.do(by, evict(s.host)) }, "host (by ops)"},
-		"revocation":      {func(s fixture, by *member) { s.do(by, revoke(s.token)) }, "(by ops)"},
-		"role":            {func(s fixture, by *member) { s.setRoles(by, s.host, holds(""), mayGrant("db")) }, "host (web)"},
-		"right to grant":  {func(s fixture, by *member) { s.narrow(by, s.host, mayGrant("")) }, "host (db)"},
-		"role of a token": {func(s fixture, by *member) { setTokenRoles(s, by, "") }, "(web)"},
+		"eviction":        {func(s fixture, by *member) { s.do(by, evict(s.host)) }, "host (by ops)", false},
+		"revocation":      {func(s fixture, by *member) { s.do(by, revoke(s.token)) }, "(by ops)", false},
+		"role":            {func(s fixture, by *member) { s.setRoles(by, s.host, holds(""), mayGrant("db")) }, "host (web)", true},
+		"right to grant":  {func(s fixture, by *member) { s.narrow(by, s.host, mayGrant("")) }, "host (db)", true},
+		"role of a token": {func(s fixture, by *member) { setTokenRoles(s, by, "") }, "(web)", true},
 	} {
 		for signer, founder := range map[string]bool{"root": false, "founder key": true} {
 			t.Run(name+"/"+signer, func(t *testing.T) {
@@ -92,14 +94,25 @@ func TestUndoneRemovalsAreReported(t *testing.T) {
 				reset()
 				s.partitioned(remove, retire)
 				s.wantUndone(c.want)
+				s.Now = s.Now.Add(time.Minute)
+				retire()
+				s.wantUndone(c.want)
+				s.do(s.root, vouchFor(s.admit(s.ops, "missed", token4)))
+				s.wantUndone(c.want)
 				c.remove(s, s.root)
 				s.wantUndone("")
+				retire()
+				s.wantUndone("")
 
-				// If nobody repeats the removal, the warning ends with its period.
+				// If nobody repeats the removal, only the warning about an eviction ends by itself.
 				reset()
 				s.partitioned(remove, retire)
 				s.Now = s.Now.Add(undoneWarningPeriod)
-				s.wantUndone("")
+				if c.lasts {
+					s.wantUndone(c.want)
+				} else {
+					s.wantUndone("")
+				}
 			})
 		}
 	}
@@ -113,12 +126,118 @@ func TestDeliberateChangesAreNotUndoneRemovals(t *testing.T) {
 	deeper := w.admit(guest, "deeper", token4)
 	w.do(ops, evict(deeper))
 	w.setRoles(root, host, holds("web db"), mayGrant(""))
-	w.Now = w.Now.Add(time.Minute)
 	w.do(root, evictKeepingOthers(ops))
 	w.wantUndone("")
 	w.setRoles(root, host, holds("db"), mayGrant(""))
 	w.do(root, vouchFor(deeper))
 	w.wantUndone("")
+}
+
+// A retirement that has missed an eviction copies the more lenient record that the eviction replaced. That copy does not
+// count as a decision.
+func TestCopyOfOutdatedRecordIsReported(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	token := w.standing(host)
+	w.pod(token, "pod")
+	w.do(ops, revoke(token))
+	evictMembers := Request{Token: token.ID().String()}
+	w.partitioned(func() { w.do(ops, evictMembers) }, func() { w.do(root, evictKeepingOthers(ops)) })
+	w.wantAccess("root", "host", "pod")
+	w.wantUndone("token " + token.ID().String() + " (by ops)")
+	w.do(root, evictMembers)
+	w.wantUndone("")
+}
+
+// The copies of release 0.5 state no origin, and are recognized by their date.
+func TestCopyWithoutOriginIsReported(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	grantWeb := func() { w.grant(root, pki.Grant{Chain: host.chain.Hash(), Roles: named("web")}) }
+	w.partitioned(func() { w.setRoles(ops, host, holds(""), mayGrant("")) }, func() {
+		w.do(root, evictKeepingOthers(ops))
+		w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.DeleteFunc(w.Granted.All(), func(g roles.Signed) bool {
+			return g.Until == copiedByRetirement.until(&link{})
+		})).Set()
+		grantWeb()
+	})
+	w.wantUndone("host (web)")
+	w.Now = w.Now.Add(time.Second)
+	grantWeb()
+	w.wantUndone("")
+}
+
+// Whatever follows a missed removal, a warning is shown exactly while the member has a role that the last operator to set
+// its roles did not give it. Each run retires the member's ancestors in any order, repeatedly and by any signer.
+func TestUndoneRoleStaysReported(t *testing.T) {
+	for seed := range uint64(60) {
+		r := rand.New(rand.NewPCG(seed, 6))
+		w, root := newWorld(t)
+		mid := w.admit(root, "mid", token1)
+		ops := w.admit(mid, "ops", token2)
+		host := w.admit(ops, "host", token3)
+		w.setRoles(root, mid, holds(""), mayGrant("web"))
+		w.setRoles(mid, ops, holds(""), mayGrant("web"))
+		w.setRoles(ops, host, holds("web"), mayGrant(""))
+		line := []*member{founderKey, root, mid, ops} // each has authority over the later ones
+		w.partitioned(func() { w.setRoles(ops, host, holds(""), mayGrant("")) }, func() { w.do(pick(r, line[:3]), evictKeepingOthers(ops)) })
+		var intended pki.Roles
+		for step := range 8 {
+			w.Now = w.Now.Add(pick(r, []time.Duration{0, time.Minute, 2 * undoneWarningPeriod}))
+			i := r.IntN(3)
+			signer, target := line[i], pick(r, line[i+1:])
+			if signer != founderKey && !hasAccess(New(w.Facts).current(signer.ID())) {
+				continue
+			}
+			// A request that lacks authority fails, and changes nothing.
+			switch r.IntN(7) {
+			case 0:
+				list := named(pick(r, []string{"", "web"}))
+				if _, err := w.trySetRoles(signer, RoleRequest{Peer: host.ID(), Roles: list}); err == nil {
+					intended = list
+				}
+			case 1:
+				_, _ = w.try(signer, vouchFor(w.admit(ops, fmt.Sprint("missed", step), token4)))
+			case 2:
+				_, _ = w.try(signer, vouchFor(target))
+			default:
+				_, _ = w.try(signer, evictKeepingOthers(target))
+			}
+			held := w.Granted.Of(host.chain).Roles
+			got, want := strings.Contains(fmt.Sprint(New(w.Facts).UndoneRemovals()), "host (web)"), !held.Without(intended).IsZero()
+			if got != want {
+				t.Fatalf("seed %d, step %d: host holds %q and was last given %q: got a warning: %t, want %t", seed, step, held, intended, got, want)
+			}
+		}
+	}
+}
+
+// Advice asks for the founder key exactly if no member can give the role.
+func TestAdviceAsksForFounderKey(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	pod := w.pod(w.standing(ops), "pod")
+	check := func(when string) {
+		t.Helper()
+		for _, m := range []*member{ops, host, pod} {
+			req := RoleRequest{Peer: m.ID(), Roles: named("db"), KeepMayGrant: true}
+			if token, standing := m.chain.StandingToken(); standing {
+				req.Peer = pki.ID{}
+				req.Token = token.String()
+			}
+			want := !slices.ContainsFunc([]*member{root, ops}, func(signer *member) bool {
+				_, err := New(w.Facts).PlanRoles(signer.Key(), signer.chain, req)
+				return signer != m && err == nil
+			})
+			if got := roles.NeedsFounder(w.Granted, m.chain, req.Roles); got != want {
+				t.Errorf("%s: %s needs the founder key: got %t, want %t", when, m.name, got, want)
+			}
+		}
+	}
+	check("at first")
+	w.setRoles(founderKey, host, holds("web"), mayGrant(""))
+	check("after a grant by the founder key")
+	w.do(founderKey, evictKeepingOthers(root))
+	check("after the root's retirement")
+	w.do(founderKey, evictKeepingOthers(ops))
+	check("after the issuer's retirement")
 }
 
 // While every record reaches every signer and nobody is reinstated, there is nothing to report.
@@ -128,7 +247,6 @@ func TestNoRemovalIsUndoneWithoutPartition(t *testing.T) {
 		w, _, _, _ := delegation(t)
 		r := rand.New(rand.NewPCG(seed, 79))
 		for step := range 50 {
-			w.Now = w.Now.Add(time.Minute)
 			// A request that lacks authority fails, and changes nothing.
 			switch signer, req, _ := w.randomRequest(r); {
 			case step < 12:

@@ -214,3 +214,36 @@ func (s *Set) ForToken(issuer pki.Key, chain pki.Chain, token pki.TokenID) Resul
 	}
 	return by.judge(s.Held(pki.Grant{Signer: issuer, Token: token})).Effect
 }
+
+// NeedsFounder reports whether only the founder key can give a member the wanted roles. That is so if no ancestor may
+// grant them, as after the eviction of the member's root, or if the grant of a higher signer would take precedence.
+func NeedsFounder(s *Set, member pki.Chain, wanted pki.Roles) bool {
+	subject := member
+	if _, standing := member.StandingToken(); standing { // the token's link holds the roles of its members
+		subject = member.Until(member.Depth() - 2)
+	}
+	last := subject.Depth() - 1
+	mayGrant := func(signer pki.Chain) bool {
+		may := s.Of(signer).MayGrant
+		return !may.IsZero() && wanted.Without(may).IsZero()
+	}
+	if last == 0 { // a root can give roles to itself
+		return !subject.MayNominate() || !mayGrant(subject)
+	}
+	var decider pki.Key
+	_, verdicts := s.Explain(subject)
+	for _, v := range verdicts {
+		if v.Link == last && v.Decides {
+			decider = v.Signer
+		}
+	}
+	for i, link := range subject.Links()[:last] {
+		if link.Nominator == decider { // the remaining ancestors are below the signer that decides
+			return true
+		}
+		if mayGrant(subject.Until(i)) {
+			return false
+		}
+	}
+	return true
+}
