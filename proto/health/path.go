@@ -104,8 +104,13 @@ func (c Check) adviceAmong(self string, checks []Check) (advice string, overridd
 	return advice, true
 }
 
-// granter says where a member's roles can be changed.
-const granter = "the member's root, or another ancestor that may grant the role"
+// granter says where to run a command that changes a member's roles.
+func granter(command string) string {
+	if strings.Contains(command, " --founder-key ") {
+		return "a server-mode member"
+	}
+	return "the member's root, or another ancestor that may grant the role"
+}
 
 // advice returns how to fix the cause of a failed check, or "" if the path works. self is the ID of the
 // forward's node.
@@ -128,9 +133,9 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		// The role that the route requires would also open the routes of other members.
 		return fmt.Sprintf("to let this node use its own route, run g2g route allow %s %s", service, self)
 	case c.RolesCommand != "" && c.Cause == CauseExcluded:
-		return fmt.Sprintf("%s, run on %s: %s", ifIntended(name), granter, c.RolesCommand)
+		return fmt.Sprintf("%s, run on %s: %s", ifIntended(name), granter(c.RolesCommand), c.RolesCommand)
 	case c.RolesCommand != "":
-		return "if this node should have all access that the role gives, run on " + granter + ": " + c.RolesCommand
+		return "if this node should have all access that the role gives, run on " + granter(c.RolesCommand) + ": " + c.RolesCommand
 	}
 	switch c.Cause {
 	case CauseSocket:

@@ -76,3 +76,12 @@ func TestDrainingRouteIsNoFinding(t *testing.T) {
 		t.Errorf("got %v for a draining route, want no finding", got)
 	}
 }
+
+// Advice does not send the operator to a root if the command needs the founder key, because that root may be gone.
+func TestAdviceForFounderKey(t *testing.T) {
+	check := &adminpb.PathCheck{Cause: string(CauseDenied), ProviderId: "db", RolesCommand: "g2g roles set web app --founder-key FILE"}
+	got := ChecksOf("self", &adminpb.ProxyRule{Service: "db", Checks: []*adminpb.PathCheck{check}})[0].Advice
+	if want := "run on a server-mode member: " + check.RolesCommand; !strings.HasSuffix(got, want) {
+		t.Errorf("got advice %q, want it to end with %q", got, want)
+	}
+}

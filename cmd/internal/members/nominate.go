@@ -107,7 +107,7 @@ func nominate(ctx context.Context, a *cli.App, node *api.Client, n api.Nominatio
 		issued, err = node.Nominate(ctx, n)
 	}
 	if err == nil && n.Standing {
-		warnOfOtherRoles(ctx, a, node, issued.NominationView)
+		warnOfOtherRoles(ctx, a, node, issued.NominationView, founder != nil)
 	}
 	return issued, err
 }

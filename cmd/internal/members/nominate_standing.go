@@ -105,7 +105,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 // warnOfOtherRoles warns if a new standing token gives other roles than the token that it probably replaces: the
 // latest with the same label, preferably one that is not revoked. Tokens without a label may be unrelated, so an
 // unlabeled token causes a warning only if it gives no roles.
-func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued api.NominationView) {
+func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued api.NominationView, byFounder bool) {
 	all, err := node.Nominations(ctx)
 	if err != nil {
 		a.Warn("cannot compare the roles with those of earlier tokens: %s", cli.Reason(err))
@@ -120,9 +120,13 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	unrevoked := slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil })
 	previous := earlier[max(0, unrevoked)] // the first one if all are revoked
 	if !slices.Equal(previous.Roles, issued.Roles) {
+		arguments := cmp.Or(cli.List(previous.Roles), "--none")
+		if byFounder {
+			arguments += " --founder-key FILE"
+		}
 		a.Warn("this token gives %s, but the previous one with the same label, %s, gives %s; if it replaces that one, "+
 			"run g2g roles set --token %s %s", cmp.Or(cli.List(issued.Roles), "no roles"), previous.TokenID,
-			cmp.Or(cli.List(previous.Roles), "no roles"), issued.TokenID, cmp.Or(cli.List(previous.Roles), "--none"))
+			cmp.Or(cli.List(previous.Roles), "no roles"), issued.TokenID, arguments)
 	}
 }
 

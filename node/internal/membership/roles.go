@@ -85,6 +85,11 @@ func (s *Self) NoteCaller(chain pki.Chain) {
 // HasGrants reports whether the node knows any grant.
 func (s *Self) HasGrants() bool { return !s.roles.Load().set.IsEmpty() }
 
+// NeedsFounder reports whether only the founder key can give a member the wanted roles.
+func (s *Self) NeedsFounder(member pki.Chain, wanted pki.Roles) bool {
+	return roles.NeedsFounder(s.roles.Load().set, member, wanted)
+}
+
 // RolesOf returns the roles that the owner of a verified chain holds. It does not block.
 func (s *Self) RolesOf(chain pki.Chain) pki.Roles {
 	p := s.roles.Load()

@@ -147,7 +147,13 @@ func (s *Services) rolesCommand(member pki.Chain, role string) string {
 	if held.Has(role) { // the provider does not accept the grant, so another would not help
 		return ""
 	}
-	return "g2g roles set " + subject + " " + strings.Join(append(held.Names(), role), " ")
+	names := append(held.Names(), role)
+	command := "g2g roles set " + subject + " " + strings.Join(names, " ")
+	wanted, _ := pki.NewRoles(names...) // if they are not valid, the command says so
+	if s.Self.NeedsFounder(member, wanted) {
+		command += " --founder-key FILE"
+	}
+	return command
 }
 
 // peers returns all peers in the view, or none if the node has stopped.
