@@ -71,15 +71,20 @@ func (n *replacedNetwork) follow(text string, pairs ...string) string {
 	return string(out)
 }
 
-// remove ends the node of one of the five hosts by calling end, waits until the other four have noticed, and returns the
-// node's ID.
-func (n *replacedNetwork) remove(name string, end func(*site)) (id string) {
+// crash kills the node of one of the five hosts, waits until the other four have noticed, and returns the node's ID.
+func (n *replacedNetwork) crash(name string) (id string) {
 	s := n.hosts[name]
 	await(n.t, slices.Collect(maps.Values(n.hosts)), "alive==4")
-	end(s)
+	s.kill()
 	delete(n.hosts, name)
 	await(n.t, slices.Collect(maps.Values(n.hosts)), "alive==3")
 	return s.ready["id"]
+}
+
+// leave stops the node with g2g leave.
+func (s *site) leave() {
+	s.run("leave")
+	s.kill() // collects the process
 }
 
 // expectAccess checks whether each site reaches the database through its forward. It waits for access that is wanted, but
@@ -145,22 +150,45 @@ func TestEveryMachineIsReplacedTwice(t *testing.T) {
 			t.Fatal("db does not refuse the laptop as evicted")
 		}
 	}
-	for _, end := range []func(*site){(*site).kill, (*site).stop} {
-		// Replace vm, which admits all others, by joining with the founder key.
-		id := n.remove("vm", end)
+	// replaceRoot replaces vm, which admits all others, by joining with the founder key.
+	replaceRoot := func(oldID string) {
 		vm := n.install("vm")
 		n.follow("g2g join --founder-key", "db:7402", n.hosts["db"].ready["register"])
 		n.start(vm)
-		n.follow("--reason replaced", "$id", id)
-		vm.run("roles", "set", "vm", "app")
+		await(t, []*site{vm}, "alive>=4")
+		n.follow("--reason replaced", "$id", oldID)
+		vm.run("roles", "set", vm.ready["id"], "app")
+	}
+	machines := []string{"db", "web-1", "web-2", "mail"}
+
+	replaceRoot(n.crash("vm"))
+	checkAccess()
+	checkLaptopRefused()
+	for _, name := range machines {
+		n.crash(name)
+		n.follow("--reason retired", "db", name)
+		admit(name)
 		checkAccess()
-		checkLaptopRefused()
-		for _, name := range []string{"db", "web-1", "web-2", "mail"} {
-			n.remove(name, end)
-			n.follow("--reason retired", "db", name)
-			admit(name)
-			checkAccess()
-		}
+	}
+
+	// A machine that works is evicted before it leaves. The old root runs beside the new one, so it needs another directory.
+	old := n.hosts["vm"]
+	old.stop()
+	old.dir = filepath.Join(n.home, "old-vm")
+	if err := os.Rename(filepath.Join(n.home, "vm"), old.dir); err != nil {
+		t.Fatal(err)
+	}
+	old.start()
+	await(t, []*site{old}, "alive==4")
+	replaceRoot(old.ready["id"])
+	old.leave()
+	checkAccess()
+	checkLaptopRefused()
+	for _, name := range machines {
+		n.follow("--reason retired", "db", n.hosts[name].ready["id"]) // --yes refuses a name that an evicted member had
+		n.hosts[name].leave()
+		admit(name)
+		checkAccess()
 	}
 	checkLaptopRefused()
 	n.expectAccess(false, laptop)

@@ -30,8 +30,10 @@ they reach another member; the command names them.
 
 With --keep-others, the known descendants remain members and keep their roles, even if they are
 absent. Review the list, because an attacker may have admitted some of them or granted their roles,
-and narrow it with --seen-within. The nodes and tokens that PEER evicted stay evicted, unless you
-add --reinstate. That flag also restores the descendants after an eviction without --keep-others.
+and narrow it with --seen-within. PEER's evictions and removals of roles stay in force only if they
+have reached this node, so retire a machine that you trust while it is still running. Add
+--reinstate to undo its evictions. That flag also restores the descendants after an eviction
+without --keep-others.
 
 A node can evict only its own descendants, and the command fails unless it can prove that PEER is
 one. To evict any other peer, pass the network's founder key with --founder-key.

@@ -66,7 +66,7 @@ and stops the node. Peers show the node as left rather than dead.
 
 The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
 new token. To revoke the credentials, for example when you decommission the machine, use
-"g2g evict".`,
+"g2g evict" before you stop the node.`,
 		Example: "  g2g leave",
 		Args:    cli.ExactArgs(0),
 	}

@@ -56,20 +56,25 @@ func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []
 	return []string{"absent or cut off: " + names + "; each honors the removed roles until it reaches a member that knows of this change"}
 }
 
-// warnOfMissedRemovals returns a warning for an eviction that keeps the descendants of its target. The warning
-// names the members that may hold the only copies of removals that the target has signed. The result is nil if
-// the plan keeps nobody, or if the target is running and so passes its records on itself.
+// warnOfMissedRemovals returns a warning for the retirement of a member that is absent or did not answer, because this
+// node may lack removals that the member has signed. The warning also names the other members that may hold them. The
+// result is nil if the plan keeps nothing, or if the target is running and so passes its records on itself.
 func warnOfMissedRemovals(network *access.Network, req access.Request, plan access.Plan, missed []fanout.Member) []string {
-	if !req.KeepOthers || req.Reinstate || len(plan.Below(req)) == 0 {
+	// The record may keep a standing token or an unknown member, which the plan does not list.
+	if !req.KeepOthers || len(plan.Rulings) == 0 || len(plan.Rulings[len(plan.Rulings)-1].Kept) == 0 {
 		return nil
 	}
 	signer := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID == req.Peer, false })
-	others := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID != req.Peer, false })
-	if signer == "" || others == "" {
+	if signer == "" {
 		return nil
 	}
-	return []string{"absent members may hold removals that " + signer + " signed: " + others + "; this undoes any that " +
-		"have not reached this node, so check the kept members and their roles, and run g2g doctor when those return"}
+	warning := signer + " is absent or did not answer, and may hold removals that have not reached this node; " +
+		"evicting it undoes those, so check the kept members and their roles"
+	others := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID != req.Peer, false })
+	if others != "" {
+		warning += ", and run g2g doctor when these members return, which may hold them too: " + others
+	}
+	return []string{warning}
 }
 
 // unaware returns a comma-separated, shortened list of the members that classify finds relevant, and that are
