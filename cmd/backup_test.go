@@ -45,3 +45,38 @@ func TestFailedBackupKeepsTheEarlierOne(t *testing.T) {
 		}
 	}
 }
+
+// archivingNode sends a valid archive.
+type archivingNode struct {
+	*clitest.FakeNode
+	archive []byte
+}
+
+func (n archivingNode) Backup(_ *adminpb.BackupRequest, stream grpc.ServerStreamingServer[adminpb.BackupResponse]) error {
+	return stream.Send(&adminpb.BackupResponse{Data: n.archive})
+}
+
+// The command warns unless the running node has saved its pending changes for the backup.
+func TestBackupWarnsOfUnsavedChanges(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "node")
+	if got := run(t, "", nil, "init", "--dir", dir, "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0"); got.code != 0 {
+		t.Fatalf("init: got exit %d and %q, want 0", got.code, got.err)
+	}
+	archive := []byte(run(t, "", nil, "backup", "-", "--dir", dir).out)
+	for _, c := range []struct {
+		self  *adminpb.Self
+		warns bool
+	}{
+		{&adminpb.Self{Release: "v0.6.0-dev"}, false},
+		{&adminpb.Self{Release: "v0.6.0", DiskError: "no space left on device"}, true},
+		{&adminpb.Self{Release: "v0.5.0"}, true},
+		{&adminpb.Self{Version: "v0.4.0"}, true},
+	} {
+		node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{{Self: c.self}}}
+		clitest.ServeAdmin(t, node, archivingNode{node, archive})
+		got := run(t, "", nil, "backup", "-", "--dir", node.Dir)
+		if warned := strings.Contains(got.err, "may lack recent changes"); got.code != 0 || warned != c.warns {
+			t.Errorf("%v: got exit %d and %q, want 0 and a warning: %t", c.self, got.code, got.err, c.warns)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -171,9 +172,15 @@ func (n adminBackend) ReloadConfig(ctx context.Context) ([]admin.Setting, error)
 	return n.opt.Reloader.Reload(ctx)
 }
 
-// Backup writes an archive of the data directory to w. It does not involve the event loop.
+// Backup saves the node's pending changes, and then writes an archive of the data directory to w. If the node's status
+// already reports a disk error, it archives what is on disk.
 func (n adminBackend) Backup(ctx context.Context, w io.Writer, opt admin.BackupOptions) error {
-	err := n.dir.Backup(ctx, w, time.Now(), store.BackupOptions(opt))
+	err := n.loop.SaveAll(ctx, n.loop.DoWhenFree)
+	if err != nil {
+		err = fmt.Errorf("save the latest changes for the backup: %w", err)
+	} else {
+		err = n.dir.Backup(ctx, w, time.Now(), store.BackupOptions(opt))
+	}
 	switch {
 	case err != nil && n.life.Stopped.Reached():
 		return ErrStopped

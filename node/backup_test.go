@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
+	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -156,5 +160,57 @@ func TestRestoreRepeatsNoBroadcast(t *testing.T) {
 			t.Errorf("the restored node delivered %q, want only the later broadcast", got)
 		}
 		stopAll([]*testNode{founder, n1})
+	})
+}
+
+// A backup has the members that the node has just learned of, although it would save them only later.
+func TestBackupHasPendingChanges(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		members := []*testNode{n1, nw.joinServer(2, n1), nw.joinServer(3, founder)}
+		nw.waitForAlivePeers(time.Minute, []*testNode{founder}, len(members))
+		archive := founder.onlineBackup()
+		genesis := founder.self.Member().Genesis
+		founder.kill()
+		founder.restore(archive)
+
+		dir := testutil.Must(store.Open(founder.dir))
+		admitted, saved := testutil.Must(dir.Admissions(genesis)), testutil.Must(dir.Load())
+		testutil.NoError(t, dir.Close())
+		for _, member := range members {
+			id, name := member.ID(), member.status().GetName()
+			hasName := slices.ContainsFunc(admitted.Records, func(r admissions.Record) bool {
+				return r.Chain.Subject().ID() == id && r.Name == name
+			})
+			hasAddress := slices.ContainsFunc(saved.Reserve, func(a gossip.Address) bool { return a.ID == id })
+			if !hasName || !hasAddress {
+				t.Errorf("%s: got its admission and name %t and its address %t, want both", name, hasName, hasAddress)
+			}
+		}
+		stopAll(members)
+	})
+}
+
+// A backup fails if it is the first to find the disk full. Once the node's status reports that, it succeeds.
+func TestBackupOnAFullDisk(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		nw.settle()
+		full, undo := founder.injectFullDisk(syscall.ENOSPC)
+		defer undo()
+		full.Store(true)
+		for _, want := range []error{ErrNoRoom, nil} {
+			err := adminBackend{founder.Node}.Backup(context.Background(), io.Discard, admin.BackupOptions{})
+			if diskError := founder.status().GetDiskError(); !errors.Is(err, want) || diskError == "" {
+				t.Errorf("got the error %v and the status %q, want %v and a disk error", err, diskError, want)
+			}
+		}
+		full.Store(false)
+		founder.onlineBackup()
+		if got := founder.status().GetDiskError(); got != "" {
+			t.Errorf("after a backup with free space: got the disk error %q, want none", got)
+		}
+		founder.stop()
 	})
 }

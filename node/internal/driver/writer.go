@@ -258,6 +258,35 @@ func (l *Loop) Flush(ctx context.Context, submit Submit) error {
 	return err
 }
 
+// SaveAll writes the machine's whole state and waits for that write. The state includes the changes that the machine
+// would save only later. SaveAll returns the error of the write, unless DiskErr has reported one before.
+func (l *Loop) SaveAll(ctx context.Context, submit Submit) error {
+	var b *batch
+	var wasUnwritable bool
+	err := submit(ctx, func(_ time.Time, m *gossip.Machine) {
+		if m == nil {
+			return
+		}
+		wasUnwritable = l.disk.err() != nil
+		l.disk.again = time.Time{} // the disk may have recovered since the last attempt
+		b = l.disk.next().hasten()
+		b.whole = true
+		l.disk.seeds = m.Seeds()
+		b.seeds = l.disk.seeds
+	})
+	if err != nil || b == nil {
+		return err
+	}
+	err = b.wait(ctx)
+	if err == nil {
+		err = b.seedsErr
+	}
+	if wasUnwritable && errors.Is(err, store.ErrNoRoom) {
+		return nil
+	}
+	return err
+}
+
 // FinalFlush saves the state of a stopping node. It keeps running jobs while it waits for the writes
 // that are already pending. It returns ErrFlushTimeout if the disk does not finish in time.
 func (l *Loop) FinalFlush() error {
