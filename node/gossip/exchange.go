@@ -80,7 +80,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
 		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
-		Gives: m.cfg.Gives, DataHash: m.dataHash,
+		Gives: m.cfg.Gives, DataHash: m.dataHash, Returning: m.records.catchUp.returning(now),
 	})
 	c.held = held
 	if state.warm { // a new connection needs longer, and an abandoned dial must be repeated
@@ -120,7 +120,9 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 
 // receiveExchange applies what an exchange request carries, and returns what its digest lacks.
 func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeRequest) Message {
-	m.compareState(now, now.Add(-CallTimeout), from, req.AliveHash, req.Hashes) // the request may have waited in a socket
+	asOf := now.Add(-CallTimeout) // the request may have waited in a socket
+	m.records.noteReturning(asOf, from, req.Returning)
+	m.compareState(now, asOf, from, req.AliveHash, req.Hashes)
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
 		m.receiveHint(now, from, req.Hints, true) // the response refutes them, since the digest lacks newer heartbeats
 	}
@@ -163,7 +165,7 @@ func (m *Machine) answer(now time.Time, reader *view.Reader) ExchangeResponse {
 	d := reader.Delta(now, m.ownEntry(), MaxBeats, MaxContacts, MaxContactBytes, start)
 	resp := ExchangeResponse{
 		Contacts: d.Contacts, AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(),
-		Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now),
+		Gives: m.cfg.Gives, DataHash: m.dataHash, Idle: m.idle(now), Returning: m.records.catchUp.returning(now),
 	}
 	resp.Beats = m.cfg.Spare.heartbeats(len(d.Beats))
 	for i, b := range d.Beats {
@@ -183,6 +185,7 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		m.detector.Relax(now, max(m.cfg.Interval, calmAtMost))
 	}
 	m.linkConfirmed(now, c.to, resp)
+	m.records.noteReturning(c.begun, c.to, resp.Returning)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
 	m.takeDataReport(c.to, resp.Gives, resp.DataHash)
 	if state.givingChanged { // this exchange was in flight then, so it prevented the one with the news

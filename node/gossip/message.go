@@ -66,6 +66,7 @@ type ExchangeRequest struct {
 	SummaryHeld uint64        // hash of the caller's copy of the responder's; 0 for none
 	Full        bool          // the caller has little space for members outside its digest
 	Active      bool          // the caller has the responder as an active peer
+	Returning   bool          // the caller has been away, and may still lack access records
 	Gives       bool          // peers may replicate the sender's data
 	DataHash    uint64        // 0 if unknown
 }
@@ -81,6 +82,7 @@ type ExchangeResponse struct {
 	SummaryHeld uint64        // hash of the responder's copy of the caller's; 0 for none
 	Idle        bool          // the responder has slowed its exchanges, so its heartbeats are older
 	Passive     bool          // the responder declines to be the caller's active peer
+	Returning   bool          // as in a request
 	Gives       bool          // peers may replicate the sender's data
 	DataHash    uint64        // 0 if unknown
 }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -12,23 +13,38 @@ const (
 	// catchUpQuorum is how many peers a returning node compares its access records with.
 	catchUpQuorum = 3
 
-	// catchUpLimit is how long it waits for them.
+	// witnessQuorum is how many witnesses make a returning node a witness itself. It is less than catchUpQuorum,
+	// so that two servers that stayed up are enough for any number that restart. It is more than one, because that
+	// one may be the member that was removed.
+	witnessQuorum = 2
+
+	// maxSurveyed is the largest number of peers that a node asks one by one for lack of witnesses. Each costs a
+	// handshake, at a time when all of them do the same.
+	maxSurveyed = 128
+
+	// catchUpLimit is how long a node waits for its peers.
 	catchUpLimit = records.CatchUpLimit
 
 	// awayAfter is how long a running node must have had no contact to catch up again.
+	// A node that has stopped waiting becomes a witness after the same time, because some peers never return.
 	awayAfter = time.Minute
 )
 
 // catchUp is the state of fetching the access records that a node missed while it was stopped,
 // suspended or cut off. The first peer that it hears from may be the one that was removed, so it waits
 // for others. Only servers that it knew before count, because an attacker can create new members.
+//
+// Servers that were away together have missed the same records, so only a witness fills the quorum: a peer that is
+// not returning itself. Without enough witnesses, the node has to hear from every peer.
 type catchUp struct {
-	pending    map[pki.ID]awaitedPeer // nil once the node has caught up
+	pending    map[pki.ID]awaitedPeer // the peers that have not confirmed as witnesses; nil once the catch-up is over
 	anyPeer    bool                   // the node knows no peer, so the first one counts
-	confirmed  int                    // peers that have nothing more to pull
-	withGrants int                    // those of them whose version carries grants
+	heard      int                    // peers that had nothing more to pull, whether witnesses or not
+	confirmed  int                    // the witnesses among them
+	withGrants int                    // those witnesses whose version carries grants
 	since      time.Time              // what a peer sent before this time is outdated; zero after a start
 	deadline   time.Time              // zero before the first contact
+	timedOut   bool                   // the deadline has passed, so nothing waits for the pending peers
 
 	// resumed is when the node started or its suspension ended. It is zero once calls no longer wait.
 	// A node that is only cut off keeps serving, because that can last any length of time.
@@ -41,8 +57,19 @@ type catchUp struct {
 
 // An awaitedPeer is a peer that a returning node waits for.
 type awaitedPeer struct {
-	synced  [NumRecordKinds]bool
-	stopped bool // its host has refused a connection
+	synced    tableSet  // the tables of which it had nothing more to pull
+	confirmed tableSet  // those for which that held while it was a witness
+	witness   bool      // according to its latest exchange
+	stopped   bool      // its host has refused a connection
+	nextAsk   time.Time // see survey
+}
+
+// A tableSet is a set of kinds of records.
+type tableSet [NumRecordKinds]bool
+
+// complete reports whether the set has every table of access records.
+func (s tableSet) complete() bool {
+	return !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !s[k] })
 }
 
 // startCatchUp begins the catch-up of a new machine.
@@ -67,6 +94,9 @@ func (sr *signedRecords) startCatchUp(now time.Time) {
 func (sr *signedRecords) beginCatchUp(now time.Time) {
 	c := &sr.catchUp
 	c.pending = map[pki.ID]awaitedPeer{}
+	c.anyPeer = c.anyPeer && !c.timedOut
+	c.timedOut = false
+	c.heard = 0
 	c.confirmed = 0
 	c.withGrants = 0
 	c.since = now
@@ -112,7 +142,7 @@ func (sr *signedRecords) noteContact(now time.Time) {
 	sr.noteTurn(now)
 	c := &sr.catchUp
 	wall := now.Round(0) // as in noteTurn
-	if !c.lastContact.IsZero() && wall.Sub(c.lastContact) > awayAfter {
+	if c.cutOff(now) {
 		sr.beginCatchUp(now)
 	}
 	c.lastContact = wall
@@ -121,13 +151,44 @@ func (sr *signedRecords) noteContact(now time.Time) {
 	}
 }
 
+// cutOff reports whether the node has been without contact for so long that the next one begins a catch-up.
+func (c *catchUp) cutOff(now time.Time) bool {
+	return !c.lastContact.IsZero() && now.Round(0).Sub(c.lastContact) > awayAfter
+}
+
+// returning reports whether this node may have missed access records, and so is no witness for its peers.
+func (c *catchUp) returning(now time.Time) bool {
+	unconfirmed := c.pending != nil && c.withGrants < witnessQuorum
+	return unconfirmed || c.cutOff(now)
+}
+
+// lacksWitnesses reports whether the node still waits, although enough peers have answered to fill the quorum.
+func (c *catchUp) lacksWitnesses() bool {
+	return c.pending != nil && !c.timedOut && c.heard >= catchUpQuorum && c.heard > c.confirmed
+}
+
+// heardFromAll reports whether every awaited peer has had nothing more to pull.
+func (c *catchUp) heardFromAll() bool {
+	for _, peer := range c.pending { // the order does not matter
+		if !peer.synced.complete() {
+			return false
+		}
+	}
+	return !c.anyPeer
+}
+
 // askAwaitedPeers exchanges with a few pending peers, the active ones first, so that calls need not wait
-// for the regular exchanges. A node that has just started joins its peers anyway.
+// for the regular exchanges. A node that has just started joins enough peers anyway, if they are witnesses.
 func (sr *signedRecords) askAwaitedPeers(now time.Time) {
 	c := &sr.catchUp
+	nothingWaits := c.pending == nil || c.timedOut || (c.resumed.IsZero() && c.deadline.IsZero())
+	if nothingWaits || sr.host.Overloaded() {
+		return
+	}
 	justStarted := c.since.IsZero()
-	nothingWaits := c.resumed.IsZero() && c.deadline.IsZero()
-	if c.pending == nil || justStarted || nothingWaits || sr.host.Overloaded() {
+	if c.lacksWitnesses() {
+		sr.survey(now)
+	} else if justStarted {
 		return
 	}
 	asked := 0
@@ -144,35 +205,99 @@ func (sr *signedRecords) askAwaitedPeers(now time.Time) {
 	}
 }
 
-// syncedWith records that a peer had nothing more to pull of one table at the time asOf. The peer is no longer awaited
-// once that holds for every table of access records.
+// survey exchanges with a few of the peers that the node has not heard from. Each result brings the next check
+// forward, so the survey is as fast as they answer.
+func (sr *signedRecords) survey(now time.Time) {
+	c := &sr.catchUp
+	if len(c.pending) > maxSurveyed {
+		return
+	}
+	asked := 0
+	for _, a := range sr.cache.entries {
+		peer, pending := c.pending[a.ID]
+		due := pending && !peer.synced.complete() && !now.Before(peer.nextAsk)
+		if !due || !sr.host.tryExchange(now, a.ID) {
+			continue
+		}
+		// The first exchange with a peer outside the view brings only its member record, so another must follow.
+		if sr.view.Get(a.ID) != nil {
+			peer.nextAsk = now.Add(checkInterval)
+			c.pending[a.ID] = peer
+		}
+		asked++
+		if asked == firstDials {
+			return
+		}
+	}
+}
+
+// noteReturning records whether a peer was returning at the time asOf. It must precede the comparison of the hashes
+// from the same message.
+func (sr *signedRecords) noteReturning(asOf time.Time, id pki.ID, returning bool) {
+	c := &sr.catchUp
+	if peer, pending := c.pending[id]; pending && !asOf.Before(c.since) {
+		peer.witness = !returning
+		c.pending[id] = peer
+	}
+}
+
+// syncedWith records that a peer had nothing more to pull of one table at the time asOf.
 func (sr *signedRecords) syncedWith(now, asOf time.Time, id pki.ID, kind RecordKind) {
 	c := &sr.catchUp
-	peer, known := c.pending[id]
+	_, known := c.pending[id]
 	counts := known || c.anyPeer
 	if counts && !asOf.Before(c.since) {
-		peer.synced[kind] = true
-		peer.stopped = false
-		c.pending[id] = peer
-		if !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !peer.synced[k] }) {
-			delete(c.pending, id)
-			c.anyPeer = false
-			// A version that lacks a table has nothing to pull either, which confirms nothing.
-			if sr.carries(id, Rulings) {
-				c.confirmed++
-			}
-			if sr.carries(id, Grants) {
-				c.withGrants++
-			}
-		}
+		sr.countSynced(now, id, kind)
 	}
 	sr.checkCatchUp(now)
 }
 
+// countSynced adds a table to those of a pending peer. With every table of access records, the node has heard from
+// the peer, and a witness has confirmed.
+func (sr *signedRecords) countSynced(now time.Time, id pki.ID, kind RecordKind) {
+	c := &sr.catchUp
+	peer := c.pending[id]
+	heardBefore := peer.synced.complete()
+	peer.synced[kind] = true
+	// A pull may have been answered before the peer became a witness, by fetching what it has announced since.
+	peer.confirmed[kind] = peer.witness && sr.pullsFrom(id, kind).lacking == 0
+	peer.stopped = false
+	c.pending[id] = peer
+	newlyHeard := peer.synced.complete() && !heardBefore
+	if newlyHeard {
+		c.heard++
+		c.anyPeer = false
+	}
+	confirms := peer.confirmed.complete()
+	if confirms {
+		delete(c.pending, id)
+		// A version that lacks a table has nothing to pull either, which confirms nothing.
+		if sr.carries(id, Rulings) {
+			c.confirmed++
+		}
+		if sr.carries(id, Grants) {
+			c.withGrants++
+		}
+	}
+	if newlyHeard || confirms {
+		sr.continueSurvey(now)
+	}
+}
+
+// continueSurvey has more peers asked at once if the node lacks witnesses.
+func (sr *signedRecords) continueSurvey(now time.Time) {
+	if sr.catchUp.lacksWitnesses() {
+		sr.host.checkSoon(now)
+	}
+}
+
 // noteStopped records that a peer is not running.
 func (sr *signedRecords) noteStopped(now time.Time, id pki.ID) {
-	if _, pending := sr.catchUp.pending[id]; pending {
+	if peer, pending := sr.catchUp.pending[id]; pending && !peer.synced.complete() {
 		sr.catchUp.pending[id] = awaitedPeer{stopped: true}
+		if !peer.stopped { // otherwise, each refusal would cause the next
+			sr.continueSurvey(now)
+		}
 		sr.checkCatchUp(now)
 	}
 }
@@ -184,30 +309,47 @@ func (sr *signedRecords) checkCatchUp(now time.Time) {
 		return
 	}
 	c := &sr.catchUp
-	heardFromAll := len(c.pending) == 0 && !c.anyPeer
-	done := heardFromAll || c.withGrants >= catchUpQuorum
+	done := c.heardFromAll() || c.withGrants >= catchUpQuorum
 	callsWait := !c.resumed.IsZero()
 	if callsWait && (done || now.Sub(c.resumed) >= catchUpLimit) {
 		if !done && !sr.grants.Set().IsEmpty() {
-			sr.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s; the stored grants count, "+
-				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit)
+			sr.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s%s; the stored grants count, "+
+				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit, c.describeReturning())
 		}
 		c.resumed = time.Time{}
 		c.synchronized = true
 		sr.effects.Roles = true
 	}
-	timedOut := !c.deadline.IsZero() && !now.Before(c.deadline)
-	if done || timedOut {
+	c.timedOut = !c.deadline.IsZero() && !now.Before(c.deadline)
+	gaveUpLongAgo := c.timedOut && now.Sub(c.deadline) >= awayAfter
+	if done || gaveUpLongAgo {
 		c.pending = nil
 		c.anyPeer = false
 	}
 	sr.releaseBroadcasts(now)
 }
 
+// describeReturning returns the part of a warning that says how many peers answered but were no witnesses, if any.
+func (c *catchUp) describeReturning() string {
+	count := 0
+	for _, peer := range c.pending { // the order does not matter
+		if peer.synced.complete() {
+			count++
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", not counting %d that had also been away", count)
+}
+
 // awaitsRunningPeer reports whether a peer that may be running still has to confirm.
 func (c *catchUp) awaitsRunningPeer() bool {
-	for _, w := range c.pending { // the order does not matter
-		if !w.stopped {
+	if c.timedOut {
+		return false
+	}
+	for _, peer := range c.pending { // the order does not matter
+		if !peer.stopped && !peer.synced.complete() {
 			return c.confirmed < catchUpQuorum
 		}
 	}

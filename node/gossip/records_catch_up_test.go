@@ -1,10 +1,14 @@
 package gossip
 
 import (
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -150,4 +154,221 @@ func TestLaterRootCatchesUpWithoutAddresses(t *testing.T) {
 			t.Errorf("a root admitted %s after the genesis: want CaughtUp and RolesSynchronized to be %t", later, first)
 		}
 	}
+}
+
+// warnedOfStaleGrants reports whether the node has warned that it stopped waiting for its peers.
+func (tn *testNode) warnedOfStaleGrants() bool {
+	return slices.ContainsFunc(tn.events, func(n Notice) bool { return strings.HasPrefix(n.Detail, "synchronized grants with only") })
+}
+
+// restartTogether stops all the nodes, and then starts them at the same moment.
+func restartTogether(nodes []*testNode) {
+	for _, tn := range nodes {
+		tn.kill()
+	}
+	for _, tn := range nodes {
+		tn.start()
+	}
+}
+
+// holdingCalls returns a condition for waitFor, which is met once none of the nodes makes calls wait.
+func holdingCalls(nodes []*testNode) func() string {
+	return func() string {
+		for _, tn := range nodes {
+			if !tn.records.catchUp.resumed.IsZero() {
+				return tn.name + " has not caught up"
+			}
+		}
+		return ""
+	}
+}
+
+// expectPromptCatchUp checks that the nodes catch up within limit, and without a warning.
+func (nw *testNetwork) expectPromptCatchUp(nodes []*testNode, limit time.Duration) {
+	nw.t.Helper()
+	nw.waitFor(limit, holdingCalls(nodes))
+	if i := slices.IndexFunc(nodes, (*testNode).warnedOfStaleGrants); i >= 0 {
+		nw.t.Errorf("%s warned of stale grants, want no warning", nodes[i].name)
+	}
+}
+
+// networkWithRole returns a converged network of servers in which the last one holds the role web.
+func networkWithRole(t *testing.T, servers int) *testNetwork {
+	nw := convergedNetwork(t, 1, servers, 10*time.Second)
+	nw.nodes[0].grantRoles(nw.nodes[servers-1], web)
+	nw.advance(time.Second)
+	return nw
+}
+
+// absences are the ways in which servers can be away together. Each function returns the one that brings them back.
+var absences = map[string]func(nodes []*testNode) (end func()){
+	"stopped": func(nodes []*testNode) func() {
+		for _, tn := range nodes {
+			tn.kill()
+		}
+		return func() { restartTogether(nodes) }
+	},
+	"suspended": func(nodes []*testNode) func() {
+		machines := lists.Map(nodes, func(tn *testNode) *Machine { return tn.Machine })
+		for _, tn := range nodes {
+			tn.Machine = nil
+		}
+		return func() {
+			for i, tn := range nodes {
+				tn.Machine = machines[i]
+				tn.step(func() {
+					tn.tick(tn.nw.now)
+					for _, id := range slices.Sorted(maps.Keys(tn.calls)) {
+						tn.Fail(tn.nw.now, id, Unanswered)
+					}
+				})
+			}
+		}
+	},
+}
+
+// Four servers miss the removal of a role, and return while the root cannot be reached. They wait for it, and warn
+// if it does not answer in time.
+func TestServersThatWereAwayTogetherAreNoWitnesses(t *testing.T) {
+	for name, beginAbsence := range absences {
+		for _, rootAnswers := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, root answers %t", name, rootAnswers), func(t *testing.T) {
+				nw := networkWithRole(t, 5)
+				root, away, holder := nw.nodes[0], nw.nodes[1:], nw.nodes[4]
+				endAbsence := beginAbsence(away)
+				root.grantRoles(holder, pki.Roles{})
+				nw.advance(20 * time.Second)
+				nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
+				endAbsence()
+				nw.advance(2 * time.Second)
+				for _, tn := range away {
+					if at, _ := tn.Resumed(nw.now); at.IsZero() {
+						t.Errorf("%s released its calls, want it to wait for the root", tn.name)
+					}
+				}
+				if rootAnswers {
+					nw.partitioned = func(*testNode, *testNode) bool { return false }
+				}
+				nw.waitFor(catchUpLimit, holdingCalls(away))
+				for _, tn := range away {
+					removed, warned := tn.rolesOf(holder).IsZero(), tn.warnedOfStaleGrants()
+					if removed != rootAnswers || warned == rootAnswers {
+						t.Errorf("%s: got removed %t and warned %t, want %t and %t", tn.name, removed, warned, rootAnswers, !rootAnswers)
+					}
+				}
+			})
+		}
+	}
+}
+
+// The same holds for an eviction in a network without grants: the evicted member's broadcast is not delivered.
+func TestServersThatWereAwayTogetherHoldBroadcasts(t *testing.T) {
+	nw := convergedNetwork(t, 1, 5, 10*time.Second)
+	root, away, evicted := nw.nodes[0], nw.nodes[1:], nw.nodes[4]
+	endAbsence := absences["stopped"](away)
+	root.planAndRule(RuleRequest{Peer: evicted.identity.ID()})
+	nw.advance(time.Second)
+	nw.partitioned = func(x, y *testNode) bool { return x == root || y == root }
+	endAbsence()
+	nw.advance(time.Second)
+	evicted.step(func() { testutil.NoError(t, evicted.Broadcast(nw.now, "deploy", nil)) })
+	nw.advance(time.Second)
+	nw.partitioned = func(*testNode, *testNode) bool { return false }
+	nw.advance(2 * catchUpLimit)
+	for _, tn := range away[:3] {
+		if got := tn.deliveredBroadcasts(); len(got) > 0 {
+			t.Errorf("%s delivered %q from an evicted member, want nothing", tn.name, got)
+		}
+	}
+}
+
+// Servers that have stopped waiting for a missing one are no witnesses at first. Later they are, because it may never
+// return.
+func TestServersThatGaveUpBecomeWitnessesLater(t *testing.T) {
+	nw := networkWithRole(t, 5)
+	nw.nodes[0].kill()
+	restartTogether(nw.nodes[1:])
+	nw.advance(catchUpLimit + 2*time.Second)
+	early := nw.nodes[1]
+	restartTogether([]*testNode{early})
+	nw.advance(catchUpLimit / 2)
+	if early.RolesSynchronized() {
+		t.Error("peers that had just given up confirmed a catch-up, want a wait")
+	}
+	nw.advance(catchUpLimit + awayAfter)
+	late := nw.nodes[2:3]
+	late[0].events = nil
+	restartTogether(late)
+	nw.expectPromptCatchUp(late, time.Second)
+}
+
+// A server that is cut off stops being a witness before its next contact, since its first request may be all that a
+// peer sees.
+func TestServerThatWasCutOffIsNoWitness(t *testing.T) {
+	nw, a, _ := convergedPair(t)
+	nw.partitioned = func(*testNode, *testNode) bool { return true }
+	for _, want := range []bool{false, true} {
+		nw.advance(awayAfter * 3 / 4)
+		if got := a.records.catchUp.returning(nw.now); got != want {
+			t.Errorf("returning: got %t, want %t", got, want)
+		}
+	}
+}
+
+// A pull that was answered before a peer became a witness does not confirm what the peer has announced since.
+func TestWitnessConfirmsOnlyItsLatestRecords(t *testing.T) {
+	nw := networkWithRole(t, 3)
+	a, peer := nw.nodes[0], nw.nodes[1].ID()
+	restartTogether([]*testNode{a})
+	a.records.noteReturning(nw.now, peer, false)
+	a.records.pullsFrom(peer, Grants).lacking = 7
+	for _, kind := range accessKinds {
+		a.records.syncedWith(nw.now, nw.now, peer, kind)
+	}
+	if _, pending := a.records.catchUp.pending[peer]; !pending {
+		t.Error("the peer has confirmed, want it pending until its grants have been pulled")
+	}
+}
+
+// Servers that restart together neither wait nor warn if they hear from everyone, or from enough that stayed up.
+func TestRestartsThatNeedNoWait(t *testing.T) {
+	for name, c := range map[string]struct{ servers, gone, restarted int }{
+		"a small network":                {servers: 5, restarted: 5},
+		"more servers than active peers": {servers: MaxActive + 8, restarted: MaxActive + 8},
+		"two stay up and one is gone":    {servers: 7, gone: 1, restarted: 4},
+		"half restart and many are gone": {servers: 16, gone: 4, restarted: 6},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw := networkWithRole(t, c.servers)
+			for _, tn := range nw.nodes[:c.gone] {
+				tn.kill()
+			}
+			restarted := nw.nodes[c.gone:][:c.restarted]
+			restartTogether(restarted)
+			nw.expectPromptCatchUp(restarted, time.Second)
+		})
+	}
+}
+
+// Each server restarts as soon as the one before it has caught up, and needs that one as a witness.
+func TestRollingRestartNeedsNoWait(t *testing.T) {
+	nw := networkWithRole(t, 5)
+	nw.nodes[0].kill() // it never returns, so no node hears from all
+	for i := 1; i < len(nw.nodes); i++ {
+		restartTogether(nw.nodes[i : i+1])
+		nw.expectPromptCatchUp(nw.nodes[i:i+1], time.Second)
+	}
+}
+
+// Every member of a new network has just started. Each is introduced to those before it.
+func TestNewNetworkNeedsNoWait(t *testing.T) {
+	nw := newNetwork(t, 1)
+	root := nw.addNode("root", nil, pki.Server)
+	for i := range 12 {
+		tn := nw.addNode(fmt.Sprintf("n%02d", i), root, pki.Server)
+		tn.step(func() { tn.Introduce(nw.now, root.ID(), root.Introduction(tn.ID())) })
+		restartTogether([]*testNode{tn}) // as after g2g join, it starts with those addresses
+		nw.advance(20 * time.Millisecond)
+	}
+	nw.expectPromptCatchUp(nw.nodes, time.Second)
 }

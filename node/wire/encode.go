@@ -75,6 +75,7 @@ func encodeExchangeRequest(m gossip.ExchangeRequest) proto.Message {
 	pb.Active = m.Active
 	pb.Signature = summaryEnvelope(m.Summary)
 	pb.SignatureHeld = m.SummaryHeld
+	pb.Returning = m.Returning
 	pb.Gives = m.Gives
 	pb.DataHash = m.DataHash
 	return pb
@@ -91,6 +92,7 @@ func encodeExchangeResponse(m gossip.ExchangeResponse) proto.Message {
 	pb.Idle = m.Idle
 	pb.Signature = summaryEnvelope(m.Summary)
 	pb.SignatureHeld = m.SummaryHeld
+	pb.Returning = m.Returning
 	pb.Gives = m.Gives
 	pb.DataHash = m.DataHash
 	return pb

@@ -222,6 +222,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	m.SummaryHeld = pb.GetSignatureHeld()
 	m.Full = pb.GetFull()
 	m.Active = pb.GetActive()
+	m.Returning = pb.GetReturning()
 	m.Gives = pb.GetGives()
 	if m.Digest, err = parseDigest(pb.GetDigest()); err != nil {
 		return m, err
@@ -245,6 +246,7 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	m.DataHash = pb.GetDataHash()
 	m.SummaryHeld = pb.GetSignatureHeld()
 	m.Passive = pb.GetPassive()
+	m.Returning = pb.GetReturning()
 	m.Gives = pb.GetGives()
 	m.Idle = pb.GetIdle()
 	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digestLen, pb.GetContacts(), gossip.MaxContacts)

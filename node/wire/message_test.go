@@ -36,7 +36,7 @@ func (nw *testNetwork) requests() []gossip.Message {
 		gossip.ExchangeRequest{
 			Salt: 1<<64 - 1, Digest: []view.Version{{Hash: 1, Contact: 1<<31 - 1, Beat: 3}, {Hash: 1<<32 - 1, Contact: 1<<32 - 1, Beat: 4096}},
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
-			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Gives: true, DataHash: 12,
+			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Returning: true, Gives: true, DataHash: 12,
 		},
 		gossip.PushRequest{
 			Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)},
@@ -74,7 +74,7 @@ func (nw *testNetwork) responses() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{nw.sign(nw.client, nw.clientRecord)}},
-		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Gives: true, DataHash: 14},
+		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Returning: true, Gives: true, DataHash: 14},
 		gossip.PushResponse{},
 		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: nw.nomination, Sealed: testutil.Must(nw.nomination.Seal(nw.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},

@@ -19,12 +19,12 @@ func Size(m gossip.Message) int {
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
 			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
-			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives)
+			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTagFlagSize(m.Returning)
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) +
-			flagSize(m.Idle)*3/2 + flagSize(m.Gives) // Idle has a two-byte tag, so it takes 3 bytes instead of 2
+			flagSize(m.Gives) + longTagFlagSize(m.Idle) + longTagFlagSize(m.Returning)
 	case gossip.PushRequest:
 		if !m.IsZero() || len(m.Absences) > 0 {
 			break // a push with signed records or absences is encoded below
@@ -141,3 +141,6 @@ func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Conta
 	signed.Share()
 	return signed, nil
 }
+
+// longTagFlagSize is like flagSize for a field with a two-byte tag, which takes 3 bytes instead of 2.
+func longTagFlagSize(set bool) int { return flagSize(set) * 3 / 2 }

@@ -1262,7 +1262,9 @@ type ExchangeRequest struct {
 	// As in `HintRequest`.
 	Exited uint64 `protobuf:"fixed64,19,opt,name=exited,proto3" json:"exited,omitempty"`
 	// The table hash of the sender's records of this kind.
-	GrantsHash    uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	GrantsHash uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	// Set if the sender has been away and is not a witness yet. See "Catching up".
+	Returning     bool `protobuf:"varint,21,opt,name=returning,proto3" json:"returning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1416,6 +1418,13 @@ func (x *ExchangeRequest) GetGrantsHash() uint64 {
 	return 0
 }
 
+func (x *ExchangeRequest) GetReturning() bool {
+	if x != nil {
+		return x.Returning
+	}
+	return false
+}
+
 type ExchangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The heartbeats and member records that the caller is missing.
@@ -1439,7 +1448,9 @@ type ExchangeResponse struct {
 	// The table hash of the responder's grants, or 0 if it equals the request's.
 	GrantsHash uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	// Set if the responder has slowed its exchanges. The caller then raises its failure threshold.
-	Idle          bool `protobuf:"varint,21,opt,name=idle,proto3" json:"idle,omitempty"`
+	Idle bool `protobuf:"varint,21,opt,name=idle,proto3" json:"idle,omitempty"`
+	// As in `ExchangeRequest`.
+	Returning     bool `protobuf:"varint,22,opt,name=returning,proto3" json:"returning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1582,6 +1593,13 @@ func (x *ExchangeResponse) GetGrantsHash() uint64 {
 func (x *ExchangeResponse) GetIdle() bool {
 	if x != nil {
 		return x.Idle
+	}
+	return false
+}
+
+func (x *ExchangeResponse) GetReturning() bool {
+	if x != nil {
+		return x.Returning
 	}
 	return false
 }
@@ -4621,7 +4639,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xa0\x04\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xbe\x04\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -4642,7 +4660,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x10revocations_hash\x18\x12 \x01(\x06R\x0frevocationsHash\x12\x16\n" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
-	"grantsHash\"\xac\x04\n" +
+	"grantsHash\x12\x1c\n" +
+	"\treturning\x18\x15 \x01(\bR\treturning\"\xca\x04\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -4662,7 +4681,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
 	"grantsHash\x12\x12\n" +
-	"\x04idle\x18\x15 \x01(\bR\x04idle\"\x12\n" +
+	"\x04idle\x18\x15 \x01(\bR\x04idle\x12\x1c\n" +
+	"\treturning\x18\x16 \x01(\bR\treturning\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
 	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xd6\x03\n" +
