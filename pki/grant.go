@@ -23,8 +23,8 @@ type Grant struct {
 	Version uint64
 
 	// Until is when an unused token or the memberships of a standing token expire, in Unix seconds, and
-	// otherwise 0 or a time that never comes. Members discard the grant 30 days later. In a grant about a
-	// chain, the last seconds say whether an operator set the roles or a retirement copied them.
+	// otherwise 0 or a time that never comes. Members discard the grant 30 days later. A grant that was
+	// copied when its signer was evicted has one second more, which marks it as a copy.
 	Until int64
 
 	Name     string // node name or token label, for display

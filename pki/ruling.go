@@ -1,9 +1,9 @@
 package pki
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
-	"time"
 )
 
 const (
@@ -23,6 +23,12 @@ type ChainPin [16]byte
 // expiryMarker encodes Ruling.KeepsExpiry as the last entry of the kept list. Older nodes reject a
 // record with an additional field, but they ignore an entry that matches no chain.
 var expiryMarker = ChainPin([]byte("g2g/keeps-expiry"))
+
+// confinedMarker encodes Ruling.Confined in the kept list, where it follows the vouches. It includes the
+// record's version, because older nodes copy the entries that they do not know into their next record.
+func confinedMarker(version uint64) ChainPin {
+	return ChainPin(binary.BigEndian.AppendUint64([]byte("g2g/only"), version))
+}
 
 // A Ruling is a revocation record: a signed statement that evicts or reinstates its subject. The
 // subject is either a node or a token.
@@ -60,14 +66,33 @@ type Ruling struct {
 	// KeepsExpiry is true if the exempted members of a standing token still expire with that token.
 	// Otherwise, their memberships are permanent. Setting it lowers the limit on Kept by one.
 	KeepsExpiry bool
+
+	// Confined is true if the entries of Kept exempt from this record only, except for the first
+	// Vouched. Those also override the records of the signer's descendants, as all entries do if
+	// Confined is false. Setting it lowers the limit on Kept by one.
+	Confined bool
+	Vouched  int // 0 unless Confined is set
 }
 
-// pins returns the kept list as it is encoded: Kept, followed by expiryMarker if KeepsExpiry is set.
+// pins returns the kept list as it is encoded: Kept, with the markers of Confined and KeepsExpiry.
 func (r Ruling) pins() []ChainPin {
-	if r.KeepsExpiry {
-		return append(slices.Clip(r.Kept), expiryMarker)
+	pins := slices.Clip(r.Kept)
+	if r.Confined {
+		vouches := r.overriding()
+		pins = slices.Concat(vouches, []ChainPin{confinedMarker(r.Version)}, r.Kept[len(vouches):])
 	}
-	return r.Kept
+	if r.KeepsExpiry {
+		pins = append(pins, expiryMarker)
+	}
+	return pins
+}
+
+// overriding returns the entries of Kept that override the records of the signer's descendants.
+func (r Ruling) overriding() []ChainPin {
+	if !r.Confined {
+		return r.Kept
+	}
+	return r.Kept[:max(0, min(r.Vouched, len(r.Kept)))] // r may not have been checked
 }
 
 // Check returns an error if any field is out of range or inconsistent with another.
@@ -86,8 +111,11 @@ func (r Ruling) Check() error {
 			len(r.Name), len(r.Reason), MaxReason)
 	case !printable(r.Name) || !printable(r.Reason):
 		return fmt.Errorf("name %q or reason %q contains non-printable characters", r.Name, r.Reason)
+	case r.Vouched != 0 && (!r.Confined || r.Vouched != len(r.overriding())):
+		return fmt.Errorf("the number of vouches, %d, does not match the kept list", r.Vouched)
 	case len(r.pins()) > MaxKept:
-		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept-int(boolByte(r.KeepsExpiry)))
+		markers := len(r.pins()) - len(r.Kept)
+		return fmt.Errorf("too many members to keep: %d (maximum %d)", len(r.Kept), MaxKept-markers)
 	case len(r.pins()) > 0 && r.Until != 0:
 		return fmt.Errorf("a record that exempts members must not expire")
 	}
@@ -180,6 +208,12 @@ func parseRuling(b []byte) (out Ruling, err error) {
 		out.Kept = out.Kept[:last]
 		out.KeepsExpiry = true
 	}
+	// Nor has Confined; see confinedMarker.
+	if i := slices.Index(out.Kept, confinedMarker(out.Version)); i >= 0 {
+		out.Kept = slices.Delete(out.Kept, i, i+1)
+		out.Confined = true
+		out.Vouched = i
+	}
 	return out, r.done()
 }
 
@@ -217,194 +251,3 @@ func (c Chain) Token(i int) (id TokenID, standing bool) {
 	return c.links[i].token(), c.links[i].standing()
 }
 
-// A subject is the node or token that a revocation record names.
-type subject struct {
-	node  ID
-	token TokenID
-}
-
-// Rulings is an immutable set of the revocation records in effect in a network. A nil *Rulings is
-// an empty set.
-type Rulings struct {
-	about map[subject]map[Key]Ruling // only the records that evict, by signer
-}
-
-// NewRulings builds a set from list, which must contain only the latest record for each signer and
-// subject.
-func NewRulings(list []Ruling) *Rulings {
-	out := &Rulings{about: map[subject]map[Key]Ruling{}}
-	for _, r := range list {
-		if !r.Out {
-			continue
-		}
-		s := subject{r.Node, r.Token}
-		if out.about[s] == nil {
-			out.about[s] = map[Key]Ruling{}
-		}
-		out.about[s][r.Sealer] = r
-	}
-	return out
-}
-
-// IsEmpty reports whether the set evicts nothing.
-func (r *Rulings) IsEmpty() bool { return r == nil || len(r.about) == 0 }
-
-// Names reports whether any record evicts the ID, whether or not its signer has the authority.
-func (r *Rulings) Names(id ID) bool { return r != nil && len(r.about[subject{node: id}]) > 0 }
-
-// An Eviction is an error that reports that an admission chain no longer grants membership. Either
-// a revocation record applies to the chain, or the membership came from a standing token and has
-// expired. The node can regain membership by obtaining a new chain, or by being reinstated in a
-// later revocation record.
-type Eviction struct {
-	Ruling  Ruling // the record that caused the eviction; zero if the membership expired
-	Founder bool   // whether the founder key signed the record
-	Above   string // name or short ID of the evicted ancestor; empty if no ancestor is the cause
-	Ended   int64  // when the membership expired, in Unix seconds; 0 if it was revoked
-}
-
-// Error describes who evicted the node and why, or when its membership expired.
-func (e *Eviction) Error() string {
-	if e.Ended != 0 {
-		return fmt.Sprintf("its membership ended at %s, with its standing token", time.Unix(e.Ended, 0).UTC().Format(time.DateTime+" UTC"))
-	}
-	by := "the founder key"
-	if !e.Founder {
-		by = e.Ruling.Sealer.ID().Short()
-	}
-	text := "evicted by " + by
-	switch {
-	case !e.Ruling.Token.IsZero() && e.Above == "":
-		text = fmt.Sprintf("its token %s was evicted by %s", e.Ruling.Token, by)
-	case !e.Ruling.Token.IsZero():
-		text = fmt.Sprintf("its ancestor %s joined with token %s, which was evicted by %s", e.Above, e.Ruling.Token, by)
-	case e.Above != "":
-		text = fmt.Sprintf("its ancestor %s was evicted by %s", e.Above, by)
-	}
-	if e.Ruling.Reason != "" {
-		text += ": " + e.Ruling.Reason
-	}
-	return text
-}
-
-// Judge returns an [*Eviction] if a revocation record invalidates c. The founder key and each
-// member in the chain can evict their descendants, but records signed by an evicted member are
-// ignored. If several records apply to the same link, the signer closest to the founder key takes
-// precedence.
-//
-// If a standing token granted the membership, ends is the time at which the membership expires, in
-// Unix seconds. If the membership does not expire, ends is 0. It is also 0 if the standing token
-// was revoked by a record that exempts this member and does not set KeepsExpiry. Judge does not
-// compare ends with the current time; use [Over] for that.
-func (r *Rulings) Judge(c Chain) (ends int64, err error) {
-	var authorities []Key // the keys that may evict the current link, starting with the founder key
-	// A record can evict an ancestor and exempt one of its descendants. exemptFrom is the index of the
-	// deepest such descendant's link so far. The subjects from the evicted ancestor up to, but not
-	// including, that link gain no authority.
-	exemptFrom := 0
-	for i, link := range c.links {
-		if i == 0 {
-			authorities = append(authorities, link.Nominator) // the founder key
-		}
-		decisive := r.decisive(authorities, link)
-		for _, record := range decisive {
-			exemptLink := c.firstKept(record, i)
-			if exemptLink < 0 {
-				return 0, c.eviction(record, i)
-			}
-			exemptFrom = max(exemptFrom, exemptLink)
-		}
-		// Any decisive record exempts this chain, or the loop above would have returned. Such a record
-		// cancels the expiry of a standing token, unless it sets KeepsExpiry.
-		expiryCanceled := slices.ContainsFunc(decisive, func(r Ruling) bool { return !r.KeepsExpiry })
-		if link.standing() && !expiryCanceled {
-			ends = link.IssuedAt
-		}
-		if i >= exemptFrom && !link.standing() {
-			authorities = append(authorities, link.Subject)
-		}
-	}
-	return ends, nil
-}
-
-// JudgeSender returns an [*Eviction] if the member with the chain own, one of its ancestors or the
-// founder key has evicted the ID of the member with the chain sender.
-//
-// An evicted identity can become a member again through a branch in which the signer has no
-// authority. [Rulings.Judge] accepts its new chain. JudgeSender lets the signer and its descendants
-// refuse to act on the identity's behalf all the same.
-func (r *Rulings) JudgeSender(own, sender Chain) error {
-	if r == nil || own.IsZero() {
-		return nil
-	}
-	records := r.about[subject{node: sender.Subject().ID()}]
-	// Try each signer along the chain own, starting with the founder key at index -1.
-	for i := -1; i < own.Depth() && len(records) > 0; i++ {
-		signer := own.links[0].Nominator
-		if i >= 0 {
-			signer = own.links[i].Subject
-		}
-		record, ok := records[signer]
-		// Skip a signer that has no record about the sender, or that is itself evicted.
-		if _, err := r.Judge(own.Until(i)); !ok || err != nil {
-			continue
-		}
-		// Judge already applies the records of the founder key and of the sender's own ancestors.
-		// Any other signer's record counts unless it exempts the sender's chain.
-		_, isAncestor := sender.Place(signer.ID())
-		if isAncestor || i < 0 || slices.Contains(record.Kept, sender.Pin()) {
-			return nil
-		}
-		return &Eviction{Ruling: record}
-	}
-	return nil
-}
-
-// decisive returns the records that decide whether link a is evicted. They all come from one signer:
-// the first in authorities that has a record about the link's subject or token.
-func (r *Rulings) decisive(authorities []Key, a Admission) (out []Ruling) {
-	if r.IsEmpty() { // the usual case, which needs no hashes
-		return nil
-	}
-	aboutNode := r.about[subject{node: a.Subject.ID()}]
-	aboutToken := r.about[subject{token: a.token()}]
-	for _, signer := range authorities {
-		for _, bySigner := range []map[Key]Ruling{aboutNode, aboutToken} {
-			if record, ok := bySigner[signer]; ok {
-				out = append(out, record)
-			}
-		}
-		if len(out) > 0 {
-			break
-		}
-	}
-	return out
-}
-
-// firstKept returns the index of the first link at or after i whose chain prefix r exempts, or -1.
-// The subjects between i and that link stay evicted, because their own chains are not exempt.
-func (c Chain) firstKept(r Ruling, i int) int {
-	var prefix [32]byte
-	for k, a := range c.links {
-		prefix = a.prefixHash(prefix)
-		if k >= i && slices.Contains(r.Kept, ChainPin(prefix[:len(ChainPin{})])) {
-			return k
-		}
-	}
-	return -1
-}
-
-// eviction returns the error for a chain whose link i is evicted by r. The error names an ancestor,
-// unless link i admits the member itself or is that of the member's standing token.
-func (c Chain) eviction(r Ruling, i int) *Eviction {
-	e := &Eviction{Ruling: r, Founder: r.Sealer == c.links[0].Nominator}
-	if i == len(c.links)-1 || c.links[i].standing() {
-		return e
-	}
-	e.Above = c.links[i].Subject.ID().Short()
-	// In a record about a token, Name is the token's label and not the ancestor's name.
-	if !r.Node.IsZero() && r.Name != "" {
-		e.Above = r.Name
-	}
-	return e
-}

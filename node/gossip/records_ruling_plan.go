@@ -33,7 +33,7 @@ var (
 func (sr *signedRecords) facts(now time.Time, reported []admissions.Record) access.Facts {
 	return access.Facts{
 		Now: now, Founder: sr.cfg.Genesis.Founder, Existing: sr.rulings.All(), Nominations: sr.tokens.Nominations(),
-		Granted: sr.grants.Set(), TableLimit: sr.cfg.TableLimit,
+		Granted: sr.grants.Set(), TableLimit: sr.cfg.TableLimit, OlderPeers: sr.host.PeersWithout(view.FeatureConfinedKeeps),
 		Admissions: slices.Concat(sr.absent.known(now).Records, reported),
 	}
 }

@@ -47,11 +47,12 @@ const (
 	FeatureTLSPickup       = 32768  // as a relay, pickups over TLS
 	FeatureIdle            = 65536  // slower exchanges while nothing changes
 	FeatureBuckets         = 131072 // comparison of bucket hashes in transfers
+	FeatureConfinedKeeps   = 262144 // kept lists that override no other signer
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

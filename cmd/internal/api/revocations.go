@@ -209,6 +209,9 @@ type RevocationList struct {
 	Records []RevocationView
 	Old     []string // the peers that ignore evictions
 	Gap     string   // why not every record could be checked with all members
+
+	// Warnings are those of g2g doctor about revocation records, each with its advice.
+	Warnings []string
 }
 
 // VerifiedRevocations is like Revocations, but has the node ask the other members for the admission
@@ -227,7 +230,13 @@ func (c *Client) revocations(ctx context.Context, verify bool) (RevocationList, 
 			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
-	return RevocationList{views, reply.GetOld(), reply.GetGap()}, err
+	list := RevocationList{Records: views, Old: reply.GetOld(), Gap: reply.GetGap()}
+	for _, w := range reply.GetLimitWarnings() {
+		if w.GetCheck() == "rulings" {
+			list.Warnings = append(list.Warnings, w.GetMessage()+"; "+w.GetAdvice())
+		}
+	}
+	return list, err
 }
 
 // WarnOldPeers warns about the peers that ignore evictions.

@@ -39,6 +39,9 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 			a.Warn("%s has access although %s evicted it: %s", r.Label(), signerOf(r), r.WhyVoid)
 		}
 	}
+	for _, warning := range list.Warnings {
+		a.Warn("%s", warning)
+	}
 	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
 }
 

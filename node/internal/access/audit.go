@@ -118,8 +118,7 @@ func (n *Network) EvictedAt(id pki.ID) (at time.Time) {
 	for _, s := range n.Existing {
 		applies := s.Out && s.Node == id
 		if l != nil {
-			_, err := pki.NewRulings([]pki.Ruling{s.Ruling}).Judge(l.Chain)
-			applies = err != nil
+			applies = evicts(s.Ruling, l)
 		}
 		if signed := time.UnixMilli(int64(s.Version)); applies && (at.IsZero() || signed.Before(at)) { //nolint:gosec // an overflow only makes it earlier
 			at = signed
@@ -154,22 +153,26 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 	}
 	status = Enforced
 	for _, l := range links {
+		// The eviction of a token is meant for its members too.
+		if s.Node.IsZero() {
+			l = cmp.Or(firstEscaping(s.Ruling, l, nil), l)
+		}
 		switch {
 		case l.denied != nil: // this chain has no access, as the record demands
-		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero(): // a member that a revocation keeps
+		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero() && !evicts(s.Ruling, l): // a member that a revocation keeps
 		case n.hasAuthority(s.Sealer, l): // the record applies, but the chain has access all the same
 			status = Superseded
 		case l.ancestor(s.Sealer) == nil:
 			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
 				n.label(l.Chain.Nominator()))
-		case !slices.Contains(s.Kept, l.Chain.Pin()): // the signer is an ancestor, but has no access itself
+		case evicts(s.Ruling, l) && !n.isVouchedFor(l) && !n.isCovered(s): // the signer is an ancestor, but has no access itself
 			return Void, whySignerEvicted
 		default:
 			status = Superseded
 		}
 	}
 	switch {
-	case signerEvicted && n.overridden(s.Ruling, n.byChain[s.Chain.Hash()]):
+	case signerEvicted && n.isCovered(s):
 		return Superseded, ""
 	case len(links) > 0:
 		return status, ""
@@ -178,6 +181,29 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 		return Enforced, ""
 	}
 	return Unverified, ""
+}
+
+// evicts reports whether r would evict l if it were the only record.
+func evicts(r pki.Ruling, l *link) bool {
+	_, err := pki.NewRulings([]pki.Ruling{r}).Judge(l.Chain)
+	return err != nil
+}
+
+// firstEscaping returns the first of l and its descendants that has access although r evicts it, or nil. If excused is
+// not nil, it skips the links for which that is true, and their descendants.
+func firstEscaping(r pki.Ruling, l *link, excused func(*link) bool) *link {
+	if hasAccess(l) {
+		if !evicts(r, l) || (excused != nil && excused(l)) {
+			return nil
+		}
+		return l
+	}
+	for _, child := range l.children {
+		if found := firstEscaping(r, child, excused); found != nil {
+			return found
+		}
+	}
+	return nil
 }
 
 // vouchedInSpiteOf reports whether the subject of r has joined again, and has since been reinstated with

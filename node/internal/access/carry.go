@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/pki"
@@ -15,16 +17,26 @@ const maxCarried = 256
 
 // takeOver returns a copy of another signer's record whose kept list exempts the known members for which spare is true,
 // and the unknown members that the original exempts. A plain copy could affect other members, because the new signer
-// has authority over more chains and overrides the records of its descendants.
+// has authority over more chains. If the signer has its own eviction of the subject, the copy replaces that, and so
+// exempts no unknown member that either record evicts.
 func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
+	own := p.planned(subjectOf(r))
+	vouches := p.inheritVouches(r, own)
+	unknown := p.unknownPins(r.Kept)
+	if own.Out {
+		unknown = lists.Filter(p.unknownPins(own.Kept), func(pin pki.ChainPin) bool {
+			return slices.Contains(r.Kept, pin) || slices.Contains(p.vouchesOf(own), pin)
+		})
+		r = own
+	}
 	r.Until = 0
-	return p.exempt(r, append(p.unknownPins(r.Kept), pinsOf(p.branches(subjectOf(r), spare, true))...))
+	return p.exempt(r, append(unknown, pinsOf(p.branches(subjectOf(r), spare, true))...), vouches)
 }
 
 // carryOver adds the revocation records of an evicted member to the plan, to be signed again. An evicted signer's
 // records are void, so keeping or reinstating its descendants would otherwise restore the nodes and tokens that it
 // evicted. A link is opened if the plan keeps or reinstates it. Only the records that pass the filter and may apply
-// below an opened link are added.
+// below an opened link are added. The other evictions of IDs are left to carryByID.
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
 	openNames := p.openBranches(evicted, opened)
@@ -42,7 +54,13 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 			continue
 		}
 		evictsAnother := s.Out && s.Sealer.ID() == evicted && s.Node != evicted
-		if !evictsAnother || !filter(s) || !p.appliesBelow(s, opened) {
+		if !evictsAnother || !filter(s) || p.isCovered(s) {
+			continue
+		}
+		if !p.appliesBelow(s, opened) {
+			if len(openNames) > 0 && !s.Node.IsZero() {
+				p.byID = append(p.byID, s.Ruling)
+			}
 			continue
 		}
 		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
@@ -53,14 +71,7 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 				"retire or revoke those first, or evict with --force to drop the records about IDs that no member knows",
 				maxCarried, p.label(evicted), listFirst(openNames))
 		}
-		thisRecordOnly := pki.NewRulings([]pki.Ruling{s.Ruling})
-		p.add(p.takeOver(s.Ruling, func(l *link) bool {
-			if hasAccess(l) {
-				return true
-			}
-			// A vouch also exempts the members that it reinstates, unless this very record evicts them.
-			return p.req.Vouch && p.allows(after, l) && p.allows(thisRecordOnly, l)
-		}))
+		p.addCopy(p.copyOf(s.Ruling, after), s.Ruling)
 		names = append(names, p.subjectLabel(s.Ruling))
 	}
 	if len(names) > 0 {
@@ -69,15 +80,66 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 	return nil
 }
 
+// copyOf returns the signer's copy of an evicted member's record. The set after holds the records that the request
+// itself needs.
+func (p *planner) copyOf(r pki.Ruling, after *pki.Rulings) pki.Ruling {
+	return p.takeOver(r, func(l *link) bool {
+		if hasAccess(l) {
+			return true
+		}
+		// A vouch also exempts the members that it reinstates, unless this very record evicts them.
+		return p.req.Vouch && p.allows(after, l) && !evicts(r, l)
+	})
+}
+
+// addCopy adds a record with the date of its original, because it makes no new decision. Allow-list entries of the form
+// ID@TIME thus stay valid, and a newer version of the original is still reported as undone.
+func (p *planner) addCopy(r, original pki.Ruling) {
+	p.addDated(r, time.UnixMilli(min(allow.SignedAt(original), p.Now.UnixMilli())))
+}
+
+// carryByID copies the evictions of IDs that have no chain below an opened link, but could join there later. No
+// present access depends on them, so the plan takes as many as fit, the newest first, and names the others.
+func (p *planner) carryByID() {
+	if len(p.byID) == 0 {
+		return
+	}
+	needed := slices.Clone(p.Rulings)
+	after := p.after()
+	usage, _ := p.rulingUsage(needed...)
+	// They must not use the space that is reserved for removals, or push out records that allow lists still need.
+	space := additionFraction*usage.limit - usage.total
+	var copied, omitted []string
+	for _, original := range p.byID {
+		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == original.Node }) {
+			continue // the plan has decided on this ID
+		}
+		r := p.copyOf(original, after)
+		r.Sealer = p.signer
+		size := slots(p.asSigned([]pki.Ruling{r}))
+		if len(p.Rulings) > maxCarried || size > space || r.Check() != nil {
+			omitted = append(omitted, fmt.Sprintf("%s (%s)", p.label(r.Node), r.Node.Short()))
+			continue
+		}
+		space -= size
+		p.addCopy(r, original)
+		copied = append(copied, p.label(r.Node))
+	}
+	p.moveToEnd(needed...) // so that no peer applies them before the copies
+	if len(copied) > 0 {
+		p.warn("these stay evicted, also if they try to join through a kept member or token: %s", listFirst(copied))
+	}
+	if len(omitted) > 0 {
+		p.warn("there is no space to sign these evictions again, so their IDs can join through a kept member or token; "+
+			"evict those that matter again: %s", listFirst(omitted))
+	}
+}
+
 // openBranches names the opened links below an evicted member that can have descendants.
 func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names []string) {
 	for _, l := range p.links {
 		if _, below := l.Chain.Place(evicted); below && l.Chain.MayNominate() && opened(l) {
-			name := p.label(l.id)
-			if l.standing {
-				name = "token " + l.token.String()
-			}
-			names = append(names, name)
+			names = append(names, p.linkLabel(l))
 		}
 	}
 	if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return len(p.unknownPins(r.Kept)) > 0 }) {
@@ -86,15 +148,15 @@ func (p *planner) openBranches(evicted pki.ID, opened func(*link) bool) (names [
 	return names
 }
 
-// appliesBelow reports whether s may decide on a chain that continues from an opened link.
+// appliesBelow reports whether s may decide on a known chain that continues from an opened link, or on an unknown one.
 func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 	links := p.bySubject[subjectOf(s.Ruling)]
-	if len(links) == 0 { // an unknown subject could be anywhere, so s matters unless the plan's signer evicts it too
-		return !p.held(p.signer, subjectOf(s.Ruling)).Out
+	if len(links) == 0 {
+		return true
 	}
 	return slices.ContainsFunc(links, func(l *link) bool {
 		signer := l.ancestor(s.Sealer)
-		if signer == nil || p.overridden(s.Ruling, signer) || p.held(p.signer, subjectOf(s.Ruling)).Out {
+		if signer == nil {
 			return false
 		}
 		// Look for an opened link between the subject and the signer of s.
@@ -107,9 +169,25 @@ func (p *planner) appliesBelow(s rulings.Sealed, opened func(*link) bool) bool {
 	})
 }
 
-// overridden reports whether an authority over the signer of r has a record that evicts the same subject.
-func (n *Network) overridden(r pki.Ruling, signer *link) bool {
-	return slices.ContainsFunc(n.about[subjectOf(r)], func(s rulings.Sealed) bool {
-		return s.Out && n.hasAuthority(s.Sealer, signer)
+// isCovered reports whether s decides nothing, because a higher signer evicts the same subject, and either evicts or
+// vouches for every member that s evicts.
+func (n *Network) isCovered(s rulings.Sealed) bool {
+	signer := n.byChain[s.Chain.Hash()]
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(higher rulings.Sealed) bool {
+		return higher.Out && n.hasAuthority(higher.Sealer, signer) && !n.keepsEvicted(higher.Ruling, s.Ruling)
+	})
+}
+
+// keepsEvicted reports whether r merely keeps a chain that the other record, which has the same subject, evicts.
+func (n *Network) keepsEvicted(r, other pki.Ruling) bool {
+	if !r.Confined {
+		return false
+	}
+	return slices.ContainsFunc(r.Kept[r.Vouched:], func(pin pki.ChainPin) bool {
+		l := n.byPin[pin]
+		if l == nil {
+			return !slices.Contains(other.Kept, pin)
+		}
+		return evicts(other, l)
 	})
 }

@@ -10,26 +10,16 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An origin says why a grant about a chain was signed. It affects only warnings, never roles.
-//
-// The format of a grant cannot grow, so the origin is a number of seconds that is added to [pki.Grant.Until]. That
-// field only says when to discard the grant.
-type origin int64
-
-const (
-	copiedByRetirement origin = 1
-	setByOperator      origin = 2
-)
-
-// neverExpires is the time to which an origin is added if the subject does not expire.
+// neverExpires is a time in Unix seconds that never comes.
 const neverExpires = 1 << 62
 
-// until returns the [pki.Grant.Until] of a grant about l that has this origin.
-func (o origin) until(l *link) int64 {
+// untilOfCopy returns the [pki.Grant.Until] that marks a grant about l as a retirement's copy: one second after l
+// expires. The format of a grant cannot grow, and that field only says when to discard it.
+func untilOfCopy(l *link) int64 {
 	if l.standing {
-		return l.Chain.IssuedAt() + int64(o)
+		return l.Chain.IssuedAt() + 1
 	}
-	return neverExpires + int64(o)
+	return neverExpires + 1
 }
 
 // maxGrantLead is how much older than a retirement the grants are that were signed with it, in milliseconds.
@@ -37,16 +27,16 @@ const maxGrantLead = uint64(10 * time.Second / time.Millisecond)
 
 // isCopy reports whether a retirement signed g, which is a grant about l.
 func (n *Network) isCopy(g pki.Grant, l *link) bool {
-	switch {
-	case !g.Token.IsZero(), g.Until == setByOperator.until(l):
+	if !g.Token.IsZero() {
 		return false
-	case g.Until == copiedByRetirement.until(l):
+	}
+	if g.Until == untilOfCopy(l) {
 		return true
 	}
-	// Release 0.5 and earlier state no origin. Their copies come just before their signer's eviction of an ancestor.
+	// Older versions do not mark their copies, which come just before their signer's eviction of an ancestor.
 	for above := l.parent; above != nil; above = above.parent {
 		r := n.held(g.Signer, subject{node: above.id})
-		if r.Out && g.Version <= r.Version && r.Version-g.Version <= maxGrantLead {
+		if r.Out && !r.Confined && g.Version <= r.Version && r.Version-g.Version <= maxGrantLead {
 			return true
 		}
 	}
@@ -80,7 +70,7 @@ func (p *planner) carryGrants() {
 			continue
 		}
 		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
-		g.Until = copiedByRetirement.until(l)
+		g.Until = untilOfCopy(l)
 		p.addGrant(g)
 		grantsAfter = p.rolesAfter()
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
@@ -152,8 +153,7 @@ func (p *planner) revoke(r pki.Ruling) error {
 	held := p.held(p.signer, subjectOf(r))
 	r.Out = true
 	r.Reason = p.req.Reason
-	r.Kept = nil
-	r.KeepsExpiry = false
+	r = p.exempt(r, nil, nil)
 	if held.Out {
 		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
 	}
@@ -162,7 +162,11 @@ func (p *planner) revoke(r pki.Ruling) error {
 		if err != nil {
 			return err
 		}
-		r = p.exempt(r, pins)
+		vouches := p.inheritVouches(held)
+		if p.req.Reinstate {
+			vouches = append(vouches, pinsOf(lists.Filter(p.links, func(l *link) bool { return !hasAccess(l) }))...)
+		}
+		r = p.exempt(r, pins, vouches)
 		if held.Out && !r.Node.IsZero() && !p.req.Reinstate {
 			p.warn("%s is already evicted; to restore the members that were evicted with it, add --reinstate", p.Name)
 		}
@@ -175,6 +179,6 @@ func (p *planner) revoke(r pki.Ruling) error {
 	after := p.after()
 	inEffect := func(s rulings.Sealed) bool { return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()]) }
 	err := p.carryOver(r.Node, inEffect, func(l *link) bool { return p.allows(after, l) })
-	p.add(r) // moves r to the end, so that no peer applies it before the carried records
+	p.moveToEnd(p.planned(subjectOf(r))) // so that no peer applies it before the carried records
 	return err
 }

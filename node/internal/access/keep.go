@@ -41,13 +41,7 @@ func hasAccess(l *link) bool { return l.denied == nil }
 // unknownPins returns the pins that match no known chain. Their members may be absent, so a new
 // version of a record retains them.
 func (n *Network) unknownPins(pins []pki.ChainPin) []pki.ChainPin {
-	pins = slices.Clone(pins)
-	for _, l := range n.links {
-		if i := slices.Index(pins, l.Chain.Pin()); i >= 0 {
-			pins = slices.Delete(pins, i, i+1)
-		}
-	}
-	return pins
+	return lists.Filter(pins, func(pin pki.ChainPin) bool { return n.byPin[pin] == nil })
 }
 
 func pinsOf(links []*link) []pki.ChainPin {
@@ -59,20 +53,51 @@ func (n *Network) isStanding(r pki.Ruling) bool {
 	return r.Mode != 0 || slices.ContainsFunc(n.bySubject[subjectOf(r)], func(l *link) bool { return l.standing })
 }
 
-// exempt returns r with the given kept list. Kept members of a standing token retain their expiry, unless r comes from
-// an earlier version of g2g and has already made them permanent.
-func (n *Network) exempt(r pki.Ruling, pins []pki.ChainPin) pki.Ruling {
+// exempt returns r with the given kept list, in which the pins that are also in vouches override other signers. Kept
+// members of a standing token retain their expiry, unless r comes from an earlier version of g2g and has already made
+// them permanent.
+func (p *planner) exempt(r pki.Ruling, pins, vouches []pki.ChainPin) pki.Ruling {
 	switch {
 	case len(pins) == 0:
 		r.KeepsExpiry = false
 	case !r.KeepsExpiry:
-		r.KeepsExpiry = len(r.Kept) == 0 && n.isStanding(r) // r.Kept is still the previous list
+		r.KeepsExpiry = len(r.Kept) == 0 && p.isStanding(r) // r.Kept is still the previous list
 	}
-	r.Kept = pins
+	vouched := lists.Filter(pins, func(pin pki.ChainPin) bool { return slices.Contains(vouches, pin) })
+	merelyKept := lists.Filter(pins, func(pin pki.ChainPin) bool { return !slices.Contains(vouches, pin) })
+	r.Kept = slices.Concat(vouched, merelyKept)
+	r.Confined = len(pins) > 0
+	r.Vouched = len(vouched)
 	if len(pins) > 0 {
 		r.Until = 0
 	}
+	// If there is no other signer to override, the marker of Confined can give up its place to one more member.
+	if len(pins) == p.maxKept(r) && !p.outranksAnother(r) {
+		r.Confined = false
+		r.Vouched = 0
+	}
 	return r
+}
+
+// maxKept returns how many chains a record about the subject of r can exempt.
+func (p *planner) maxKept(r pki.Ruling) int {
+	limit := pki.MaxKept
+	if p.isStanding(r) {
+		limit-- // for the marker of KeepsExpiry
+	}
+	if p.outranksAnother(r) {
+		limit-- // for the marker of Confined
+	}
+	return limit
+}
+
+// outranksAnother reports whether a descendant of the plan's signer could evict the subject of r too. None can if the
+// signer has itself admitted the member or issued the token.
+func (p *planner) outranksAnother(r pki.Ruling) bool {
+	links := p.bySubject[subjectOf(r)]
+	return len(links) == 0 || slices.ContainsFunc(links, func(l *link) bool {
+		return p.hasAuthority(p.signer, l) && l.Chain.Nominator() != p.signer.ID()
+	})
 }
 
 // chooseKept returns the kept list for the eviction r. The argument previous is the kept list of the record that r
@@ -104,10 +129,7 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 		pins = nil
 		kept = slices.DeleteFunc(kept, func(l *link) bool { return lastSeen[l] <= p.Now.Add(-*within).UnixMilli() })
 	}
-	limit := pki.MaxKept
-	if p.isStanding(r) {
-		limit--
-	}
+	limit := p.maxKept(r)
 	if total := len(pins) + len(kept); total > limit && p.req.DropAbsent && p.isStanding(r) {
 		// Drop the branches that have been absent longest, but never one with a running member.
 		for len(kept) > 0 && len(pins)+len(kept) > keptWhenCrowded && lastSeen[kept[len(kept)-1]] != running {

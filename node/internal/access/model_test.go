@@ -183,8 +183,25 @@ func (w *world) checkAudit() (problem string) {
 				return m.name + " is listed as evicted, but has access"
 			}
 		}
+		if name := w.escapesToken(v.Ruling); name != "" {
+			return fmt.Sprintf("token %s is listed as evicted with %s, which has access", v.Token, name)
+		}
 		if admits[v.Token] {
 			return fmt.Sprintf("token %s is listed as evicted, but admits nodes", v.Token)
+		}
+	}
+	return ""
+}
+
+// escapesToken names a member that has access although r evicts it with its token, or returns "".
+func (w *world) escapesToken(r pki.Ruling) string {
+	alone := pki.NewRulings([]pki.Ruling{r})
+	for _, m := range w.members {
+		if _, err := alone.Judge(m.chain); err == nil || r.Token.IsZero() {
+			continue
+		}
+		if _, ok := w.verify(m.chain); ok {
+			return m.name
 		}
 	}
 	return ""

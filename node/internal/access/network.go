@@ -35,6 +35,7 @@ type Facts struct {
 	Granted     *roles.Set
 	Silent      []pki.ID // the members that seem to be running, but did not answer
 	TableLimit  int      // see gossip.Config
+	OlderPeers  []string // the peers for which every keep is a vouch; see pki.Ruling.Confined
 }
 
 // A subject is the node or token that a revocation record names.
@@ -83,6 +84,7 @@ type Network struct {
 	Facts
 	links     []*link // parents before their children
 	byChain   map[[sha256.Size]byte]*link
+	byPin     map[pki.ChainPin]*link
 	bySubject map[subject][]*link // for a standing token, only its own link
 	about     map[subject][]rulings.Sealed
 	history   *allow.History
@@ -92,7 +94,7 @@ type Network struct {
 func New(f Facts) *Network {
 	n := &Network{
 		Facts: f, byChain: map[[sha256.Size]byte]*link{}, bySubject: map[subject][]*link{},
-		about: map[subject][]rulings.Sealed{},
+		byPin: map[pki.ChainPin]*link{}, about: map[subject][]rulings.Sealed{},
 	}
 	for _, r := range f.Admissions {
 		l := n.insert(r.Chain)
@@ -136,6 +138,7 @@ func (n *Network) insert(c pki.Chain) *link {
 	}
 	n.links = append(n.links, l)
 	n.byChain[c.Hash()] = l
+	n.byPin[c.Pin()] = l
 	return l
 }
 
@@ -154,12 +157,17 @@ func (n *Network) allows(set *pki.Rulings, l *link) bool {
 
 // with returns the revocation records in effect once the given ones have been added.
 func (n *Network) with(added ...pki.Ruling) *pki.Rulings {
-	return n.without(func(pki.Ruling) bool { return false }, added...)
+	return pki.NewRulings(n.allRecords(added))
 }
 
 // without is like with, but leaves out the existing records for which omit is true.
 func (n *Network) without(omit func(pki.Ruling) bool, added ...pki.Ruling) *pki.Rulings {
 	return pki.NewRulings(n.records(omit, added))
+}
+
+// allRecords returns the added records, followed by the existing ones that they do not replace.
+func (n *Network) allRecords(added []pki.Ruling) []pki.Ruling {
+	return n.records(func(pki.Ruling) bool { return false }, added)
 }
 
 // records returns the added records, followed by the existing ones that they do not replace and that omit does not
@@ -241,6 +249,14 @@ func (n *Network) name(id pki.ID) string {
 
 // label returns a member's name or short ID.
 func (n *Network) label(id pki.ID) string { return cmp.Or(n.name(id), id.Short()) }
+
+// linkLabel names the member or the standing token that l admits.
+func (n *Network) linkLabel(l *link) string {
+	if l.standing {
+		return "token " + l.token.String()
+	}
+	return n.label(l.id)
+}
 
 // subjectLabel names the subject of a record.
 func (n *Network) subjectLabel(r pki.Ruling) string {

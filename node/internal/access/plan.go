@@ -91,6 +91,9 @@ type planner struct {
 	Plan
 	signer pki.Key
 	req    Request
+
+	// byID holds the evictions that carryOver has left to carryByID.
+	byID []pki.Ruling
 }
 
 // Plan returns what signer must sign to carry out a request. It changes nothing.
@@ -124,10 +127,13 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	if req.KeepOthers {
 		p.carryGrants()
 	}
+	p.carryByID()
 	if err := p.checkCapacity(); err != nil {
 		return Plan{}, err
 	}
 	p.listMembers()
+	p.warnOfConfirmedKeeps()
+	p.warnOfOlderPeers()
 	p.warnOfEndedTokens()
 	p.warnOfLastSponsor()
 	p.warnOfOtherRoots()
@@ -137,14 +143,31 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	return p.Plan, nil
 }
 
-// add appends a record to the plan as the signer's next version. It removes any planned record about the same subject,
-// so adding a record again moves it to the end.
-func (p *planner) add(r pki.Ruling) {
-	r.Sealer, r.Version = p.signer, p.version(subjectOf(r), p.Now)
+// add appends a record to the plan as the signer's next version, in place of any planned record about its subject.
+func (p *planner) add(r pki.Ruling) { p.addDated(r, p.Now) }
+
+// addDated is like add, but dates the record at the given time, if that is not too early for a new version.
+func (p *planner) addDated(r pki.Ruling, at time.Time) {
+	r.Sealer, r.Version = p.signer, p.version(subjectOf(r), at)
 	if r.Out && r.Token.IsZero() {
 		r.Joins = 0
 	}
-	p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
+	p.moveToEnd(r)
+}
+
+// moveToEnd makes the given records the last of the plan, in place of any others about their subjects.
+func (p *planner) moveToEnd(records ...pki.Ruling) {
+	for _, r := range records {
+		p.Rulings = append(slices.DeleteFunc(p.Rulings, sameAs(r)), r)
+	}
+}
+
+// planned returns the record about s that the signer has once the plan is carried out, or the zero record.
+func (p *planner) planned(s subject) pki.Ruling {
+	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == s }); i >= 0 {
+		return p.Rulings[i]
+	}
+	return p.held(p.signer, s)
 }
 
 // version returns the version for the signer's next record about s, dated no earlier than at.
@@ -173,11 +196,7 @@ func (n *Network) CheckNoGain(records []pki.Ruling) error {
 	after := n.with(records...)
 	for _, l := range n.links {
 		if l.denied != nil && n.allows(after, l) {
-			name := n.label(l.id)
-			if l.standing {
-				name = "token " + l.token.String()
-			}
-			return Refusal(fmt.Sprintf("the eviction would reinstate %s; run the command again", name))
+			return Refusal(fmt.Sprintf("the eviction would reinstate %s; run the command again", n.linkLabel(l)))
 		}
 	}
 	return nil

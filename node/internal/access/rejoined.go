@@ -12,7 +12,7 @@ import (
 
 // historyWith returns the eviction history that allow lists consult, once the given records have been added.
 func (n *Network) historyWith(added ...pki.Ruling) *allow.History {
-	return n.historyOf(n.records(func(pki.Ruling) bool { return false }, added))
+	return n.historyOf(n.allRecords(added))
 }
 
 // historyOf returns the eviction history for the given records. It holds only members with several chains, because no
@@ -52,13 +52,11 @@ func (p *planner) keepRefusals() error {
 		if len(p.Rulings) > maxCarried {
 			return fmt.Errorf("more than %d evicted members have joined again and would regain access; evict them first", maxCarried)
 		}
-		p.add(p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) }))
+		r := p.takeOver(pki.Ruling{Node: l.id, Out: true, Name: p.name(l.id)}, func(l *link) bool { return p.allows(after, l) })
 		// The record is dated like the original eviction, so that allow-list entries of the form ID@TIME stay valid.
-		p.Rulings[len(p.Rulings)-1].Version = p.version(subject{node: l.id}, time.UnixMilli(p.history.EvictedAt(l.id, l.Chain)))
+		p.addDated(r, time.UnixMilli(p.history.EvictedAt(l.id, l.Chain)))
 	}
-	for _, r := range planned {
-		p.add(r) // moves the original records to the end, so that no peer applies them before the added ones
-	}
+	p.moveToEnd(planned...) // so that no peer applies them before the added records
 	return nil
 }
 

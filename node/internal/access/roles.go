@@ -122,9 +122,6 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		return Plan{}, err
 	}
 	g.Signer = signer
-	if g.Token.IsZero() {
-		g.Until = setByOperator.until(target)
-	}
 	current := n.Granted.ForToken(signer, own, g.Token)
 	if target != nil {
 		current, _ = n.explain(n.Granted, target)

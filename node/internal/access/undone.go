@@ -31,11 +31,7 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 	}
 	for _, l := range n.links {
 		if regained := n.regainedRoles(l); !regained.IsZero() {
-			name := n.label(l.id)
-			if l.standing {
-				name = "token " + l.token.String()
-			}
-			undoneRoleRemovals = append(undoneRoleRemovals, fmt.Sprintf("%s (%s)", name, regained))
+			undoneRoleRemovals = append(undoneRoleRemovals, fmt.Sprintf("%s (%s)", n.linkLabel(l), regained))
 		}
 	}
 	if len(undoneEvictions) > 0 {
@@ -68,35 +64,13 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 	if !n.retiredAfter(signer, s.Version) {
 		return false
 	}
-	copied := false
-	for _, other := range n.about[subjectOf(s.Ruling)] {
-		if other.Version <= s.Version || !n.hasAuthority(other.Sealer, signer) {
-			continue
-		}
-		// A copy is dated like the retirement that made it. It decides nothing, and may be of an earlier version of s.
-		if !other.Out || other.Version != n.held(other.Sealer, subject{node: signer.id}).Version {
-			return false
-		}
-		copied = true
-	}
-	if copied {
-		return n.isEvaded(s.Ruling)
-	}
-	_, why := n.status(s)
-	return why == whySignerEvicted
-}
-
-// isEvaded reports whether a link has access although r alone would deny it.
-func (n *Network) isEvaded(r pki.Ruling) bool {
-	alone := pki.NewRulings([]pki.Ruling{r})
-	for _, top := range n.bySubject[subjectOf(r)] {
-		for l := range top.subtree() {
-			if hasAccess(l) && !n.allows(alone, l) {
-				return true
-			}
-		}
-	}
-	return false
+	// A copy is dated like its original, so a newer record is a decision.
+	decided := slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other rulings.Sealed) bool {
+		return other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
+	})
+	return !decided && slices.ContainsFunc(n.bySubject[subjectOf(s.Ruling)], func(l *link) bool {
+		return firstEscaping(s.Ruling, l, n.isVouchedFor) != nil
+	})
 }
 
 // regainedRoles returns the roles that l holds or may grant only because a retirement copied an outdated grant. They are

@@ -144,18 +144,21 @@ func TestCopyOfOutdatedRecordIsReported(t *testing.T) {
 	w.partitioned(func() { w.do(ops, evictMembers) }, func() { w.do(root, evictKeepingOthers(ops)) })
 	w.wantAccess("root", "host", "pod")
 	w.wantUndone("token " + token.ID().String() + " (by ops)")
+	w.do(root, evictKeepingOthers(ops))
+	w.wantUndone("token " + token.ID().String() + " (by ops)")
 	w.do(root, evictMembers)
 	w.wantUndone("")
 }
 
-// The copies of release 0.5 state no origin, and are recognized by their date.
-func TestCopyWithoutOriginIsReported(t *testing.T) {
+// The copies of release 0.5 are not marked, and are recognized by their date.
+func TestUnmarkedCopyIsReported(t *testing.T) {
 	w, root, ops, host := delegation(t)
 	grantWeb := func() { w.grant(root, pki.Grant{Chain: host.chain.Hash(), Roles: named("web")}) }
 	w.partitioned(func() { w.setRoles(ops, host, holds(""), mayGrant("")) }, func() {
 		w.do(root, evictKeepingOthers(ops))
+		w.signAsOlderVersion(root)
 		w.Granted = roles.New(pki.Key{}, rulings.New(pki.Key{}, w.Existing), slices.DeleteFunc(w.Granted.All(), func(g roles.Signed) bool {
-			return g.Until == copiedByRetirement.until(&link{})
+			return g.Until == untilOfCopy(&link{})
 		})).Set()
 		grantWeb()
 	})
@@ -167,7 +170,7 @@ func TestCopyWithoutOriginIsReported(t *testing.T) {
 
 // Whatever follows a missed removal, a warning is shown exactly while the member has a role that the last operator to set
 // its roles did not give it. Each run retires the member's ancestors in any order, repeatedly and by any signer.
-func TestUndoneRoleStaysReported(t *testing.T) {
+func TestUndoneRoleIsReportedUntilSet(t *testing.T) {
 	for seed := range uint64(60) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		w, root := newWorld(t)

@@ -20,7 +20,7 @@ func (p *planner) vouch() error {
 	p.Name = cmp.Or(p.name(id), own.Name, id.Short())
 	if own.Out && (l == nil || !slices.Contains(own.Kept, l.Chain.Pin())) {
 		own.Out, own.Joins = false, 0
-		p.add(p.exempt(own, nil))
+		p.add(p.exempt(own, nil, nil))
 	}
 	switch {
 	case l == nil && len(p.Rulings) == 0:
@@ -33,6 +33,7 @@ func (p *planner) vouch() error {
 	if err := p.reinstate(l); err != nil {
 		return err
 	}
+	p.confirmOlderKeep(l)
 	// Allow lists refuse a member while one of its earlier chains is evicted, so reinstate those chains too.
 	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
 		planned := slices.Clone(p.Rulings)
@@ -58,10 +59,7 @@ func (p *planner) discardUnseen(l *link) {
 	if len(l.children) == 0 && p.rolesAfter().Of(l.Chain).MayGrant.IsZero() {
 		return // it has no known descendants and may grant no roles
 	}
-	own := p.held(p.signer, subject{node: l.id})
-	if i := slices.IndexFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == l.id }); i >= 0 {
-		own = p.Rulings[i]
-	}
+	own := p.planned(subject{node: l.id})
 	if own.Out || !p.hasAuthority(p.signer, l) { // an eviction that merely exempts the member cannot state a period
 		return
 	}
@@ -111,8 +109,8 @@ func (p *planner) reinstate(l *link) error {
 	return errors.New("vouch: too many revocation records apply to this member")
 }
 
-// override adds to the plan a version of the eviction r that exempts l. The set holds the records in effect so far. It
-// fails if r is by another signer, over which the plan's signer has no authority.
+// override adds to the plan a record about the subject of the eviction r that vouches for l. The set holds the records
+// in effect so far. It fails if r is by another signer, over which the plan's signer has no authority.
 func (p *planner) override(r pki.Ruling, l *link, set *pki.Rulings) error {
 	if r.Sealer != p.signer {
 		evictor := l.ancestor(r.Sealer)
@@ -120,9 +118,18 @@ func (p *planner) override(r pki.Ruling, l *link, set *pki.Rulings) error {
 			return Refusal(fmt.Sprintf("vouch: this node lacks the authority to undo the eviction of %s%s",
 				p.Name, p.whereToRun(&link{parent: evictor})))
 		}
-		r = p.takeOver(r, func(l *link) bool { return p.allows(set, l) })
 	}
-	p.add(p.exempt(r, append(slices.Clone(r.Kept), l.Chain.Pin())))
+	own := p.planned(subjectOf(r))
+	if !own.Out {
+		own = p.takeOver(r, func(l *link) bool { return p.allows(set, l) })
+	}
+	pins := slices.Clone(own.Kept)
+	if !slices.Contains(pins, l.Chain.Pin()) {
+		pins = append(pins, l.Chain.Pin())
+	}
+	// The vouch covers every chain of the member that the record exempts, because allow lists look at the current one.
+	vouches := append(p.inheritVouches(own), pinsOf(p.bySubject[subject{node: l.id}])...)
+	p.add(p.exempt(own, pins, vouches))
 	return nil
 }
 
@@ -143,8 +150,6 @@ func (p *planner) protectBelow(l *link) error {
 			return err
 		}
 	}
-	for _, r := range planned {
-		p.add(r) // moves the vouch's records to the end, so that no peer applies them before the carried ones
-	}
+	p.moveToEnd(planned...) // so that no peer applies the vouch before the carried records
 	return nil
 }

@@ -110,14 +110,18 @@ func (w *world) store(signer *member, r pki.Ruling) {
 	w.Existing = slices.Insert(slices.DeleteFunc(w.Existing, func(old rulings.Sealed) bool { return sameAs(s.Ruling)(old.Ruling) }), 0, s)
 }
 
+// keyOf returns the key of a member, or the founder key if signer is nil.
+func (w *world) keyOf(signer *member) pki.Key {
+	if signer == nil {
+		return w.Founder
+	}
+	return signer.Key()
+}
+
 // try plans a request and stores its records and grants. A nil signer stands for the founder key.
 func (w *world) try(signer *member, req Request) (Plan, error) {
 	w.Now = w.Now.Add(time.Second)
-	key := w.Founder
-	if signer != nil {
-		key = signer.Key()
-	}
-	plan, err := New(w.Facts).Plan(key, req)
+	plan, err := New(w.Facts).Plan(w.keyOf(signer), req)
 	for _, r := range plan.Rulings {
 		w.store(signer, r)
 	}

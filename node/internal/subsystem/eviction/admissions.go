@@ -100,7 +100,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
 	audit := network.Audit()
-	audit.Limits = append(network.LimitWarnings(e.Self.ID()), network.UndoneRemovals()...)
+	audit.Limits = slices.Concat(network.LimitWarnings(e.Self.ID()), network.UndoneRemovals(), network.OverriddenEvictions())
 	audit.Gap = found.Gap
 	if unsaved != nil {
 		audit.Gap = unsaved.Error()

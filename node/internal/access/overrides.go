@@ -1,0 +1,182 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/rulings"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A keep exempts a chain from one record. A vouch also overrides the records of lower signers. Older versions of g2g
+// encode both alike and treat both as vouches, so their records keep that meaning. This file decides which entries
+// stay vouches when a record is signed again, and reports where the two rules give different results.
+
+// vouchesOf returns the entries of r that are known to be vouches. In an older record, only the entry of the evicted
+// node itself is, because an eviction never keeps its own subject.
+func (n *Network) vouchesOf(r pki.Ruling) []pki.ChainPin {
+	if r.Confined {
+		return slices.Clone(r.Kept[:r.Vouched])
+	}
+	return lists.Filter(r.Kept, func(pin pki.ChainPin) bool {
+		l := n.byPin[pin]
+		return l != nil && l.id == r.Node
+	})
+}
+
+// isVouchedFor reports whether a record in force vouches for l.
+func (n *Network) isVouchedFor(l *link) bool {
+	return slices.ContainsFunc(n.Existing, func(s rulings.Sealed) bool {
+		return slices.Contains(s.Kept[:s.Vouched], l.Chain.Pin()) && n.hasAuthority(s.Sealer, l)
+	})
+}
+
+// inheritVouches returns the pins that a record must vouch for if it replaces the given ones: their vouches, and the
+// chains whose present access depends on an override by them.
+func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin) {
+	var withoutVouches []pki.Ruling
+	for _, r := range replaced {
+		vouches = append(vouches, p.vouchesOf(r)...)
+		// A planned record has no part in the present access, but the version that it replaces may have.
+		existing := p.held(r.Sealer, subjectOf(r))
+		onlyKeeps := existing.Confined && existing.Vouched == 0
+		if len(existing.Kept) > 0 && !onlyKeeps {
+			existing.Confined = true
+			existing.Vouched = 0
+			withoutVouches = append(withoutVouches, existing)
+		}
+	}
+	if len(withoutVouches) == 0 {
+		return vouches
+	}
+	set := p.with(withoutVouches...)
+	for _, l := range p.links {
+		if !hasAccess(l) || p.allows(set, l) {
+			continue
+		}
+		// The new record can exempt l through any link of its chain.
+		for above := l; above != nil; above = above.parent {
+			vouches = append(vouches, above.Chain.Pin())
+		}
+	}
+	return vouches
+}
+
+// withOlderKeepsConfined is like with, but the older records override only where they are known to vouch.
+func (n *Network) withOlderKeepsConfined(added ...pki.Ruling) *pki.Rulings {
+	return pki.NewRulings(lists.Map(n.allRecords(added), func(r pki.Ruling) pki.Ruling {
+		if !r.Confined {
+			vouches := n.vouchesOf(r)
+			r.Kept = append(vouches, r.Kept...)
+			r.Confined = true
+			r.Vouched = len(vouches)
+		}
+		return r
+	}))
+}
+
+// asOlderPeersDecide is like with, but every keep overrides lower signers.
+func (n *Network) asOlderPeersDecide(added ...pki.Ruling) *pki.Rulings {
+	return pki.NewRulings(lists.Map(n.allRecords(added), func(r pki.Ruling) pki.Ruling {
+		r.Confined = false
+		r.Vouched = 0
+		return r
+	}))
+}
+
+// An override is a member or a standing token that has access in spite of an eviction.
+type override struct {
+	*link
+	eviction pki.Ruling
+}
+
+// overrides returns the members and standing tokens that the lenient set allows and the strict one evicts.
+func (n *Network) overrides(lenient, strict *pki.Rulings) (found []override) {
+	for _, l := range n.links {
+		_, err := strict.Judge(l.Chain)
+		eviction, evicted := errors.AsType[*pki.Eviction](err)
+		if evicted && n.allows(lenient, l) && (l.standing || n.isCurrent(l)) {
+			found = append(found, override{l, eviction.Ruling})
+		}
+	}
+	return found
+}
+
+// listOverrides names the first few overrides, each with the signer of its eviction.
+func (n *Network) listOverrides(list []override) string {
+	return listFirst(lists.Map(list, func(o override) string {
+		return fmt.Sprintf("%s (evicted by %s)", n.linkLabel(o.link), n.label(o.eviction.Sealer.ID()))
+	}))
+}
+
+// confirmOlderKeep turns the older keep on which the access of l rests into a vouch, which ends the warning about it.
+// Without the authority for that, it changes nothing.
+func (p *planner) confirmOlderKeep(l *link) {
+	for range 2 * pki.MaxDepth { // as in reinstate
+		_, err := p.withOlderKeepsConfined(p.Rulings...).Judge(l.Chain)
+		eviction, evicted := errors.AsType[*pki.Eviction](err)
+		if !evicted || p.override(eviction.Ruling, l, p.after()) != nil {
+			return
+		}
+	}
+}
+
+// warnOfConfirmedKeeps names the members, other than those of a vouch, for which the plan turns an older keep into a
+// vouch. Nothing reports their evictions afterward.
+func (p *planner) warnOfConfirmedKeeps() {
+	strictAfter := p.withOlderKeepsConfined(p.Rulings...)
+	confirmed := lists.Filter(p.overrides(p.with(), p.withOlderKeepsConfined()), func(o override) bool {
+		_, belowTarget := o.Chain.Place(p.req.Peer)
+		requested := p.req.Vouch && belowTarget
+		return !requested && p.allows(strictAfter, o.link)
+	})
+	if len(confirmed) > 0 {
+		p.warn("these keep the access that an older version of g2g gave back to them; evict any that should stay out: %s",
+			p.listOverrides(confirmed))
+	}
+}
+
+// warnOfOlderPeers warns if the older peers will decide differently after the plan, or may once an eviction arrives
+// that this node has not seen.
+func (p *planner) warnOfOlderPeers() {
+	if len(p.OlderPeers) == 0 {
+		return
+	}
+	keepsOverAnother := func(r pki.Ruling) bool { return len(r.Kept) > r.Vouched && p.outranksAnother(r) }
+	if accepted := p.acceptedByOlderPeers(p.Rulings...); len(accepted) > 0 {
+		p.warn("%s; %s", p.describeOlderPeers(accepted), olderPeersAdvice)
+	} else if slices.ContainsFunc(p.Rulings, keepsOverAnother) {
+		p.warn("these peers run an older version of g2g, and will accept the kept members even if a lower signer evicts them "+
+			"together with the same node or token, which g2g doctor then reports: %s", listFirst(p.OlderPeers))
+	}
+}
+
+// acceptedByOlderPeers returns the evicted members and tokens that the older peers accept, once the given records
+// have been added.
+func (n *Network) acceptedByOlderPeers(added ...pki.Ruling) []override {
+	return n.overrides(n.asOlderPeersDecide(added...), n.with(added...))
+}
+
+const olderPeersAdvice = "upgrade those peers, or repeat the g2g token revoke or g2g evict --keep-others that kept them"
+
+func (n *Network) describeOlderPeers(accepted []override) string {
+	return fmt.Sprintf("peers that run an older version of g2g (%s) let a higher signer's keep undo an eviction, so they accept %s",
+		listFirst(n.OlderPeers), n.listOverrides(accepted))
+}
+
+// OverriddenEvictions warns of the evictions that a keep undoes, because an older version of g2g has signed it or
+// applies it.
+func (n *Network) OverriddenEvictions() (warnings []LimitWarning) {
+	if kept := n.overrides(n.with(), n.withOlderKeepsConfined()); len(kept) > 0 {
+		warnings = append(warnings, LimitWarning{
+			"rulings", "these have access because an older version of g2g kept them or vouched for them: " + n.listOverrides(kept),
+			"run g2g evict or g2g vouch for each, on a root or with --founder-key",
+		})
+	}
+	if accepted := n.acceptedByOlderPeers(); len(n.OlderPeers) > 0 && len(accepted) > 0 {
+		warnings = append(warnings, LimitWarning{"rulings", n.describeOlderPeers(accepted), olderPeersAdvice})
+	}
+	return warnings
+}
