@@ -7,7 +7,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/records"
 	"github.com/g2g-net/g2g/node/internal/roles"
-	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -22,25 +21,6 @@ func (sr *signedRecords) auditGrants(old *roles.Set, taken []roles.Signed) {
 		}
 		sr.audit(KindRoles, "grant signed", id, g.SignerChain, g.Version,
 			append(subject, "roles", g.Roles.String(), "was", old.Held(g.Grant).Roles.String(), "may_grant", g.MayGrant.String()))
-	}
-}
-
-// auditRulings logs the revocation records that are new to this node.
-func (sr *signedRecords) auditRulings(taken []rulings.Sealed) {
-	for _, r := range taken {
-		kind := KindVouched
-		action := "vouch signed"
-		subject := []any{"peer", r.Node.String(), "name", r.Name}
-		if !r.Token.IsZero() {
-			action = "token approval signed"
-			subject = []any{"token", r.Token.String(), "label", r.Name}
-		}
-		if r.Out {
-			kind = KindEvicted
-			action = "eviction signed"
-			subject = append(subject, "reason", r.Reason)
-		}
-		sr.audit(kind, action, "", r.Chain, r.Version, append(subject, "kept", len(r.Kept)))
 	}
 }
 
@@ -79,27 +59,6 @@ func (sr *signedRecords) signedBy(signer pki.Chain) string {
 	}
 	_, name := sr.ownerOf(signer.Hash())
 	return "; signed by " + cmp.Or(name, "unknown") + " (" + signer.Subject().ID().Short() + ")"
-}
-
-// vouchedBy returns the clause that names the signer of the latest record that reinstates a link of c, or "".
-func (sr *signedRecords) vouchedBy(c pki.Chain) (clause string) {
-	var latestVersion uint64
-	links := c.Links()
-	for i, link := range links {
-		token, _ := c.Token(i)
-		// Any nominator down to this link may have vouched for it. The first is the founder key, whose chain is zero.
-		var signer pki.Chain
-		for j, above := range links[:i+1] {
-			for _, subject := range []pki.Ruling{{Node: link.Subject.ID()}, {Token: token}} {
-				if r, ok := sr.rulings.Held(above.Nominator, subject); ok && !r.Out && r.Version > latestVersion {
-					latestVersion = r.Version
-					clause = sr.signedBy(signer)
-				}
-			}
-			signer = c.Until(j)
-		}
-	}
-	return clause
 }
 
 // reportRoles reports each member in the view whose roles differ from those in the old set.

@@ -42,6 +42,7 @@ func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []rulings.
 	if slices.ContainsFunc(list, func(s rulings.Sealed) bool { return s.Node == sr.id && s.Joins != 0 }) {
 		own = slices.DeleteFunc(sr.rulings.All(), func(s rulings.Sealed) bool { return s.Sealer.ID() != sr.id })
 	}
+	prior := sr.priorTo(list)
 	taken := sr.storeRulings(now, list)
 	if len(taken) == 0 {
 		return 0
@@ -51,7 +52,7 @@ func (sr *signedRecords) takeRulings(now time.Time, from pki.ID, list []rulings.
 		sr.effects.signed.add(Rulings, lists.Map(taken, rulings.Sealed.Hash))
 	}
 	sr.spreadRecords(now, Rulings, from, Records{Rulings: sr.rulingsToPush(now, taken)})
-	sr.auditRulings(taken)
+	sr.auditRulings(prior, taken)
 	sr.reportDiscarded(own)
 	if slices.ContainsFunc(taken, sr.decidesOwnMembership) {
 		sr.outdateRejection(now)

@@ -70,8 +70,9 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 		}
 	case onStop:
 		// The records may be incomplete, so they are saved but not pushed.
+		prior := sr.priorTo(list)
 		taken := sr.storeRulings(now, list)
-		sr.auditRulings(taken)
+		sr.auditRulings(prior, taken)
 		return len(taken) > 0, true
 	case onOfferEnd, onGrantsEnd, onTimeout: // the records wait no longer
 	}
