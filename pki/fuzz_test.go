@@ -159,6 +159,9 @@ func FuzzRuling(f *testing.F) {
 	network := nw.genesis.Network()
 	f.Add(nw.fullRuling().Payload())
 	f.Add(evict(nw.founder.Key(), nw.rootChain).Payload())
+	marked := nw.fullRuling()
+	marked.Kept = []ChainPin{{1}, expiryMarker, confinedMarker(marked.Version), {2}, confinedMarker(marked.Version), expiryMarker}
+	f.Add(marked.Payload()) // each marker twice
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		e, err := nw.root.Seal(DomainRuling, network, payload)
 		if err != nil {

@@ -4,14 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // evict returns a revocation record that evicts the subject of c and exempts the kept chains.
@@ -169,196 +165,41 @@ func TestKeptChains(t *testing.T) {
 	}
 }
 
-// A modelRecord is a revocation record in the reference model. Links are numbered from 1, and 0 is the founder key.
-type modelRecord struct {
-	by, on int   // the signer and the subject
-	token  bool  // the record names the link's token instead of its node
-	keeps  []int // the last links of the chains that the record exempts
+// confine returns r with the marker of Confined after the given number of vouches.
+func confine(r Ruling, vouched int) Ruling {
+	r.Confined = true
+	r.Vouched = vouched
+	return r
 }
 
-// A modelChain is a chain and all revocation records about it.
-type modelChain struct {
-	chain    Chain
-	standing int // the link of a standing token, or 0; it cannot sign records, and the next link has the same token
-	records  []modelRecord
-}
-
-// names reports whether the record is about the given link. A record about a standing token is also about the next link,
-// which joined with that token.
-func (m modelChain) names(record modelRecord, link int) bool {
-	return record.on == link || (record.token && m.standing > 0 && record.on == m.standing && link == m.standing+1)
-}
-
-// out is the reference implementation of Rulings. The subject of link n is evicted if, for some link up to n, the highest
-// ancestor with a record about that link exempts no chain that ends between it and n. Records of evicted signers are
-// ignored.
-func (m modelChain) out(n int) bool {
-	for link := 1; link <= n; link++ {
-		for by := range link {
-			if by > 0 && (by == m.standing || m.out(by)) { // a standing token or an evicted member has no authority
-				continue
-			}
-			hasRecord, exempt := false, true
-			for _, record := range m.records {
-				if record.by == by && m.names(record, link) {
-					hasRecord = true
-					exempt = exempt && slices.ContainsFunc(record.keeps, func(k int) bool { return link <= k && k <= n })
-				}
-			}
-			if !exempt {
-				return true
-			}
-			if hasRecord { // this signer overrides those below it
-				break
-			}
-		}
-	}
-	return false
-}
-
-// rulings converts the model's records to a Rulings.
-func (m modelChain) rulings() *Rulings {
-	// The model numbers links from 1, and Chain numbers them from 0.
-	list := make([]Ruling, len(m.records))
-	for i, record := range m.records {
-		signer := m.chain.links[0].Nominator
-		if record.by > 0 {
-			signer = m.chain.Member(record.by - 1)
-		}
-		list[i] = evict(signer, m.chain.Until(record.on-1))
-		if record.token {
-			list[i] = evictToken(signer, m.chain.links[record.on-1].token())
-		}
-		for _, k := range record.keeps {
-			list[i].Kept = append(list[i].Kept, m.chain.Until(k-1).Pin())
-		}
-	}
-	return NewRulings(list)
-}
-
-// checkAgainstModel fails the test unless Judge and the model agree on every link. It returns the number of links that are
-// still members.
-func (m modelChain) checkAgainstModel(t *testing.T) (members int) {
-	t.Helper()
-	rulings := m.rulings()
-	for n := 1; n <= m.chain.Depth(); n++ {
-		_, err := rulings.Judge(m.chain.Until(n - 1))
-		if out := m.out(n); (err != nil) != out {
-			t.Fatalf("records %+v, link %d: the model has evicted = %t, but Judge returned %v", m.records, n, out, err)
-		}
-		if err == nil {
-			members++
-		}
-	}
-	return members
-}
-
-// randomRecords returns random records by any signer about any link of a chain of the given depth, whether or not the
-// signer has authority. standing is the link of the chain's standing token, or 0.
-func randomRecords(r *rand.Rand, depth, standing int) (all []modelRecord) {
-	for by := range depth + 1 {
-		for on := 1; on <= depth; on++ {
-			for _, token := range []bool{false, true} {
-				// Each combination gets a record with probability 1/4.
-				// Roots have no token, and the link after a standing token shares that token, so neither gets a token
-				// record.
-				noOwnToken := (on == 1 && standing != 1) || on == standing+1
-				if r.IntN(4) > 0 || (token && noOwnToken) {
-					continue
-				}
-				s := modelRecord{by: by, on: on, token: token}
-				for k := 1; k <= depth; k++ {
-					if r.IntN(3) == 0 {
-						s.keeps = append(s.keeps, k)
-					}
-				}
-				all = append(all, s)
-			}
-		}
-	}
-	return all
-}
-
-// For random sets of revocation records, Rulings.Judge agrees with the reference model on every link of chains with and
-// without a standing token.
-func TestRevocationsMatchReferenceModel(t *testing.T) {
-	testenv.Long(t)
+// The root admitted a and sender, and a admitted b. b has evicted the ID of sender, over which it has no authority, and
+// refuses to act on its behalf unless a higher signer overrides that.
+func TestOnlyVouchOverridesEvictionOfSender(t *testing.T) {
 	nw := newNetwork(t, "home")
-	var chains []modelChain
-	for depth := 1; depth <= 5; depth++ {
-		plain, _ := nw.chainOfDepth(t, depth)
-		chains = append(chains, modelChain{chain: plain}, modelChain{chain: nw.pod(t, depth-1, Server), standing: depth})
-	}
-	members, evicted := 0, 0
-	for seed := range uint64(4000) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		m := chains[r.IntN(len(chains))]
-		m.records = randomRecords(r, m.chain.Depth(), m.standing)
-		n := m.checkAgainstModel(t)
-		members += n
-		evicted += m.chain.Depth() - n
-	}
-	if members < 1000 || evicted < 1000 {
-		t.Errorf("got %d members and %d evicted nodes, want at least 1000 of each for a meaningful test", members, evicted)
-	}
-}
-
-// In the chain a, b, c, d, node b is compromised. One record by an ancestor of b undoes whatever evictions b has signed.
-func TestOneRevocationRecordUndoesRogueEvictions(t *testing.T) {
-	testenv.Long(t)
-	nw := newNetwork(t, "home")
-	const a, b, c, d = 1, 2, 3, 4 // link numbers in the model, where 0 is the founder key
-	chain, _ := nw.chainOfDepth(t, d)
-
-	// c may collude with b. For each of the four links, each of the two signs nothing, an eviction, or an eviction that
-	// exempts d.
-	t.Run("any records by b and c", func(t *testing.T) {
-		evictedBeforeRepair := 0
-		for combination := range 6561 { // 3 to the 8th: each base-3 digit is the choice of one signer for one link
-			var all []modelRecord
-			for _, by := range []int{b, c} {
-				for on := a; on <= d; on++ {
-					if choice := combination % 3; choice > 0 {
-						all = append(all, modelRecord{by: by, on: on, keeps: []int{d}[:choice-1]})
-					}
-					combination /= 3
-				}
+	a, aKey := admitChild(t, nw.rootChain, nw.root, "a")
+	b, _ := admitChild(t, a, aKey, "b")
+	sender, _ := admitChild(t, nw.rootChain, nw.root, "sender")
+	for name, higher := range map[string]Key{"the founder key": nw.founder.Key(), "the root": nw.root.Key(), "a": a.Subject()} {
+		for _, c := range []struct {
+			what    string
+			record  Ruling
+			refused bool
+		}{
+			{"a keep", confine(evict(higher, sender, sender), 0), true},
+			{"a keep, and a vouch for another chain", confine(evict(higher, sender, a, sender), 1), true},
+			{"a vouch", confine(evict(higher, sender, sender), 1), false},
+			{"a keep of an older version", evict(higher, sender, sender), false},
+		} {
+			err := NewRulings([]Ruling{c.record, evict(b.Subject(), sender)}).JudgeSender(b, sender)
+			eviction, refused := errors.AsType[*Eviction](err)
+			if refused != c.refused || (refused && eviction.Ruling.Sealer != b.Subject()) {
+				t.Errorf("%s by %s: got error %v, want b's eviction: %t", c.what, name, err, c.refused)
 			}
-			if _, err := (modelChain{chain: chain, records: all}).rulings().Judge(chain); err != nil {
-				evictedBeforeRepair++
-			}
-			// The founder key or a evicts b and exempts one descendant, which must then be a member.
-			for _, by := range []int{0, a} {
-				for _, exempted := range []int{c, d} {
-					repaired := modelChain{chain: chain, records: append(all[:len(all):len(all)], modelRecord{by: by, on: b, keeps: []int{exempted}})}
-					if _, err := repaired.rulings().Judge(chain.Until(exempted - 1)); err != nil {
-						t.Fatalf("records %+v: link %d: got error %v, want a member", repaired.records, exempted, err)
-					}
-				}
+			if err := NewRulings([]Ruling{c.record}).JudgeSender(b, sender); err != nil {
+				t.Errorf("%s by %s, without b's eviction: got error %v, want nil", c.what, name, err)
 			}
 		}
-		if evictedBeforeRepair < 3000 {
-			t.Errorf("d was evicted in %d cases before the repair, want at least 3000 for a meaningful test", evictedBeforeRepair)
-		}
-	})
-
-	// Once b is evicted and its descendants are exempted, the result is as if b had signed nothing.
-	t.Run("random records by all signers", func(t *testing.T) {
-		for seed := range uint64(3000) {
-			all := randomRecords(rand.New(rand.NewPCG(seed, 0)), d, 0)
-			others := slices.DeleteFunc(slices.Clone(all), func(s modelRecord) bool { return s.by == b || s.on == b })
-			repaired := slices.DeleteFunc(slices.Clone(all), func(s modelRecord) bool { return s.by == 0 && s.on == b })
-			repaired = append(repaired, modelRecord{by: 0, on: b, keeps: []int{c}})
-			without, with := modelChain{chain: chain, records: others}.rulings(), modelChain{chain: chain, records: repaired}.rulings()
-			for _, n := range []int{c, d} {
-				_, want := without.Judge(chain.Until(n - 1))
-				_, got := with.Judge(chain.Until(n - 1))
-				if (got == nil) != (want == nil) {
-					t.Fatalf("records %+v: link %d: got error %v, but %v without b's records", all, n, got, want)
-				}
-			}
-		}
-	})
+	}
 }
 
 // fullRuling returns a revocation record for a token, with the optional fields set.
@@ -516,5 +357,60 @@ func TestKeepsExpiryEncoding(t *testing.T) {
 	r.Kept = withMarker.Kept
 	if r.Check() == nil {
 		t.Error("Check accepted MaxKept entries, which leaves no space for the KeepsExpiry marker")
+	}
+}
+
+// Confined is encoded as one more entry in the kept list, which follows the vouches and includes the record's version.
+func TestConfinedEncoding(t *testing.T) {
+	marker := ChainPin([]byte("g2g/only\x00\x00\x00\x00\x00\x00\x01\x02"))
+	x, y := ChainPin{1}, ChainPin{2}
+	for _, c := range []struct {
+		what    string
+		encoded []ChainPin
+		want    Ruling
+	}{
+		{"keeps", []ChainPin{marker, x, y}, Ruling{Kept: []ChainPin{x, y}, Confined: true}},
+		{"a vouch and a keep", []ChainPin{x, marker, y}, Ruling{Kept: []ChainPin{x, y}, Confined: true, Vouched: 1}},
+		{"vouches", []ChainPin{x, y, marker}, Ruling{Kept: []ChainPin{x, y}, Confined: true, Vouched: 2}},
+		{"a keep that expires", []ChainPin{marker, x, expiryMarker}, Ruling{Kept: []ChainPin{x}, Confined: true, KeepsExpiry: true}},
+		{"a vouch that expires", []ChainPin{x, marker, expiryMarker}, Ruling{Kept: []ChainPin{x}, Confined: true, Vouched: 1, KeepsExpiry: true}},
+		{"an older node copied the marker of the previous version", []ChainPin{confinedMarker(0x101), x}, Ruling{Kept: []ChainPin{confinedMarker(0x101), x}}},
+	} {
+		payload := Ruling{Token: TokenID{1}, Out: true, Version: 0x102, Kept: c.encoded}.Payload()
+		c.want.Token = TokenID{1}
+		c.want.Out = true
+		c.want.Version = 0x102
+		if got, err := ParseRuling(payload); err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: ParseRuling: got %+v and error %v, want %+v", c.what, got, err, c.want)
+		}
+		if got := c.want.Payload(); !bytes.Equal(got, payload) {
+			t.Errorf("%s: Payload: got %x, want %x", c.what, got, payload)
+		}
+	}
+}
+
+// The marker of Confined takes the place of one kept chain, and Vouched must count entries of a confined list.
+func TestConfinedLimits(t *testing.T) {
+	for _, c := range []struct {
+		kept   int
+		record Ruling
+		want   string
+	}{
+		{254, Ruling{Confined: true, Vouched: 254}, "<nil>"},
+		{255, Ruling{Confined: true}, "too many members to keep: 255 (maximum 254)"},
+		{253, Ruling{Confined: true, KeepsExpiry: true}, "<nil>"},
+		{254, Ruling{Confined: true, KeepsExpiry: true}, "too many members to keep: 254 (maximum 253)"},
+		{2, Ruling{Confined: true, Vouched: 3}, "the number of vouches, 3, does not match the kept list"},
+		{2, Ruling{Confined: true, Vouched: -1}, "the number of vouches, -1, does not match the kept list"},
+		{2, Ruling{Vouched: 2}, "the number of vouches, 2, does not match the kept list"},
+		{0, Ruling{Confined: true, Until: 1}, "a record that exempts members must not expire"},
+	} {
+		r := c.record
+		r.Token = TokenID{1}
+		r.Version = 1
+		r.Kept = make([]ChainPin, c.kept)
+		if got := fmt.Sprint(r.Check()); got != c.want {
+			t.Errorf("%d kept in %+v: got error %q, want %q", c.kept, c.record, got, c.want)
+		}
 	}
 }

@@ -332,6 +332,9 @@ func (w vectorWorld) rulings(t testing.TB) []vector {
 	evictRoot := Ruling{Node: w.root.ID(), Out: true, Version: 1}
 	evictRootKeepMember := evictRoot
 	evictRootKeepMember.Kept = []ChainPin{pod.Pin()}
+	evictToken := Ruling{Token: token.ID(), Out: true, Version: 1}
+	copiedMarker := revokeToken
+	copiedMarker.Kept = []ChainPin{confinedMarker(revokeToken.Version - 1), pod.Pin()}
 	bad := func(name string, change func(*Ruling)) vector {
 		r := revokeToken
 		change(&r)
@@ -358,6 +361,10 @@ func (w vectorWorld) rulings(t testing.TB) []vector {
 		judge("the member above is out and speaks no more", pod, sign(w.founder, evictRootKeepMember), sign(w.root, evictMember)),
 		judge("bad: the member above is out", root, sign(w.founder, evictRootKeepMember)),
 		judge("bad: evicted", pod, sign(w.root, evictMember)),
-		judge("bad: its token is out", pod, sign(w.founder, Ruling{Token: token.ID(), Out: true, Version: 1})),
+		judge("bad: its token is out", pod, sign(w.founder, evictToken)),
+		judge("a confined keep exempts from its own record", pod, sign(w.founder, confine(revokeToken, 0))),
+		judge("a vouch overrides a lower signer", pod, sign(w.root, evictToken), sign(w.founder, confine(revokeToken, 1))),
+		judge("the marker of another version confines nothing", pod, sign(w.root, evictToken), sign(w.founder, copiedMarker)),
+		judge("bad: a confined keep overrides no lower signer", pod, sign(w.root, evictToken), sign(w.founder, confine(revokeToken, 0))),
 	}
 }
