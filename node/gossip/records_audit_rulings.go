@@ -47,12 +47,12 @@ func (sr *signedRecords) priorTo(list []rulings.Sealed) priorRulings {
 type batchEffects struct {
 	chains     map[pki.ChainPin]pki.Chain
 	readmitted map[pki.ChainPin]bool
-	evicting   map[rulingID]bool // the records that have taken access away
+	evicted    map[rulingID][]pki.Chain // the chains that have lost access, by the highest record that evicts them
 }
 
 // effectsSince compares the known chains with their state under an earlier set of records.
 func (sr *signedRecords) effectsSince(before *pki.Rulings) batchEffects {
-	effects := batchEffects{map[pki.ChainPin]pki.Chain{}, map[pki.ChainPin]bool{}, map[rulingID]bool{}}
+	effects := batchEffects{map[pki.ChainPin]pki.Chain{}, map[pki.ChainPin]bool{}, map[rulingID][]pki.Chain{}}
 	for _, c := range sr.knownChains() {
 		effects.chains[c.Pin()] = c
 		_, errBefore := before.Judge(c)
@@ -60,7 +60,8 @@ func (sr *signedRecords) effectsSince(before *pki.Rulings) batchEffects {
 		eviction, evicted := errors.AsType[*pki.Eviction](errAfter)
 		switch {
 		case evicted && errBefore == nil:
-			effects.evicting[idOf(eviction.Ruling)] = true
+			id := idOf(eviction.Ruling)
+			effects.evicted[id] = append(effects.evicted[id], c)
 		case !evicted && errBefore != nil:
 			effects.readmitted[c.Pin()] = true
 		}
@@ -74,8 +75,15 @@ func (e batchEffects) isSubject(pin pki.ChainPin, r pki.Ruling) bool {
 	return known && c.Subject().ID() == r.Node
 }
 
-// newVouches returns the pins for which r vouches, and its earlier version did not.
-func (e batchEffects) newVouches(r, earlier pki.Ruling) []pki.ChainPin {
+// evictsMore reports whether r has taken access from a chain that the other signers' evictions spare. A vouch repeats
+// the eviction that it overrides, and gets the blame for it if both arrive in one batch.
+func (e batchEffects) evictsMore(r pki.Ruling, others *pki.Rulings) bool {
+	return slices.ContainsFunc(e.evicted[idOf(r)], func(c pki.Chain) bool { return !evicts(others, c) })
+}
+
+// newVouches returns the pins for which r vouches, and its earlier version did not. others holds the other signers'
+// evictions of the same subject.
+func (e batchEffects) newVouches(r, earlier pki.Ruling, others *pki.Rulings) []pki.ChainPin {
 	if r.Confined {
 		return lists.Filter(r.Kept[:r.Vouched], func(pin pki.ChainPin) bool {
 			return !slices.Contains(earlier.Kept[:earlier.Vouched], pin)
@@ -83,7 +91,8 @@ func (e batchEffects) newVouches(r, earlier pki.Ruling) []pki.ChainPin {
 	}
 	// A record of an older version does not mark its vouches, so only its effect shows them.
 	return lists.Filter(r.Kept, func(pin pki.ChainPin) bool {
-		return !slices.Contains(earlier.Kept, pin) && (e.readmitted[pin] || e.isSubject(pin, r))
+		overrides := e.readmitted[pin] || e.isSubject(pin, r) || evicts(others, e.chains[pin])
+		return overrides && !slices.Contains(earlier.Kept, pin)
 	})
 }
 
@@ -100,9 +109,10 @@ func (sr *signedRecords) auditRulings(prior priorRulings, taken []rulings.Sealed
 	}
 	for _, s := range taken {
 		earlier := prior.replaced[idOf(s.Ruling)]
-		vouches := effects.newVouches(s.Ruling, earlier)
-		onlyVouches := len(vouches) > 0 && !effects.evicting[idOf(s.Ruling)] &&
-			(earlier.Out || effects.isSubject(vouches[0], s.Ruling) || sr.evictedByAnother(s, all))
+		others := sr.evictionsByOthers(s, all)
+		vouches := effects.newVouches(s.Ruling, earlier, others)
+		onlyVouches := len(vouches) > 0 && !effects.evictsMore(s.Ruling, others) &&
+			(earlier.Out || effects.isSubject(vouches[0], s.Ruling) || !others.IsEmpty())
 		if !onlyVouches {
 			sr.auditRuling(s)
 		}
@@ -111,12 +121,22 @@ func (sr *signedRecords) auditRulings(prior priorRulings, taken []rulings.Sealed
 	}
 }
 
-// evictedByAnother reports whether all has an eviction of the subject of s by another signer that is still a member.
-func (sr *signedRecords) evictedByAnother(s rulings.Sealed, all []rulings.Sealed) bool {
-	return slices.ContainsFunc(all, func(other rulings.Sealed) bool {
+// evictionsByOthers returns the evictions in all of the subject of s by other signers that are still members.
+func (sr *signedRecords) evictionsByOthers(s rulings.Sealed, all []rulings.Sealed) *pki.Rulings {
+	var found []pki.Ruling
+	for _, other := range all {
 		sameSubject := other.Node == s.Node && other.Token == s.Token
-		return sameSubject && other.Out && other.Sealer != s.Sealer && admits(sr.rulings, other.Chain)
-	})
+		if sameSubject && other.Out && other.Sealer != s.Sealer && admits(sr.rulings, other.Chain) {
+			found = append(found, other.Ruling)
+		}
+	}
+	return pki.NewRulings(found)
+}
+
+// evicts reports whether set evicts c.
+func evicts(set *pki.Rulings, c pki.Chain) bool {
+	_, err := set.Judge(c)
+	return err != nil
 }
 
 // auditRuling logs what a record says about its subject.
@@ -166,7 +186,7 @@ func (sr *signedRecords) reportReplacedEviction(s rulings.Sealed, earlier pki.Ru
 			continue
 		}
 		c := effects.chains[pin]
-		if _, err := earlierOnly.Judge(c); err != nil {
+		if evicts(earlierOnly, c) {
 			_, name := sr.ownerOf(c.Hash())
 			sr.emit(KindVouched, Warning, c.Subject().ID(), "a newer record that keeps %s has replaced its eviction%s; "+
 				"evict it again, unless it was vouched for", name, sr.signedBy(s.Chain))
