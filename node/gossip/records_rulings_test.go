@@ -525,11 +525,13 @@ func TestRevokedPlainTokenKeepsItsMembers(t *testing.T) {
 
 // A request that cannot take effect is refused, not reported as done.
 func TestIneffectiveRevocationRequestsAreRefused(t *testing.T) {
-	t.Run("a token whose members the founder key has kept", func(t *testing.T) {
+	t.Run("a token whose members the founder key has vouched for", func(t *testing.T) {
 		nw, a, _ := convergedPair(t)
 		token := a.standingToken(time.Hour)
-		a.putPods(token, 0, 2)
-		a.planAndRule(RuleRequest{Token: token.ID().String(), KeepOthers: true, Founder: true})
+		pod := a.putPods(token, 0, 1)[0]
+		a.planAndRule(RuleRequest{Token: token.ID().String(), Founder: true})
+		a.planAndRule(RuleRequest{Peer: pod.ID, Vouch: true, Founder: true})
+		a.putMember(pod, view.Alive) // the vouch drops it from the view until its next call
 		if planned, err := a.Plan(nw.now, RuleRequest{Token: token.ID().String()}, nil); !errors.Is(err, ErrNotAbove) {
 			t.Errorf("Plan: got the members %v and the error %v, want ErrNotAbove", planned.Members, err)
 		}
