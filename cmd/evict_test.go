@@ -404,6 +404,21 @@ func TestPeersEvicted(t *testing.T) {
 	}
 }
 
+// g2g peers --evicted repeats the warnings of g2g doctor about revocation records, and no others.
+func TestPeersEvictedWarnsOfOverrides(t *testing.T) {
+	f := clitest.ServeRuler(t, nil)
+	f.Warnings = []*adminpb.LimitWarning{
+		{Check: "rulings", Message: "pod has access", Advice: "evict it"},
+		{Check: "roles", Message: "pod has its role again", Advice: "set it"},
+	}
+	const want = "g2g: warning: pod has access; evict it\n"
+	for _, format := range []string{"wide", "json"} {
+		if got := run(t, "", nil, "peers", "--evicted", "-o", format, "--dir", f.Dir); got.code != cli.ExitDone || got.err != want {
+			t.Errorf("-o %s: got %+v, want success and %q on stderr", format, got, want)
+		}
+	}
+}
+
 // In the last third of a membership that a standing token granted, doctor warns and cert check fails.
 func TestExpiringMembershipIsReported(t *testing.T) {
 	p := clitest.FakePicture()

@@ -28,6 +28,7 @@ type FakeRuler struct {
 	More       []pki.Ruling // what the founder key is asked to sign in addition to Payload
 	Old        bool         // whether it lacks Preview
 	Gap        string       // why the list of revocation records may be incomplete
+	Warnings   []*adminpb.LimitWarning
 
 	// Changes counts the Evict and Vouch calls. Tests that run g2g as a process read it instead of
 	// the lists, because nothing else synchronizes them with the server.
@@ -51,7 +52,7 @@ func ServeRuler(t *testing.T, answer *adminpb.EvictResponse) *FakeRuler {
 
 // Rulings lists RulingList.
 func (f *FakeRuler) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
-	return &adminpb.RulingsResponse{Rulings: f.RulingList, Old: f.Answer.GetOld(), Gap: f.Gap}, nil
+	return &adminpb.RulingsResponse{Rulings: f.RulingList, Old: f.Answer.GetOld(), Gap: f.Gap, LimitWarnings: f.Warnings}, nil
 }
 
 // Evict records the request and returns Answer, or Payload for the founder key to sign.
