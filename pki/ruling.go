@@ -250,4 +250,3 @@ func (c Chain) PlaceOfToken(id TokenID) (i int, ok bool) {
 func (c Chain) Token(i int) (id TokenID, standing bool) {
 	return c.links[i].token(), c.links[i].standing()
 }
-

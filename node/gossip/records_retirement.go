@@ -65,7 +65,7 @@ func (sr *signedRecords) voids(after *rulings.Table, s rulings.Sealed) bool {
 	losesEffect := admits(sr.rulings, s.Chain) // its signer is a member now, but not afterward
 	signer := pki.Ruling{Node: s.Sealer.ID()}
 	for _, link := range s.Chain.Links() {
-		if replacement, _ := after.Held(link.Nominator, s.Ruling); replacement.Out {
+		if replacement, _ := after.Held(link.Nominator, s.Ruling); replaces(replacement, s.Ruling) {
 			return false
 		}
 		// If the signer was already evicted, that has covered its descendants until a record keeps some.
@@ -76,6 +76,15 @@ func (sr *signedRecords) voids(after *rulings.Table, s rulings.Sealed) bool {
 		}
 	}
 	return losesEffect
+}
+
+// replaces reports whether a higher signer's record makes an eviction of the same subject unnecessary. One that merely
+// keeps further members does not, unless it is a copy, which has the date of its original.
+func replaces(higher, eviction pki.Ruling) bool {
+	keepsMore := higher.Confined && slices.ContainsFunc(higher.Kept[higher.Vouched:], func(pin pki.ChainPin) bool {
+		return !slices.Contains(eviction.Kept, pin)
+	})
+	return higher.Out && (!keepsMore || higher.Version == eviction.Version)
 }
 
 // displacesRecordInForce reports whether the table is so full that list would push out a record that has an

@@ -4837,9 +4837,11 @@ type Ruling struct {
 	Kept    uint32                 `protobuf:"varint,9,opt,name=kept,proto3" json:"kept,omitempty"`                   // Number of admission chains exempted from the revocation.
 	// If out is set: "enforced", "unverified" (the target's admission chain is not known),
 	// "superseded" (by another record) or "void" (the target has access).
-	Status        string   `protobuf:"bytes,10,opt,name=status,proto3" json:"status,omitempty"`
-	WhyVoid       string   `protobuf:"bytes,11,opt,name=why_void,json=whyVoid,proto3" json:"why_void,omitempty"`
-	Members       []string `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`                             // Names of up to 16 known members that are evicted with the target.
+	Status  string `protobuf:"bytes,10,opt,name=status,proto3" json:"status,omitempty"`
+	WhyVoid string `protobuf:"bytes,11,opt,name=why_void,json=whyVoid,proto3" json:"why_void,omitempty"`
+	// Names of up to 16 known members that are evicted with the target. If why_void is "the signer has been
+	// evicted", one that has regained access, unless the target itself has.
+	Members       []string `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`
 	MemberCount   uint32   `protobuf:"varint,13,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"` // Number of all such members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

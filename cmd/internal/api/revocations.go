@@ -38,6 +38,9 @@ const (
 	superseded = "superseded"
 )
 
+// SignerEvicted is the RevocationView.WhyVoid of a record that has ended with its signer.
+const SignerEvicted = "the signer has been evicted"
+
 // RevocationView is a revocation record.
 type RevocationView struct {
 	ID          string     `json:"id"` // of the peer; empty for a token

@@ -62,7 +62,7 @@ last seen. It exits with status 3 if some members could not be asked.
 With --evicted, the command lists each evicted peer or token, who evicted it and why, and the known
 members that lost access with it. The status is "enforced", or "unverified" if no member knows the
 peer's admission chain, which decides whether the eviction applies. An eviction that has no effect
-is not listed; the command prints a warning about it instead.`
+is not listed; the command prints a warning about it instead, unless a vouch has undone it.`
 
 // NewPeersCommand returns the peers command.
 func NewPeersCommand(a *cli.App) *cobra.Command {

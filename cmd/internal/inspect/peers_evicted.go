@@ -36,13 +36,21 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	}
 	for _, r := range all {
 		if r.Status == api.Void {
-			a.Warn("%s has access although %s evicted it: %s", r.Label(), signerOf(r), r.WhyVoid)
+			a.Warn("%s has access although %s evicted it: %s", withAccess(r), signerOf(r), r.WhyVoid)
 		}
 	}
 	for _, warning := range list.Warnings {
 		a.Warn("%s", warning)
 	}
 	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
+}
+
+// withAccess names the member or token that has access in spite of a void record.
+func withAccess(r api.RevocationView) string {
+	if r.WhyVoid != api.SignerEvicted || len(r.Members) == 0 {
+		return r.Label()
+	}
+	return fmt.Sprintf("%s, which joined through %s,", r.Members[0], r.Label())
 }
 
 // signerOf returns the name or short ID of the signer of a revocation record.

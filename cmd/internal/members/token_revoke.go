@@ -21,8 +21,9 @@ Nodes that already joined with the token remain members. If the token has leaked
 
 For a standing (reusable) token, the command first lists the known members that joined with it,
 running or not. On a terminal, it then asks for confirmation; in a script, it proceeds. The members
-that it keeps expire at the same time as before. At most 254 members can be kept; if there are more,
-those that have been absent longest lose access, and the command says so.
+that it keeps expire at the same time as before. At most 254 members can be kept, or 253 by a signer
+that did not issue the token; if there are more, those that have been absent longest lose access,
+and the command says so. A member that another node has evicted stays evicted.
 
 Exits with status 3 if the members to keep cannot all be listed, or 4 if this node has no authority
 over a standing token. Exits with status 5 if the token is not found, or if it is not a standing

@@ -23,14 +23,18 @@ const (
 	Void       Status = "void"       // the target has access, although nobody reinstated it
 )
 
+// whySignerEvicted is part of the admin API, where it says what the members of a verdict mean.
 const whySignerEvicted = "the signer has been evicted"
 
 // A Verdict is a revocation record with its effect.
 type Verdict struct {
 	pki.Ruling
-	Status  Status   // empty if the record evicts nothing
-	WhyVoid string   // set if Status is Void
-	Members []string // sorted names of the known members that are evicted with the target
+	Status  Status // empty if the record evicts nothing
+	WhyVoid string // set if Status is Void
+
+	// Members holds the sorted names of the known members that are evicted with the target. A record that has ended
+	// with its signer evicts none. It then names one that has regained access, unless the target itself has.
+	Members []string
 }
 
 // A TokenStatus is what revocation records and admission chains show about a token.
@@ -90,7 +94,9 @@ func (n *Network) Audit() Audit {
 	for _, s := range n.Existing {
 		v := Verdict{Ruling: s.Ruling}
 		if s.Out {
-			v.Status, v.WhyVoid = n.status(s)
+			v = n.verdict(s)
+		}
+		if s.Out && v.WhyVoid != whySignerEvicted {
 			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Sealer, subjectOf(s.Ruling)}]))
 		}
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
@@ -144,10 +150,26 @@ func (n *Network) evictedBy() map[recordKey][]string {
 	return names
 }
 
-// status returns the status of a record that evicts its subject, and the reason if that status is Void.
-func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
-	links := n.bySubject[subjectOf(s.Ruling)]
+// verdict returns the effect of a record that evicts its subject. It leaves the members that the record evicts to the caller.
+func (n *Network) verdict(s rulings.Sealed) Verdict {
+	v := Verdict{Ruling: s.Ruling}
 	signerEvicted := !s.Chain.IsZero() && n.byChain[s.Chain.Hash()].denied != nil
+	if signerEvicted && !n.isCovered(s) {
+		if l := n.regainedAccess(s); l != nil {
+			v.Status, v.WhyVoid = Void, whySignerEvicted
+			if l.id != s.Node && !l.standing {
+				v.Members = []string{n.label(l.id)}
+			}
+			return v
+		}
+	}
+	v.Status, v.WhyVoid = n.status(s, signerEvicted)
+	return v
+}
+
+// status returns the status of an eviction that has not ended with its signer, and the reason if that status is Void.
+func (n *Network) status(s rulings.Sealed, signerEvicted bool) (status Status, whyVoid string) {
+	links := n.bySubject[subjectOf(s.Ruling)]
 	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Ruling) {
 		return Superseded, ""
 	}
@@ -160,14 +182,10 @@ func (n *Network) status(s rulings.Sealed) (status Status, whyVoid string) {
 		switch {
 		case l.denied != nil: // this chain has no access, as the record demands
 		case n.hasAuthority(s.Sealer, l) && s.Node.IsZero() && !evicts(s.Ruling, l): // a member that a revocation keeps
-		case n.hasAuthority(s.Sealer, l): // the record applies, but the chain has access all the same
-			status = Superseded
-		case l.ancestor(s.Sealer) == nil:
+		case s.Sealer != n.Founder && l.ancestor(s.Sealer) == nil:
 			return Void, fmt.Sprintf("it was admitted through %s, over which the signer has no authority",
 				n.label(l.Chain.Nominator()))
-		case evicts(s.Ruling, l) && !n.isVouchedFor(l) && !n.isCovered(s): // the signer is an ancestor, but has no access itself
-			return Void, whySignerEvicted
-		default:
+		default: // the record applies or used to apply, but a higher signer has given the chain access
 			status = Superseded
 		}
 	}

@@ -78,8 +78,10 @@ func (n *Network) howToFree(u usage) string {
 }
 
 // listFirst joins the first few names, and counts the others.
-func listFirst(names []string) string {
-	const shown = 16
+func listFirst(names []string) string { return listUpTo(16, names) }
+
+// listUpTo joins at most the given number of names, and counts the others.
+func listUpTo(shown int, names []string) string {
 	if len(names) > shown {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 	}

@@ -21,7 +21,12 @@ const maxCarried = 256
 // exempts no unknown member that either record evicts.
 func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 	own := p.planned(subjectOf(r))
-	vouches := p.inheritVouches(r, own)
+	replaced := []pki.Ruling{own}
+	// An original that stays in force goes on vouching by itself.
+	if signer := p.current(r.Sealer.ID()); signer != nil && !p.allows(p.after(), signer) {
+		replaced = append(replaced, r)
+	}
+	vouches := p.inheritVouches(replaced...)
 	unknown := p.unknownPins(r.Kept)
 	if own.Out {
 		unknown = lists.Filter(p.unknownPins(own.Kept), func(pin pki.ChainPin) bool {
@@ -29,6 +34,7 @@ func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 		})
 		r = own
 	}
+	r.Sealer = p.signer
 	r.Until = 0
 	return p.exempt(r, append(unknown, pinsOf(p.branches(subjectOf(r), spare, true))...), vouches)
 }
@@ -54,11 +60,14 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 			continue
 		}
 		evictsAnother := s.Out && s.Sealer.ID() == evicted && s.Node != evicted
-		if !evictsAnother || !filter(s) || p.isCovered(s) {
+		// A vouch copies records that have long been void, and whose subjects may have been vouched for since.
+		own := p.held(p.signer, subjectOf(s.Ruling))
+		withdrawn := p.req.Vouch && !own.Out && own.Version > s.Version
+		if !evictsAnother || withdrawn || !filter(s) || p.isCovered(s) {
 			continue
 		}
 		if !p.appliesBelow(s, opened) {
-			if len(openNames) > 0 && !s.Node.IsZero() {
+			if len(openNames) > 0 && p.keepsIDOut(s.Ruling) {
 				p.byID = append(p.byID, s.Ruling)
 			}
 			continue
@@ -96,43 +105,6 @@ func (p *planner) copyOf(r pki.Ruling, after *pki.Rulings) pki.Ruling {
 // ID@TIME thus stay valid, and a newer version of the original is still reported as undone.
 func (p *planner) addCopy(r, original pki.Ruling) {
 	p.addDated(r, time.UnixMilli(min(allow.SignedAt(original), p.Now.UnixMilli())))
-}
-
-// carryByID copies the evictions of IDs that have no chain below an opened link, but could join there later. No
-// present access depends on them, so the plan takes as many as fit, the newest first, and names the others.
-func (p *planner) carryByID() {
-	if len(p.byID) == 0 {
-		return
-	}
-	needed := slices.Clone(p.Rulings)
-	after := p.after()
-	usage, _ := p.rulingUsage(needed...)
-	// They must not use the space that is reserved for removals, or push out records that allow lists still need.
-	space := additionFraction*usage.limit - usage.total
-	var copied, omitted []string
-	for _, original := range p.byID {
-		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == original.Node }) {
-			continue // the plan has decided on this ID
-		}
-		r := p.copyOf(original, after)
-		r.Sealer = p.signer
-		size := slots(p.asSigned([]pki.Ruling{r}))
-		if len(p.Rulings) > maxCarried || size > space || r.Check() != nil {
-			omitted = append(omitted, fmt.Sprintf("%s (%s)", p.label(r.Node), r.Node.Short()))
-			continue
-		}
-		space -= size
-		p.addCopy(r, original)
-		copied = append(copied, p.label(r.Node))
-	}
-	p.moveToEnd(needed...) // so that no peer applies them before the copies
-	if len(copied) > 0 {
-		p.warn("these stay evicted, also if they try to join through a kept member or token: %s", listFirst(copied))
-	}
-	if len(omitted) > 0 {
-		p.warn("there is no space to sign these evictions again, so their IDs can join through a kept member or token; "+
-			"evict those that matter again: %s", listFirst(omitted))
-	}
 }
 
 // openBranches names the opened links below an evicted member that can have descendants.

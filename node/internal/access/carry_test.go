@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // An evicted ID stays out of every branch that a retirement keeps, although its known chain lies in none of them.
@@ -50,7 +52,7 @@ func TestEvictedIDsAreCopiedOnlyForOpenBranches(t *testing.T) {
 // A retirement does not fail for lack of space for those copies. It takes the newest, and names the others.
 func TestEvictedIDsThatDoNotFitAreNamed(t *testing.T) {
 	w, root := newWorld(t)
-	w.TableLimit = 16 // additions stop at 14 records
+	w.TableLimit = 24 // the signer adds copies until it has 6 records
 	ops := w.admit(root, "ops", token1)
 	issuer := w.admit(ops, "issuer", token2)
 	for i := range 8 {
@@ -72,4 +74,31 @@ func TestEvictedIDsThatDoNotFitAreNamed(t *testing.T) {
 	if readmitted != 3 {
 		t.Errorf("%d IDs can join again, want 3", readmitted)
 	}
+}
+
+// A copy must not give force to a record that never had any, as one that a stolen key signs about another branch.
+func TestEvictionsWithoutAuthorityAreNotCopied(t *testing.T) {
+	w, root, ops, _ := delegation(t)
+	token := w.standing(root)
+	pod := w.pod(token, "pod")
+	w.store(ops, pki.Ruling{Node: pod.ID(), Out: true, Version: pki.Ruling{}.Next(w.Now)})
+	w.do(root, Request{Token: token.ID().String()})
+	w.do(root, evictKeepingOthers(ops))
+	w.pod(w.standing(root), "pod")
+	w.wantAccess("root", "host", "pod")
+}
+
+// Only a vouch undoes a copy, and a later vouch for another member does not bring it back.
+func TestCopyIsUndoneByAVouch(t *testing.T) {
+	w, root, ops, _ := delegation(t)
+	token := w.standing(ops)
+	pod := w.pod(token, "pod")
+	w.do(ops, evict(pod))
+	w.do(root, evictKeepingOthers(ops))
+	w.wantWarning(w.do(root, Request{Peer: ops.ID(), KeepOthers: true, Reinstate: true}), "g2g vouch for each: pod")
+	w.do(root, vouchFor(pod))
+	w.do(root, Request{Token: token.ID().String()})
+	w.do(root, vouchFor(w.admit(ops, "missed", token3)))
+	w.pod(w.standing(root), "pod")
+	w.wantAccess("root", "host", "pod", "missed")
 }

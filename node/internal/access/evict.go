@@ -172,6 +172,9 @@ func (p *planner) revoke(r pki.Ruling) error {
 		}
 	}
 	p.add(r)
+	if p.req.Reinstate {
+		p.warnOfCopies()
+	}
 	if len(r.Kept) == 0 || r.Node.IsZero() || p.req.Reinstate {
 		return nil
 	}

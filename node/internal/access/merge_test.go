@@ -76,28 +76,32 @@ func (w *world) merge(removals ...*removal) {
 }
 
 // checkMerged checks that the members that a removal evicted are still evicted, unless its record was replaced by the
-// same signer or has ended with its signer. It returns how many members it has checked.
+// same signer, or has ended with its signer and is reported. It returns how many members are still evicted.
 func (w *world) checkMerged(rem *removal) (checked int, problem string) {
 	n := New(w.Facts)
 	evicted := w.evictions()
 	for m, record := range rem.evicts {
-		signer := n.current(record.Sealer.ID())
-		replaced := n.held(record.Sealer, subjectOf(record)).Version != record.Version
-		signerEvicted := signer != nil && !hasAccess(signer)
-		if replaced || signerEvicted {
+		if _, stillEvicted := evicted[m]; stillEvicted {
+			checked++
 			continue
 		}
-		if _, stillEvicted := evicted[m]; !stillEvicted {
+		if n.held(record.Sealer, subjectOf(record)).Version != record.Version {
+			continue
+		}
+		if signer := n.current(record.Sealer.ID()); signer == nil || hasAccess(signer) {
 			return checked, fmt.Sprintf("%s has access, although %s", m.name, rem.text)
 		}
-		checked++
+		isVoid := func(v Verdict) bool { return sameAs(record)(v.Ruling) && v.Status == Void }
+		if len(n.UndoneRemovals()) == 0 && !slices.ContainsFunc(n.Audit().Verdicts, isVoid) {
+			return checked, fmt.Sprintf("%s has access, and nothing reports that %s", m.name, rem.text)
+		}
 	}
 	return checked, w.checkAudit()
 }
 
 // Two removals that have not seen each other together evict every member that either of them evicts, whichever is
 // signed first and whichever arrives first. The only exceptions are in the threat model: a signer can replace its own
-// record, and an evicted signer's records end.
+// record, and an evicted signer's records end, which must be reported.
 func TestKeepsOverrideNoOtherSigner(t *testing.T) {
 	checked := 0
 	for seed := range testenv.ByTier[uint64](2, 10, 100) {
@@ -107,11 +111,20 @@ func TestKeepsOverrideNoOtherSigner(t *testing.T) {
 		for i := range 10 {
 			trace = append(trace, w.grow(r, fmt.Sprint("n", i)))
 		}
-		// Half of the networks have a removal that both signers know, so that they sign records again.
+		// Half of the networks have a removal that both signers know, so that they sign records again. Its signer
+		// has since vouched for a member, which gives the copies of that vouch no right to override anyone.
 		if seed%2 == 1 {
 			known := w.randomRemoval(r)
 			w.do(known.signer, known.req)
 			trace = append(trace, known.text)
+			evicted := w.evictions()
+			for _, m := range slices.Backward(w.members) {
+				if _, ok := evicted[m]; ok {
+					_, _ = w.try(known.signer, Request{Peer: m.ID(), Vouch: true}) // fails if the signer is evicted too
+					trace = append(trace, "and vouches for "+m.name)
+					break
+				}
+			}
 		}
 		start := slices.Clone(w.Existing)
 		for range 50 {

@@ -14,8 +14,8 @@ import (
 // encode both alike and treat both as vouches, so their records keep that meaning. This file decides which entries
 // stay vouches when a record is signed again, and reports where the two rules give different results.
 
-// vouchesOf returns the entries of r that are known to be vouches. In an older record, only the entry of the evicted
-// node itself is, because an eviction never keeps its own subject.
+// vouchesOf returns the entries of r that count as vouches. In an older record, only the entries of the evicted node
+// itself do, because g2g evict never keeps its target.
 func (n *Network) vouchesOf(r pki.Ruling) []pki.ChainPin {
 	if r.Confined {
 		return slices.Clone(r.Kept[:r.Vouched])
@@ -26,26 +26,39 @@ func (n *Network) vouchesOf(r pki.Ruling) []pki.ChainPin {
 	})
 }
 
-// isVouchedFor reports whether a record in force vouches for l.
-func (n *Network) isVouchedFor(l *link) bool {
-	return slices.ContainsFunc(n.Existing, func(s rulings.Sealed) bool {
-		return slices.Contains(s.Kept[:s.Vouched], l.Chain.Pin()) && n.hasAuthority(s.Sealer, l)
-	})
+// vouchedSince returns a test for the links for which an authority over the signer of s has vouched in a newer record.
+func (n *Network) vouchedSince(s rulings.Sealed) func(*link) bool {
+	signer := n.byChain[s.Chain.Hash()]
+	return func(l *link) bool {
+		return signer != nil && slices.ContainsFunc(n.Existing, func(other rulings.Sealed) bool {
+			vouches := slices.Contains(other.Kept[:other.Vouched], l.Chain.Pin())
+			return vouches && other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
+		})
+	}
 }
 
-// inheritVouches returns the pins that a record must vouch for if it replaces the given ones: their vouches, and the
-// chains whose present access depends on an override by them.
+// inheritVouches returns the pins that the signer's record must vouch for if it takes the place of the given ones.
+// Those are the signer's own vouches, and the chains whose present access depends on an override. Another signer's
+// remaining vouches become keeps, because they would override more signers at this one's rank.
 func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin) {
 	var withoutVouches []pki.Ruling
 	for _, r := range replaced {
-		vouches = append(vouches, p.vouchesOf(r)...)
+		if r.Sealer == p.signer {
+			vouches = append(vouches, p.vouchesOf(r)...)
+		}
 		// A planned record has no part in the present access, but the version that it replaces may have.
 		existing := p.held(r.Sealer, subjectOf(r))
-		onlyKeeps := existing.Confined && existing.Vouched == 0
-		if len(existing.Kept) > 0 && !onlyKeeps {
-			existing.Confined = true
-			existing.Vouched = 0
-			withoutVouches = append(withoutVouches, existing)
+		overriding := existing.Kept
+		if existing.Confined {
+			overriding = existing.Kept[:existing.Vouched]
+		}
+		if len(overriding) > 0 {
+			withoutVouches = append(withoutVouches, onlyKeeping(existing))
+		}
+		for _, pin := range p.unknownPins(overriding) {
+			if p.lowerSignerEvicts(existing, pin) {
+				vouches = append(vouches, pin)
+			}
 		}
 	}
 	if len(withoutVouches) == 0 {
@@ -56,12 +69,29 @@ func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin
 		if !hasAccess(l) || p.allows(set, l) {
 			continue
 		}
-		// The new record can exempt l through any link of its chain.
+		// The new record can exempt l through any link of its chain, and allow lists look at the member's other chains.
 		for above := l; above != nil; above = above.parent {
 			vouches = append(vouches, above.Chain.Pin())
 		}
+		vouches = append(vouches, pinsOf(p.bySubject[subject{node: l.id}])...)
 	}
 	return vouches
+}
+
+// onlyKeeping returns r with all of its entries turned into keeps.
+func onlyKeeping(r pki.Ruling) pki.Ruling {
+	r.Confined = true
+	r.Vouched = 0
+	return r
+}
+
+// lowerSignerEvicts reports whether a member below the signer of r evicts the same subject without exempting a pin.
+func (n *Network) lowerSignerEvicts(r pki.Ruling, pin pki.ChainPin) bool {
+	return slices.ContainsFunc(n.about[subjectOf(r)], func(lower rulings.Sealed) bool {
+		signer := n.byChain[lower.Chain.Hash()]
+		inForce := lower.Out && signer != nil && hasAccess(signer)
+		return inForce && n.hasAuthority(r.Sealer, signer) && !slices.Contains(lower.Kept, pin)
+	})
 }
 
 // withOlderKeepsConfined is like with, but the older records override only where they are known to vouch.
@@ -123,18 +153,29 @@ func (p *planner) confirmOlderKeep(l *link) {
 	}
 }
 
-// warnOfConfirmedKeeps names the members, other than those of a vouch, for which the plan turns an older keep into a
-// vouch. Nothing reports their evictions afterward.
-func (p *planner) warnOfConfirmedKeeps() {
-	strictAfter := p.withOlderKeepsConfined(p.Rulings...)
-	confirmed := lists.Filter(p.overrides(p.with(), p.withOlderKeepsConfined()), func(o override) bool {
-		_, belowTarget := o.Chain.Place(p.req.Peer)
-		requested := p.req.Vouch && belowTarget
-		return !requested && p.allows(strictAfter, o.link)
+// warnOfInheritedVouches names the members for which the plan newly vouches only to preserve their access.
+func (p *planner) warnOfInheritedVouches() {
+	if !slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Vouched > 0 }) {
+		return
+	}
+	var intended []pki.ChainPin
+	if p.req.Vouch {
+		intended = pinsOf(p.bySubject[subject{node: p.req.Peer}])
+	}
+	for _, r := range p.Rulings {
+		intended = append(intended, p.vouchesOf(p.held(p.signer, subjectOf(r)))...)
+	}
+	inherited := lists.Filter(p.overrides(p.after(), p.with(lists.Map(p.Rulings, onlyKeeping)...)), func(o override) bool {
+		for above := o.link; above != nil; above = above.parent {
+			if slices.Contains(intended, above.Chain.Pin()) {
+				return false
+			}
+		}
+		return hasAccess(o.link)
 	})
-	if len(confirmed) > 0 {
-		p.warn("these keep the access that an older version of g2g gave back to them; evict any that should stay out: %s",
-			p.listOverrides(confirmed))
+	if len(inherited) > 0 {
+		p.warn("this vouches for these, because an earlier record has given them their access back; evict any that should stay out: %s",
+			p.listOverrides(inherited))
 	}
 }
 
@@ -175,7 +216,10 @@ func (n *Network) OverriddenEvictions() (warnings []LimitWarning) {
 			"run g2g evict or g2g vouch for each, on a root or with --founder-key",
 		})
 	}
-	if accepted := n.acceptedByOlderPeers(); len(n.OlderPeers) > 0 && len(accepted) > 0 {
+	if len(n.OlderPeers) == 0 {
+		return warnings
+	}
+	if accepted := n.acceptedByOlderPeers(); len(accepted) > 0 {
 		warnings = append(warnings, LimitWarning{"rulings", n.describeOlderPeers(accepted), olderPeersAdvice})
 	}
 	return warnings

@@ -215,3 +215,32 @@ func TestMarkerTakesAPlaceOnlyIfItMatters(t *testing.T) {
 		t.Errorf("the issuer keeps %d members, want %d", got, pki.MaxKept-1)
 	}
 }
+
+// A vouch of ops overrides only the signers below ops, also once root has copied it or has vouched for another member.
+func TestCopiedVouchOverridesNoHigherSigner(t *testing.T) {
+	w, root := newWorld(t)
+	mid := w.admit(root, "mid", token1)
+	ops := w.admit(mid, "ops", token2)
+	token := w.standing(w.admit(ops, "host", token3))
+	w.do(ops, revoke(token))
+	pod, other := w.pod(token, "pod"), w.pod(token, "other")
+	w.do(ops, vouchFor(pod))
+	w.partitioned(func() { w.do(mid, evict(pod)) }, func() {
+		w.do(root, vouchFor(other))
+		w.do(root, evictKeepingOthers(ops))
+	})
+	w.wantAccess("root", "mid", "host", "other")
+}
+
+// An absent member that nobody knows keeps the access that an older record gave back to it, when that record is copied.
+func TestUnknownMemberKeepsOlderVouch(t *testing.T) {
+	w, root, ops, _ := delegation(t)
+	token := w.standing(ops)
+	r := w.do(ops, revoke(token)).Rulings[0]
+	absent := w.newcomer(token)
+	w.store(root, pki.Ruling{Token: r.Token, Out: true, Version: r.Version + 1, Mode: r.Mode, KeepsExpiry: true, Kept: []pki.ChainPin{absent.Pin()}})
+	w.do(founderKey, evictKeepingOthers(root))
+	if _, ok := w.verify(absent); !ok {
+		t.Error("the absent member is evicted, want it to keep its access")
+	}
+}

@@ -115,7 +115,7 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 		return Plan{}, err
 	}
 	for _, r := range p.Rulings {
-		if err := r.Check(); err != nil {
+		if err := n.checkRecord(r); err != nil {
 			return Plan{}, err
 		}
 	}
@@ -127,12 +127,11 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	if req.KeepOthers {
 		p.carryGrants()
 	}
-	p.carryByID()
-	if err := p.checkCapacity(); err != nil {
+	if err := p.checkCapacityWithCopies(); err != nil {
 		return Plan{}, err
 	}
 	p.listMembers()
-	p.warnOfConfirmedKeeps()
+	p.warnOfInheritedVouches()
 	p.warnOfOlderPeers()
 	p.warnOfEndedTokens()
 	p.warnOfLastSponsor()
@@ -141,6 +140,15 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	p.warnOfUnseen()
 	p.warnOfReinstatedRoles()
 	return p.Plan, nil
+}
+
+// checkRecord returns an error if a planned record is not valid.
+func (n *Network) checkRecord(r pki.Ruling) error {
+	err := r.Check()
+	if err != nil && len(r.Kept) >= pki.MaxKept-1 {
+		return fmt.Errorf("the record about %s: %w; first evict one of the members that it keeps", n.subjectLabel(r), err)
+	}
+	return err
 }
 
 // add appends a record to the plan as the signer's next version, in place of any planned record about its subject.

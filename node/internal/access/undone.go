@@ -64,12 +64,32 @@ func (n *Network) isUndone(s rulings.Sealed) bool {
 	if !n.retiredAfter(signer, s.Version) {
 		return false
 	}
-	// A copy is dated like its original, so a newer record is a decision.
-	decided := slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other rulings.Sealed) bool {
-		return other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
-	})
-	return !decided && slices.ContainsFunc(n.bySubject[subjectOf(s.Ruling)], func(l *link) bool {
-		return firstEscaping(s.Ruling, l, n.isVouchedFor) != nil
+	return n.regainedAccess(s) != nil
+}
+
+// regainedAccess returns a link that an evicted signer's record s would evict, and that has access although no higher
+// signer has decided so. It returns nil if there is none.
+func (n *Network) regainedAccess(s rulings.Sealed) *link {
+	if n.isDecidedSince(s) {
+		return nil
+	}
+	for _, l := range n.bySubject[subjectOf(s.Ruling)] {
+		if found := firstEscaping(s.Ruling, l, n.vouchedSince(s)); found != nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// isDecidedSince reports whether an authority over the signer of s has made a later decision on the same subject.
+func (n *Network) isDecidedSince(s rulings.Sealed) bool {
+	signer := n.byChain[s.Chain.Hash()]
+	return signer != nil && slices.ContainsFunc(n.about[subjectOf(s.Ruling)], func(other rulings.Sealed) bool {
+		// Neither a keep nor a copy is a decision. A copy is dated like its original or, by older versions, like the retirement.
+		retirement := n.held(other.Sealer, subject{node: signer.id})
+		olderCopy := other.Out && !other.Confined && other.Version == retirement.Version
+		newer := other.Version > s.Version && n.hasAuthority(other.Sealer, signer)
+		return newer && !olderCopy && !n.keepsEvicted(other.Ruling, s.Ruling)
 	})
 }
 

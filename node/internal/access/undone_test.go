@@ -266,3 +266,34 @@ func TestNoRemovalIsUndoneWithoutPartition(t *testing.T) {
 		}
 	}
 }
+
+// An eviction that its signer signs after its own retirement never applies. The audit shows it as void.
+func TestLostEvictionsAreReported(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	token := w.standing(ops)
+	w.pod(token, "pod")
+	w.do(ops, revoke(token))
+	w.partitioned(func() { w.do(root, evictKeepingOthers(ops)) }, func() {
+		w.do(ops, evict(host))
+		w.do(ops, Request{Token: token.ID().String()})
+	})
+	w.wantAccess("root", "host", "pod")
+	w.wantStatuses(ops, Void, Void)
+	if got := New(w.Facts).Audit().Verdicts[0].Members; !slices.Equal(got, []string{"pod"}) {
+		t.Errorf("the token's eviction names %q as having access, want the pod", got)
+	}
+}
+
+// Neither a higher signer's keep nor a lower signer's old vouch is a decision that ends the warning.
+func TestOnlyADecisionEndsTheWarning(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	token := w.standing(host)
+	w.do(host, revoke(token))
+	w.do(host, vouchFor(w.pod(token, "pod")))
+	w.partitioned(func() { w.do(ops, Request{Token: token.ID().String()}) }, func() {
+		w.do(root, revoke(token))
+		w.do(root, evictKeepingOthers(ops))
+	})
+	w.wantAccess("root", "host", "pod")
+	w.wantUndone("(by ops)")
+}
