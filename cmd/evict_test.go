@@ -385,6 +385,7 @@ func TestPeersEvicted(t *testing.T) {
 	f.RulingList[0].Status, f.RulingList[0].Members, f.RulingList[0].MemberCount = "enforced", []string{"x", "y"}, 20
 	f.RulingList = append(f.RulingList,
 		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
+		&adminpb.Ruling{TokenId: "cc", Name: "jobs", Out: true, Status: "void", WhyVoid: api.SignerEvicted, Members: []string{"pod"}},
 		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
 	f.Shows[0].Self.Evicted, f.Answer = "evicted by a", &adminpb.EvictResponse{Old: []string{"old"}}
 	got := run(t, "", nil, "peers", "--evicted", "-o", "wide", "--dir", f.Dir)
@@ -394,6 +395,7 @@ func TestPeersEvicted(t *testing.T) {
 		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z  enforced  x,y and 18 more\n" +
 		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z  -         -\n"
 	clitest.WantContains(t, got.err, "warning: ops has access although b evicted it: why")
+	clitest.WantContains(t, got.err, "warning: pod, which joined through token cc, has access although")
 	if got.code != cli.ExitDone || got.out != want {
 		t.Errorf("peers --evicted: got %+v, want success and\n%s", got, want)
 	}

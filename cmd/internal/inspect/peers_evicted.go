@@ -47,10 +47,14 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 
 // withAccess names the member or token that has access in spite of a void record.
 func withAccess(r api.RevocationView) string {
-	if r.WhyVoid != api.SignerEvicted || len(r.Members) == 0 {
-		return r.Label()
+	target := r.Label()
+	if r.ID == "" {
+		target = evictionTarget(r) // a token's label would read like the name of a member
 	}
-	return fmt.Sprintf("%s, which joined through %s,", r.Members[0], r.Label())
+	if r.WhyVoid != api.SignerEvicted || len(r.Members) == 0 {
+		return target
+	}
+	return fmt.Sprintf("%s, which joined through %s,", r.Members[0], target)
 }
 
 // signerOf returns the name or short ID of the signer of a revocation record.

@@ -119,7 +119,9 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	}
 	unrevoked := slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil })
 	previous := earlier[max(0, unrevoked)] // the first one if all are revoked
-	if !slices.Equal(previous.Roles, issued.Roles) {
+	// A token whose issuer is evicted is listed without roles, whatever it gave.
+	rolesUnknown := previous.RevokedAt != nil && len(previous.Roles) == 0
+	if !rolesUnknown && !slices.Equal(previous.Roles, issued.Roles) {
 		arguments := cmp.Or(cli.List(previous.Roles), "--none")
 		if byFounder {
 			arguments += " --founder-key FILE"

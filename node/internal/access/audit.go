@@ -106,6 +106,10 @@ func (n *Network) Audit() Audit {
 			token.Roles = cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
 			a.Tokens[s.Token] = token
 		}
+		// The issuer's revocation has replaced its announcement, so it must describe the token even if it is void.
+		if _, described := a.Tokens[s.Token]; !described && !s.Token.IsZero() && v.WhyVoid == whySignerEvicted {
+			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
+		}
 		a.Verdicts = append(a.Verdicts, v)
 	}
 	return a

@@ -153,7 +153,7 @@ func (p *planner) revoke(r pki.Ruling) error {
 	held := p.held(p.signer, subjectOf(r))
 	r.Out = true
 	r.Reason = p.req.Reason
-	r = p.exempt(r, nil, nil)
+	r = p.exempt(r, nil, nil) // clears the kept list of the record that r was copied from
 	if held.Out {
 		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
 	}

@@ -174,7 +174,7 @@ func (p *planner) warnOfInheritedVouches() {
 		return hasAccess(o.link)
 	})
 	if len(inherited) > 0 {
-		p.warn("this vouches for these, because an earlier record has given them their access back; evict any that should stay out: %s",
+		p.warn("the command also vouches for members that an earlier record readmitted; evict any that should stay out: %s",
 			p.listOverrides(inherited))
 	}
 }

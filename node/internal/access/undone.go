@@ -23,10 +23,11 @@ const asRetirer = "on the node that evicted the signer, or with --founder-key FI
 
 // UndoneRemovals warns of the evictions and removals of roles that a retirement has voided.
 func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
-	var undoneEvictions, undoneRoleRemovals []string
+	var undoneEvictions, commands, undoneRoleRemovals []string
 	for _, s := range n.Existing {
 		if n.isUndone(s) {
 			undoneEvictions = append(undoneEvictions, fmt.Sprintf("%s (by %s)", n.subjectLabel(s.Ruling), n.label(s.Sealer.ID())))
+			commands = append(commands, commandFor(s.Ruling))
 		}
 	}
 	for _, l := range n.links {
@@ -37,7 +38,7 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 	if len(undoneEvictions) > 0 {
 		warnings = append(warnings, LimitWarning{
 			"rulings", "these evictions or revocations ended when their signer was evicted: " + listFirst(undoneEvictions),
-			"unless you meant to restore that access, repeat g2g evict or g2g token revoke " + asRetirer,
+			"unless you meant to restore that access, run " + listFirst(commands) + " " + asRetirer,
 		})
 	}
 	if len(undoneRoleRemovals) > 0 {
@@ -47,6 +48,32 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 		})
 	}
 	return warnings
+}
+
+// commandFor returns the command that repeats an eviction or a revocation.
+func commandFor(r pki.Ruling) string {
+	switch keeps := len(r.Kept) > 0; {
+	case r.Token.IsZero() && keeps:
+		return "g2g evict " + r.Node.Short() + " --keep-others"
+	case r.Token.IsZero():
+		return "g2g evict " + r.Node.Short()
+	case keeps:
+		return "g2g token revoke " + r.Token.String()
+	}
+	return "g2g evict --token " + r.Token.String()
+}
+
+// acceptUndone adds a record that withdraws the eviction of l, if that has ended with its signer. It changes no access,
+// but is the decision that ends the warnings.
+func (p *planner) acceptUndone(l *link) {
+	undone := slices.ContainsFunc(p.about[subject{node: l.id}], func(s rulings.Sealed) bool {
+		signer := p.byChain[s.Chain.Hash()]
+		ended := s.Out && signer != nil && !hasAccess(signer)
+		return ended && p.hasAuthority(p.signer, signer) && p.regainedAccess(s) == l
+	})
+	if undone && !p.planned(subject{node: l.id}).Out {
+		p.add(pki.Ruling{Node: l.id, Name: p.name(l.id)})
+	}
 }
 
 // retiredAfter reports whether the record that evicts a signer is newer than version and within undoneWarningPeriod.

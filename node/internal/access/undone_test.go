@@ -297,3 +297,31 @@ func TestOnlyADecisionEndsTheWarning(t *testing.T) {
 	w.wantAccess("root", "host", "pod")
 	w.wantUndone("(by ops)")
 }
+
+// The warning names the command that repeats each eviction. A vouch accepts the result instead. Meanwhile, a token
+// whose eviction has ended is listed with its roles and members.
+func TestUndoneEvictionCanBeRepeatedOrAccepted(t *testing.T) {
+	w, root, ops, host := delegation(t)
+	token := w.standing(ops)
+	w.pod(token, "pod")
+	w.grant(ops, pki.Grant{Token: token.ID(), Roles: named("web")})
+	evictToken := Request{Token: token.ID().String()}
+	w.partitioned(func() {
+		w.do(ops, evict(host))
+		w.do(ops, evictToken)
+	}, func() { w.do(root, evictKeepingOthers(ops)) })
+	advice := New(w.Facts).UndoneRemovals()[0].Advice
+	for _, want := range []string{"g2g evict --token " + token.ID().String(), "g2g evict " + host.ID().Short()} {
+		if !strings.Contains(advice, want) {
+			t.Errorf("the advice is %q, want %q in it", advice, want)
+		}
+	}
+	if got := New(w.Facts).Audit().Tokens[token.ID()]; got.Members != 1 || got.Roles.Roles != named("web") || got.RevokedAt != 0 {
+		t.Errorf("the token's status is %+v, want a valid token with 1 member and the role web", got)
+	}
+	w.do(root, evictToken)
+	w.do(root, vouchFor(host))
+	w.wantAccess("root", "host")
+	w.wantUndone("")
+	w.wantStatuses(ops, Superseded, Superseded)
+}

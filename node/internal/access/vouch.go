@@ -34,6 +34,7 @@ func (p *planner) vouch() error {
 		return err
 	}
 	p.confirmOlderKeep(l)
+	p.acceptUndone(l)
 	// Allow lists refuse a member while one of its earlier chains is evicted, so reinstate those chains too.
 	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
 		planned := slices.Clone(p.Rulings)
