@@ -112,7 +112,7 @@ func TestBeforeConfinedKeeps(t *testing.T) {
 	old.start()
 	await(t, []*site{first}, "peer:old=alive")
 	_, warnings = first.runVerbose("token", "revoke", token)
-	clitest.WantContains(t, warnings, "will accept the kept members even if a lower signer evicts them", "reports: old")
+	clitest.WantContains(t, warnings, "can let this record undo a lower signer's eviction of a kept member", "reports: old")
 
 	// Only the old node can pass the revocation on to the issuer. With both records, it still accepts the pod.
 	old.awaitEviction(token, "first")

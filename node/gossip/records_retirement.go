@@ -34,10 +34,7 @@ func (sr *signedRecords) knownChains() []pki.Chain {
 }
 
 // admits reports whether no record in t revokes c.
-func admits(t *rulings.Table, c pki.Chain) bool {
-	_, err := t.Set().Judge(c)
-	return err == nil
-}
+func admits(t *rulings.Table, c pki.Chain) bool { return !evicts(t.Set(), c) }
 
 // readmits reports whether a retirement in list may readmit a member. Either it is meant to, or some
 // of its records are missing.

@@ -183,14 +183,30 @@ func (p *planner) warnOfInheritedVouches() {
 // that this node has not seen.
 func (p *planner) warnOfOlderPeers() {
 	if len(p.OlderPeers) == 0 {
+		p.warnOfAbsentVersions()
 		return
 	}
 	keepsOverAnother := func(r pki.Ruling) bool { return len(r.Kept) > r.Vouched && p.outranksAnother(r) }
 	if accepted := p.acceptedByOlderPeers(p.Rulings...); len(accepted) > 0 {
 		p.warn("%s; %s", p.describeOlderPeers(accepted), olderPeersAdvice)
 	} else if slices.ContainsFunc(p.Rulings, keepsOverAnother) {
-		p.warn("these peers run an older version of g2g, and will accept the kept members even if a lower signer evicts them "+
-			"together with the same node or token, which g2g doctor then reports: %s", listFirst(p.OlderPeers))
+		p.warn("these peers run an older version of g2g, and can let this record undo a lower signer's eviction of a kept member, "+
+			"which g2g doctor then reports: %s", listFirst(p.OlderPeers))
+	}
+}
+
+// warnOfAbsentVersions warns if the plan evicts a member that older versions go on accepting, and there are absent
+// members, whose versions this node cannot know.
+func (p *planner) warnOfAbsentVersions() {
+	accepted := lists.Filter(p.acceptedByOlderPeers(p.Rulings...), func(o override) bool { return hasAccess(o.link) })
+	if len(accepted) == 0 {
+		return
+	}
+	after := p.after()
+	absent := lists.Filter(p.links, func(l *link) bool { return p.isCurrent(l) && !l.Running && p.allows(after, l) })
+	if len(absent) > 0 {
+		p.warn("if an absent member (%s) runs an older version of g2g, it will still accept %s; %s",
+			listFirst(lists.Map(absent, p.linkLabel)), p.listOverrides(accepted), olderPeersAdvice)
 	}
 }
 

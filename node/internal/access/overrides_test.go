@@ -25,11 +25,7 @@ func (w *world) signAsOlderVersion(signer *member) {
 // wantOverridden checks for one warning with the given text, or none if that is empty.
 func (w *world) wantOverridden(text string) {
 	w.t.Helper()
-	got := New(w.Facts).OverriddenEvictions()
-	wantText(w.t, got, text)
-	if len(got) != min(1, len(text)) {
-		w.t.Errorf("got warnings %q, want %d", got, min(1, len(text)))
-	}
+	w.wantOneWarning(New(w.Facts).OverriddenEvictions(), text)
 }
 
 // wantStatuses checks the status of each of a signer's evictions, newest first.
@@ -169,6 +165,24 @@ func TestOlderPeersAreReported(t *testing.T) {
 		t.Errorf("the issuer's revocation has the warnings %q, want none", plan.Warnings)
 	}
 	w.wantWarning(w.do(root, revoke(token)), "older version of g2g")
+}
+
+// An absent member may be an older peer, so an eviction that such a peer would ignore names it.
+func TestAbsentMembersMayBeOlderPeers(t *testing.T) {
+	for _, absent := range []bool{false, true} {
+		w, root, ops, host := delegation(t)
+		token := w.standing(ops)
+		pod := w.pod(token, "pod")
+		w.do(root, revoke(token))
+		if absent {
+			w.stop(host, 0)
+		}
+		warnings := fmt.Sprint(w.do(ops, evict(pod)).Warnings)
+		const text = "(host) runs an older version of g2g, it will still accept pod (evicted by ops)"
+		if got := strings.Contains(warnings, text); got != absent {
+			t.Errorf("host is absent: %t; got the warnings %s, want %q only then", absent, warnings, text)
+		}
+	}
 }
 
 // Whatever an older version has signed, an upgraded signer's plans do what they report, and lock out no kept member.

@@ -18,7 +18,12 @@ import (
 // wantUndone checks for one warning with the given text, or none if that is empty.
 func (w *world) wantUndone(text string) {
 	w.t.Helper()
-	got := New(w.Facts).UndoneRemovals()
+	w.wantOneWarning(New(w.Facts).UndoneRemovals(), text)
+}
+
+// wantOneWarning checks that got is one warning with the given text, or empty if that is.
+func (w *world) wantOneWarning(got []LimitWarning, text string) {
+	w.t.Helper()
 	wantText(w.t, got, text)
 	if len(got) != min(1, len(text)) {
 		w.t.Errorf("got warnings %q, want %d", got, min(1, len(text)))
