@@ -122,7 +122,7 @@ func TagMap(list []string) map[string]string {
 }
 
 // A Selector selects the nodes that provide a service and have a given set of tags. Its text
-// form looks like "pkg.Search?zone=eu&role=web".
+// form looks like "pkg.Search?zone=eu&tier=web".
 type Selector struct {
 	Service string
 	Tags    map[string]string // a node must have all of these tags; nil matches any node
@@ -144,7 +144,7 @@ func ParseSelector(text string) (Selector, error) {
 	return Selector{Service: service, Tags: tags}, nil
 }
 
-// ParseTags parses the part of a selector after the question mark, such as "zone=eu&role=web". It
+// ParseTags parses the part of a selector after the question mark, such as "zone=eu&tier=web". It
 // returns a nil map if there are no tags.
 func ParseTags(query string) (map[string]string, error) {
 	values, err := url.ParseQuery(query)

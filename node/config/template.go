@@ -23,7 +23,7 @@ var commonSettings = []struct {
 	paths   []string
 }{
 	{`Addresses that always lead to a member, such as ["mesh.example:7401"].`, []string{"services"}},
-	{`Labels for selecting this node, such as ["zone=eu", "role=web"].`, []string{"tags"}},
+	{`Labels for selecting this node, such as ["zone=eu", "tier=web"].`, []string{"tags"}},
 	{"Where to listen for members, and for nodes that join.", []string{"gossip.listen", "register.listen"}},
 	{"Where peers should dial this node, if not at the host's own addresses.", []string{"gossip.advertise"}},
 	{`Where to serve metrics and health checks, such as "127.0.0.1:7403".`, []string{"monitor.listen"}},

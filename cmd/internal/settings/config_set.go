@@ -34,7 +34,7 @@ func configSetCommand(a *cli.App) *cobra.Command {
 		Long: `Sets a key in g2g.toml. A list takes several values, which replace all of the old ones, or "" to
 make it empty. To change single tags, use "g2g tags set --save". For routes, forwards and handlers,
 use "g2g route", "g2g forward" and "g2g handler".` + configEditHelp,
-		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu role=web",
+		Example: "  g2g config set log.level debug\n  g2g config set tags zone=eu tier=web",
 		Args: func(c *cobra.Command, args []string) error {
 			return cli.ExactArgs(2, "KEY", "VALUE")(c, args[:min(len(args), 2)])
 		},
