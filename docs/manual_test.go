@@ -14,10 +14,7 @@ const (
 	maxGuideWords = 2000 // ten minutes of reading
 	releasesPage  = "docs/reference/compatibility.md"
 	upgradePage   = "docs/upgrade.md"
-
-	// upgradeAppendix starts the look-up part of the upgrade page. It cannot move to the reference,
-	// which describes only the current release, so the word limit applies to each part.
-	upgradeAppendix = "\n## Mixed-version networks\n"
+	changesPage   = "docs/reference/releases.md"
 )
 
 var (
@@ -31,10 +28,8 @@ var (
 // and the remarks about other releases outside the pages on upgrades and releases.
 func (m manual) misplaced() (complaints []string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		for _, part := range strings.SplitN(m[name], upgradeAppendix, 2) {
-			if n := len(strings.Fields(part)); path.Dir(name) == "docs" && n > maxGuideWords {
-				complaints = append(complaints, fmt.Sprintf("%s has %d words; move detail to the reference", name, n))
-			}
+		if n := len(strings.Fields(m[name])); path.Dir(name) == "docs" && n > maxGuideWords {
+			complaints = append(complaints, fmt.Sprintf("%s has %d words; move detail to the reference", name, n))
 		}
 		for line := range strings.Lines(m[name]) {
 			for _, word := range hexWord.FindAllString(line, -1) {
@@ -44,11 +39,11 @@ func (m manual) misplaced() (complaints []string) {
 				}
 			}
 		}
-		if name == upgradePage || name == releasesPage {
+		if name == upgradePage || name == releasesPage || name == changesPage {
 			continue
 		}
 		for _, remark := range olderVersion.FindAllString(strings.Join(strings.Fields(m[name]), " "), -1) {
-			complaints = append(complaints, fmt.Sprintf("%s says %q; move the remark to %s", name, remark, upgradePage))
+			complaints = append(complaints, fmt.Sprintf("%s says %q; move the remark to %s", name, remark, changesPage))
 		}
 	}
 	return complaints
@@ -67,11 +62,12 @@ func TestManualRuleRejectsViolations(t *testing.T) {
 		"docs/reference/a.md": long + "defaced 1000000 abc1234. Older\nnodes differ.",
 		releasesPage:          "| 0.1 | abc1234 |\nSince def5678.",
 		upgradePage:           "Version 0.1 differs.",
+		changesPage:           "Version 0.2 differs.",
 	}.misplaced()
 	want := []string{
 		"docs/a.md has 2001 words; move detail to the reference",
 		"docs/reference/a.md cites commit abc1234; name the release",
-		`docs/reference/a.md says "Older nodes"; move the remark to docs/upgrade.md`,
+		`docs/reference/a.md says "Older nodes"; move the remark to docs/reference/releases.md`,
 		releasesPage + " cites commit def5678; name the release",
 	}
 	if !slices.Equal(got, want) {
