@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"google.golang.org/grpc/mem"
 )
 
 // pipeChunks is how many chunks one direction of a pipe holds before Write blocks.
@@ -94,7 +92,7 @@ func (p *pipe) Read(b []byte) (n int, err error) {
 		n += copied
 		f.offset += copied
 		if f.offset == len(*f.chunks[0]) {
-			mem.DefaultBufferPool().Put(f.pop())
+			chunks.Put(f.pop())
 		}
 	}
 	return n, p.failure("read", err)
@@ -146,9 +144,7 @@ func (p *pipe) Write(b []byte) (n int, err error) {
 			f.moved = time.Now()
 			f.drained = false
 		case owner && len(f.chunks) < pipeChunks: // add a chunk
-			chunk := mem.DefaultBufferPool().Get(chunkSize)
-			*chunk = (*chunk)[:0]
-			f.chunks = append(f.chunks, chunk)
+			f.chunks = append(f.chunks, chunks.Get(0))
 		default:
 			if owner { // the pipe is full, and the reader has not been woken yet
 				f.changed.Broadcast()
@@ -207,7 +203,7 @@ func (p *pipe) closeRead() {
 		p.in.readerClosed = true
 		p.in.drained = true
 		for len(p.in.chunks) > 0 {
-			mem.DefaultBufferPool().Put(p.in.pop())
+			chunks.Put(p.in.pop())
 		}
 		p.in.resetDeadline(&p.in.readBy, time.Time{})
 	})
