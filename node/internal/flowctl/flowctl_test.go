@@ -313,7 +313,7 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 func TestUnknownStreamsAreLeftAlone(t *testing.T) {
 	var r Reader
 	r.attach(t.Context(), &path{budget: NewBudget(0)}, serverParser(new(serverStream)))
-	if _, known := r.Unread(); known || clientParser(new(clientStream)).swap((*hook)(&r)) != nil || inFlowOf((*hook)(&r)).resize(1) != 0 {
+	if _, known := r.Unread(); known || clientParser(new(clientStream)) != nil || inFlowOf((*hook)(&r)).resize(1) != 0 {
 		t.Error("a type without gRPC's fields was taken for a stream")
 	}
 }

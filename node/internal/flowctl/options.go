@@ -2,9 +2,11 @@ package flowctl
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 )
 
 // An RTT returns the round-trip time of the connection of a stream, given the stream's context.
@@ -68,9 +70,10 @@ func (p *path) serve(server any, in grpc.ServerStream, _ *grpc.StreamServerInfo,
 
 type clientStream struct {
 	grpc.ClientStream
-	path    *path
-	reader  *Reader
-	started bool
+	path      *path
+	reader    *Reader
+	started   bool
+	hasHeader atomic.Bool
 }
 
 // call is the stream interceptor of a client. It gives the stream the Reader from [Outbound] if the call has that
@@ -88,22 +91,41 @@ func (p *path) call(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.Clien
 	return &clientStream{ClientStream: out, path: p, reader: new(Reader)}, nil
 }
 
+// Header notes that the headers have arrived, so that RecvMsg need not ask for a second copy of them.
+func (s *clientStream) Header() (metadata.MD, error) {
+	header, err := s.ClientStream.Header()
+	if header != nil {
+		s.hasHeader.Store(true)
+	}
+	return header, err
+}
+
 // RecvMsg attaches the reader once the headers have arrived. Until then, gRPC may retry on another stream.
 func (s *clientStream) RecvMsg(m any) error {
 	if !s.started {
 		s.started = true
-		if header, _ := s.Header(); header != nil { // RecvMsg reports any error
+		if s.awaitHeader() {
 			s.reader.attach(s.Context(), s.path, clientParser(s.ClientStream))
 		}
 	}
 	return s.ClientStream.RecvMsg(m)
 }
 
-// attach inserts r in front of the stream in slot. It does nothing with an unknown version of gRPC.
-func (r *Reader) attach(ctx context.Context, p *path, slot parserSlot) {
-	r.ctx, r.path = ctx, p
-	if canSendPieces() {
-		r.stream = slot.swap((*hook)(r))
-		r.attached.Store(r.stream != nil)
+// awaitHeader blocks until the headers have arrived. It reports false if the stream ends without them.
+func (s *clientStream) awaitHeader() bool {
+	if !s.hasHeader.Load() {
+		_, _ = s.Header() // RecvMsg reports any error
 	}
+	return s.hasHeader.Load()
+}
+
+// attach inserts r in front of the stream in slot. It does nothing with an unknown version of gRPC.
+func (r *Reader) attach(ctx context.Context, p *path, slot *messageReader) {
+	r.ctx, r.path = ctx, p
+	if slot == nil || *slot == nil || !canSendPieces() {
+		return
+	}
+	r.stream = *slot
+	*slot = (*hook)(r)
+	r.attached.Store(true)
 }

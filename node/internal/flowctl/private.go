@@ -13,33 +13,30 @@ import (
 // stream, or for a part of a message. Each field is checked by name and type before it is used. If one is
 // missing, streams keep their initial windows and messages stay whole.
 
-// field follows a path of field names through pointers and interfaces, and returns the last field in a
-// form that can be set. The result is invalid if there is no such field.
-func field(v reflect.Value, names ...string) reflect.Value {
-	for _, name := range names {
-		for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
-			v = v.Elem()
-		}
-		if v.Kind() != reflect.Struct {
-			return reflect.Value{}
-		}
-		v = v.FieldByName(name)
-	}
-	if !v.CanAddr() {
-		return reflect.Value{}
-	}
-	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
-}
+// The fields that lead from a gRPC stream to its HTTP/2 stream.
+var (
+	serverStreamParser  = field[opaque]{name: "p"}
+	wrappedClientStream = field[opaque]{name: "ClientStream"}
+	clientStreamAttempt = field[opaque]{name: "attempt"}
+	attemptParser       = field[opaque]{name: "parser"}
+	parserReader        = field[messageReader]{name: "r"}
+)
 
-// fieldOf returns a pointer to a field of v, or nil if v has none of that name and type.
-func fieldOf[T any](v reflect.Value, name string) *T {
-	f := field(v, name)
-	if !f.IsValid() {
-		return nil
-	}
-	p, _ := reflect.TypeAssert[*T](f.Addr())
-	return p
-}
+// The fields that lead from an HTTP/2 stream to its window.
+var (
+	streamFlow        = field[opaque]{name: "fc"}
+	flowLock          = field[sync.Mutex]{name: "mu"}
+	flowLimit         = field[uint32]{name: "limit"}
+	flowPendingData   = field[uint32]{name: "pendingData"}
+	flowPendingUpdate = field[uint32]{name: "pendingUpdate"}
+)
+
+// The fields of a grpc.PreparedMsg.
+var (
+	preparedHeader  = field[[]byte]{name: "hdr"}
+	preparedData    = field[mem.BufferSlice]{name: "encodedData"}
+	preparedPayload = field[mem.BufferSlice]{name: "payload"}
+)
 
 // A messageReader is an HTTP/2 stream, as gRPC's message parser sees it.
 type messageReader interface {
@@ -47,29 +44,15 @@ type messageReader interface {
 	Read(n int) (mem.BufferSlice, error)
 }
 
-// A parserSlot is the field in which a parser holds its messageReader.
-type parserSlot struct{ reflect.Value }
-
-// serverParser returns the slot of a server stream's parser. The slot is invalid if gRPC lacks the field.
-func serverParser(s grpc.ServerStream) parserSlot {
-	return parserSlot{field(reflect.ValueOf(s), "p", "r")}
+// serverParser returns the field in which the parser of a server stream holds its messageReader, or nil if gRPC lacks it.
+func serverParser(s grpc.ServerStream) *messageReader {
+	return parserReader.pointerIn(serverStreamParser.in(reflect.ValueOf(s)))
 }
 
 // clientParser is like serverParser, for a client stream whose headers have arrived.
-func clientParser(s grpc.ClientStream) parserSlot {
-	return parserSlot{field(reflect.ValueOf(s), "ClientStream", "attempt", "parser", "r")}
-}
-
-// swap stores next and returns the previous value. If it returns nil, it has changed nothing.
-func (s parserSlot) swap(next messageReader) messageReader {
-	if !s.IsValid() || !reflect.TypeOf(next).AssignableTo(s.Type()) {
-		return nil
-	}
-	previous, ok := reflect.TypeAssert[messageReader](s.Value)
-	if ok {
-		s.Set(reflect.ValueOf(next))
-	}
-	return previous
+func clientParser(s grpc.ClientStream) *messageReader {
+	attempt := clientStreamAttempt.in(wrappedClientStream.in(reflect.ValueOf(s)))
+	return parserReader.pointerIn(attemptParser.in(attempt))
 }
 
 // An inFlow points to gRPC's flow control state for the inbound data of a stream. The sender may send
@@ -84,12 +67,12 @@ type inFlow struct {
 func inFlowOf(stream messageReader) *inFlow {
 	// If a version of gRPC adds a field, it may compute the window differently, and resizing would be unsafe.
 	const fields = 5
-	fc := field(reflect.ValueOf(stream), "Stream", "fc")
+	fc := reflect.Indirect(streamFlow.in(reflect.ValueOf(stream)))
 	f := inFlow{
-		mu:            fieldOf[sync.Mutex](fc, "mu"),
-		limit:         fieldOf[uint32](fc, "limit"),
-		pendingData:   fieldOf[uint32](fc, "pendingData"),
-		pendingUpdate: fieldOf[uint32](fc, "pendingUpdate"),
+		mu:            flowLock.pointerIn(fc),
+		limit:         flowLimit.pointerIn(fc),
+		pendingData:   flowPendingData.pointerIn(fc),
+		pendingUpdate: flowPendingUpdate.pointerIn(fc),
 	}
 	if f.mu == nil || f.limit == nil || f.pendingData == nil || f.pendingUpdate == nil || fc.NumField() != fields {
 		return new(inFlow)
@@ -124,9 +107,9 @@ func (f *inFlow) unread() (n int64, known bool) {
 // preparedFields returns pointers to the parts of m. It reports false if one is missing.
 func preparedFields(m *grpc.PreparedMsg) (header *[]byte, data, payload *mem.BufferSlice, ok bool) {
 	v := reflect.ValueOf(m)
-	header = fieldOf[[]byte](v, "hdr")
-	data = fieldOf[mem.BufferSlice](v, "encodedData")
-	payload = fieldOf[mem.BufferSlice](v, "payload")
+	header = preparedHeader.pointerIn(v)
+	data = preparedData.pointerIn(v)
+	payload = preparedPayload.pointerIn(v)
 	return header, data, payload, header != nil && data != nil && payload != nil
 }
 
