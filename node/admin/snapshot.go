@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -22,6 +23,9 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	s.Self.Balancers = balancers
 	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, AwaitsRoles: p.AwaitsRoles}
+	if err := flowctl.Check(); err != nil {
+		local.GRPCError = err.Error()
+	}
 	if g := p.Gossip; g != nil {
 		relays := newRelayIndex(p)
 		for _, peer := range byName(g.Peers) {

@@ -108,6 +108,7 @@ g2g_finding{kind="disk_slow",severity="warning"} 1
 g2g_finding{kind="evicted",severity="error"} 0
 g2g_finding{kind="expiring",severity="warning"} 0
 g2g_finding{kind="forward",severity="warning"} 0
+g2g_finding{kind="grpc_version",severity="warning"} 0
 g2g_finding{kind="isolated",severity="error"} 0
 g2g_finding{kind="no_relay",severity="warning"} 0
 g2g_finding{kind="outage",severity="warning"} 0

@@ -41,6 +41,7 @@ const (
 	Synchronizing  Kind = "synchronizing"
 	NoRelay        Kind = "no_relay"
 	RelayThrottled Kind = "relay_throttled"
+	GRPCVersion    Kind = "grpc_version"
 )
 
 // Severities of findings.
@@ -80,6 +81,7 @@ var Classes = []Class{
 	{Forward, Warning, false, "a forward is failing"},
 	{NoRelay, Warning, false, "the node has no relay"},
 	{RelayThrottled, Warning, false, "relayed traffic is throttled"},
+	{GRPCVersion, Warning, false, "the node was built with an unsupported version of grpc-go"},
 }
 
 const (
@@ -97,6 +99,7 @@ type Local struct {
 	StallLimit   time.Duration // heartbeat age above which the node is stalled; 0 if unknown
 	DataError    string        // why the samples cannot be read, followed by "; " and the remedy if there is one
 	InboundError string        // why peers cannot connect to the node
+	GRPCError    string        // what is degraded by the version of grpc-go
 	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
 	AwaitsRoles  bool          // an allow list names a role, and the grants are not synchronized yet
 	DiskDelay    time.Duration // duration of a recent or pending write
@@ -148,6 +151,9 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.throttling()
 	}
 	d.disk()
+	if local.GRPCError != "" {
+		d.add(GRPCVersion, local.GRPCError, "upgrade g2g, or build the program with the version of grpc-go in g2g's go.mod")
+	}
 	slices.SortFunc(d.findings, func(a, b *adminpb.Finding) int { return rank(Kind(a.GetKind())) - rank(Kind(b.GetKind())) })
 	return d.findings
 }

@@ -80,6 +80,7 @@ func TestDiagnose(t *testing.T) {
 		"stopping":          {with(network(silent), heartbeat7sOld), Local{StallLimit: time.Second, Stopping: true}, false, []Kind{Stopping}},
 		"unjoined":          {&adminpb.Snapshot{}, Local{}, false, []Kind{Unjoined}},
 		"evicted":           {with(network(silent), func(s *adminpb.Self) { s.Evicted = "by p0" }), Local{}, false, []Kind{Evicted}},
+		"other grpc-go":     {network("alive"), Local{GRPCError: "slow"}, true, []Kind{GRPCVersion}},
 		"full disk": {
 			with(network(), func(s *adminpb.Self) { s.DiskError = "full" }), Local{DiskDelay: time.Minute}, true, []Kind{DiskFailing},
 		},

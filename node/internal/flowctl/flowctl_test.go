@@ -30,29 +30,11 @@ import (
 
 const testWindow = 8 << 20
 
-var (
-	bidirectional = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
-	content       = func() []byte {
-		b := make([]byte, 24<<20)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(b)
-		return b
-	}()
-)
-
-// A raw is a message that is sent as it is.
-type raw []byte
-
-func (m *raw) Encode() (mem.BufferSlice, error) { return mem.BufferSlice{mem.SliceBuffer(*m)}, nil }
-
-func (m *raw) Decode(data mem.BufferSlice) error {
-	*m = data.Materialize()
-	return nil
-}
-
-type stream interface {
-	SendMsg(any) error
-	RecvMsg(any) error
-}
+var content = func() []byte {
+	b := make([]byte, 24<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}()
 
 // A link is a client and a server that share a budget.
 type link struct {

@@ -14,22 +14,34 @@ type RTT func(context.Context) time.Duration
 
 // A path holds what the streams of one server or client have in common.
 type path struct {
-	budget *Budget
-	limit  int32 // of a window
-	rtt    RTT
+	budget  *Budget
+	limit   int32 // of a window
+	rtt     RTT
+	support support
+}
+
+func (b *Budget) newPath(limit int32, rtt RTT) *path {
+	return &path{budget: b, limit: limit, rtt: rtt, support: supported()}
 }
 
 // ServerOptions makes the windows of a server's streams follow the budget, up to limit. They must come
 // before any other stream interceptor. A nil rtt means that the clients are near.
 func (b *Budget) ServerOptions(limit int32, rtt RTT) []grpc.ServerOption {
-	p := &path{budget: b, limit: limit, rtt: rtt}
-	return []grpc.ServerOption{grpc.StaticStreamWindowSize(b.Initial(limit)), grpc.ChainStreamInterceptor(p.serve)}
+	return b.newPath(limit, rtt).serverOptions()
 }
 
-// DialOptions is like [Budget.ServerOptions], but its options must come after any other stream interceptor.
+// DialOptions is like [Budget.ServerOptions] for a client. If a later stream interceptor wraps a stream, its wrapper
+// needs the method Unwrap() grpc.ClientStream. Otherwise, that stream keeps its initial window.
 func (b *Budget) DialOptions(limit int32, rtt RTT) []grpc.DialOption {
-	p := &path{budget: b, limit: limit, rtt: rtt}
-	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(b.Initial(limit)), grpc.WithChainStreamInterceptor(p.call)}
+	return b.newPath(limit, rtt).dialOptions()
+}
+
+func (p *path) serverOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{grpc.StaticStreamWindowSize(p.budget.Initial(p.limit)), grpc.ChainStreamInterceptor(p.serve)}
+}
+
+func (p *path) dialOptions() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(p.budget.Initial(p.limit)), grpc.WithChainStreamInterceptor(p.call)}
 }
 
 type readerKey struct{}
@@ -119,10 +131,10 @@ func (s *clientStream) awaitHeader() bool {
 	return s.hasHeader.Load()
 }
 
-// attach inserts r in front of the stream in slot. It does nothing with an unknown version of gRPC.
+// attach inserts r in front of the stream in slot. It does nothing with an unsupported version of gRPC.
 func (r *Reader) attach(ctx context.Context, p *path, slot *messageReader) {
 	r.ctx, r.path = ctx, p
-	if slot == nil || *slot == nil || !canSendPieces() {
+	if slot == nil || *slot == nil || p.support.pieces != nil {
 		return
 	}
 	r.stream = *slot

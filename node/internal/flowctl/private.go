@@ -10,8 +10,8 @@ import (
 )
 
 // This file has everything that depends on gRPC's private fields. gRPC has no API for the window of one
-// stream, or for a part of a message. Each field is checked by name and type before it is used. If one is
-// missing, streams keep their initial windows and messages stay whole.
+// stream, or for a part of a message. Each field is checked by name and type before it is used. See
+// selftest.go for the tests of their behavior.
 
 // The fields that lead from a gRPC stream to its HTTP/2 stream.
 var (
@@ -51,6 +51,9 @@ func serverParser(s grpc.ServerStream) *messageReader {
 
 // clientParser is like serverParser, for a client stream whose headers have arrived.
 func clientParser(s grpc.ClientStream) *messageReader {
+	if wrapper, ok := s.(interface{ Unwrap() grpc.ClientStream }); ok {
+		return clientParser(wrapper.Unwrap())
+	}
 	attempt := clientStreamAttempt.in(wrappedClientStream.in(reflect.ValueOf(s)))
 	return parserReader.pointerIn(attemptParser.in(attempt))
 }
@@ -113,16 +116,11 @@ func preparedFields(m *grpc.PreparedMsg) (header *[]byte, data, payload *mem.Buf
 	return header, data, payload, header != nil && data != nil && payload != nil
 }
 
-var canSendPieces = sync.OnceValue(func() bool {
-	_, _, _, ok := preparedFields(new(grpc.PreparedMsg))
-	return ok
-})
-
 // Prepare returns the argument for one SendMsg that writes the bytes of p as they are. Only the first piece
 // gets a header, which announces the whole message. The caller keeps its own reference to the bytes.
 func (p Piece) Prepare(bytes mem.BufferSlice) *grpc.PreparedMsg {
 	m := new(grpc.PreparedMsg)
-	header, data, payload, _ := preparedFields(m) // a Reader makes pieces only if canSendPieces has found the fields
+	header, data, payload, _ := preparedFields(m) // a Reader makes pieces only if testPieces has found the fields
 	bytes.Ref()                                   // SendMsg frees data
 	*data, *payload = bytes, bytes
 	if p.first {

@@ -98,7 +98,15 @@ func (r *Reader) Unread() (n int64, known bool) {
 	if r == nil || !r.attached.Load() {
 		return 0, false
 	}
-	return inFlowOf(r.stream).unread()
+	return r.inFlow().unread()
+}
+
+// inFlow returns the flow control state of the stream, or the zero inFlow if it must be left alone.
+func (r *Reader) inFlow() *inFlow {
+	if r.path.support.windows != nil {
+		return new(inFlow)
+	}
+	return inFlowOf(r.stream)
 }
 
 // A hook has the methods that gRPC's parser calls.
@@ -180,7 +188,7 @@ func (r *Reader) resize() {
 		return
 	}
 	if r.window == nil {
-		r.window = inFlowOf(r.stream)
+		r.window = r.inFlow()
 		if r.path.rtt != nil {
 			r.rtt = r.path.rtt(r.ctx)
 		}

@@ -112,7 +112,7 @@ type Services struct {
 	recheck   *time.Timer
 }
 
-// New prepares the services of a node. It starts no goroutines.
+// New prepares the services of a node. It leaves no goroutines running.
 func New(cfg Config) *Services {
 	s := &Services{Config: cfg, Rules: map[string]*inflight.Rule{}}
 	limits := cfg.Settings().Proxy.WithDefaults()
@@ -120,6 +120,9 @@ func New(cfg Config) *Services {
 	s.listeners = map[string]*proxy.Listener{}
 	s.withdrawn = map[string]bool{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
+	if err := flowctl.Check(); err != nil {
+		s.Log.Warn("unsupported version of grpc-go; upgrade g2g, or build with the version in its go.mod", "error", err)
+	}
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
