@@ -78,6 +78,9 @@ func (s *stream) current() grpc.ClientStream {
 	return s.active
 }
 
+// Unwrap lets package flowctl resize the window of the attempt that a peer has accepted.
+func (s *stream) Unwrap() grpc.ClientStream { return s.current() }
+
 // restartLocked is called after an operation on the stream failed. It restarts the call on another provider if the
 // peer refused it, and reports whether a newer stream has replaced the failed one. The caller holds s.mu.
 func (s *stream) restartLocked(failed grpc.ClientStream) bool {

@@ -49,6 +49,9 @@ type handlerStream struct {
 	opts []grpc.CallOption
 }
 
+// Unwrap lets package flowctl resize the stream's window.
+func (s *handlerStream) Unwrap() grpc.ClientStream { return s.ClientStream }
+
 func (s *handlerStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	if err != nil {
