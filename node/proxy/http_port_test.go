@@ -171,6 +171,44 @@ func TestHTTPProxyPassesAnEarlyResponse(t *testing.T) {
 	}
 }
 
+// A client learns that its upload has failed without having to finish it, as it does over a direct connection.
+func TestHTTPProxyEndsAFailedUpload(t *testing.T) {
+	reset := func(server *net.TCPConn) {
+		_ = server.SetLinger(0)
+		_ = server.Close()
+	}
+	for name, test := range map[string]struct {
+		fail    func(server *net.TCPConn)
+		sending bool
+		want    string
+	}{
+		"reset while the client pauses": {reset, false, "connection reset"},
+		"reset while the client sends":  {reset, true, "connection reset"},
+		"half-close":                    {func(server *net.TCPConn) { _ = server.CloseWrite() }, true, "EOF"},
+		"another protocol":              {func(server *net.TCPConn) { _, _ = io.WriteString(server, "-ERR\r\n") }, true, "malformed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const chunk = "1\r\nx\r\n"
+			u := newHTTPProxy(t, "")
+			client := u.send("POST http://db.g2g/ HTTP/1.1\r\nHost: db.g2g\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk)
+			server := u.accept()
+			readThrough(t, server, chunk)
+			test.fail(server)
+			if test.sending {
+				go func() {
+					for range time.Tick(time.Millisecond) {
+						if _, err := io.WriteString(client, chunk); err != nil {
+							return
+						}
+					}
+				}()
+			}
+			readThrough(t, client, "502 Bad Gateway")
+			readThrough(t, client, test.want)
+		})
+	}
+}
+
 func TestHTTPProxyObeysItsSources(t *testing.T) {
 	u := newHTTPProxy(t, "192.0.2.0/24")
 	client, err := net.Dial("tcp", u.address)

@@ -3,6 +3,7 @@ package proxy
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -29,8 +30,9 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 		return
 	}
 	defer tunnel.Close()
-	backend := &backendTunnel{Tunnel: tunnel}
-	body := &requestBody{from: r.Body}
+	client := r.Context().Value(proxyConnKey{}).(*proxyConn).Conn
+	body := &requestBody{from: r.Body, conn: client}
+	backend := &backendTunnel{Tunnel: tunnel, body: body}
 	proxy := httputil.ReverseProxy{
 		// This transport can use nothing but the tunnel, so no name is ever resolved. It does not ask the backend to close
 		// the connection, because a backend that responds early would then reset it, which can destroy the response.
@@ -45,6 +47,7 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 			refuse(w, fmt.Errorf("%s sent no HTTP response: %w", host.service, err))
 		},
 		ModifyResponse: func(response *http.Response) error {
+			body.markAnswered()
 			w.Header()["Content-Type"] = nil // keeps net/http from guessing a type that the backend has not sent
 			if response.StatusCode == http.StatusSwitchingProtocols {
 				backend.switchProtocols()
@@ -60,7 +63,7 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 
 	// ReverseProxy panics if the response breaks off. An HTTP/1.0 client would take a normal close for its end.
 	completed := false
-	reset := func() { newSocket(r.Context().Value(proxyConnKey{}).(*proxyConn).Conn).close() }
+	reset := func() { newSocket(client).close() }
 	defer func() {
 		if !completed {
 			reset()
@@ -90,18 +93,40 @@ func restoreRequest(r *httputil.ProxyRequest) {
 	}
 }
 
-// A requestBody notes when a client's body has been read to its end.
+// A requestBody notes when a client's body has been read to its end, and can be aborted until the response arrives.
 type requestBody struct {
-	from  io.Reader
-	ended atomic.Bool
+	from    io.Reader
+	conn    net.Conn // the client's
+	ended   atomic.Bool
+	outcome sync.Once // the response or the first abort
+	failure atomic.Pointer[error]
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {
 	n, err := b.from.Read(p)
+	if failure := b.failure.Load(); failure != nil {
+		return 0, *failure
+	}
 	if err != nil {
 		b.ended.Store(true)
 	}
 	return n, err
+}
+
+// abort makes reads fail with err. The transport reports a failure only once it has stopped reading the body, so the client
+// would otherwise have to finish its upload to learn of it.
+func (b *requestBody) abort(err error) {
+	b.outcome.Do(func() {
+		b.failure.Store(&err)
+		_ = b.conn.SetReadDeadline(time.Now().Add(lastRead)) // for a client that has paused; fails only if it is gone
+	})
+}
+
+// markAnswered turns abort off, because a failed read would cut the response short.
+func (b *requestBody) markAnswered() {
+	b.outcome.Do(func() {})
+	// The end of the tunnel can overtake a response that has no body.
+	_ = b.conn.SetReadDeadline(time.Time{})
 }
 
 // Close leaves the body to net/http, which closes it after the response. Closing it here would wait for the client.
@@ -111,7 +136,22 @@ func (*requestBody) Close() error { return nil }
 // on the response of a backend that has answered and closed before the end of the request. Reads report any real failure.
 type backendTunnel struct {
 	*Tunnel
+	body     *requestBody
 	switched atomic.Bool
+}
+
+func (t *backendTunnel) Read(b []byte) (int, error) {
+	n, err := t.Tunnel.Read(b)
+	if err != nil {
+		t.body.abort(err)
+	}
+	return n, err
+}
+
+// Close also aborts the body, because the transport gives up on a response that it cannot parse without a failed read.
+func (t *backendTunnel) Close() error {
+	t.body.abort(errors.New("malformed response"))
+	return t.Tunnel.Close()
 }
 
 func (t *backendTunnel) Write(b []byte) (int, error) {
