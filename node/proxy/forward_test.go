@@ -170,8 +170,14 @@ func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.Cl
 // serveForward serves one rule, and returns its address.
 func serveForward(t *testing.T, rule config.Passage, network Network) string {
 	t.Helper()
+	return serveForwardWith(t, rule, network, net.Listen)
+}
+
+// serveForwardWith is like serveForward, but opens the port with listen.
+func serveForwardWith(t *testing.T, rule config.Passage, network Network, listen func(string, string) (net.Listener, error)) string {
+	t.Helper()
 	f := NewForwards(ForwardsConfig{
-		Listen: net.Listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
+		Listen: listen, Network: network, Calls: inflight.NewTracker(inflight.Config{}), MaxMessage: 4 << 20, Log: slog.New(slog.DiscardHandler),
 	})
 	change, err := f.Prepare([]config.Passage{rule})
 	if err != nil {

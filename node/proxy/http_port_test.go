@@ -124,6 +124,49 @@ func TestHTTPProxyResetsATruncatedResponse(t *testing.T) {
 	}
 }
 
+// A tappedListener also sends each connection that it accepts to a channel.
+type tappedListener struct {
+	net.Listener
+	accepted chan net.Conn
+}
+
+func (l tappedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		l.accepted <- conn
+	}
+	return conn, err
+}
+
+// When a node stops or is killed, net/http or the kernel closes the client's connection before the handler can react.
+func TestHTTPProxyResetsAResponseWhenItsNodeExits(t *testing.T) {
+	u := &tunnel{T: t, backend: listen(t)}
+	peer, _, _ := tcpRoute(t, second, config.Passage{Address: u.backend.Addr().String(), NoHealthCheck: true})
+	port := tappedListener{Listener: listen(t), accepted: make(chan net.Conn, 1)}
+	u.address = serveForwardWith(t, config.Passage{Service: "db", Address: "127.0.0.1:0", Protocol: config.ProtocolHTTPProxy},
+		&roundRobin{peers: []fakePeer{peer}, flags: view.OfferTCP}, func(string, string) (net.Listener, error) { return port, nil })
+	download := func() (client, node, server net.Conn) {
+		client = u.send("GET http://db.g2g/ HTTP/1.0\r\n\r\n")
+		server = u.accept()
+		readThrough(t, server, "\r\n\r\n")
+		_, _ = io.WriteString(server, "HTTP/1.0 200 OK\r\n\r\npart")
+		readThrough(t, client, "part")
+		return client, <-port.accepted, server
+	}
+
+	client, node, _ := download()
+	_ = node.Close()
+	if _, err := io.ReadAll(client); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("truncated response: got %v, want a reset", err)
+	}
+
+	client, _, server := download()
+	_ = server.Close()
+	if _, err := io.ReadAll(client); err != nil {
+		t.Errorf("complete response: got %v, want a normal end", err)
+	}
+}
+
 // The backend gets a request's path and trailers as the client sent them.
 func TestHTTPProxyKeepsPathsAndTrailers(t *testing.T) {
 	u := newHTTPProxy(t, "")

@@ -61,17 +61,19 @@ func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward,
 	outbound := r.WithContext(r.Context())               // a copy, because net/http still needs the original body
 	outbound.Body = body
 
-	// ReverseProxy panics if the response breaks off. An HTTP/1.0 client would take a normal close for its end.
+	// An HTTP/1.0 client takes a normal close for the end of the response. Until that is complete, any close must therefore
+	// be a reset, including the kernel's if this process is killed.
+	resetting := newSocket(client)
 	completed := false
-	reset := func() { newSocket(client).close() }
 	defer func() {
-		if !completed {
-			reset()
+		if !completed { // ReverseProxy panics if the response breaks off
+			resetting.close()
 		}
 	}()
-	defer context.AfterFunc(s.ctx, reset)() // net/http does not close a connection that has switched protocols
+	defer context.AfterFunc(s.ctx, resetting.close)() // net/http does not close a connection that has switched protocols
 	proxy.ServeHTTP(switchingWriter{w}, outbound)
 	completed = true
+	resetting.linger(-1)
 }
 
 // restoreRequest undoes the changes that ReverseProxy makes for a proxy at the edge of a site. The backend gets what it
