@@ -1,4 +1,4 @@
-// Command ring builds a consistent hash ring from the members tagged role=cache and prints the two
+// Command ring builds a consistent hash ring from the members tagged tier=cache and prints the two
 // owners of each key after every event.
 //
 // Usage:
@@ -28,7 +28,7 @@ func ring(ctx context.Context, n *node.Node) map[string]string {
 	places := map[string]string{}
 	peers, _ := n.Peers(ctx)
 	for _, p := range append(peers, node.Peer{ID: n.ID(), Name: n.Info().Name, State: node.StateAlive, Tags: n.Tags()}) {
-		for i := 0; i < 100 && p.Tags["role"] == "cache" && (p.State == node.StateAlive || p.State == node.StateLate); i++ {
+		for i := 0; i < 100 && p.Tags["tier"] == "cache" && (p.State == node.StateAlive || p.State == node.StateLate); i++ {
 			places[place(fmt.Sprint(p.ID, i))] = p.Name
 		}
 	}
@@ -51,7 +51,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	cfg := node.DefaultConfig()
-	cfg.Name, cfg.Tags = filepath.Base(os.Args[1]), []string{"role=cache"}
+	cfg.Name, cfg.Tags = filepath.Base(os.Args[1]), []string{"tier=cache"}
 	cfg.View.Size = 1000 // the ring needs every member, and the default view holds only 256
 	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
 	n, err := node.Start(ctx, os.Args[1], cfg, node.Options{Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND")})
