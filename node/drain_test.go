@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpchealth "google.golang.org/grpc/health"
@@ -194,6 +196,58 @@ func TestUndoneDrainKeepsADeadBackendWithdrawn(t *testing.T) {
 		p.advance(time.Second)
 		if len(p.own.Serving(backendName)) > 0 {
 			t.Error("the route is advertised, although its backend is unhealthy")
+		}
+	})
+}
+
+// A call ends on its provider once gRPC has queued the response. A stopping node must still deliver that response, and
+// must not wait any longer than that takes.
+func TestStopDeliversQueuedResponses(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		b := nw.backend()
+		defer b.close()
+		link := rate.NewLimiter(200_000, packetSize)
+		provider := nw.startFounder(routing(b))
+		caller := nw.joinServer(1, provider, func(tn *testNode) { tn.behind(link) }, forwarding)
+		nw.waitFor(10*time.Second, "the caller knows the provider", func() bool { return len(caller.Serving(backendName)) == 1 })
+		conn := nw.dialForward(caller.Info().Forwards[0])
+		defer conn.Close()
+
+		ended := make(chan error, 1)
+		go func() {
+			_, err := ask(context.Background(), conn, say, strings.Repeat("x", 2_000_000)) // the response takes 10 s
+			ended <- err
+		}()
+		nw.waitFor(10*time.Second, "the call has ended on the provider", func() bool {
+			return len(b.all()) == 1 && provider.serviceStats().Running == 0
+		})
+		began := time.Now()
+		provider.stop()
+		if took := time.Since(began); took > 15*time.Second {
+			t.Errorf("the provider stopped after %s, want about 10s", took)
+		}
+		nw.expectCode("the call", <-ended, codes.OK)
+	})
+}
+
+// Close reports no error if a caller vanishes without confirming a response.
+func TestStopGivesUpOnUnconfirmedResponses(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {
+		b := n.backend()
+		defer b.close()
+		caller := n.public[0]
+		provider := n.joinServer(1, caller, routing(b))
+		n.waitFor(10*time.Second, "the caller knows the provider", func() bool { return len(caller.Serving(backendName)) == 1 })
+		_, err := ask(context.Background(), caller.dialPeer("n1"), say, strings.Repeat("x", 256<<10))
+		n.expectCode("the call", err, codes.OK)
+
+		n.frozen[caller].Store(true)
+		began := time.Now()
+		if err := provider.Close(); err != nil {
+			t.Errorf("Close: got %v, want no error", err)
+		}
+		if took, limit := time.Since(began), provider.cfg.Stop.Timeout+3*time.Second; took > limit {
+			t.Errorf("the provider stopped after %s, want at most %s", took, limit)
 		}
 	})
 }

@@ -92,8 +92,8 @@ func (n *Node) drain() error {
 	defer cancel()
 	var undelivered atomic.Int64
 	defer time.AfterFunc(timeout, func() {
-		conns, calls := n.services.Calls.Undelivered() // count them before cancel ends them
-		undelivered.Store(int64(conns + calls))
+		_, closed := n.services.Calls.Undelivered() // count them before cancel ends them
+		undelivered.Store(int64(closed))
 		cancel()
 	}).Stop()
 	if m := n.self.Member(); m != nil && m.Listening() {

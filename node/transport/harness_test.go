@@ -144,6 +144,7 @@ func (n *testNode) serve(server *grpc.Server) {
 	}()
 	n.nw.t.Cleanup(func() {
 		server.Stop()
+		n.registry.CloseAll() // as a node does, because unconfirmed connections outlive the server
 		<-done
 	})
 }

@@ -63,6 +63,7 @@ func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 		return err
 	}
 	c.queued.Store(queued)
+	c.responded.Add(int64(size))
 	return nil
 }
 

@@ -24,10 +24,26 @@ func (c *Call) InTransit(n int) {
 	c.rule.tracker.mu.Lock()
 	defer c.rule.tracker.mu.Unlock()
 	if c.conn.kind == Member {
-		earlierData := max(0, time.Until(c.conn.arrival))
-		transit := earlierData + time.Duration(min(n, maxInTransit))*time.Second/slowestRate
-		c.conn.arrival = time.Now().Add(min(transit, maxTransit))
+		c.conn.arrival = latestArrival(time.Now(), c.conn.arrival, int64(n))
 	}
+}
+
+// responsesInTransit is like InTransit for the responses of a call that has ended. gRPC accepts a whole message at once,
+// so a call can end long before its response arrives. The caller holds the lock.
+func (c *Call) responsesInTransit(now time.Time) {
+	listener := c.undelivered != nil // it uses InTransit
+	if c.conn.kind == Member && !listener {
+		c.conn.responseArrival = latestArrival(now, c.conn.responseArrival, c.responded.Load()+c.BytesSent.Load())
+	}
+}
+
+// latestArrival returns when n bytes will have arrived, if they follow data that arrives by earlier.
+func latestArrival(now, earlier time.Time, n int64) time.Time {
+	transit := time.Duration(min(n, maxInTransit)) * time.Second / slowestRate
+	if earlier.After(now) {
+		transit += earlier.Sub(now)
+	}
+	return now.Add(min(transit, maxTransit))
 }
 
 // Unconfirmed reports whether the connection must stay open until the member closes it, which confirms
@@ -35,22 +51,31 @@ func (c *Call) InTransit(n int) {
 func (c *Conn) Unconfirmed() bool {
 	c.tracker.mu.Lock()
 	defer c.tracker.mu.Unlock()
-	return time.Now().Before(c.arrival)
+	return c.unconfirmed(time.Now())
 }
 
-// Undelivered counts the unconfirmed connections, and the calls whose data has not been passed on.
-func (t *Tracker) Undelivered() (conns, calls int) {
+func (c *Conn) unconfirmed(now time.Time) bool {
+	return now.Before(c.arrival) || now.Before(c.responseArrival)
+}
+
+// Undelivered counts the unconfirmed connections, and those that the program has closed and whose data may not have
+// arrived. The second count excludes responses, because their loss is an error only for the caller.
+func (t *Tracker) Undelivered() (unconfirmed, closed int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	now := time.Now()
 	for conn := range t.conns {
-		if time.Now().Before(conn.arrival) {
-			conns++
+		if conn.unconfirmed(now) {
+			unconfirmed++
+		}
+		if now.Before(conn.arrival) {
+			closed++
 		}
 		for c := range conn.tracked {
 			if c.undelivered != nil && c.undelivered() {
-				calls++
+				closed++
 			}
 		}
 	}
-	return conns, calls
+	return unconfirmed, closed
 }

@@ -182,6 +182,8 @@ type Conn struct {
 	// Guarded by the tracker's lock.
 	tracked map[*Call]struct{}
 	arrival time.Time // see Call.InTransit
+
+	responseArrival time.Time // see Call.responsesInTransit
 }
 
 // Open registers a connection until [Conn.Closed] is called. The tracker calls end to close it.
@@ -240,6 +242,8 @@ type Call struct {
 	size    atomic.Int64    // of the message sent last
 	kept    atomic.Int64    // bytes held for another attempt
 	queued  atomic.Int64    // size of the last response that was added to the backlog
+
+	responded atomic.Int64 // bytes that Respond has passed to gRPC
 
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
@@ -339,6 +343,8 @@ func (c *Call) End(err error) error {
 		err = c.aborted.Err()
 	} else if code := status.Code(err); code == codes.Canceled || code == codes.DeadlineExceeded {
 		c.dropResponses()
+	} else {
+		c.responsesInTransit(now)
 	}
 	delete(r.calls, c)
 	delete(c.conn.tracked, c)
