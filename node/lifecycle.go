@@ -92,7 +92,10 @@ func (n *Node) drain() error {
 	defer cancel()
 	var undelivered atomic.Int64
 	defer time.AfterFunc(timeout, func() {
-		_, closed := n.services.Calls.Undelivered() // count them before cancel ends them
+		unconfirmed, closed := n.services.Calls.Undelivered() // count them before cancel ends them
+		if unconfirmed > 0 {
+			n.log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", unconfirmed)
+		}
 		undelivered.Store(int64(closed))
 		cancel()
 	}).Stop()
