@@ -42,7 +42,7 @@ func TestCallerSeesAProviderThatRejectsCalls(t *testing.T) {
 		"why db -q": {
 			"0%      100%    0        errors", `node-b    /db/Get\x1b[2J  PermissionDenied  40`,
 			"CODES\n" + `/db/Get\x1b[2J  41     40      PermissionDenied 40, Canceled 1`, "omitted  2 methods",
-			"the tests pass, but most recent calls to node-b ended with an error",
+			"no test fails, but most recent calls to node-b ended with an error",
 		},
 		"why db -o wide":      {"/db/A10"},
 		"why db -o jsonl":     {`"ok":true`, `"error_rate":1`, `"errors":[]`, `"methods":[]`, `{"method":"/db/A10","code":"OK","calls":100}`},

@@ -144,7 +144,7 @@ func writeMethods(w io.Writer, s api.ServiceStatsView, all bool) error {
 }
 
 // warnOfErrors warns if most of the recent calls to a route, to a provider or through a forward ended with an error. It
-// is for a service whose tests have passed.
+// is for a service without a failed test.
 func warnOfErrors(a *cli.App, p api.Picture) {
 	var places []string
 	for _, r := range p.Self.Routes {
@@ -169,7 +169,7 @@ func warnOfErrors(a *cli.App, p api.Picture) {
 		}
 	}
 	if len(places) > 0 {
-		a.Warn("the tests pass, but most recent calls %s ended with an error", strings.Join(places, " and "))
+		a.Warn("no test fails, but most recent calls %s ended with an error", strings.Join(places, " and "))
 	}
 }
 
