@@ -55,8 +55,8 @@ func compareRules(b *testing.B, w workload, backend, current, baseline string) {
 		median(application), median(perService), median(ratios), slices.Min(ratios), slices.Max(ratios), len(ratios))
 }
 
-// BenchmarkBaselineCPU compares the CPU time per small call through a grpc-app rule with that of the g2g binary at the absolute
-// path BASELINE_BINARY. Each iteration is one run with new processes, so use -benchtime 10x.
+// BenchmarkBaselineCPU compares the CPU time per small call through each kind of rule with that of the g2g binary at the
+// absolute path BASELINE_BINARY. Each iteration is one run with new processes, so use -benchtime 10x.
 func BenchmarkBaselineCPU(b *testing.B) {
 	baseline := os.Getenv("BASELINE_BINARY")
 	if baseline == "" {
@@ -64,14 +64,21 @@ func BenchmarkBaselineCPU(b *testing.B) {
 	}
 	binaries := [2]string{copyOfBinary(b, buildG2G(b)), copyOfBinary(b, baseline)}
 	backend := startLoadServer(b).address
-	for _, concurrency := range []int{1, 8} {
-		small := workload{conns: concurrency, callsPerConn: concurrency, bytes: 100}
-		b.Run(fmt.Sprint("calls=", concurrency*concurrency), func(b *testing.B) { compareBuilds(b, small, backend, binaries) })
+	for _, protocol := range []string{"grpc", "grpc-app", "tcp"} {
+		for _, concurrency := range []int{1, 8} {
+			small := workload{conns: concurrency, callsPerConn: concurrency, bytes: 100}
+			name := fmt.Sprintf("%s,calls=%d", protocol, concurrency*concurrency)
+			b.Run(name, func(b *testing.B) { compareBuilds(b, small, protocol, backend, binaries) })
+		}
 	}
 }
 
 // compareBuilds logs the median CPU time per call of this tree's binary and the baseline, and the median of the runs' ratios.
-func compareBuilds(b *testing.B, w workload, backend string, binaries [2]string) {
+func compareBuilds(b *testing.B, w workload, protocol, backend string, binaries [2]string) {
+	service := "load"
+	if protocol == "grpc" {
+		service = loadService
+	}
 	var current, baseline, ratios []float64
 	for b.Loop() {
 		var pairs [2]*proxyPair
@@ -79,7 +86,7 @@ func compareBuilds(b *testing.B, w workload, backend string, binaries [2]string)
 		first := len(ratios) % 2 // each build starts first equally often
 		for _, i := range []int{first, 1 - first} {
 			started := pairOf(b, binaries[i])
-			pairs[i] = ruleBetween(started, "grpc-app", "load", backend)
+			pairs[i] = ruleBetween(started, protocol, service, backend)
 			sites = append(sites, started...)
 		}
 		micros := alternate(b, w, pairs)
