@@ -251,3 +251,24 @@ func TestStopGivesUpOnUnconfirmedResponses(t *testing.T) {
 		}
 	})
 }
+
+// Even a small response has not arrived while the network is down, so a stopping node waits for the outage to end.
+func TestStopDeliversResponsesAfterAnOutage(t *testing.T) {
+	runOutage(t, func(n *outageNetwork) {
+		const outage = 12 * time.Second
+		conn := n.clients(n.caller)["gRPC forward"]
+		ended := make(chan error, 1)
+		go func() { ended <- callEcho(conn, time.Second) }()
+		n.advance(time.Second / 2)
+		n.cut(outage, n.provider)
+		n.advance(time.Second) // the handler returns
+
+		n.provider.stop()
+		select {
+		case err := <-ended:
+			n.expectCode("the call", err, codes.OK)
+		default:
+			t.Error("the provider stopped before its response had arrived")
+		}
+	})
+}

@@ -157,7 +157,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	if c.calls != nil {
 		open.load = c.calls.Open(inflight.Member, open.end)
 		open.pingedUntil = time.Now().Add(c.maxAge - c.maxAge/10) // gRPC varies the age by a tenth
-		belowTLS = &lingering{Conn: counted, open: open}
+		belowTLS = &lingering{Conn: counted, open: open, reading: make(chan struct{}, 1)}
 	}
 	conn := tls.Server(belowTLS, c.config(open))
 	info, err := c.runHandshake(conn, open)

@@ -3,7 +3,6 @@ package transport
 import (
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -15,14 +14,16 @@ const maxLinger = 2 * time.Minute
 // second after its last write, which on a slow path would discard data that is still in transit.
 type lingering struct {
 	net.Conn
-	open    *connection
-	closed  atomic.Bool
-	reading sync.Mutex
+	open   *connection
+	closed atomic.Bool
+
+	// reading has an element during a read. It is no mutex, because waiting for one stops the clock of testing/synctest.
+	reading chan struct{}
 }
 
 func (c *lingering) Read(b []byte) (int, error) {
-	c.reading.Lock()
-	defer c.reading.Unlock()
+	c.reading <- struct{}{}
+	defer func() { <-c.reading }()
 	if c.closed.Load() {
 		return 0, net.ErrClosed
 	}
@@ -40,10 +41,12 @@ func (c *lingering) Close() error {
 		return c.Conn.Close()
 	}
 	go func() {
-		// Wait for the interrupted read to return before extending the deadline, and then drain the connection.
-		c.reading.Lock()
-		_ = c.SetReadDeadline(time.Now().Add(maxLinger)) // fails only if the read does too
-		c.reading.Unlock()
+		// A timer also limits the wait for a read that the deadline has failed to interrupt.
+		defer time.AfterFunc(maxLinger, c.open.end).Stop()
+		// Wait for the interrupted read to return before clearing the deadline, and then drain the connection.
+		c.reading <- struct{}{}
+		_ = c.SetReadDeadline(time.Time{}) // fails only if the read does too
+		<-c.reading
 		_, _ = io.Copy(io.Discard, c.Conn)
 		c.open.end()
 	}()

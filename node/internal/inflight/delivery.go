@@ -1,6 +1,10 @@
 package inflight
 
-import "time"
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/node/internal/patience"
+)
 
 // Data that gRPC has accepted can still be on its way. These bounds are pessimistic, because they
 // delay only a stop whose caller does not respond.
@@ -55,7 +59,9 @@ func (c *Conn) Unconfirmed() bool {
 }
 
 func (c *Conn) unconfirmed(now time.Time) bool {
-	return now.Before(c.arrival) || now.Before(c.responseArrival)
+	// Nothing moves during an outage, so allow for the longest one that a caller waits out.
+	beforeOutage := now.Add(-patience.Limit)
+	return c.arrival.After(beforeOutage) || c.responseArrival.After(beforeOutage)
 }
 
 // Undelivered counts the unconfirmed connections, and those that the program has closed and whose data may not have
