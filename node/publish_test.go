@@ -212,3 +212,19 @@ func TestContentHashReachesPeers(t *testing.T) {
 		wantHash(0)
 	})
 }
+
+// A node that is still notifying its peers of a stop reports the stop, and not a failure to publish.
+func TestPublishDuringAStop(t *testing.T) {
+	runNetwork(t, 100*time.Millisecond, func(nw *testNetwork) {
+		app := nw.joinServer(1, nw.startFounder(), func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
+		closed := make(chan error, 1)
+		go func() { closed <- app.Close() }()
+		nw.advance(50 * time.Millisecond) // the peer has not responded yet
+		if _, err := app.PublishSummary(nw.t.Context(), Summary{}); !errors.Is(err, ErrStopped) {
+			t.Errorf("PublishSummary: got %v, want ErrStopped", err)
+		}
+		if err := <-closed; err != nil {
+			t.Errorf("Close: got %v, want no error", err)
+		}
+	})
+}

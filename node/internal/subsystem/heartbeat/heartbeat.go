@@ -89,6 +89,9 @@ func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash fun
 		return 0, fmt.Errorf("publish signature: %w", err)
 	}
 	err = driver.Try(ctx, p.Loop.DoWhenFree, func(now time.Time, m *gossip.Machine) (err error) {
+		if m.Contact().Left {
+			return fmt.Errorf("publish signature: %w", nodeerr.ErrStopped)
+		}
 		if sequence, err = m.Publish(now, s); err == nil {
 			m.Hold(hash())
 		}
@@ -126,6 +129,9 @@ func (p *Publisher) ScanSamples() {
 		s := sum.Signature()
 		p.scanned.Store(&s)
 		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash)
+		if errors.Is(err, nodeerr.ErrStopped) {
+			return
+		}
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // catchUp has just published
 		}
