@@ -82,7 +82,7 @@ func (n *Node) serveUntil(ctx context.Context) error {
 }
 
 // drain waits up to stop.timeout for application calls to end. It stops the forwards last, because the handler of a
-// member's call may use them. It returns an error if the timeout cuts off data on a connection that the program had
+// member's call may use them. It returns an error if the timeout may cut off data on a connection that the program had
 // already closed, since the program has no other way to learn of that loss.
 func (n *Node) drain() error {
 	timeout := n.cfg.Load().Stop.Timeout
@@ -112,7 +112,7 @@ func (n *Node) drain() error {
 	ports.Linger(lingerDeadline, n.services.Calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
 	if count := undelivered.Load(); count > 0 {
-		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered; closed connections affected: %d", timeout, count)
+		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered and confirmed; closed connections affected: %d", timeout, count)
 	}
 	return nil
 }
@@ -156,9 +156,9 @@ func (n *Node) HoldDir() (release func(), err error) {
 // flight, and closes the data directory. The node remains a member, so it can start again without a
 // token. It is safe to call Close more than once. If the node already failed, Close returns that error.
 //
-// Close also returns an error if stop.timeout cuts off what the program wrote to a connection that it has
-// closed, or if the disk does not finish the node's last writes within 30 seconds. In the second case,
-// the data directory stays locked until the write in progress ends.
+// Close also returns an error if stop.timeout passes before a peer has confirmed the data of a connection
+// that the program has closed, or if the disk does not finish the node's last writes within 30 seconds.
+// In the second case, the data directory stays locked until the write in progress ends.
 func (n *Node) Close() error {
 	n.quit()
 	return n.life.Wait()

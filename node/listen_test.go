@@ -286,7 +286,7 @@ func TestCloseReportsUndeliveredData(t *testing.T) {
 			_, _ = writer.Write(make([]byte, 16<<20)) // more than the window
 			testutil.NoError(t, writer.Close())
 		}
-		expectContains(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered; closed connections affected: 2")
+		expectContains(t, "Close", fmt.Sprint(nodes[0].Close()), "before all data was delivered and confirmed; closed connections affected: 2")
 		nw.expectReset("after the stop", reader1, reader2)
 	})
 }
@@ -410,20 +410,24 @@ func TestCloseWaitsForASlowLink(t *testing.T) {
 	}
 }
 
-// A caller that does not confirm the last data of a connection makes Close fail.
+// A caller that does not confirm the last data of a connection makes Close fail, however little data that is.
 func TestCloseReportsUnconfirmedData(t *testing.T) {
-	runNATNetwork(t, natNetwork{}, 2, 0, func(n *natNetwork) {
-		server, caller := n.public[0], n.public[1]
-		dialed, accepted := caller.connect("n0:a", testutil.Must(server.Listen("a", Allow("*"))))
-		// With both nodes frozen, the data is written but never confirmed.
-		n.frozen[server].Store(true)
-		n.frozen[caller].Store(true)
-		testutil.Must(accepted.Write(make([]byte, 128<<10)))
-		testutil.NoError(t, accepted.Close())
-		expectContains(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
-		server.Node = nil // marks it as stopped
-		n.expectReset("after the stop", dialed)
-	})
+	for _, size := range []int{1, 128 << 10} {
+		t.Run(fmt.Sprint("size=", size), func(t *testing.T) {
+			runNATNetwork(t, natNetwork{}, 2, 0, func(n *natNetwork) {
+				server, caller := n.public[0], n.public[1]
+				dialed, accepted := caller.connect("n0:a", testutil.Must(server.Listen("a", Allow("*"))))
+				// With both nodes frozen, the data is written but never confirmed.
+				n.frozen[server].Store(true)
+				n.frozen[caller].Store(true)
+				testutil.Must(accepted.Write(make([]byte, size)))
+				testutil.NoError(t, accepted.Close())
+				expectContains(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
+				server.Node = nil // marks it as stopped
+				n.expectReset("after the stop", dialed)
+			})
+		})
+	}
 }
 
 // A dial to a listener that requires a role waits, instead of failing, while the restarted provider still waits for the

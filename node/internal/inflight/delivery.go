@@ -59,10 +59,12 @@ func (c *Conn) Unconfirmed() bool {
 }
 
 func (c *Conn) unconfirmed(now time.Time) bool {
-	// Nothing moves during an outage, so allow for the longest one that a caller waits out.
-	beforeOutage := now.Add(-patience.Limit)
-	return c.arrival.After(beforeOutage) || c.responseArrival.After(beforeOutage)
+	return mayBeInTransit(now, c.arrival) || mayBeInTransit(now, c.responseArrival)
 }
+
+// mayBeInTransit reports whether data that should arrive by the given time can still be on its way. Nothing moves
+// during an outage, so it allows for the longest one that a caller waits out.
+func mayBeInTransit(now, arrival time.Time) bool { return now.Before(arrival.Add(patience.Limit)) }
 
 // Undelivered counts the unconfirmed connections, and those that the program has closed and whose data may not have
 // arrived. The second count excludes responses, because their loss is an error only for the caller.
@@ -74,7 +76,7 @@ func (t *Tracker) Undelivered() (unconfirmed, closed int) {
 		if conn.unconfirmed(now) {
 			unconfirmed++
 		}
-		if now.Before(conn.arrival) {
+		if mayBeInTransit(now, conn.arrival) {
 			closed++
 		}
 		for c := range conn.tracked {
