@@ -63,15 +63,15 @@ func carriedSummary(m Message) *view.Summary {
 
 // checkMessage stops the test if an outgoing message exceeds the limits that package wire enforces, or has a
 // member record of this node that is not saved yet. Nor may it pass on an expired member record, that of a
-// client, or another node's data signature.
-func (tn *testNode) checkMessage(m Message) {
+// client, or another node's data signature. A client may get its own record back, which shows it what its server holds.
+func (tn *testNode) checkMessage(to pki.ID, m Message) {
 	t := tn.nw.t
 	contacts, beats := carried(m)
 	for _, c := range contacts {
 		if c.ID == tn.ID() && c.Sequence > tn.disk.Own.Sequence {
 			t.Fatalf("%s sends its member record %d, but has saved only %d", tn.name, c.Sequence, tn.disk.Own.Sequence)
 		}
-		if c.Mode == pki.Client && c.ID != tn.ID() {
+		if c.Mode == pki.Client && c.ID != tn.ID() && c.ID != to {
 			t.Fatalf("%s passes on the member record of the client %s", tn.name, c.Name)
 		}
 		if c.NotAfter < tn.nw.now.Unix() {

@@ -282,7 +282,7 @@ func (tn *testNode) flush() {
 	}
 	for _, s := range e.Sends {
 		tn.sent[messageName(s.Request)]++
-		tn.checkMessage(s.Request)
+		tn.checkMessage(s.To, s.Request)
 		nw.tracef("%s sends %d to %s: gossip.%s %d", tn.name, s.Call, s.To, messageName(s.Request), size(s.Request))
 		nw.deliver(tn, s)
 	}
@@ -409,7 +409,7 @@ func (nw *testNetwork) deliver(caller *testNode, s Send) {
 			resp = nw.onResponse(caller, callee, s.Request, resp)
 		}
 		callee.flush()
-		callee.checkMessage(resp)
+		callee.checkMessage(caller.identity.ID(), resp)
 		if lost() {
 			nw.schedule(s.Timeout, fail)
 			return
