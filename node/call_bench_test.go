@@ -184,6 +184,8 @@ func (w benchWay) call(b *testing.B, message *wrapperspb.BytesValue) {
 
 // BenchmarkCalls compares the latency of sequential 100-byte calls. Each iteration makes one call in each way, so that
 // load on the machine affects all of them equally.
+//
+// The published figures are the medians of three runs.
 func BenchmarkCalls(b *testing.B) {
 	ways := benchWays(b)
 	message := wrapperspb.Bytes(make([]byte, 100))

@@ -33,6 +33,9 @@ func acknowledge(l net.Listener) {
 
 // BenchmarkListen compares connections between two nodes with plain crypto/tls connections that
 // authenticate both ends. Each iteration measures both, and the results are medians.
+//
+// An iteration sends 256 MiB in writes of 64 KiB, or opens 200 connections that each carry one byte both ways. Every
+// TLS connection makes a full TLS 1.3 handshake with Ed25519 certificates, whereas only g2g's first dial makes one.
 func BenchmarkListen(b *testing.B) {
 	far, near := benchNode(b, "far", Options{}, func(*config.Config) {}), benchNode(b, "near", Options{}, func(*config.Config) {})
 	token, _, err := far.Nominate(b.Context(), gossip.NominateRequest{Mode: pki.Server, Life: time.Hour, Uses: 1})

@@ -18,6 +18,8 @@ import (
 // BenchmarkQuery compares complete queries on eight nodes with plain gRPC calls over mTLS to the
 // seven other hosts in parallel. Both echo 100 bytes. The two alternate, so that a busy machine
 // affects them alike. See docs/reference/performance.md for results.
+//
+// The published figures are the medians of three runs.
 func BenchmarkQuery(b *testing.B) {
 	const size = 8
 	ctx, payload := context.Background(), make([]byte, 100)

@@ -91,6 +91,9 @@ func TestRelayOfAFleetRestarts(t *testing.T) {
 }
 
 // One relay carries the gossip and calls of a whole fleet. The test also logs how much memory the relay uses.
+//
+// That memory is what the process frees when only the relay stops. Idle traffic is measured for 10 s, starting 70 s
+// after the joins. In the soak tier, the test takes about ten minutes and 12 GB with GOGC=300.
 func TestOneRelayServesAFleet(t *testing.T) {
 	serial(t)
 	runFleet(t, testenv.ByTier(0, fleetAtDefaultRate, relay.MaxEdges), func(n *natNetwork, pub *testNode) {

@@ -563,6 +563,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 
 // Relay support adds at most 5% to the idle traffic of reachable nodes. Three nodes are the worst case, because they have
 // the least other traffic. Each tests its addresses once in the ten minutes that are measured.
+//
+// The measured increase is about 2%.
 func TestIdleCostOfRelaySupport(t *testing.T) {
 	testenv.Long(t)
 	traffic := func(change func(*testNode)) (bytes float64) {

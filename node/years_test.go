@@ -29,8 +29,10 @@ type agingNetwork struct {
 }
 
 // TestTenYears replaces one of five machines twice a year, for ten years. The nodes run for minutes at a time, and are
-// stopped in between. An evicted laptop stays refused, and a node's heap, disk, traffic and address cache stay within the
-// bounds that docs/internals/benchmarks.md states.
+// stopped in between. An evicted laptop stays refused, and a node's heap, disk, traffic and address cache stay bounded.
+//
+// At the end, a node may have gained 1 MiB of heap, store 512 KiB, and send 1,200 bytes per second when idle. It sends
+// about 840, which includes expired token records, because a node drops those only after running for an hour.
 func TestTenYears(t *testing.T) {
 	testenv.Long(t)
 	serial(t)

@@ -146,7 +146,7 @@ func number(name string, otherwise int) int {
 // A duel is what came of the same cells with memberlist and with g2g.
 type duel struct{ theirs, ours sim.Outcome }
 
-// grid prints each cell, and at the end the table of docs/internals/benchmarks.md, which
+// grid prints each cell, and at the end the table of docs/reference/performance.md, which
 // has a row for all sizes of a trouble.
 func grid(t *testing.T, runs int, lasts time.Duration) {
 	const ms = time.Millisecond

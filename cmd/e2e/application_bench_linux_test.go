@@ -12,6 +12,10 @@ import (
 // BenchmarkApplicationCPU compares the CPU time per call of a grpc-app rule with that of a rule per service. Each iteration is
 // one run with new processes, so use -benchtime 10x. For gzip calls, the rule per service runs on the g2g binary at the absolute
 // path BASELINE_BINARY, if that is set.
+//
+// Build such a baseline, for example release 0.5, with the same Go version and flags. After a warm-up, the two rules
+// alternate for eight turns of 200 ms each. Only the CPU time of the two nodes counts, not that of the client or the
+// backend. Ten runs take about four minutes.
 func BenchmarkApplicationCPU(b *testing.B) {
 	current, baseline := copyOfBinary(b, buildG2G(b)), os.Getenv("BASELINE_BINARY")
 	if baseline != "" {
@@ -57,6 +61,13 @@ func compareRules(b *testing.B, w workload, backend, current, baseline string) {
 
 // BenchmarkBaselineCPU compares the CPU time per small call through each kind of rule with that of the g2g binary at the
 // absolute path BASELINE_BINARY. Each iteration is one run with new processes, so use -benchtime 10x.
+//
+// Build the baseline with the same Go version and flags. If it lacks grpc-app rules, select the others:
+//
+//	go test ./cmd/e2e -run '^$' -bench 'BenchmarkBaselineCPU/(grpc|tcp),calls=64' -benchtime 20x
+//
+// Compare medians, because single runs are noisy. For example, counting calls by method has no measurable cost: the
+// median ratio to a build without it is 0.99, while single runs range from 0.90 to 1.14.
 func BenchmarkBaselineCPU(b *testing.B) {
 	baseline := os.Getenv("BASELINE_BINARY")
 	if baseline == "" {

@@ -13,6 +13,13 @@ import (
 
 // BenchmarkAudit compares new tunnel connections to a provider that writes its audit trail to a file,
 // and to one whose log.level turns the trail off. Run it with -benchtime 1x.
+//
+// The two take turns at 20 connections in a row. The results are the medians of 200 rounds of 100 connections, with new
+// processes every 20 rounds. Each round uses another service to stay within the rate limits, and the benchmark fails
+// unless the file has two lines for every connection.
+//
+// Entries are written in batches, so connections that are more than 0.1 s apart each cost more CPU time than these.
+// Writing every line at once would add about 70 µs per connection, or 6%.
 func BenchmarkAudit(b *testing.B) {
 	const networks, services, conns, batch = 10, 20, 100, 20 // within the rate limits, so that every line is written
 	backend := listenLoopback(b)

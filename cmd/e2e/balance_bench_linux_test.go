@@ -70,6 +70,14 @@ var errInjected = status.Error(codes.Internal, "injected failure")
 
 // BenchmarkBalance compares a forward with HAProxy's leastconn over the same backends. Run it with
 // -benchtime 1x.
+//
+// A caller and 17 providers run as processes, and the delay of the far ones is added above TCP. Each scene runs through
+// a new forward, and then through a new HAProxy. It counts the calls that end in the ten seconds after a warm-up of
+// four seconds; "pool" has no warm-up. Any error other than the injected one fails the benchmark, which takes about
+// three minutes.
+//
+// Each backend has two workers, so the best possible result is 96 calls per second in "equal", and 100 in "saturated".
+// In "pool", the busiest replica gets at least 8.3%.
 func BenchmarkBalance(b *testing.B) {
 	testenv.NeedPrograms(b, "haproxy", "bash")
 	farm := startReplicaFarm(b)

@@ -11,6 +11,13 @@ import (
 
 // BenchmarkForwardCPU compares the CPU time per forwarded gRPC call of this source tree with that of
 // the g2g binary at the absolute path BASELINE_BINARY. Run it with -benchtime 1x.
+//
+// Build the baseline with the same Go version and flags. The benchmark takes about four minutes.
+//
+// Each build runs two networks of a caller and its providers, and the builds take turns for 101 rounds of 200 ms. The
+// benchmark divides the CPU time of all of a network's nodes by its calls, and prints the median of the rounds' ratios
+// with a 95% confidence interval. The interval does not cover differences between one start of the processes and the
+// next; add -count 3 to see those.
 func BenchmarkForwardCPU(b *testing.B) {
 	baseline := os.Getenv("BASELINE_BINARY")
 	if baseline == "" {

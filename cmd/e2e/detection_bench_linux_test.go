@@ -26,6 +26,11 @@ type simulatedFault struct {
 // BenchmarkDetection compares the failure detection of this source tree with that of the g2g binary at
 // the absolute path BASELINE_BINARY, in the simulator. Run it with -benchtime 1x. DETECTION_SEEDS
 // replaces the 30 seeds. Networks of 128 nodes take much longer, so they run a tenth of the seeds.
+//
+// It runs "g2g sim" of both on the same scenarios. A fault that takes more than 30 s to detect counts as undetected.
+// TestStableNetwork in node/sim adds failures of several nodes at once.
+//
+//	BASELINE_BINARY=/path/to/g2g go test ./cmd/e2e -run '^$' -bench Detection/32 -benchtime 1x -timeout 1h
 func BenchmarkDetection(b *testing.B) {
 	baseline := os.Getenv("BASELINE_BINARY")
 	if baseline == "" {

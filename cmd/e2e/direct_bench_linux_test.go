@@ -26,6 +26,14 @@ const (
 
 // BenchmarkNAT compares a TCP tunnel with Nebula across two NATs, with 100 Mbit/s links and 20 ms
 // of RTT. The two take turns within each round. Run it with -benchtime 1x.
+//
+// The scenes have one or four downloads, while the client's router drops 0%, 1% or 5% of the packets in each direction.
+// The results with loss depend on the kernel's net.ipv4.tcp_congestion_control. g2g has its default settings. Nebula
+// has hole punching turned on, and has left its relay before the measurements begin.
+//
+// Each figure is the median of three rounds. The download rate is the total over six seconds, after a warm-up of two.
+// The relay's share counts all bytes that the public host sent during the downloads. The benchmark takes about six
+// minutes.
 func BenchmarkNAT(b *testing.B) {
 	testenv.NeedPrograms(b, "nebula", "nebula-cert", "tc")
 	n := newTwoNATs(b)

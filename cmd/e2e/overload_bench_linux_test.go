@@ -11,6 +11,8 @@ import (
 
 // BenchmarkOverload starves 100 nodes of CPU for a minute, and prints their load until it has had time
 // to return to idle. The nodes share one core. Run it with -benchtime 1x.
+//
+// The nodes run at the lowest priority, and 32 busy loops starve them. The benchmark takes about six minutes.
 func BenchmarkOverload(b *testing.B) {
 	const nodes, competitors, step = 100, 32, 10 * time.Second
 	oneCore := []string{"taskset", "-c", "0"}

@@ -139,6 +139,9 @@ func median(values []float64) float64 {
 
 // BenchmarkProxy compares two nodes with two HAProxy processes for unary gRPC calls. The pairs take
 // turns within each round, and the table shows medians. Run it with -benchtime 1x.
+//
+// Each load has seven rounds. The client, both proxies and the backend share the same cores. Together with
+// BenchmarkDistantStream, it takes about four minutes.
 func BenchmarkProxy(b *testing.B) {
 	testenv.NeedPrograms(b, "haproxy", "openssl", "bash")
 	backend := startLoadServer(b).address

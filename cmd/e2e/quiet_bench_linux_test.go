@@ -11,6 +11,9 @@ import (
 
 // BenchmarkQuietDevice measures the traffic of a device behind NAT with the settings of the deployment
 // guide, in a network of 32. Every member then calls it, and it loses its link. Run it with -benchtime 1x.
+//
+// Of the 31 other members, one or all are public. After two minutes, the benchmark counts the device's IP bytes for
+// ten.
 func BenchmarkQuietDevice(b *testing.B) {
 	const settleMinutes, minutes, minutesPerMonth = 2, 10, 30 * 24 * 60
 	for _, public := range []int{1, 31} {

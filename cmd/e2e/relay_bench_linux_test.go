@@ -11,6 +11,10 @@ import (
 )
 
 // BenchmarkRelay measures a relay's throughput and its cost when idle. Run it with -benchtime 1x.
+//
+// The throughput is the median of seven rounds of two seconds, and the relay's byte counter confirms which path each
+// download took. The idle cost is measured for 30 s after two minutes. The benchmark takes about three and a half
+// minutes.
 func BenchmarkRelay(b *testing.B) {
 	b.Run("tunnel", benchmarkRelayedTunnel)
 	b.Run("idle", benchmarkIdleRelay)

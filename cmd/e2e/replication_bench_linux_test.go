@@ -16,6 +16,8 @@ import (
 // BenchmarkReplication copies samples of 768 values between nodes that are 100 ms apart, with
 // data.rate at its maximum. It reports the rate of one receiver from its first samples on, and the
 // largest anonymous memory of a sender and of a receiver. Run it with -benchtime 1x.
+//
+// The delay is added above TCP, and memory is sampled every 20 ms. The benchmark takes about four minutes.
 func BenchmarkReplication(b *testing.B) {
 	for _, c := range []struct {
 		name                        string

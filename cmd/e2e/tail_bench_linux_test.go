@@ -28,6 +28,9 @@ const (
 
 // BenchmarkTailLatency measures small calls through two nodes while those do other work. Run it with
 // -benchtime 1x.
+//
+// A run has only about 1,500 calls for each kind of work, so its p99.9 varies widely. The published figures are the
+// medians of seven runs.
 func BenchmarkTailLatency(b *testing.B) {
 	for _, procs := range []int{1, 2} {
 		b.Run(fmt.Sprint("GOMAXPROCS=", procs), func(b *testing.B) { benchmarkTail(b, procs) })

@@ -57,8 +57,8 @@ var faultCases = []faultCase{
 }
 
 // TestOutcomes is the specification of failure detection: it bounds the outcome of each fault, whatever the mechanism.
-// With -v it prints the table that docs/internals/benchmarks.md refers to. OUTCOMES_SEEDS sets the number of seeds per
-// row.
+// With -v it prints the simulated detection times of docs/reference/performance.md. OUTCOMES_SEEDS sets the number of
+// seeds per row.
 func TestOutcomes(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -32,6 +32,10 @@ const lateService = "shop.Stock"
 // TestScale checks that every member is reachable in a network larger than the view (M13, M17). All
 // nodes join with one standing token, so the late ones appear in very few views. All times are
 // simulated. The figures in docs/reference/performance.md come from this test's log.
+//
+// The simulation runs the real gossip, query and lookup code, and accounts for handshakes. The members that are looked
+// up join last. The log also has the calls per query, the cost of looking for a missing service, and how many views
+// list each node. The test takes 3 minutes with -nodes 1000 -churn 60, and 17 minutes with -nodes 10000.
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

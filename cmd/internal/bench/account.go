@@ -123,7 +123,9 @@ func methodsOf(account map[string]float64) (methods []string) {
 	return methods
 }
 
-// startFields returns the table row for the cost of starting a node.
+// startFields returns the table row for the cost of starting a node. A node verifies each peer's admission chain once
+// and performs a few handshakes. The rest of the cost does not depend on the size of the network. Building with
+// CGO_ENABLED=0 avoids the cost of loading the C library.
 func startFields(b View) []cli.Field {
 	return []cli.Field{{Label: "startup",
 		Value: fmt.Sprintf("%.0f ms of CPU time, %.1f outbound handshakes, %.1f joins, %.1f exchanges, %.1f pushes, "+
