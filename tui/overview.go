@@ -69,7 +69,8 @@ func drawBody(a area, s *scene) {
 	}
 }
 
-// framed reports whether the screen is large enough for panels to have full borders.
+// framed reports whether the screen is large enough for panels to have full borders. A smaller one also
+// omits the data and certificate panels.
 func (s *scene) framed() bool { return s.w >= 100 && s.h >= 30 }
 
 // A placedPanel is a panel with its area.

@@ -10,6 +10,10 @@ import (
 
 // The checks in this file find input that has a second plausible reading. Each warning states the
 // reading that was taken, and names the option for the other.
+//
+// By default, a first row such as country,2019,2020 is a sample, and one such as 0,1,2 is a header. The
+// separator in 1,200 or 1.200 is a decimal one. A header that is one name short leaves a first column of
+// integers as row numbers, and under any other short header every numeric column is loaded.
 
 // warnOfHeader warns if a line that was skipped as a header could be a sample, or if the first sample
 // could be a header. The first argument holds all examined records, and body holds those that are

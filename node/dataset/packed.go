@@ -301,7 +301,8 @@ func (c candidate) isMinor(numericColumns int) bool {
 }
 
 // resolve decides between the candidates and the columns that would otherwise be loaded. It selects
-// a candidate that is clearly the data, and refuses ambiguous input.
+// a candidate that is clearly the data, and refuses ambiguous input. A candidate is clearly the data if
+// there are no numeric columns, or if it has fractions and more values than there are such columns.
 func (l *layout) resolve(body []record, candidates []candidate) error {
 	if l.vectors {
 		return l.checkRivals(body, candidates)

@@ -155,8 +155,9 @@ func (s shape) hasHeader(other shape) bool {
 	return s.named && (startsNoLater || fitsBetter)
 }
 
-// beats reports whether s is a better table than that of a rarer separator. Finding more integers is
-// not enough, because labels often contain some.
+// beats reports whether s is a better table than that of a rarer separator: if only s fits the header,
+// the quotes or the rows, or if it finds more fractions. Finding more integers is not enough, because
+// labels such as "room 12" often contain some.
 func (s shape) beats(rarer shape) bool {
 	switch {
 	case rarer.excludes(s):

@@ -72,7 +72,8 @@ func (t *sampleTx) verifyNext() (signature.Sum, error) {
 	}
 	// The stored sum depends on the order of all changes: subtracting a huge value does not restore the digits that
 	// adding it rounded away. An undisturbed scan adds in the order of the keys, so it gives the same result on every
-	// node. The correction is stored later, because a heartbeat must not wait for the disk.
+	// node. The correction is stored later, because a heartbeat must not wait for the disk. A repair takes up to two
+	// complete scans, which is 200 heartbeats for a full store, and more if its samples have over 64 dimensions.
 	t.s.corrected = &recomputed
 	return recomputed, nil
 }

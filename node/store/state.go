@@ -188,6 +188,9 @@ func isUnmapped(db *bbolt.DB) bool {
 
 // recoverMapping reopens the database after a write lost the memory map, and returns the error for that write. The
 // first committedSize bytes of the file hold all of its data. The caller holds d.mu.
+//
+// When a database outgrows its map, bbolt doubles the map, or adds 1 GiB once it has reached that size. A limit on
+// virtual memory can make that fail.
 func (d *Dir) recoverMapping(committedSize int64, cause error) error {
 	if err := d.reopen(committedSize); err != nil {
 		lost := fmt.Errorf("cannot reopen %s after failing to map it into memory: %w; %s, then restart the node",

@@ -21,7 +21,8 @@ const (
 )
 
 // BulkLimit returns the largest batch for a rate limit in bytes per second. It is MaxBatch at the
-// default rate.
+// default rate, and at higher ones what the rate allows in batchTime. A node fetches one batch at a time
+// and sends at most four, so batches hold at most five times MaxBulk, however many peers it has.
 func BulkLimit(rate float64) int { return min(max(int(rate*batchTime.Seconds()), MaxBatch), MaxBulk) }
 
 // A Link adapts the batch size to the path from one peer. The zero Link is ready to use.
@@ -69,6 +70,8 @@ func (l *Link) Received(size, least int, elapsed time.Duration) (pause time.Dura
 	// A bulk batch is at most twice what the link has just carried, so it does not outlast a sync.
 	largest := max(min(l.Limit, 2*size), MaxBatch)
 	l.batch = min(max(batch, least, MinBatch), largest)
+
+	// The link stays idle for as long as it was busy, unless the batch was too brief to hold up gossip.
 	timelyBulk := size > MaxBatch && busy <= batchTime
 	if busy < batchTime/4 || timelyBulk {
 		return 0

@@ -182,7 +182,8 @@ func (c *Chooser) Part(now time.Time, peer Candidate, bytes, fresh int) {
 }
 
 // Ended records a completed transfer of the given number of bytes in both directions, of which
-// fresh were new data. The less of it was new, the longer the peer's backoff.
+// fresh were new data. The less of it was new, the longer the peer's backoff. It starts at minBackoff
+// and doubles after each empty transfer, up to maxBackoff.
 func (c *Chooser) Ended(now time.Time, peer Candidate, bytes, fresh int) {
 	b := c.record(peer)
 	bytes += b.bytes

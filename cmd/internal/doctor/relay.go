@@ -15,7 +15,9 @@ import (
 const addRelayHint = "run another member that all peers can reach, with relay.offer enabled"
 
 // relays checks the node's relays and its work as a relay. These conditions are not among the node's
-// own findings, because a healthy network can have them permanently.
+// own findings, because a healthy network can have them permanently. It warns if the node has one relay
+// and cannot use another in relay.use, if both relays share a host, if some peers cannot connect and
+// relay.use is empty, if some are too old to call through a relay, or if the node is a full relay.
 func (d *doctor) relays(s api.StatusView) {
 	r := s.Relay
 	unreachable := slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Unreachable })

@@ -282,7 +282,8 @@ func (h *handlers) saveJournal() {
 	_ = h.save(f, members) // logged; handlers must also run while the disk is full
 }
 
-// errStaleQueue means that the queue file is out of date and could not be removed.
+// errStaleQueue means that the queue file is out of date and could not be removed. The handler of a
+// saved broadcast then does not start, and runs after a restart if the broadcast is still in the file.
 var errStaleQueue = errors.New("cannot record the run in the data directory")
 
 // saveQueue writes the queued broadcasts. If that fails, it removes the file, because an outdated file could make

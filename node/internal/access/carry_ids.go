@@ -14,7 +14,8 @@ import (
 const copyFraction = 1.0 / 4
 
 // keepsIDOut reports whether r evicts an ID that is to stay out of the opened branches too. That requires a chain over
-// which its signer had authority, because a copy would give force to any other record.
+// which its signer had authority, because a copy would give force to any other record. An ID that has joined again
+// elsewhere is left out.
 func (p *planner) keepsIDOut(r pki.Ruling) bool {
 	links := p.bySubject[subject{node: r.Node}]
 	evicted := slices.ContainsFunc(links, func(l *link) bool { return evicts(r, l) })
@@ -69,7 +70,8 @@ func (p *planner) carryByID(space float64) {
 	}
 }
 
-// spaceForCopies returns how many records carryByID may add.
+// spaceForCopies returns how many records carryByID may add. The table must stay below its warning, and the signer
+// within copyFraction.
 func (p *planner) spaceForCopies() float64 {
 	usage, _ := p.rulingUsage(p.Rulings...)
 	belowWarning := warnFraction*usage.limit - usage.used - 1

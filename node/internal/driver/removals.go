@@ -9,7 +9,8 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 )
 
-// A node enforces a removal at once, but reports it only when a crash can no longer undo it.
+// A node enforces a removal at once, but reports it only when a crash can no longer undo it. Events do not
+// wait for a full disk, however.
 
 const (
 	// Each write of access records replaces a whole file. Those that no caller waits for are spaced

@@ -23,7 +23,7 @@ const (
 )
 
 // Widen makes Maintain keep another MaxProviders matches of l, up to MaxBusyProviders, until busyLife
-// after the last call. It does not block.
+// after the last call. A client calls it once a second while all of its providers are busy. It does not block.
 func (f *Finder) Widen(l wire.Lookup) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
