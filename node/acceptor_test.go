@@ -93,7 +93,8 @@ func (a *attacker) welcomeWith(contact *gossippb.Envelope) *gossippb.RegisterWel
 }
 
 // An attacker that is not a server-mode member of the token's network waits for joiners, at an address that it has
-// taken over or slipped into a token. The joiner detects this before it has sent anything but a hello.
+// taken over or slipped into a token. The joiner detects this before it has sent anything but a hello. A joiner that
+// has the founder key has signed nothing with it by then.
 func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {

@@ -127,7 +127,8 @@ func TestApplicationCarriesEveryService(t *testing.T) {
 }
 
 // No path leads from an application's forward, or from a member's own connection, to anything but a valid service of the
-// application's backend.
+// application's backend. The inner service must have a valid name outside the package g2g, and a route accepts only its
+// own form of path.
 func TestApplicationPathsReachNothingElse(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode string) {
 		var strays atomic.Int32
@@ -237,7 +238,7 @@ func TestApplicationNamesakes(t *testing.T) {
 }
 
 // An application's messages can exceed proxy.max_message. Only the limits of its client and backend apply, with their own
-// errors.
+// errors. The nodes pass messages on in pieces and do not decompress them, so a huge one cannot exhaust their memory.
 func TestApplicationCarriesLargeMessages(t *testing.T) {
 	inBothModes(t, func(t *testing.T, mode string) {
 		runApplication(t, mode, &backend{options: []grpc.ServerOption{grpc.MaxRecvMsgSize(1 << 20)}}, func(p *proxyFixture) {

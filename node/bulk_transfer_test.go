@@ -185,7 +185,7 @@ func TestBulkResponseLimits(t *testing.T) {
 }
 
 // A node sends no more at once than its own data.rate allows, whatever a member asks for. A member
-// that does not read loses its slot.
+// that does not read loses its slot. Its batch is dropped after 2 s.
 func TestBulkRequestLimits(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {

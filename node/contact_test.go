@@ -33,7 +33,8 @@ func expectInvalid(t *testing.T, err error, reason string) {
 }
 
 // A server-mode member forges the records of others: with a corrupt signature, signed with its own key, from another
-// network, or with another node's chain. It also introduces itself with another member's record.
+// network, or with another node's chain. It also introduces itself with another member's record. A record must be
+// signed by the member that it describes, so all are rejected.
 func TestForgedMemberRecordsAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()

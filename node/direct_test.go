@@ -271,7 +271,8 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 	})
 }
 
-// An edge offers a direct connection only to a caller that is a member.
+// An edge offers a direct connection only to a caller that is a member. A non-member could otherwise learn the edge's
+// address, or make it dial.
 func TestOnlyAMemberGetsAnOffer(t *testing.T) {
 	runDirectNetwork(t, func(d *directNetwork) {
 		for isMember, caller := range map[bool]*attacker{

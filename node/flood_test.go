@@ -90,7 +90,7 @@ func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 
 // A server-mode member that may nominate pushes 100,000 records of members that do not exist, with valid signatures,
 // chains and addresses. The node stays within its limits and keeps its honest peers, and members still connect in both
-// directions.
+// directions. The records cost it at most about 20 MB.
 func TestMemberPushesInventedRecords(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
@@ -147,7 +147,8 @@ func (nw *testNetwork) rootAttacker(ip string, of *testNode) *attacker {
 }
 
 // A member sends a message of 1 GiB to each method of the Gossip port. The node rejects it after reading its length. Its
-// heap stays small, and it keeps its peer.
+// heap stays small, and it keeps its peer. A node buffers at most 65 KiB per message, or proxy.max_message if it hosts
+// application services.
 func TestMemberSendsAHugeMessage(t *testing.T) {
 	serial(t)
 	runNetwork(t, 0, func(nw *testNetwork) {

@@ -68,7 +68,8 @@ func TestLoadDataSurvivesItsCallback(t *testing.T) {
 	})
 }
 
-// A node survives a panic in any application callback, and works again once the callback does.
+// A node survives a panic in any application callback, and works again once the callback does. A member that triggers
+// one in a handler learns only that its call failed, and the node limits what it logs.
 func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var broken atomic.Bool

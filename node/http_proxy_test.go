@@ -192,7 +192,10 @@ func TestHTTPProxyReachesMembers(t *testing.T) {
 	})
 }
 
-// A request that the proxy must not serve gets its status, and reaches no backend.
+// A request that the proxy must not serve gets its status, and reaches no backend. That includes requests for internet
+// hosts, IP addresses and the node's own services. A web page could reach the port directly, as through DNS rebinding,
+// so the proxy accepts only CONNECT and absolute URLs, which a browser sends only to its configured proxy. Against
+// pages in a browser that does use the proxy, it refuses a request whose Origin names another host.
 func TestHTTPProxyRefuses(t *testing.T) {
 	runHTTPProxy(t, func(p *httpFixture) {
 		withRoute("app", config.ProtocolGRPCApp, p.sites[p.web1].at)(p.web1)
@@ -259,7 +262,7 @@ func TestHTTPProxyRefuses(t *testing.T) {
 }
 
 // A name counts only among the members that the rule allows, and a rule with a name never falls back to the one for every
-// service.
+// service. A member can take another's name, so a name that several live, allowed members have is refused.
 func TestHTTPProxyNamesakesAndNamedRules(t *testing.T) {
 	testenv.Medium(t)
 	runHTTPProxy(t, func(p *httpFixture) {
@@ -285,7 +288,7 @@ func TestHTTPProxyNamesakesAndNamedRules(t *testing.T) {
 }
 
 // A response or tunnel ends when its member loses access, and the client can tell that it was cut off. Other changes of
-// the rule leave it alone.
+// the rule leave it alone. The member in a host name only narrows the rule's list.
 func TestHTTPProxyEndsExcludedTunnels(t *testing.T) {
 	testenv.Medium(t)
 	runHTTPProxy(t, func(p *httpFixture) {

@@ -93,7 +93,8 @@ func TestGossipPortRefusesNonMembers(t *testing.T) {
 // chainNetwork returns the ID of the network that the attacker's chain belongs to.
 func chainNetwork(a *attacker) string { return a.chain.Links()[0].Network.String() }
 
-// A client-mode member is refused what only server-mode members may do.
+// A client-mode member is refused what only server-mode members may do. It cannot push gossip, sync nominations,
+// approve joins or send hints, even within an exchange.
 func TestClientModeMemberIsHeldToItsMode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		founder := nw.startFounder()

@@ -184,6 +184,7 @@ func TestHTTPThroughRotations(t *testing.T) {
 
 // A listener refuses callers outside its allow list. An open connection is reset when the list changes to exclude the
 // caller, or when either end loses a required role or is evicted. Closing the listener leaves its connections open.
+// Losing access still resets them.
 func TestLosingAccessEndsConnections(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -238,7 +239,8 @@ func TestLosingAccessEndsConnections(t *testing.T) {
 	})
 }
 
-// A program that lags behind must not act on what a member sent before it lost access.
+// A program that lags behind must not act on what a member sent before it lost access. Accept and Read therefore check
+// the caller again, and withhold the data.
 func TestUnreadDataOfARevokedCallerIsWithheld(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {

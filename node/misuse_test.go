@@ -58,7 +58,7 @@ func TestOnlyTheNominatorDecides(t *testing.T) {
 }
 
 // An admitted joiner sends another member's record in its ready message, to make the acceptor dial that member as if it
-// had just joined. The acceptor refuses.
+// had just joined. The acceptor refuses. It neither dials nor gossips that record, so only the joiner's own join fails.
 func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()

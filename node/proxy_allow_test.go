@@ -216,6 +216,7 @@ func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 }
 
 // The allow list of a Go service applies to calls and streams, and SetAllow ends the streams that it no longer allows.
+// Neither the handler nor its interceptors run for a member outside the list.
 func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho, func(tn *testNode) {

@@ -226,7 +226,8 @@ func TestHostileQueries(t *testing.T) {
 	})
 }
 
-// A peer's concurrent queries beyond MaxRunningPeer are refused with ResourceExhausted.
+// A peer's concurrent queries beyond MaxRunningPeer are refused with ResourceExhausted. A flood also displaces only
+// that peer's own query IDs, so it cannot make the queries of others loop.
 func TestFloodOfQueries(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho)

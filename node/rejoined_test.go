@@ -85,7 +85,8 @@ func TestListsRefuseAnIDThatTheyNeverSaw(t *testing.T) {
 }
 
 // A member renames itself twelve times, and a decoy takes its first name. Every node still finds the member under that
-// name, including one that has restarted and one that joined after the renames.
+// name, including one that has restarted and one that joined after the renames. Commands can then refuse the name as
+// ambiguous, so a thief cannot divert an eviction to the decoy.
 func TestFormerNamesAreFound(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
@@ -111,7 +112,7 @@ func TestFormerNamesAreFound(t *testing.T) {
 }
 
 // All servers that a client-mode member is connected to are evicted. They do not receive their own eviction, so they
-// cannot pass it on, but the client still learns of it.
+// cannot pass it on, but the client still learns of it. It does so by also asking servers that it does not use.
 func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		root := nw.startFounder()

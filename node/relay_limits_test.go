@@ -206,7 +206,7 @@ func (n *natNetwork) stillOpen(from, to string, count int) (open int) {
 }
 
 // A relay claims that a member calls from a certain address. The edge must not trust that address as a result: it still
-// limits the unauthenticated connections from there.
+// limits the unauthenticated connections from there. The connections of each relay have their own limits.
 func TestRelayCannotMakeAnAddressKnown(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		edge := n.edges[0]
@@ -397,7 +397,8 @@ func TestCallsBesideARelayedTransfer(t *testing.T) {
 }
 
 // Three transfers with one edge use up a very low relay.rate. The relay keeps to that rate, calls to another edge stay
-// quick, and no edge is suspected. The nodes involved advise raising the rate, until it is raised.
+// quick, and no edge is suspected. The nodes involved advise raising the rate, until it is raised. A member cannot
+// starve the others, because gossip goes first and edges take turns.
 func TestSaturatedRelay(t *testing.T) {
 	testenv.Long(t)
 	const rate = 32 << 10
@@ -504,7 +505,8 @@ func TestManyCallersAtOnce(t *testing.T) {
 }
 
 // The server name is visible on the wire, so anyone can ask a relay for an edge. Unauthenticated connections are rate
-// limited, and a member still gets through.
+// limited, and a member still gets through. The relay passes on 5 connections per second from an unknown address, and
+// known addresses have a separate allowance.
 func TestRelayLimitsUnauthenticatedCallers(t *testing.T) {
 	runNATNetwork(t, natNetwork{}, 1, 1, func(n *natNetwork) {
 		pub, edge := n.public[0], n.edges[0]

@@ -319,7 +319,8 @@ func TestDialBackFails(t *testing.T) {
 }
 
 // A revocation reaches a node that was offline, even after its author has stopped and been
-// forgotten, and survives restarts. This holds for the certificate of a client too.
+// forgotten, and survives restarts. This holds for the certificate of a client too. Every member stores every
+// revocation and fetches those that it missed, so it need not list the certificate's owner.
 func TestRevocationReachesAnOfflineNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(3)

@@ -40,7 +40,9 @@ func payAsStream(ctx context.Context, conn grpc.ClientConnInterface, opts ...grp
 	return stream.Trailer(), err
 }
 
-// Once a handler has run, neither its trailers nor its error make any kind of caller repeat the call.
+// Once a handler has run, neither its trailers nor its error make any kind of caller repeat the call. A backend or a
+// handler could claim that the call was not sent, so a route strips that trailer, and a node overrides that of a
+// handler. Error texts cause no retry once trailers have arrived.
 func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 	type result struct {
 		trailer metadata.MD

@@ -282,7 +282,8 @@ func TestHostileDataSender(t *testing.T) {
 }
 
 // A peer publishes a very different data signature, but has nothing new. It does not starve replication between the honest
-// nodes: 3,000 samples arrive within 15 s, and the lying peer gets at most 20 requests meanwhile.
+// nodes: 3,000 samples arrive within 15 s, and the lying peer gets at most 20 requests meanwhile. While other peers
+// have new data, a peer that delivers none gets at most half of a node's requests.
 func TestFalseSignatureAttractsLittle(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -301,7 +302,8 @@ func TestFalseSignatureAttractsLittle(t *testing.T) {
 }
 
 // A member sends invalid transfer requests, never acknowledges what it gets, and holds as many calls open as it can. It
-// is refused, gets no more than data.rate allows, and other members are still served.
+// is refused, gets no more than data.rate allows, and other members are still served. It holds only one of the node's
+// four transfer slots.
 func TestHostileDataRequester(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {

@@ -149,7 +149,7 @@ func TestClientCannotNominateDespiteFlag(t *testing.T) {
 }
 
 // Each case breaks one invariant in a chain that is otherwise valid and correctly signed. The numbers refer to the
-// invariants in the documentation of Chain.
+// invariants in the documentation of Chain. One of them keeps a client-mode member from admitting a node.
 func TestChainInvariants(t *testing.T) {
 	nw, foreign := newNetwork(t, "home"), newNetwork(t, "away")
 	a, b, outsider := namedIdentity(t, "a"), namedIdentity(t, "b"), namedIdentity(t, "stranger")

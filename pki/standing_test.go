@@ -205,7 +205,8 @@ func TestRevokedStandingToken(t *testing.T) {
 	}
 }
 
-// The key of a standing token has a link in the chain, but cannot act as a member.
+// The key of a standing token has a link in the chain, but cannot act as a member. It can neither authenticate as a
+// node nor sign revocation records.
 func TestStandingTokenIsNotAMember(t *testing.T) {
 	nw := newNetwork(t, "home")
 	token, pod := nw.standing(t, 1, Server), nw.pod(t, 1, Server)

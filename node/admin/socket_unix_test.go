@@ -13,7 +13,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// A forward's Unix socket replaces a stale socket, but not a live one, an empty file or a link.
+// A forward's Unix socket replaces a stale socket, but not a live one, an empty file or a link. It has mode 0600 before
+// it accepts connections, which keeps other local users out.
 func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0)) // so that the socket's mode cannot come from the umask
 	t.Chdir(t.TempDir())
@@ -45,7 +46,8 @@ func TestForwardSocketReplacesOnlyAStaleOne(t *testing.T) {
 	wantMode(t, "s", 0o600)
 }
 
-// A route must not lead to the admin socket, even before the socket exists or through a link.
+// A route must not lead to the admin socket, even before the socket exists or through a link. The node therefore
+// compares the files again before each connection.
 func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	check := func(path string) error { return CheckBackends(dir, config.Passage{Address: "unix:" + path}) }

@@ -180,7 +180,8 @@ func newChannel(peersPerTier int) (*channel, balancer.Balancer) {
 
 // Whatever connections do and however the order changes, calls go to the first tier that has a connected peer. They wait
 // while a peer may still connect, and fail when none can. Peers outside the order have no connection, and every lease is
-// returned.
+// returned. All peers have the same address here, because a member that advertises another's must not replace it or
+// receive its calls.
 func TestPolicyFollowsTheOrder(t *testing.T) {
 	for seed := range uint64(40) {
 		testutil.Bubble(t, func(t *testing.T) {

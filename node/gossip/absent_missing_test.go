@@ -205,7 +205,8 @@ func TestOrdinaryAbsencesAreNotReportedAsMissing(t *testing.T) {
 }
 
 // A client cannot make a node forget a missing member, and a peer's report can neither mark a running member
-// as missing nor date an absence in the future. A node with a full view reports nobody as missing.
+// as missing nor date an absence in the future. A node with a full view reports nobody as missing. Reports about a
+// member that the node has never seen are ignored too.
 func TestAbsenceReportsAreValidated(t *testing.T) {
 	nw := convergedNetwork(t, 1, 6, 10*time.Second)
 	a, liar, gone := nw.nodes[0], nw.nodes[1], nw.nodes[4:]

@@ -21,7 +21,8 @@ func (tn *testNode) grantRoles(subject *testNode, held pki.Roles) {
 // rolesOf returns the roles that this node believes subject to hold.
 func (tn *testNode) rolesOf(subject *testNode) pki.Roles { return tn.Roles().Of(subject.chain).Roles }
 
-// Grants that need several pulls are applied together or not at all.
+// Grants that need several pulls are applied together or not at all. An attacker could otherwise interrupt the pulls,
+// and leave a node with a grant but without the one that overrides it.
 func TestInterruptedPullOfGrants(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	list := make([]pki.Grant, 300)

@@ -105,6 +105,7 @@ func TestOffersAreLimited(t *testing.T) {
 }
 
 // A restarted server applies the grants that its clients offer, but is not synchronized while the other server is down.
+// Only servers that it knew before count, because clients could falsely claim that it has missed nothing.
 func TestOffersDoNotCountTowardCatchingUp(t *testing.T) {
 	_, a, b := convergedPair(t)
 	for _, name := range []string{"x", "y", "z"} {

@@ -225,6 +225,7 @@ func TestRevocationRecordsConvergeInAnyOrder(t *testing.T) {
 
 // A member that may nominate signs thousands of evictions of nonexistent nodes, and pushes them to one victim. The
 // victim's table and traffic stay bounded. An eviction by the rogue's ancestor still spreads, even that of the rogue.
+// The flood cannot displace the records of signers with shorter admission chains.
 func TestFloodOfRevocationRecords(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -87,7 +87,8 @@ func (a *attacker) refusal(t *testing.T) string {
 	}
 }
 
-// Frames that no gRPC library would send cost the sender its stream or connection, and do not affect other clients.
+// Frames that no gRPC library would send cost the sender its stream or connection, and do not affect other clients. Any
+// local program can send them, so they must not push the node's memory use past its limits.
 func TestForwardUnderAttack(t *testing.T) {
 	var calls atomic.Int32
 	conn := forwardTo(t, grpcPeer(t, first, &calls, echoAll))

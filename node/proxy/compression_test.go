@@ -19,7 +19,9 @@ type scriptedConn struct {
 
 func (c scriptedConn) Read(b []byte) (int, error) { return c.Reader.Read(b) }
 
-// FuzzEncodingConn checks that valid frames arrive as they were sent, apart from the name of one header.
+// FuzzEncodingConn checks that valid frames arrive as they were sent, apart from the name of one header. Any local
+// program can send malformed frames to a grpc-app forward. The port then closes the connection, and it holds at most
+// maxBlock bytes of a header block.
 func FuzzEncodingConn(f *testing.F) {
 	compressed := request("/a.B/Say", "grpc-encoding=zstd", "other=grpc-encoding")
 	f.Add(newScript().call(1, compressed...).call(3, compressed...).sent.Bytes())

@@ -245,7 +245,10 @@ var (
 	grpcType = regexp.MustCompile(`^content-type=application/grpc($|[+;])`)
 )
 
-// FuzzFilter compares how package http2 reads the input and the output of the filters in both directions.
+// FuzzFilter compares how package http2 reads the input and the output of the filters in both directions. A member can
+// send arbitrary frames to a route in connection mode, so the filter decodes and rebuilds every header block. A forged
+// identity, another service, an ambiguous path, an oversized block, HTTP/1 and extension frames must not reach the
+// backend.
 func FuzzFilter(f *testing.F) {
 	for fields := range refusedRequests() {
 		if s := newScript().call(1, *fields...).call(3, request("/a.B/Say", "g2g-peer-id=forged", "k=v")...); s.sent.Len() < 1000 {

@@ -12,7 +12,7 @@ import (
 var hostGrammar = regexp.MustCompile(`^([a-z_][a-z0-9_-]*)(?:\.([a-z0-9.-]+|g2gn1_[a-z0-9]{26,}))?\.g2g\.?$`)
 
 // FuzzProxyRequest checks that the proxy serves a request only if its own URL names a service of the network, and that the
-// destination is the one that it names.
+// destination is the one that it names. A client can invent service names, so they never become metric labels.
 func FuzzProxyRequest(f *testing.F) {
 	for _, host := range []string{
 		"web.g2g", "Web.db-1.example.G2G.:80", "web.g2gn1_" + strings.Repeat("a", 26) + ".g2g", "web.g2gn1_a.g2g", "g2g.g2g", "web..g2g",

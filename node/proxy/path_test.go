@@ -11,7 +11,9 @@ import (
 // applicationPath is the grammar of a call to an application, written without the parser's functions.
 var applicationPath = regexp.MustCompile(`^/[^/]+/[A-Za-z_]\w*(\.[A-Za-z_]\w*)*/[^/.][^/]*$`)
 
-// FuzzParsePath checks that whatever a backend can get is a plain path of two parts, in the package that the path names.
+// FuzzParsePath checks that whatever a backend can get is a plain path of two parts, in the package that the path
+// names. Dot segments, escapes, separators and control characters are refused, because a backend could parse them
+// differently.
 func FuzzParsePath(f *testing.F) {
 	for _, seed := range []string{
 		"/a.B/Say", "/a.B/g2g.Tunnel", "/app/a.B/Say", "/app/g2g/Tunnel", "/app/g2g/Check", "/app/g2g/Other", "/app/g2g.Gossip/Ping",

@@ -236,7 +236,8 @@ func groupItem(number byte) []byte {
 	return group{number: number, names: make([]uint32, groupWidth)}.encode()
 }
 
-// The messages of a comparison have fixed sizes or limits, and are accepted only where they belong.
+// The messages of a comparison have fixed sizes or limits, and are accepted only where they belong. A member therefore
+// cannot occupy a node with malformed or endless bucket hashes.
 func TestMalformedComparisonsAreRefused(t *testing.T) {
 	s := storeWithSamples(t, 1, 5)
 	largestBody := rangeSetSize + (maxRequest-requestHead-rangeSetSize)/4*4

@@ -139,7 +139,8 @@ func TestDeletionReachesAll(t *testing.T) {
 	expectSampleCount(t, 60, nodes...)
 }
 
-// A node keeps a sample that it loaded itself when another node deletes it, and the others get it back from there.
+// A node keeps a sample that it loaded itself when another node deletes it, and the others get it back from there. This
+// limits the harm of fabricated tombstones, which affect only replicas whose origin is unknown.
 func TestOwnSamplesSurviveOthersDeletions(t *testing.T) {
 	// a and b load the same 30 samples.
 	a, b, c := storeWithSamples(t, 1, 30), storeWithSamples(t, 1, 30), emptyStore(t)
@@ -229,7 +230,8 @@ func firstValues(t *testing.T, s *Samples) map[int]bool {
 }
 
 // A full store holds a uniform random subset of the samples it was offered, regardless of order and repeats. Each node picks
-// a different subset, and keeps its own samples.
+// a different subset, and keeps its own samples. Fabricated samples therefore never displace those that a node has
+// loaded.
 func TestFullSetIsUniform(t *testing.T) {
 	const slots, own, offered = 400, 100, 3000
 	storesHolding := map[int]int{} // for each offered sample, the number of stores that kept it

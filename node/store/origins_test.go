@@ -146,7 +146,8 @@ func TestRestoreLosesNothing(t *testing.T) {
 	}
 }
 
-// No member can delete the samples of a running origin permanently.
+// No member can delete the samples of a running origin permanently. The origin keeps its samples and overrides the
+// purge, and its node logs a warning.
 func TestOriginOverridesPurges(t *testing.T) {
 	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 	replicateInRing(t, a, b)
@@ -179,7 +180,7 @@ func TestPurgeReachesOlderPeers(t *testing.T) {
 }
 
 // When the space for manifests runs out, a store forgets those of origins without samples. If it can forget none, it
-// reports NoRoom.
+// reports NoRoom. A member could otherwise exhaust its memory with manifests for made-up origins.
 func TestManifestsAreBounded(t *testing.T) {
 	s, origin := emptyStore(t), storeWithSamples(t, 2, 10)
 	s.limits.manifestBytes = 10 * (manifestOverhead + 200)

@@ -9,7 +9,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-// Data that a socket has buffered for a revoked peer must not be delivered once an outage ends.
+// Data that a socket has buffered for a revoked peer must not be delivered once an outage ends. The caller resets the
+// connection, which discards that data.
 func TestRevokingChannelConnectionDiscardsUnsentData(t *testing.T) {
 	l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	defer l.Close()

@@ -184,7 +184,8 @@ func TestClientVerifiesAgainAfterHandshake(t *testing.T) {
 	})
 }
 
-// Neither port issues session tickets, clients cache none, and a resumed session would be rejected.
+// Neither port issues session tickets, clients cache none, and a resumed session would be rejected. Every handshake
+// therefore exchanges new keys, and recorded traffic cannot be used to resume a session.
 func TestSessionsAreNotResumed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)

@@ -75,7 +75,7 @@ func eachWay(t *testing.T, name string, test func(*testing.T, registerFunc)) {
 }
 
 // Whatever a service descriptor does with its interceptor, no handler runs for a non-member, and every handler knows its
-// caller.
+// caller. The call is rejected before any message is decoded.
 func TestDescriptorsCannotBypassAuthorization(t *testing.T) {
 	for name, register := range map[string]func(grpc.ServiceRegistrar, any){
 		"as generated":        func(r grpc.ServiceRegistrar, e any) { r.RegisterService(echoDesc("test.Echo"), e) },

@@ -52,7 +52,8 @@ func TestLookupRoundTrip(t *testing.T) {
 	}
 }
 
-// A signed record cannot be forged, left out or passed off as another member's.
+// A signed record cannot be forged, left out or passed off as another member's. Searches and g2g evict NAME rely on
+// this, because any member that relays a lookup could forge its result.
 func TestLookupRecordsAreVerified(t *testing.T) {
 	nw := newNetwork()
 	oak := Record{Contact: nw.signedServerRecord(), State: view.Dead, Stalled: true, Age: time.Second, Depth: 1}

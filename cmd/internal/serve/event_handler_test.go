@@ -422,6 +422,8 @@ func TestFullQueue(t *testing.T) {
 	}
 }
 
+// A query's answer is the output of its handler. At most maxQueryHandlers run concurrently, so a member that floods a
+// node with queries cannot start any number of programs.
 func TestQueryHandlers(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()

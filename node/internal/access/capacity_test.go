@@ -63,7 +63,9 @@ type smallWorld struct {
 }
 
 // Sponsors under several roots admit, grant and evict two at a time, neither knowing of the other's change. When a table
-// is full, the operator follows the advice in the error. Dropping records must never change a member's access.
+// is full, the operator follows the advice in the error. Dropping records must never change a member's access. Signers
+// stop before the limit and displace only the records of evicted signers, so an evicted member gains nothing by waiting
+// for the table to fill.
 func TestFullTablesChangeNoAccess(t *testing.T) {
 	testenv.Long(t)
 	for seed := range uint64(3) {

@@ -8,7 +8,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An evicted ID stays out of every branch that a retirement keeps, although its known chain lies in none of them.
+// An evicted ID stays out of every branch that a retirement keeps, although its known chain lies in none of them. The
+// retirement copies the eviction for that purpose.
 func TestRetirementKeepsEvictedIDsOut(t *testing.T) {
 	w, root := newWorld(t)
 	ops := w.admit(root, "ops", token1)

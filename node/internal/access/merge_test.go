@@ -101,7 +101,8 @@ func (w *world) checkMerged(rem *removal) (checked int, problem string) {
 
 // Two removals that have not seen each other together evict every member that either of them evicts, whichever is
 // signed first and whichever arrives first. The only exceptions are in the threat model: a signer can replace its own
-// record, and an evicted signer's records end, which must be reported.
+// record, and an evicted signer's records end, which must be reported. A keep exempts a member from its own record
+// only.
 func TestKeepsOverrideNoOtherSigner(t *testing.T) {
 	checked := 0
 	for seed := range testenv.ByTier[uint64](2, 10, 100) {

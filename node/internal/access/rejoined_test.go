@@ -108,7 +108,8 @@ func (w *world) checkLists(signer *member, req Request, evicted map[*member]bool
 
 func isSeparator(r rune) bool { return strings.ContainsRune(" ,;:", r) }
 
-// Any nominator can write a chain for any key. Evicting that chain must not affect the key's owner.
+// Any nominator can write a chain for any key. Evicting that chain must not affect the key's owner. Allow lists
+// therefore count an eviction only with proof that the identity used that chain.
 func TestEvictionOfAChainThatWasNeverUsed(t *testing.T) {
 	w, root := newWorld(t)
 	rogue, victim := w.admit(root, "rogue", token1), w.admit(root, "victim", token2)

@@ -234,7 +234,8 @@ func TestCallsStayNear(t *testing.T) {
 }
 
 // B10: a replica that fails gets few calls until it recovers. Each row gives the lowest and highest allowed percentage
-// of failed calls, or of the calls to replica 0 if its name starts with "share".
+// of failed calls, or of the calls to replica 0 if its name starts with "share". Failing at once therefore attracts no
+// calls, and providers report no load figures that they could forge.
 func TestFailuresAreAvoided(t *testing.T) {
 	// errorsWith starts perSecond calls per second. After a warm-up, it makes the first failing replicas fail at
 	// failRate, and returns the percentage of the calls that fail during length.

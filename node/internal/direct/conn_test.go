@@ -278,7 +278,8 @@ func expectEcho(t *testing.T, c ends) {
 	}
 }
 
-// A move refuses reflected, replayed and altered proofs, and sends no data to a party that has not proved itself.
+// A move refuses reflected, replayed and altered proofs, and sends no data to a party that has not proved itself. A
+// proof is bound to the TLS session, the sender and the byte count.
 func TestFalseProofsAreRefused(t *testing.T) { synctest.Test(t, refuseFalseProofs) }
 
 func refuseFalseProofs(t *testing.T) {

@@ -83,7 +83,8 @@ func TestOnlyPublicAddressesAreDialed(t *testing.T) {
 	})
 }
 
-// Failed attempts count toward maxAttempts for a minute. Gossip can use half of the limit, and programs the rest.
+// Failed attempts count toward maxAttempts for a minute. Gossip can use half of the limit, and programs the rest. The
+// limit keeps a peer from making the node flood a third party.
 func TestAttemptsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newRefusing()

@@ -183,7 +183,8 @@ func TestCallerFollowsTheStallOfTheEdge(t *testing.T) {
 	})
 }
 
-// A peer cannot report a pause of more than an hour, and a node remembers only the latest 1,024 stalls.
+// A peer cannot report a pause of more than an hour, and a node remembers only the latest 1,024 stalls. A stall affects
+// only the connections with the peer that reported it.
 func TestStallLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newRefusing()

@@ -27,7 +27,7 @@ func liveHeap() int64 {
 }
 
 // A million distinct methods within 100 s leave the memory, the statistics and the log bounded, even if the backend
-// answers all of them.
+// answers all of them. A caller can invent names, so a method gets a label only after a backend has answered it.
 func TestDistinctMethodsAreBounded(t *testing.T) {
 	calls := testenv.ByTier(50_000, 1_000_000, 1_000_000)
 	synctest.Test(t, func(t *testing.T) {
@@ -62,6 +62,8 @@ func TestDistinctMethodsAreBounded(t *testing.T) {
 	})
 }
 
+// A caller can put line breaks or escape sequences in a method name, so the log percent-encodes them. Statistics count
+// such a name as "other".
 func TestPrintable(t *testing.T) {
 	for name, want := range map[string]string{
 		"/a.B/Get":                 "/a.B/Get",

@@ -62,7 +62,8 @@ func TestHalfOfAFullStoreFits(t *testing.T) {
 	}
 }
 
-// Parse rejects manifests that are malformed or not signed by their origin, and a valid one with any byte changed.
+// Parse rejects manifests that are malformed or not signed by their origin, and a valid one with any byte changed. A
+// member could otherwise forge a manifest to delete another node's samples.
 func TestForgedManifestsAreRejected(t *testing.T) {
 	victim, attacker := testutil.Identity("victim"), testutil.Identity("attacker")
 	good := testutil.Must(Sign(victim, 100, Set{{3, 9}})).Encoded

@@ -46,6 +46,8 @@ func TestEveryPrefixLength(t *testing.T) {
 	}
 }
 
+// A name server can forge the NAT64 prefix, so only the standard prefixes and global or unique local ones count, up to
+// maxPrefixes. TLS still authenticates the peer.
 func TestNameServerCannotChooseAnyPrefix(t *testing.T) {
 	answer := addrs("::192.0.0.170", "::ffff:192.0.0.170", "fe80::192.0.0.170", "ff02::192.0.0.170", "0:0:c000:aa::",
 		"64:ff9b:c000:aa::", "2001:db8::1", "192.0.0.170")

@@ -76,7 +76,8 @@ func randomGrants(random *rand.Rand, members []member, n int) (list []Signed) {
 	return list
 }
 
-// The order of arrival does not matter, so a replayed grant changes nothing.
+// The order of arrival does not matter, so a replayed grant changes nothing. An empty grant is kept, so that a replay
+// cannot bring back the role that it removed.
 func TestTablesConverge(t *testing.T) {
 	members := lineage()
 	for seed := range uint64(50) {
