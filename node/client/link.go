@@ -16,6 +16,9 @@ import (
 // A link is the connection to one peer, for as long as it is needed. It runs gRPC's pick_first over
 // the peer's addresses and holds a lease on a slot in the node's pool. It is also the ClientConn
 // that pick_first sees.
+//
+// A call may fail over if its stream was refused or never written. gRPC knows when that is so, and using its own
+// connections avoids guessing.
 type link struct {
 	balancer.ClientConn
 	branch    *branch

@@ -38,6 +38,12 @@ type optionSpec struct {
 
 // optionSpecs has one entry for each field of Passage but Service and Address, in the order in which options are
 // written. Parsing, printing and validation all follow this table.
+//
+// Sources and Drain are keys of a rule, not settings of their own, so that a release that does not know them
+// rejects the rule. It would ignore the variable of an unknown setting, and so start an unguarded forward or serve
+// a drained route.
+//
+// The protocol is never inferred from a name, because a misspelled service would then expose a whole backend.
 var optionSpecs = []optionSpec{
 	stringOption(pickKey, Forward, func(p *Passage) *string { return &p.Pick }),
 	stringOption("protocol", "", func(p *Passage) *string { return &p.Protocol }),

@@ -15,6 +15,9 @@ const MaxProof = 4 << 10
 
 // signed is the name of a query with Query.Signed set. Its payload holds the proof and the real name
 // and payload, because older nodes drop Request.Proof when they relay a query.
+//
+// Those nodes forward the wrapper, but cannot answer the query inside it, so wrapping every query would lose their
+// answers during an upgrade.
 const signed = "g2g.signed"
 
 // refusalPrefix starts the error of an answer from a node that refused to run its handler.

@@ -19,6 +19,10 @@ const (
 
 // Missing describes a server-mode member that went silent together with others. The record of
 // admissions keeps that fact after the view has dropped the member, and across restarts.
+//
+// Only a silence that this node or a peer has witnessed counts, except after a crash; see watchMembers. The record
+// of admissions cannot serve as a roster: most members in it may be long gone, and a node that was stopped cannot
+// know which of them left.
 type Missing struct {
 	ID    pki.ID
 	Name  string
@@ -151,6 +155,9 @@ func (am *absentMembers) reportMissing(now time.Time) {
 
 // takeAbsences adopts the reports that are newer than this node's knowledge, and corrects the older
 // ones. It ignores reports about members that it sees running or has no record of.
+//
+// Absences are not signed, because a server-mode member can already clear the resulting reports with g2g forget,
+// and cannot make a running member count as missing.
 func (am *absentMembers) takeAbsences(now time.Time, from pki.ID, reports []admissions.Report) {
 	var corrections []admissions.Report
 	for _, r := range reports {

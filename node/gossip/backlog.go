@@ -11,6 +11,9 @@ import (
 // This file spaces the dials to a peer that accepts connections but does not finish their handshakes. Such a peer is
 // suspended, or has more handshakes waiting than it has CPU time for. Every member suspects it, so if each retried at
 // a fixed pace, its load would grow with the network and it would never catch up.
+//
+// Refused and unanswered dials are not spaced. They cost the peer nothing, and the end of a partition must show at
+// once.
 
 const (
 	backlogSpacing = 250 * time.Millisecond // between such dials, for all members together

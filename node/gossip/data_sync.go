@@ -47,6 +47,9 @@ func (m *Machine) divergence(e *view.Entry) (distance float64, comparable bool) 
 }
 
 // dataSync returns whether a peer holds the same data as this node. The peer may be nil.
+//
+// Every change to the samples that this node has loaded signs a manifest with a new version, so no earlier report
+// can equal the new hash.
 func (m *Machine) dataSync(e *view.Entry) summary.Sync {
 	if e == nil || e.State != view.Alive {
 		return summary.Unknown

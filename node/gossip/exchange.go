@@ -137,7 +137,9 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	}
 	if req.Full {
 		m.crowded = now
-		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know.
+		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know. A
+		// caller with even one free slot gets a full response. Sending only as many members as it has free slots would
+		// halve the traffic of a rolling update, but in simulation it makes the last nodes slower to detect a failure.
 		reader.LimitUnknown(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
 	}
 	m.takeSummary(from, req.Summary, req.SummaryHeld)

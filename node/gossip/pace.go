@@ -50,6 +50,9 @@ func slowed(interval time.Duration, factor int) time.Duration {
 }
 
 // calm reports whether a full view has been stable. Its peers come and go, so few changes count.
+//
+// Exchanges can then slow down. Much of their cost is the heartbeats of peers that are not active, and the node
+// does not depend on those, because it probes such peers directly.
 func (m *Machine) calm(now time.Time) bool {
 	return m.view.Full() && m.mode() == pki.Server && (m.pace.changedAt.IsZero() || now.Sub(m.pace.changedAt) >= calmAfter)
 }

@@ -19,6 +19,10 @@ import (
 //
 // A part never sees the Machine. It uses the state in [part] and what its constructor is given, and asks
 // its host for everything else.
+//
+// A test can therefore run a part alone. Each part keeps its own state for each peer and each call in flight. Only
+// the core adds or removes peers, so the steps that do that for a part, such as evicting a peer, are in
+// machine_*.go, beside the exported methods that forward to the parts.
 
 // A host is what every part needs from the machine. Each part extends it.
 type host interface {

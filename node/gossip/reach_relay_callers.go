@@ -17,6 +17,9 @@ const maxCallers = 4
 
 // A caller is a peer that has failed to connect to this node. It stands for the members of its site,
 // and tests each relay for them, because no address reveals who can reach it.
+//
+// A DNS name may resolve only within one cluster, a private address may be routed between sites, and two clusters
+// may use the same ones. The test is an ordinary Reach request, so it needs no feature flag.
 type caller struct {
 	id       pki.ID
 	verdicts map[pki.ID]verdict // by relay

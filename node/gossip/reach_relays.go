@@ -271,6 +271,9 @@ func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string,
 // offersRelay reports whether this node should offer to relay. If some peer cannot reach the node, it offers only if
 // it already has edges, or if another peer can reach it and it has a public address. The edges then test whether the
 // offer is usable.
+//
+// The node does not wait for proof that it is reachable, because every node would then publish a second member
+// record just after it starts. An edge's own connection shows that the relay is reachable.
 func (rc *reachability) offersRelay() bool {
 	if !rc.cfg.Relay.Offer || rc.mode() != pki.Server {
 		return false

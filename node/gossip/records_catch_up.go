@@ -36,6 +36,12 @@ const (
 //
 // Servers that were away together have missed the same records, so only a witness fills the quorum: a peer that is
 // not returning itself. Without enough witnesses, the node has to hear from every peer.
+//
+// Each node reports for itself whether it is returning. Uptime would be the wrong test, because it misses a
+// suspension, and because in a new network or a rolling restart, servers that have just started are up to date.
+//
+// Client-mode members can supply records, which are signed, but cannot confirm that there are no more. A
+// confirmation is only a claim, and one stolen standing token yields any number of clients.
 type catchUp struct {
 	pending    map[pki.ID]awaitedPeer // the peers that have not confirmed as witnesses; nil once the catch-up is over
 	anyPeer    bool                   // the node knows no peer, so the first one counts

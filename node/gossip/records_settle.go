@@ -147,6 +147,9 @@ func (sr *signedRecords) endPullOfGrants(now time.Time, b *stagedBatch) {
 
 // queuePartialRetirements returns the records that can be applied now, out of a list that may hold only part of a
 // retirement. It stages such a retirement and reports that. If list completes staged ones, it returns those too.
+//
+// A node that is catching up waits less, so that the retirement applies before the node releases the calls that it
+// holds.
 func (sr *signedRecords) queuePartialRetirements(now time.Time, from pki.ID, list []rulings.Sealed) (ready []rulings.Sealed, queued bool) {
 	sr.staged.remove(func(b *stagedBatch) bool { return b.stage == awaitingReplacements && !sr.isNewRetirement(b.Rulings[0]) })
 	waiting := rulingsIn(sr.staged.in(awaitingReplacements))

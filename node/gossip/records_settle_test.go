@@ -81,7 +81,7 @@ func (c retirementCase) before() []*view.Contact     { return []*view.Contact{c.
 func (c retirementCase) after() []*view.Contact      { return []*view.Contact{c.kept} }
 func (c retirementCase) readmitted() []*view.Contact { return []*view.Contact{c.kept, c.stolen} }
 
-// Each subtest takes a retirement into one stage and out of it, as the table in docs/internals/design.md describes.
+// Each subtest takes a retirement into one stage and out of it, as the comment on stage describes.
 func TestStagesOfARetirement(t *testing.T) {
 	t.Run("a complete push applies at once", func(t *testing.T) {
 		c := newRetirementCase(0)

@@ -15,7 +15,19 @@ const (
 	collectLimit = time.Minute    // for one series of pulls, or one offer
 )
 
-// A stage says what staged records wait for. See "Staged records" in docs/internals/design.md.
+// A stage says what staged records wait for.
+//
+// Records leave each stage as follows:
+//
+//   - awaitingPull: They apply after the last response, and revocation records also when the series reaches a
+//     limit. Either time, a retirement can move on to one of the last two stages. They are discarded if a pull
+//     fails, or if grants reach a limit. A later pull or offer brings them again.
+//   - awaitingOffer: They apply after the last batch. They are discarded if a batch is out of order or the offer
+//     takes too long, and the sender then starts over.
+//   - awaitingGrants: They apply when the pulls of grants end, even by failing. The grants apply first, unless they
+//     need the space that the retirement frees. Only incomplete grants are discarded.
+//   - awaitingReplacements: The retirement applies with the records that complete it, or at its deadline. A
+//     stopping node discards it, unless onlyCopy is set. The node then saves it without forwarding it.
 type stage uint8
 
 const (

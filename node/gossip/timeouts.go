@@ -13,6 +13,11 @@ import (
 
 // This file decides how long a call waits for its response. As in TCP (RFC 6298), each peer has one
 // timeout, which follows the measured round trips and backs off while there is no valid measurement.
+//
+// Unlike in TCP, a failure does not double the timeout, because that would delay the second failure that a verdict
+// needs. Calls to an unreachable peer fail even while it runs, so detecting its death would take two of the longest
+// timeouts. A probe therefore fails on time, but stays open in case the answer still comes. Only an answer, or data
+// that keeps moving, raises the timeout.
 
 const (
 	// ProbeTimeout is how long to wait for a response, beyond twice the slowest recent round trip.

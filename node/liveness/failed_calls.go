@@ -23,6 +23,12 @@ type Call struct {
 
 // Failed records a failed call. If the failure can be trusted, the peer becomes a suspect, and is probed
 // again or declared dead, depending on the evidence.
+//
+// A call that timed out counts only if this node heard from some peer during it. Otherwise, a node that is repeatedly
+// paused for seconds would declare every peer that it called dead.
+//
+// One failed routine probe that took longer than longProbe causes a hint at once, to make up for the wait. It does
+// not if another recent timeout suggests message loss. A verdict still takes two failed calls.
 func (j *Detector) Failed(now time.Time, c Call) {
 	e := j.cfg.View.Get(c.To)
 	s := j.suspicion(c.To)

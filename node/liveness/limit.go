@@ -50,6 +50,9 @@ func farLimitOf(e *view.Entry) time.Duration { return max(farLimit, 2*e.Period) 
 
 // Relax raises the threshold because members exchange only once per interval. The detector learns
 // nothing from the ages meanwhile, so the usual threshold is back soon after the last call.
+//
+// Relearning the threshold would take minutes in each direction, but a partition needs the usual one within
+// seconds.
 func (j *Detector) Relax(now time.Time, interval time.Duration) {
 	if j.slack == 0 {
 		j.nextAges = now

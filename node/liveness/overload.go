@@ -64,6 +64,9 @@ func (o *overload) noteTurn(now time.Time, late time.Duration) {
 }
 
 // Timed records whether an answer on an open connection took much longer than the path explains.
+//
+// Late timers alone are too weak a signal, because a fair scheduler wakes a mostly idle process promptly. A
+// suspect's answers must not count, or a few repeatedly paused peers would slow down their own detection.
 func (j *Detector) Timed(now time.Time, slow bool) {
 	if slow {
 		j.overload.add(now, slowAnswerAdds)

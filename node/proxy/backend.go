@@ -60,6 +60,7 @@ func (c *backendConn) release() { c.running.Add(-1) }
 // suspect reports whether c has failed, or has been silent for checkTimeout since a call began. New calls then use a
 // new connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because the server
 // may only be busy. Keepalive pings could distinguish the two cases, but servers disconnect clients that send many.
+// A TCP timeout would end the calls of a server that has merely stopped reading.
 func (c *backendConn) suspect() bool {
 	awaitedSince := c.awaitedSince.Load()
 	silent := awaitedSince != 0 && time.Since(time.Unix(0, awaitedSince)) >= checkTimeout

@@ -14,7 +14,8 @@ import (
 
 // A client that is connected directly detects a frozen server with its keepalive pings. A forward answers those itself,
 // and a route cannot send its own, because servers disconnect clients that send many. The route of an application
-// therefore tests a silent backend with a new connection, which even a busy server answers with its settings.
+// therefore tests a silent backend with a new connection, which even a busy server answers with its settings. Other
+// routes do not, because their backends may rely on calls that are never ended.
 
 const (
 	frozenAfter = 30 * time.Second // without a frame on any connection

@@ -136,6 +136,9 @@ func (r *route) nextCheck(ctx context.Context) error {
 // admit returns why a gRPC call must not go to the backend, or nil. It checks an unhealthy backend again, because the
 // backend may have recovered. If the last check timed out, admit does not repeat it, and lets the call through only if
 // the caller has no other provider and the backend is still worth waiting for.
+//
+// Health checks rank providers, but cannot decide whether a call can work: a busy backend looks like a hung one,
+// and a full accept queue looks like a lost host. Only the caller knows whether there is an alternative.
 func (r *route) admit(ctx context.Context) error {
 	switch last := r.checked.Load(); {
 	case last.health() != Unhealthy, timedOut(last.err) && r.connectTimeout(ctx) == acceptTime:

@@ -16,6 +16,9 @@ import (
 
 // A rule for one gRPC service decompresses each message to check its size, so it supports only gzip. A rule for an
 // application has no size to check, and passes compressed messages on as they arrived, whatever their algorithm.
+//
+// An application's rule sets no size limit because its client and its backend have their own. Rules per service
+// keep proxy.max_message, because their backends may rely on it.
 
 const (
 	encodingKey       = "grpc-encoding"

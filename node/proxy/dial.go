@@ -51,6 +51,9 @@ func (t *Tunnel) Read(b []byte) (int, error) {
 
 // Close does not block. The tunnel ends once it has delivered what was written, unless the
 // service keeps writing instead of reading.
+//
+// There is no time limit for that, because a limit would cut off a slow reader, which TCP does not. The limits on
+// concurrent tunnels already bound what such connections hold.
 func (t *Tunnel) Close() error {
 	if !t.closed.Swap(true) {
 		time.AfterFunc(lastRead, t.leave) // a service that closes its end in time sees no reset

@@ -49,7 +49,8 @@ func newResponseFilter(write func(net.Buffers) error, observe func(inflight.Even
 }
 
 // A requestFilter passes on only the calls to one service or application, with the caller's identity. It answers other
-// calls itself, and the backend sees none of their frames.
+// calls itself, and the backend sees none of their frames. Rewriting their paths would not do, because a backend
+// with a catch-all handler would accept them.
 type requestFilter struct {
 	*filter
 	responses          *filter

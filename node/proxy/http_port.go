@@ -29,6 +29,10 @@ const (
 
 // An httpServer is an HTTP proxy that opens one tunnel for each request. It keeps none for later requests, because a
 // client's connection serves many hosts, and idle tunnels would keep their providers from stopping.
+//
+// A client such as Prometheus needs every member, and a forward for each would not fit config.MaxForwards. An HTTP
+// proxy lets the client name the member, needs no DNS server and no privileges, and works with most HTTP and gRPC
+// clients.
 type httpServer struct {
 	server   *http.Server
 	table    *forwardTable

@@ -30,6 +30,9 @@ type memberFinder interface {
 
 // tunnel carries a proxy client's connection to a host, as one call of the rule f. If no tunnel opens, it leaves the
 // connection untouched, so that the client can be told why.
+//
+// A member in the host narrows the allow list of f and never replaces it. A named rule never falls back to "*",
+// whose list may be wider. Clients choose the service names, so statistics and limits count under f.
 func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, client *socket) error {
 	err := f.track(ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
 		// The end of the call closes the client's connection, but only once the tunnel is open.

@@ -17,6 +17,8 @@ const pipeChunks = 4
 
 // A pipe is one end of a buffered in-memory connection. It behaves like a TCP connection, so that a
 // tunnel can treat a program in this process like any other.
+//
+// It holds the connection's deadlines, so they never end a stream.
 type pipe struct {
 	in, out       *flow
 	local, remote net.Addr

@@ -25,6 +25,12 @@ var bidiStream = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 var rawCodec = grpc.ForceCodecV2(Codec())
 
 // A relay passes one gRPC call on, and its response back.
+//
+// Calls go through grpc-go, although a proxy at the level of HTTP/2 frames would avoid gRPC's work and be faster.
+// Such a proxy would be a third data path of about 4,000 lines beside calls and tunnels, and each path has to get
+// access checks, failover and memory limits right. It would also need its own flow control and flood protection,
+// next to the gRPC server that Go services use and that existing callers expect. A service that needs the rate can
+// use connection mode.
 type relay struct {
 	source     source
 	method     string

@@ -9,6 +9,9 @@ import "math"
 //
 // Signatures are not comparable if either has no samples, or if they differ in dimension, number of
 // bins or form.
+//
+// There is no second, scale-free formula, because such a formula missed a third of the test pairs of tables that
+// really differed. Hashes decide whether data is the same.
 func Distance(a, b Signature) (distance float64, comparable bool) {
 	sameShape := a.Dimension == b.Dimension && len(a.Mean) == len(b.Mean) && len(a.Histogram) == len(b.Histogram)
 	if a.Count == 0 || b.Count == 0 || !sameShape {

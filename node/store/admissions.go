@@ -13,6 +13,8 @@ import (
 
 // admissionsFormat describes AdmissionsFile. Each record ends with a CRC-32 of its content. The
 // first holds Log.Since in eight bytes, and the others are the results of wire.EncodeAdmission.
+//
+// The file is a log, so that a network with many short-lived pods does not rewrite megabytes for each one.
 var admissionsFormat = recordFormat{
 	name: AdmissionsFile, header: "g2g admissions 1\n", maxRecords: 2 * admissions.Max, maxBytes: 64 << 20,
 }

@@ -7,6 +7,10 @@ import (
 
 // To find out where their samples differ, two nodes compare hashes of ranges of keys. The protocol
 // calls such a range a bucket, but in this package that word means a table of the database.
+//
+// Naming every sample would make one new row cost as much as the whole store. Manifests cannot identify the missing
+// rows, because they include unused serial numbers, and recursive ranges would need more round trips. The hashes
+// are not stored, so the format of samples.db does not depend on them.
 
 const (
 	keyRangeBits = 12 // leading bits of a key that select its range

@@ -102,6 +102,10 @@ func jittered(previous uint64, now time.Time) uint64 {
 
 // acceptOwnManifest handles a newer manifest of this node. It overrides a purge, and keeps the
 // samples of recent loads. Otherwise the node catches up with the changes that the file has missed.
+//
+// If the order of two changes is unknown, it merges them, because a sample that returns can be deleted again but a
+// lost one may be gone. A deletion wins outright only after g2g restore: in a copy of the directory, it could be
+// older than the lost load.
 func (t *sampleTx) acceptOwnManifest(now time.Time, held, m manifest.Manifest, took *Accepted) error {
 	recent, err := t.recentChanges()
 	version := jittered(m.Version, now)

@@ -162,6 +162,9 @@ func (t *sampleTx) holds(key []byte) bool { return committed(t.bucket(bucketSamp
 func rank(salt uint64, key []byte) uint64 { return signature.Mix(salt ^ binary.BigEndian.Uint64(key)) }
 
 // rankedKey returns a sample's key in bucketReceived.
+//
+// A full store keeps samples by their rank, which depends on their hash. A sample received from many peers is thus
+// no more likely to be kept than one received once.
 func (t *sampleTx) rankedKey(key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, rank(t.salt, key)), key...)
 }

@@ -24,6 +24,13 @@ import (
 )
 
 // Limits on a node's samples.
+//
+// Neither memory nor the size of a transfer prevents a higher MaxSamples, but three other things do:
+//
+//   - Released nodes consider a larger store damaged, so a safe rollback would need a second store.
+//   - They limit the size of a manifest, so scattered deletions from a larger set would renumber and resend the
+//     surviving rows.
+//   - A load keeps every key in memory, and renumbering takes one transaction.
 const (
 	MaxSamples     = 100_000
 	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize // of values; the file is larger, with free and partly full pages

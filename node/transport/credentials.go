@@ -137,6 +137,9 @@ func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 // port. A non-member completes the handshake and is refused at its first call. Its connection stays
 // unauthenticated in the gate. On a shared port, a client without a certificate is handed over to the
 // registration server.
+//
+// A shared port does not select the service by a new ALPN protocol or server name, because deployed binaries send
+// neither and could not join.
 func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	// A shared port has already completed the handshake of a connection that it hands over.
 	if conn, handedOver := accepted.(*tls.Conn); handedOver && c.port == portRegistration {

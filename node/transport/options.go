@@ -47,6 +47,10 @@ func programOptions(l Limits) []grpc.DialOption {
 // programKeepalive returns the keepalive of a connection for application calls. It also pings without calls, because
 // some NATs forget a flow after 30 s, and the next call would vanish. A caller's connections close a minute after its last
 // call, so a pause costs three pings, which is far less than a handshake.
+//
+// A test before the next call would delay that call, and a new connection cannot be made while the relay is down.
+// Idle gossip connections are pinged only every keepaliveTime, to keep the traffic of quiet members low. Behind
+// such a NAT, one gossip call can therefore fail before its connection is replaced.
 func programKeepalive(timeout time.Duration) grpc.DialOption {
 	return grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: programPing, Timeout: timeout, PermitWithoutStream: true})
 }

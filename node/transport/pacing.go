@@ -32,6 +32,9 @@ var probeFrame = []byte{0, 0, 0, settingsFrame, 0, 0, 0, 0, 0}
 //
 // The receiver inserts receipts between gRPC's frames, and the sender's Write waits while its
 // [sendWindow] is full. The data then waits in gRPC, which takes turns among the streams.
+//
+// All calls and tunnels of a forward share this connection. One for each tunnel would cost a handshake per session,
+// and would not help gRPC calls. On a direct path, limitUnsent is enough.
 type paced struct {
 	net.Conn
 	began   time.Time

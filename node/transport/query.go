@@ -102,6 +102,10 @@ func sendInterim(stream grpc.ServerStreamingServer[gossippb.QueryResponse], answ
 // useFor selects the connection for a query. A search is small, and always shares the gossip connection.
 // A flood crosses every active link, mostly as a duplicate, so it shares that connection to save a
 // handshake, unless it would crowd out gossip or take gossip's priority at a relay.
+//
+// A handshake on every link would cost several times the CPU time. The trade-off is that the first large response
+// still shares the gossip connection. It moves at one small window per round trip, and on a slow link can briefly
+// make the peer unreachable.
 func (p *Pool) useFor(to pki.ID, r fanout.Request) use {
 	if r.IsFind() {
 		return forGossip

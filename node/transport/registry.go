@@ -118,6 +118,9 @@ func (r *Registry) CloseSilent(count int32) int {
 // CloseFrom closes the connections whose local address is one of the given ones, which this host has lost. No packet
 // can notify the other end, so each [RelayLink] reports its lost connections to its relay, and r.Direct reports the
 // direct ones.
+//
+// Callers would otherwise wait for a keepalive. A relay cannot infer the loss from a new source address, because
+// some NATs vary it.
 func (r *Registry) CloseFrom(lost []netip.Addr) int {
 	return r.closeFrom(lost, func(*connection) bool { return true })
 }

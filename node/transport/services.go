@@ -45,6 +45,10 @@ type service struct {
 
 // CollectServices calls p.Server and p.Register to collect an application's services, and returns
 // all errors in them. gRPC's own server would exit the process instead.
+//
+// p.Server gets a stopped server, whose handlers are then wrapped like any others. Passing it the real server would
+// make authorization depend on interceptors, which a service descriptor can ignore. A second server behind an
+// in-memory connection would copy every message, and could not recover from every panic.
 func CollectServices(p Program) (Services, error) {
 	p.Unary, p.Streams = slices.Clone(p.Unary), slices.Clone(p.Streams)
 	if i := slices.IndexFunc(p.Unary, func(f grpc.UnaryServerInterceptor) bool { return f == nil }); i >= 0 {

@@ -9,6 +9,9 @@ type Offer struct {
 }
 
 // OfferFlags are the properties of an [Offer]. Their values are part of the protocol.
+//
+// Unlike a feature flag, they can depend on the program that embeds the node. They also let g2g catalog show an
+// unhealthy provider, which a node that ignores the flags must not find in the list of services.
 type OfferFlags uint8
 
 // The flags of an offer.

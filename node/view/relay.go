@@ -7,6 +7,13 @@ import (
 )
 
 // A Relay is the gossip address of a member that forwards connections to the owner of a [Contact].
+//
+// A member record lists relays separately from the node's own addresses. Those also feed the address cache and the
+// detection of duplicate identities, and a node without the relay feature flag would dial a relay without asking
+// for the edge.
+//
+// The edge announces Throttled, not the relay. Every caller has the edge's member record, but in a large network it
+// may not have the relay's.
 type Relay struct {
 	Address   string // host:port
 	Throttled bool   // the relay's rate limit is delaying the owner's connections

@@ -25,7 +25,8 @@ type drainWait struct {
 	timeout  time.Duration // 0 skips waiting
 }
 
-// run waits, and then prints the routes. It does so after a timeout too.
+// run waits, and then prints the routes. It does so after a timeout too. It never ends a call, because only the
+// operator knows what a session is worth.
 func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format string) error {
 	p, err := w.poll(ctx, a, node)
 	if ctx.Err() != nil {

@@ -17,6 +17,10 @@ import (
 
 // A table that overflows drops records that are in force, so signers stop early. These are the fractions
 // of a table that may be in use after a change. The rest is headroom for removals and concurrent signers.
+//
+// Receivers do not enforce the headroom, because all nodes must keep the same records. No record is simply deleted
+// to free space, because a member that still held an older one would spread it again. Space returns when a signer
+// is retired, because one eviction then covers everything that it had evicted.
 const (
 	warnFraction     = 3.0 / 4
 	additionFraction = 7.0 / 8

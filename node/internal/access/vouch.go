@@ -52,6 +52,9 @@ func (p *planner) vouch() error {
 
 // discardUnseen makes the plan discard the records that the reinstated member signed while it was
 // evicted and that this node has not seen, because the plan cannot list their effects.
+//
+// An evicted node cannot deliver what it signs, so the vouch states a period instead of naming the records. This
+// protects against an honest node that was cut off. A malicious one can sign the same records after the vouch.
 func (p *planner) discardUnseen(l *link) {
 	eviction, evicted := errors.AsType[*pki.Eviction](l.denied)
 	if !evicted {

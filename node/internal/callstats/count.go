@@ -1,6 +1,9 @@
 // Package callstats counts how calls end, by method and status code. Callers choose the names of methods, so every
 // count has a limit, and only names that are safe to display are kept. The package has no clock and no lock. It must not
 // influence how calls are balanced; package balance decides that.
+//
+// The balancer counts only the errors that suggest a broken provider, because wrong requests would otherwise move
+// the load. An operator needs all of them.
 package callstats
 
 import (

@@ -23,6 +23,9 @@ const closeWait = 2 * time.Second
 // A movable is a byte stream that can continue on another socket, once. Each end switches its writes
 // and sends the number of bytes that it wrote to the first socket. The other reads exactly that many
 // there. The addresses remain those of the first socket.
+//
+// Each end can close the first socket once it has read its share, because a relay delivers everything that precedes
+// an EOF, and the other direction is empty by then.
 type movable struct {
 	net.Conn                 // the first socket
 	open     context.Context // ends with Close

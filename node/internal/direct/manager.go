@@ -2,6 +2,9 @@
 // that. The TLS session continues on the new socket, so the layers above are unaffected.
 //
 // It must not choose relays or authenticate peers. See "Direct connections" in docs/internals/protocol.md.
+//
+// It uses only TCP. A second transport would gain little: libp2p's hole punching succeeds in about 70% of its
+// attempts on the internet, for TCP and QUIC alike (arXiv 2510.27500).
 package direct
 
 import (

@@ -145,6 +145,10 @@ func (s *Session) Start(ctx context.Context, conn *tls.Conn, peer pki.ID, progra
 
 // sendOffer starts the session on the edge, and sends its state to the caller. The offer includes the edge's public
 // address only if the edge makes an attempt.
+//
+// The edge has learned that address from the relay's reply to the pickup. On the Relay stream, the address could
+// arrive after the handshake, and the first call would have to wait. The reply is not encrypted, so a router can
+// forge the address, but it gains no more than a relay could.
 func (s *Session) sendOffer(w io.Writer) error {
 	state := Trying
 	ownAddress := s.origin.Edge

@@ -53,6 +53,11 @@ func WithOwnPort(ctx context.Context) context.Context {
 }
 
 // Dial opens a TCP connection.
+//
+// Like all sockets of a node, it uses Go's ordinary system calls. Each of those wakes Go's monitor thread, so raw
+// calls would save an idle node about a quarter of its CPU time. However, that thread also preempts long
+// computations, and raw calls raise the tail latency of service calls during replication.
+// BenchmarkTailLatency in cmd/e2e measures that.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	var d net.Dialer
 	if ctx.Value(ownPortKey{}) != nil {

@@ -23,6 +23,9 @@ var errBacklog = nodeerr.Also(fmt.Errorf("%d operations are already waiting for 
 // It returns ErrNoRoom without running op if the disk is not writable, and ErrBusy if too many
 // operations are waiting. If op's own write finds the disk full, or if ctx ends during that write,
 // Durably returns an error, but the changes remain and are saved later.
+//
+// An eviction is enforced locally before it is saved. That is safe: if the node crashes first, no caller was told
+// that the eviction succeeded, and no peer has the record.
 func (l *Loop) Durably(ctx context.Context, submit Submit, op Operation) error {
 	if err := l.retryDisk(ctx, submit); err != nil {
 		return err

@@ -38,6 +38,17 @@ var ErrFlushTimeout = fmt.Errorf("save state: the disk did not finish writing wi
 
 // A writer saves one batch at a time in the background. The changes made in the meantime are merged
 // into the next batch.
+//
+// A slow disk thus causes fewer writes rather than a longer queue. Only what depends on a write waits for it:
+//
+//   - For a token, token use, token revocation or eviction made on this node: the caller and the signed record.
+//   - For a broadcast from this node: the caller, the broadcast and its local delivery.
+//   - For a broadcast from a peer: its local delivery. The node forwards it immediately.
+//   - For a certificate rotation or revocation, or a seed address changed on this node: the caller.
+//   - For an access record from a peer: its events and listings. The node enforces and forwards it immediately.
+//
+// Nothing waits for the other records and addresses that come from peers, because the node learns them again after
+// a crash.
 type writer struct {
 	// Safe for concurrent use.
 	failure atomic.Pointer[error] // why the disk is not writable; nil if it is
@@ -219,6 +230,9 @@ func (l *Loop) complete(b *batch, err error) {
 // any peer sees the record. Heartbeats refer to that record, so the node does not wait for a slow
 // disk. That is safe because the counters follow the clock: after a crash, the node skips past
 // those that were not saved, as it does after a restore from a backup.
+//
+// If the clock was set back, the node's peers return the newer record, and the node moves past that. A member that
+// is starting up always waits for its counters before it serves.
 func (l *Loop) awaitCounters(b *batch) {
 	w, now := &l.disk, time.Now()
 	if now.Sub(w.waitedSince) >= time.Second {
@@ -289,6 +303,8 @@ func (l *Loop) SaveAll(ctx context.Context, submit Submit) error {
 
 // FinalFlush saves the state of a stopping node. It keeps running jobs while it waits for the writes
 // that are already pending. It returns ErrFlushTimeout if the disk does not finish in time.
+//
+// A full disk is only logged, so the node still exits normally.
 func (l *Loop) FinalFlush() error {
 	w := &l.disk
 	w.stopping = true

@@ -56,6 +56,9 @@ type Reader struct {
 
 // Split lets RecvMsg return a large uncompressed message in pieces if the budget has no capacity for all
 // of it. The caller must then check [Reader.Piece] after each RecvMsg, and enforce its own size limit.
+//
+// Waiting for memory instead would deadlock a client that reads its streams one after another, if the first had to
+// wait for memory that the others hold.
 func (r *Reader) Split() {
 	if r != nil {
 		r.split = true

@@ -19,7 +19,8 @@ import (
 )
 
 // A program chooses its own version of gRPC, in which a private field may be missing or have another meaning. This
-// file therefore tries the fields on a stream in memory before any real stream relies on them.
+// file therefore tries the fields on a stream in memory before any real stream relies on them. A node starts even
+// if they fail, because membership and most calls do not need them.
 
 // A support says which uses of gRPC's private fields have failed their test. Streams do without those.
 type support struct {

@@ -17,6 +17,10 @@ const announceTime = 2 * time.Second
 // SetDraining makes the rule refuse new calls, or accept them again. Calls in flight are not affected. From announceTime
 // after that, the number of running calls of a draining rule can only fall. If the callers already know of the drain, it
 // can only fall from the start.
+//
+// Advertising the route as unhealthy is not enough, because gossip takes time and callers try withdrawn routes as a
+// last resort. The refusal and the count of running calls share a lock, so a count of zero then means that the
+// backend can stop.
 func (r *Rule) SetDraining(draining, known bool) {
 	r.tracker.mu.Lock()
 	defer r.tracker.mu.Unlock()

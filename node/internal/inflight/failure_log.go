@@ -45,6 +45,8 @@ const logEvery = 10 * time.Second
 
 // A failureLog limits the log lines about the failed calls of one rule. The zero value is ready for use, and is safe
 // for concurrent use.
+//
+// The limit is per status code, not per method, because callers can invent the names of methods.
 type failureLog struct {
 	mu     sync.Mutex
 	byCode [callstats.Codes]struct {

@@ -6,7 +6,8 @@ import (
 )
 
 // Unsent is the trailer of a call that did not reach its backend or handler, so that the caller may
-// send it to another provider.
+// send it to another provider. The report is explicit because a missing acknowledgment would prove nothing: it can
+// be lost.
 const Unsent = "g2g-unsent"
 
 // MarkUnsent lets the caller of an inbound call that has not run send it to another provider.

@@ -17,7 +17,8 @@ import (
 )
 
 // Query runs a query, and implements its RequireAnswers. A query's result does not say which members
-// match or are dead, so Query lists the matching members at the same time.
+// match or are dead, so Query lists the matching members at the same time. The view cannot replace that listing,
+// because it may lack a member or its newest tags.
 func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
 	if !q.RequireAnswers || q.Fanout != 0 {
 		return f.engine.Query(ctx, q)

@@ -5,6 +5,10 @@
 // and takes no space however many samples were deleted.
 //
 // The package owns the format and signature of manifests. It must not store or transfer them.
+//
+// A tombstone for each deleted sample would need unlimited space, and a sample would return once its tombstone was
+// forgotten. A generation number per load would avoid that, but replacing one row would then invalidate all the
+// others. The labels of samples are not signed, because that would add 64 bytes and a verification to each.
 package manifest
 
 import (

@@ -1,5 +1,5 @@
 // Package patience decides how long calls outlast silence (B11). Its rule is that silence ends work early
-// only if the caller has somewhere else to go. docs/internals/design.md gives the reasons for its limits.
+// only if the caller has somewhere else to go.
 //
 // The package is pure, so it must not perform I/O or read a clock. It must not decide whether a peer has
 // failed, which package liveness does.

@@ -155,6 +155,9 @@ func (w *Watch) ends(now time.Time, f Facts) bool {
 
 // stuckSince returns a time if the connection may be stuck, and zero otherwise. It counts as stuck if the peer
 // answers a gossip call that began after that time. Unless certain is set, the backend may just be slow.
+//
+// New calls leave a stuck connection. After an outage, TCP may not retransmit for as long again, while a new
+// connection works at once.
 func (w *Watch) stuckSince(now time.Time, f Facts) (since time.Time, certain bool) {
 	switch s := &w.silence; {
 	case !s.outage.IsZero():

@@ -33,6 +33,10 @@ const (
 
 // A Table holds the latest revocation of each member. It is not safe for concurrent use. A full
 // table rejects new members instead of dropping a revocation that is still needed.
+//
+// It keeps the signed member record itself. It therefore needs no new kind of signature, and also covers
+// revocations by nodes that lack the table's feature flag. A broadcast could pass through such nodes, but it would
+// trigger their event handlers and expire too soon.
 type Table struct {
 	records  map[pki.ID]record
 	byIssuer map[pki.ID]int

@@ -126,6 +126,9 @@ func (d *Dialer) route(ctx context.Context, address string) ([]string, transport
 
 // connector returns the dialer for host:port, and whether that uses a proxy. The proxy and the node
 // itself are dialed directly.
+//
+// If the proxy fails, the dialer does not fall back to a direct connection, because the operator may have chosen
+// the proxy to control where traffic goes.
 func (d *Dialer) connector(address string) (_ transport.Dialer, proxied bool, err error) {
 	proxyURL, err := outbound.Select(d.Settings().Outbound.Proxy, address)
 	own := d.Self.Contact()
@@ -163,7 +166,7 @@ func (d *Dialer) connect(ctx context.Context, address string) (net.Conn, error) 
 }
 
 // connectIP connects to an IP address and port. If the first attempt hangs, it starts a second one in parallel,
-// because the kernel repeats a lost SYN only after [Timeout].
+// because the kernel repeats a lost SYN only after [Timeout]. A longer time limit would slow down failover.
 func (d *Dialer) connectIP(ctx context.Context, address string) (net.Conn, error) {
 	deadline := time.Now().Add(max(Timeout, direct.DialLimit(ctx)))
 	ctx, fail := context.WithCancelCause(ctx)

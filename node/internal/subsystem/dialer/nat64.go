@@ -12,6 +12,9 @@ import (
 
 // connectTranslated connects to an IPv4 address through NAT64, after a dial of the address itself has failed with
 // dialErr for lack of a route. Like the lookup of a name, that of the prefix does not count toward [Timeout].
+//
+// DNS64 translates only host names, whereas tokens and member records usually hold IP addresses. The IPv4 address
+// is tried first so that hosts with an IPv4 route pay nothing.
 func (d *Dialer) connectTranslated(ctx context.Context, to netip.AddrPort, dialErr error) (net.Conn, error) {
 	translated, err := d.nat64.Translate(ctx, to.Addr())
 	if err != nil {

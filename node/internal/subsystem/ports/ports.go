@@ -110,7 +110,8 @@ func PortOf(l net.Listener) uint16 {
 
 // A gossipPort serves the gossip port. gRPC fixes a server's codec and limits when it is created, so
 // a second server takes over when the first route is added. A node without routes or services thus
-// keeps the small limits that gossip needs.
+// keeps the small limits that gossip needs. Otherwise, any member could force large buffers on a node that only
+// gossips.
 type gossipPort struct {
 	socket  *handoff.Socket
 	config  transport.ServerConfig

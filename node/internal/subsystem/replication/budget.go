@@ -58,6 +58,9 @@ func (b *budget) maxBatch() int { return transfers.BulkLimit(float64(b.limiter.L
 
 // usage returns the recent bytes per second, and whether the limit holds them back. A rate of 80% of the limit
 // counts as limited too: if two nodes have the same limit, only the receiver overdraws its budget.
+//
+// The node reports only its own limit. A peer's refusal can also mean that the peer has no free transfer slot or is
+// loading data.
 func (b *budget) usage(now time.Time) (recent uint64, limited bool) {
 	recent = b.meter.Rate(now)
 	overdrawnAt := b.overdrawn.Load()

@@ -16,6 +16,9 @@ const capacityHint = "back up the nodes that load data, or load fewer samples"
 
 // checkCapacity records whether the network holds more samples than fit on a node. That is evident once this node and
 // a peer are both full and still hold different samples.
+//
+// The shortfall is not a finding, because keeping a random subset is the documented behavior, and g2g wait --for
+// healthy must keep passing.
 func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []transfers.Candidate) {
 	if _, isSamples := source.(sampleSource); !isSamples || !f.fullAndDifferent(candidates) {
 		f.fullSince = time.Time{}

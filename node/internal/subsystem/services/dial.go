@@ -173,6 +173,9 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 }
 
 // aim points a target at the member that peer names, by its name, its ID or an ID prefix. That may be this node.
+//
+// Such a dial skips the load balancer and the advertised services, so it works as soon as the member's Listen has
+// returned.
 func (s *Services) aim(ctx context.Context, to *proxy.Target, peer string) (err error) {
 	// Only the full ID of this node or of a peer in the query order needs no lookup. Other text yields the zero ID.
 	id, _ := pki.ParseID(peer)

@@ -27,6 +27,8 @@ func (c providers) WithSelf() proxy.Network {
 }
 
 // withOwnPlace returns places with the node itself in front, if the connection includes it and it matches.
+//
+// The node is one more target of the balancer, because a shortcut around the balancer could not fail over.
 func (c providers) withOwnPlace(places []gossip.Place, matches func(gossip.Place) bool) []gossip.Place {
 	if !c.includesSelf {
 		return places
