@@ -4,7 +4,6 @@ import (
 	"go/ast"
 	"go/token"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -118,24 +117,19 @@ func TestProtocolPageNamesEveryDomain(t *testing.T) {
 	}
 }
 
-// The page must name every service, method, message and field of gossip.proto.
-func TestProtocolPageNamesEveryMessage(t *testing.T) {
+// The page must name every service and method of gossip.proto, in a heading or as code.
+func TestProtocolPageNamesEveryMethod(t *testing.T) {
 	page := protocolPage(t)
-	proto, err := os.ReadFile(filepath.Join(root, "proto", "gossippb", "gossip.proto"))
-	if err != nil {
-		t.Fatal(err)
+	declaration := regexp.MustCompile(`(?m)^(?:service|  rpc) (\w+)`)
+	found := declaration.FindAllStringSubmatch(gossipProto(t), -1)
+	if len(found) < 20 {
+		t.Errorf("found only %d names in gossip.proto, want at least 20: this check no longer matches the file", len(found))
 	}
-	word := regexp.MustCompile(`(?m)^(?:service|message) (\w+)|^  rpc (\w+)|^ +(?:repeated )?\w+ (\w+) = [1-9]`)
-	found := word.FindAllStringSubmatch(string(proto), -1)
-	if len(found) < 60 {
-		t.Errorf("found only %d names in gossip.proto, want at least 60: this check no longer matches the file", len(found))
-	}
+
 	for _, m := range found {
-		name := m[1] + m[2] + m[3] // only one group matches: a service or message, a method, or a field
-		if m[2] != "" && strings.Contains(page, "\n### "+name+"\n") || slices.Contains([]string{"hello", "claim", "ready", "welcome", "admitted", "done"}, name) {
-			continue // a method has its own section instead, and the field of a step is named by its message
-		}
-		if !strings.Contains(page, "`"+name+"`") {
+		name := m[1]
+		hasSection := strings.Contains(page, "\n### "+name+"\n")
+		if !hasSection && !strings.Contains(page, "`"+name+"`") {
 			t.Errorf("docs/internals/protocol.md does not name `%s` of gossip.proto", name)
 		}
 	}

@@ -66,6 +66,14 @@ func (rc *reachability) mayRelay(now time.Time, e *view.Entry) bool {
 
 // rankRelay returns a number that is higher for a candidate to try earlier. Need is the IP version that
 // some peer has and this node lacks, if there is one.
+//
+// In order of priority, it prefers a candidate that:
+//
+//  1. Is a caller that reaches none of this node's relays, or a relay of that caller, once a candidate has failed.
+//  2. Has the needed IP version.
+//  3. Has no relays itself.
+//  4. Has a public address or a DNS name, or else is a caller.
+//  5. Is outside the subnet of this node's other relay.
 func (rc *reachability) rankRelay(e *view.Entry, need families, unserved []*view.Entry) int {
 	public := slices.ContainsFunc(e.Addresses, view.IsPublic)
 	isCaller := rc.callersThat(func(c *view.Entry) bool { return c == e }) != 0

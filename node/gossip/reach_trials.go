@@ -25,6 +25,9 @@ const (
 
 // A reachTest finds out whether every peer can connect to this node, by asking two of them to dial
 // its addresses. An [inboundCheck] answers a different question: whether any peer can.
+//
+// The test fails if either peer reaches none of the addresses, or is alive but unreachable and advertises no IP
+// version in common with this node. See [crossCall] for an exception.
 type reachTest struct {
 	started   time.Time // when the machine started
 	next      time.Time // when the next test starts; zero until the node has a peer

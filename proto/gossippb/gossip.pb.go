@@ -5,13 +5,12 @@
 // source: gossippb/gossip.proto
 
 // Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
-// This file assigns the field numbers. docs/internals/protocol.md is the normative specification, including
-// all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
-// interoperate.
+// This file and docs/internals/protocol.md together are the normative specification. This file defines
+// the fields, and that page the binary formats, signatures, procedures and errors. Receivers ignore
+// unknown fields so that adjacent versions can interoperate.
 //
-// The specification's field tables are generated from the comments in this file: after a change, run
-// proto/generate.sh and go test ./docs -update. A comment also covers the uncommented fields that follow
-// it, and See "Title" refers to a section of the specification, which also defines terms such as hash64.
+// A comment also covers the uncommented fields that follow it. See "Title" refers to a section of
+// protocol.md, which also defines terms such as hash64. After a change, run proto/generate.sh.
 //
 // In message and field names, "contact" means member record, "beat" means heartbeat, "seal" means
 // Ed25519 signature, "signature" means data signature, "leaf" means certificate, and "ruling" means
@@ -565,6 +564,7 @@ type isRegisterRequest_Step interface {
 }
 
 type RegisterRequest_Hello struct {
+	// The joiner's messages, in the order that it sends them.
 	Hello *RegisterHello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"`
 }
 
@@ -663,6 +663,7 @@ type isRegisterResponse_Step interface {
 }
 
 type RegisterResponse_Welcome struct {
+	// The acceptor's messages, in the order that it sends them.
 	Welcome *RegisterWelcome `protobuf:"bytes,1,opt,name=welcome,proto3,oneof"`
 }
 
@@ -2507,8 +2508,9 @@ func (x *RelayResponse) GetCallerPort() uint32 {
 }
 
 type NominationsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Versions      []*NominationVersion   `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nominations that the caller already has.
+	Versions      []*NominationVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3383,7 +3385,8 @@ func (x *TransferRequest) GetAccepted() bool {
 
 type TransferResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Items [][]byte               `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
+	// The data that the caller is missing. See "Transfer".
+	Items [][]byte `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	// Set if the response continues in another message, which requires a room of more than 56 KiB.
 	More          bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -5,13 +5,12 @@
 // source: gossippb/gossip.proto
 
 // Package g2g.gossip.v1 defines the protocol that g2g nodes use to communicate with each other.
-// This file assigns the field numbers. docs/internals/protocol.md is the normative specification, including
-// all limits, signatures and errors. Receivers ignore unknown fields so that adjacent versions can
-// interoperate.
+// This file and docs/internals/protocol.md together are the normative specification. This file defines
+// the fields, and that page the binary formats, signatures, procedures and errors. Receivers ignore
+// unknown fields so that adjacent versions can interoperate.
 //
-// The specification's field tables are generated from the comments in this file: after a change, run
-// proto/generate.sh and go test ./docs -update. A comment also covers the uncommented fields that follow
-// it, and See "Title" refers to a section of the specification, which also defines terms such as hash64.
+// A comment also covers the uncommented fields that follow it. See "Title" refers to a section of
+// protocol.md, which also defines terms such as hash64. After a change, run proto/generate.sh.
 //
 // In message and field names, "contact" means member record, "beat" means heartbeat, "seal" means
 // Ed25519 signature, "signature" means data signature, "leaf" means certificate, and "ruling" means
