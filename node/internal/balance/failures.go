@@ -72,6 +72,7 @@ type failures struct {
 
 	// limit is the fewest calls in flight at which a call has recently failed. A provider that only sheds
 	// load keeps that many while it is failing. For a broken one, it soon falls to zero.
+	// Skipping the provider altogether would move its whole load to the next, which would then shed load too.
 	limit int
 }
 
@@ -163,6 +164,8 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 		v.brokenUntil = now.Add(firstPause)
 	} else if !v.breaker.ejected() {
 		// Only calls to other providers can show whether the requests are at fault.
+		// If a whole group fails, finding that out takes about 10 failures if all calls fail, 100 at a rate of 30%,
+		// and several hundred at 15%. Beside healthy providers in the same group, a few failures are enough.
 		m.doubt = min(2, m.doubt+max(minDoubt, f.rate()/2))
 		if f.streak == longStreak {
 			p.widen(now, p.width+1)
@@ -219,6 +222,9 @@ func (p *Policy) compareFailures(m *method) {
 
 // fadeFailures scales down a method's tallies by the time that has passed, and compares them again. Those of failing
 // providers fade quickly, so that these providers soon get another call. It runs at most once per reviewTime.
+//
+// A provider that keeps failing thus costs about one failed call per second, or one in 20 calls if that is less, but
+// at least one in 6 s.
 func (p *Policy) fadeFailures(now time.Time, m *method) {
 	current := moment{now, m.calls}
 	elapsed := now.Sub(m.reviewed.at)

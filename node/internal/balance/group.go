@@ -94,6 +94,7 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 		cost := float64(v.running + 1)
 		if l.recent.mean > fastest+tolerance && l.known(now) && !v.needsCall(m) {
 			reference := secondFastest // one provider that skips the work must not make all the others look slow
+			// Two providers have no other reference. One that is slower than its own baseline is slow in any case.
 			if len(members) == 2 || l.queueAge(now) < queueMemory {
 				reference = fastest
 			}

@@ -1,8 +1,3 @@
-// Package balance chooses the provider for each call to a service: the nearest one that can take it
-// (B10). It also decides which providers need a connection. docs/internals/balancing.md gives the
-// reasons for its rules.
-//
-// The package is pure, so it must not perform I/O or read a clock. Package client drives it.
 package balance
 
 import (

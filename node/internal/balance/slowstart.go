@@ -8,6 +8,7 @@ import "time"
 const (
 	// firstWindow is how many calls of a method a new provider may have in flight at first. It keeps as many while it
 	// warms up, however slow it is.
+	// One would be too few: 100 calls that fall from 1 s to 0.2 s take a full minute one after another.
 	firstWindow = 2
 
 	// Each response widens the window by windowGrowth, and so does each second, because long polls can fill it.
@@ -64,6 +65,8 @@ func (w *warmUp) observe(took time.Duration, ahead int, noise float64) {
 }
 
 // startSlowly begins a slow start, whose time counts from the provider's next call.
+// The provider keeps its baseline. It may have been withdrawn because of overload, and that queue must not become
+// the new baseline.
 func (v *Provider) startSlowly() {
 	v.slowStart = slowStart{active: true}
 	for _, l := range v.lanes {
@@ -144,6 +147,7 @@ func withCapacity(now time.Time, m *method, members []*Provider) (_ []*Provider,
 
 // beyondWindow returns the provider for a call that the new providers in groups[0] cannot take. near is the offer
 // of that group. The call goes farther only over an open connection, so that a slow start never makes it wait.
+// Such a call is not reported as overflow.
 func (p *Policy) beyondWindow(now time.Time, c *Call, near offer, groups [][]*Provider) *Provider {
 	for i := 1; i < len(groups); i++ {
 		far := p.offer(now, c, groups[i])
