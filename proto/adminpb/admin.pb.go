@@ -1222,7 +1222,7 @@ type ProxyRule struct {
 	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`   // A forward's may include tags. With "http-proxy", "*" stands for every TCP service.
 	Protocol      string                 `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"` // "grpc", "grpc-app", "tcp" or, for a forward, "http-proxy".
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`   // A route's backend, or the address that a forward listens on.
-	Allow         []string               `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`       // Node IDs, or "*" for every member. Empty allows no one.
+	Allow         []string               `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`       // Node IDs, role:NAME, or "*" for every member. Empty allows no one.
 	Running       uint32                 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`  // Calls or tunnels in flight.
 	Health        string                 `protobuf:"bytes,6,opt,name=health,proto3" json:"health,omitempty"`     // Of a route: "healthy", "failing", "unhealthy" or "unchecked".
 	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`       // Why a route's last health check failed.
@@ -1240,8 +1240,12 @@ type ProxyRule struct {
 	// IDs of up to 64 providers that have a call of a forward in flight, or got one in the last 30 s.
 	InUse  []string `protobuf:"bytes,17,rep,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
 	Denied []string `protobuf:"bytes,18,rep,name=denied,proto3" json:"denied,omitempty"` // IDs of up to 64 callers that a route has denied in the last 30 s.
-	Local  bool     `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`  // A forward includes this node's own route, by its setting or by its protocol.
-	Drain  bool     `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`  // A route refuses new calls, and lets those in flight finish. For 2 s, it still accepts some streams.
+	// A forward includes this node's own route, by its setting or by its protocol. The node's own ID can
+	// then appear among its providers.
+	Local bool `protobuf:"varint,19,opt,name=local,proto3" json:"local,omitempty"`
+	// A route refuses new calls, and lets those in flight finish. For 2 s, it still accepts some streams.
+	// Its Offer is then "unhealthy", while health still describes the backend.
+	Drain bool `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1827,16 +1831,18 @@ func (x *Offer) GetHealth() string {
 
 // ServiceStats counts the calls or tunnels of one service on this node.
 type ServiceStats struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
-	Side          string                 `protobuf:"bytes,2,opt,name=side,proto3" json:"side,omitempty"` // "server" for a route or Go service, "client" for a forward.
-	Calls         uint64                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
-	Errors        uint64                 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"` // Calls that ended with any status other than OK.
-	Denied        uint64                 `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"` // Calls that this node's allow list refused or ended.
-	Running       uint32                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
-	Refused       uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"`                               // Calls of a forward that failed because a provider's allow list denied them.
-	Methods       []*MethodCalls         `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`                                // The gRPC calls that have ended, sorted by method and code. Tunnels have none.
-	MostlyErrors  bool                   `protobuf:"varint,9,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"` // As in ProxyRule, but also for a Go service, which has no rule. Only the side "server" has it.
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Side    string                 `protobuf:"bytes,2,opt,name=side,proto3" json:"side,omitempty"` // "server" for a route or Go service, "client" for a forward.
+	Calls   uint64                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`
+	Errors  uint64                 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"` // Calls that ended with any status other than OK.
+	Denied  uint64                 `protobuf:"varint,5,opt,name=denied,proto3" json:"denied,omitempty"` // Calls that this node's allow list refused or ended.
+	Running uint32                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
+	Refused uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"` // Calls of a forward that failed because a provider's allow list denied them.
+	// The gRPC calls that have ended, sorted by method and code. Tunnels have none. A snapshot that would
+	// be too large omits them.
+	Methods       []*MethodCalls `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`
+	MostlyErrors  bool           `protobuf:"varint,9,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"` // As in ProxyRule, but also for a Go service, which has no rule. Only the side "server" has it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

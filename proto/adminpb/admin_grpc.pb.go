@@ -116,9 +116,12 @@ type AdminClient interface {
 	// Ping measures the RTT to a peer and streams one response per measurement.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PingResponse], error)
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
+	// If the call has a gRPC deadline, the query ends before it, by a tenth of the remaining time and at
+	// most 2 s, and returns the partial result.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (*QueryResponse, error)
 	// StreamQuery is like Query, but also sends answers while the query runs, in messages that have no
 	// other field. The last message has a coverage, and is the whole result, including those answers.
+	// New answers are sent every 100 ms or sooner.
 	StreamQuery(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
 	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
 	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error)
@@ -177,6 +180,7 @@ type AdminClient interface {
 	// the node keeps all of its settings.
 	Reload(ctx context.Context, in *ReloadRequest, opts ...grpc.CallOption) (*ReloadResponse, error)
 	// Forget asks every server-mode member to stop listing a peer that it considers dead or left.
+	// It succeeds even if some members were not reached; see ForgetResponse.
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
@@ -780,9 +784,12 @@ type AdminServer interface {
 	// Ping measures the RTT to a peer and streams one response per measurement.
 	Ping(*PingRequest, grpc.ServerStreamingServer[PingResponse]) error
 	// Query sends a query across the network and returns the answers that arrive before the timeout.
+	// If the call has a gRPC deadline, the query ends before it, by a tenth of the remaining time and at
+	// most 2 s, and returns the partial result.
 	Query(context.Context, *QueryRequest) (*QueryResponse, error)
 	// StreamQuery is like Query, but also sends answers while the query runs, in messages that have no
 	// other field. The last message has a coverage, and is the whole result, including those answers.
+	// New answers are sent every 100 ms or sooner.
 	StreamQuery(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
 	// Find looks up a peer or a service beyond the node's view, and adds what it finds to the view.
 	Find(context.Context, *FindRequest) (*FindResponse, error)
@@ -841,6 +848,7 @@ type AdminServer interface {
 	// the node keeps all of its settings.
 	Reload(context.Context, *ReloadRequest) (*ReloadResponse, error)
 	// Forget asks every server-mode member to stop listing a peer that it considers dead or left.
+	// It succeeds even if some members were not reached; see ForgetResponse.
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
