@@ -1,4 +1,5 @@
 # Runs the README's demo and tests on the systems that newcomers have. .ci/run has all other checks.
+# This workflow passes actionlint, but has not been run yet.
 name: README
 
 on:

@@ -18,6 +18,9 @@ import (
 // testOpen repeats the test of each unreachable provider over the connection that carries the forward's calls, and amends
 // the checks of those that pass. A direct connection outlives the relay that is needed to make another. If dialed is set,
 // the checks hold the errors of failed dials.
+//
+// The repeated test counts in the balancer's total of calls, but not in its error rates. It does not use a connection that
+// the balancer has given up, so sessions there can work while their provider is reported as unreachable.
 func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed bool) {
 	conn := u.openConn()
 	if conn == nil {

@@ -56,6 +56,7 @@ func (r *Routes) checkLoop(ctx context.Context, rt *route) error {
 
 // loopOf returns errLoop if the route's latest connection to its backend has ended at a forward that uses the node's own
 // routes.
+// A TCP route therefore keeps refusing until a peer or a test causes a new connection, or the route changes.
 func (r *Routes) loopOf(rt *route) error {
 	to, forwards := rt.reached.Load(), r.forwards
 	if to == nil || forwards == nil {

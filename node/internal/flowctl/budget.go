@@ -52,6 +52,7 @@ func NewBudget(memory int64) *Budget {
 func (b *Budget) SetMemory(memory int64) { b.memory.Store(cmp.Or(memory, defaultMemory)) }
 
 // Initial returns the initial window of a stream whose window may grow to limit.
+// Data beyond the initial window can take one more round trip.
 func (b *Budget) Initial(limit int32) int32 { return int32(min(int64(limit), b.initial)) } //nolint:gosec // at most limit
 
 // Queue adds n, which may be negative, to the bytes of messages that wait to be written.
