@@ -89,7 +89,7 @@ func drawing(text string, size tui.Size, theme string) []byte {
 	w, h := float64(size.Width)*cellWidth+16, float64(size.Height)*cellHeight+16
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%.0f" height="%.0f" viewBox="0 0 %.0f %.0f">`+"\n", w, h, w, h)
 	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" rx="6" fill="%s"/>`+"\n", bg)
-	b.WriteString(`<g transform="translate(8,8)" font-family="DejaVu Sans Mono,Menlo,Consolas,monospace" font-size="14" xml:space="preserve">` + "\n")
+	b.WriteString(`<g transform="translate(8,8)" font-family="DejaVu Sans Mono,Menlo,Consolas,monospace" font-size="14">` + "\n")
 	for y, line := range strings.Split(strings.TrimRight(text, "\n"), "\n") {
 		drawLine(&b, y, pixels(line, fg, bg))
 	}
@@ -183,7 +183,8 @@ func drawLine(b *bytes.Buffer, y int, row []pixel) {
 		if row[x].bold {
 			weight = ` font-weight="bold"`
 		}
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" textLength="%.1f" fill="%s"%s>%s</text>`+"\n", float64(x)*cellWidth, top+13,
+		// Chromium ignores xml:space on an enclosing group, and would collapse the spaces between columns.
+		fmt.Fprintf(b, `<text xml:space="preserve" x="%.1f" y="%.1f" textLength="%.1f" fill="%s"%s>%s</text>`+"\n", float64(x)*cellWidth, top+13,
 			float64(len([]rune(word)))*cellWidth, row[x].fg, weight, html.EscapeString(word))
 		x = end
 	}
