@@ -71,7 +71,8 @@ peers that are alive and reachable are included.
 
 With --pick near, the command lists the nearest group first. This nearest-first order applies to
 gRPC calls made to g2g:///pkg.Service or through a [[forward]] proxy rule in g2g.toml. Those calls
-are balanced across the peers in the nearest group that responds.
+are balanced across the peers in the nearest group that responds, and overflow to farther groups
+while that one is busy.
 
 A service name can include tags, as in pkg.Search?zone=eu. With --filter, the order is computed from
 only the peers that match every filter. The command exits with status 5 if --service or --filter
