@@ -18,8 +18,8 @@ import (
 )
 
 var (
-	// ErrStopped is returned by methods that are called after the node has stopped. The call has no
-	// effect.
+	// ErrStopped is returned by methods that need a running node, if the node has stopped. The call
+	// has no effect.
 	ErrStopped = nodeerr.ErrStopped
 
 	// ErrRunning is returned by [Node.Run] if the node is already running. The node keeps running.

@@ -384,6 +384,7 @@ func TestReturnToADirectPath(t *testing.T) {
 
 // A relay in relay.use is kept even once the node is reachable, although callers then prefer the direct path. An unknown
 // name in the list is reported, and "none" releases the relay.
+// The preference for the direct path also limits the harm of a member that falsely reports that it cannot reach the node.
 func TestNamedRelays(t *testing.T) {
 	testenv.Long(t)
 	runNATNetwork(t, natNetwork{}, 3, 0, func(n *natNetwork) {
@@ -510,6 +511,7 @@ func dropPickups(drops func(relay.Opening) bool) func(*testNode) {
 
 // An edge picks up connections in plain text by default, and over TLS if it is behind a proxy or a firewall drops plain
 // pickups. Pickups over TLS admit neither non-members nor unknown tickets.
+// The outer session grants nothing, because caller and edge authenticate each other inside it.
 func TestPickupOverTLS(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {

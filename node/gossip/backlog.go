@@ -21,6 +21,8 @@ const (
 )
 
 // A backlog is a period in which a peer has finished none of this node's handshakes. The zero value is none.
+// It ends when the peer answers, restarts, changes its addresses or returns from the dead. A verdict that the first
+// probes do not settle, as on a node whose own timers are late, waits for the next dial.
 type backlog struct {
 	began    time.Time
 	nextDial time.Time // none before, not even to probe a suspect

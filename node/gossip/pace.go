@@ -90,6 +90,7 @@ func (m *Machine) markChanged(now time.Time) {
 }
 
 // wake restores the normal rate of exchanges in a whole view.
+// A change of members, tags, services, tokens, roles or data does so, as does a broadcast.
 func (m *Machine) wake(now time.Time) {
 	m.endIdle(now)
 	m.pace.wokenAt = now

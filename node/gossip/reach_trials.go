@@ -20,6 +20,7 @@ const (
 
 	// reachGood is how many tests in a row must succeed before a node gives up its relays, and how
 	// many must end in a slow handshake before that counts as a failure.
+	// One slow handshake proves little, because a busy machine also causes timeouts.
 	reachGood = 3
 )
 
@@ -182,6 +183,10 @@ func (rc *reachability) testsReach() bool {
 }
 
 // chooseTesters selects the peers to ask: the one that is most likely to fail, and one elsewhere.
+//
+// Two random peers might both be behind the same NAT as this node. Only server-mode peers take part, so the test
+// cannot detect that a client-mode member fails to reach this node. That is why the relays named in relay.use are
+// always used.
 func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
 	var peers []*view.Entry
 	active := rc.host.ActivePeers()

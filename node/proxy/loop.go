@@ -12,6 +12,7 @@ import (
 
 // Validation rejects a route whose backend has the address of a forward, but it cannot know every name of this host. If
 // that forward uses the node's own routes, one call would come back until it reached the limit on concurrent calls.
+// That limit is also what bounds a loop through other programs.
 
 var errLoop = errors.New("the backend is one of this node's forwards, so the node's own calls would loop")
 

@@ -26,6 +26,10 @@ const (
 func BulkLimit(rate float64) int { return min(max(int(rate*batchTime.Seconds()), MaxBatch), MaxBulk) }
 
 // A Link adapts the batch size to the path from one peer. The zero Link is ready to use.
+//
+// To fill a fast link, batches are large rather than pipelined. Each request depends on the cursor in the previous
+// response, so a pipeline would need several cursors per peer. One batch at a time also bounds the receiver's
+// memory, and leaves the link idle while the batch is stored.
 type Link struct {
 	// Limit is the largest batch, if it exceeds MaxBatch. It may change between two transfers.
 	Limit int

@@ -48,6 +48,11 @@ func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon }
 
 // A Chooser picks the peer to pull from, based on the results of earlier transfers. It is not safe
 // for concurrent use.
+//
+// If nodes always chose the most divergent peer, they would all pull from the same one, and a false data signature
+// could attract every pull. The choice is therefore random, although its weighting is not faster than a uniform
+// choice. Backing off from a peer that had nothing new also limits what a forged data signature can attract.
+// Polling never stops, because equal data signatures do not prove equal data.
 type Chooser struct {
 	random *rand.Rand
 	peers  map[pki.ID]*backoff

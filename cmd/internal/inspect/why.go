@@ -266,7 +266,7 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 }
 
 // enoughSamples is the number of RTT samples that a peer needs before it can create or change a
-// group (docs/reference/peers.md).
+// group. It equals latency.Enough.
 const enoughSamples = 3
 
 // whyGroup describes the peer's latency group and the boundaries of the neighboring groups, or explains why the

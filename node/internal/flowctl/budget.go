@@ -4,6 +4,9 @@
 // sender, as long as the [Budget] has memory left, and it shrinks again when the receiver slows down.
 // Nothing here blocks or ends a stream: a sender that has used up its window simply waits. The other
 // end needs only standard HTTP/2.
+//
+// HTTP/2 cannot take back a window, so each increase is reserved. The initial windows are not, because most streams
+// are idle and hold nothing. The budget can thus be exceeded, which package inflight handles.
 package flowctl
 
 import (
