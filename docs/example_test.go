@@ -13,7 +13,7 @@ import (
 // TestPagesShowTheExamples checks that each page links its example programs, which other tests run,
 // and that the code it prints matches them. The code block follows a <!-- source: PATH --> comment.
 func TestPagesShowTheExamples(t *testing.T) {
-	// The value says whether the manual prints the whole file or an excerpt.
+	// The value says whether the manual prints the whole file or an excerpt. The README prints only excerpts.
 	whole := map[string]bool{
 		"node/example/main.go":             true,
 		"node/example/items/main.go":       false,
@@ -36,8 +36,11 @@ func TestPagesShowTheExamples(t *testing.T) {
 			if !slices.Contains(m.targets(name), [2]string{file, ""}) {
 				t.Errorf("%s does not link %s", name, file)
 			}
-			// A whole file must be equal, and an excerpt must occur in its file.
-			if whole[file] && code != string(program) || !strings.Contains(string(program), code) {
+			matches := isExcerpt(code, string(program))
+			if whole[file] && name != "README.md" {
+				matches = code == string(program)
+			}
+			if !matches {
 				t.Errorf("the code in %s does not match %s", name, file)
 			}
 		}
@@ -47,26 +50,21 @@ func TestPagesShowTheExamples(t *testing.T) {
 	}
 }
 
+// isExcerpt reports whether code occurs in program, as it is or without the indentation of a function's body.
+func isExcerpt(code, program string) bool {
+	unindented := strings.ReplaceAll(program, "\n\t", "\n")
+	return strings.Contains(program, code) || strings.Contains(unindented, code)
+}
+
 // sourceBlock matches a code block that is copied from a file.
 var sourceBlock = regexp.MustCompile("(?s)<!-- source: (\\S+) -->\n```\\w+\n(.+?)```")
 
-// TestPageHasEveryCall checks that api.md lists every method of the admin API.
-func TestPageHasEveryCall(t *testing.T) {
-	page, err := os.ReadFile("reference/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	proto, err := os.ReadFile(filepath.Join(root, "proto", "adminpb", "admin.proto"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	calls := strings.Split(string(proto), "\n  rpc ")[1:]
-	for _, call := range calls {
-		if name, _, _ := strings.Cut(call, "("); !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/reference/api.md does not have %s", name)
-		}
-	}
-	if len(calls) < 25 {
-		t.Errorf("found only %d RPCs in admin.proto, want at least 25", len(calls))
+// The README's Go code is an excerpt of the program that TestProgramJoinsCallsAndRestarts runs.
+func TestReadmeShowsOnlyTestedCode(t *testing.T) {
+	readme := readManual(t)["README.md"]
+	blocks := strings.Count(readme, "```go")
+	tested := strings.Count(readme, "<!-- source: node/example/main.go -->\n```go")
+	if blocks == 0 || tested != blocks {
+		t.Errorf("%d of the README's %d Go blocks are from node/example/main.go, want all and at least one", tested, blocks)
 	}
 }

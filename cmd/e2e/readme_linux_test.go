@@ -56,14 +56,15 @@ func TestReadmeInZsh(t *testing.T) {
 	needShells(t, "zsh", "go", "redis-server", "redis-cli")
 	testenv.DependOn(t, "../../main.go")
 	blocks := recipes(t, "README.md", "")
-	if len(blocks) != 5 {
-		t.Fatalf("the README has %d blocks of commands, but this test knows 5", len(blocks))
+	if len(blocks) != 6 {
+		t.Fatalf("the README has %d blocks of commands, but this test knows 6", len(blocks))
 	}
 	// Block 1 is the test command, which is not run here.
-	demo, create, join, service := blocks[0], blocks[2], blocks[3], blocks[4]
+	demo, create, join, top, service := blocks[0], blocks[2], blocks[3], blocks[4], blocks[5]
 	one, two := l.add(), l.add()
 
-	inClone := one.openZsh(t, "../..", "TMPDIR="+t.TempDir())
+	installed := t.TempDir() // stands for ~/go/bin
+	inClone := one.openZsh(t, "../..", "TMPDIR="+t.TempDir(), "GOBIN="+installed, "PATH="+installed+":"+os.Getenv("PATH"))
 	inClone.paste(demo, "11 peers alive")
 	inClone.Type("q")
 	inClone.Until(zshPrompt, terminalTime)
@@ -87,5 +88,8 @@ func TestReadmeInZsh(t *testing.T) {
 	third.paste("g2g wait --for joined && print -l node ready", `node\r\nready`)
 	open(one, "machine-1").paste(join, "joined")
 	third.paste("g2g wait --for peer:machine-2=alive && print -l peer ready", `peer\r\nready`)
+	third.paste(top, "1 peer alive")
+	third.Type("q")
+	third.Until(zshPrompt, terminalTime)
 	third.paste(service, "PONG")
 }

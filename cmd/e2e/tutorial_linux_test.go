@@ -34,7 +34,7 @@ func TestTutorialInZsh(t *testing.T) {
 func TestTutorialWithDataGuide(t *testing.T) {
 	tutorial := guideText(t, "tutorial.md")
 	setup, _, hasSetup := strings.Cut(tutorial, "\n## 4. ")
-	_, cleanup, hasCleanup := strings.Cut(tutorial, "\n## 7. Clean up\n")
+	_, cleanup, hasCleanup := strings.Cut(tutorial, "\n## 8. Clean up\n")
 	if !hasSetup || !hasCleanup {
 		t.Fatal("the tutorial no longer has the steps that the data guide refers to")
 	}
@@ -72,7 +72,7 @@ func followTutorial(t *testing.T, page, program string, options ...string) {
 	t.Helper()
 	testenv.Long(t)
 	testenv.NeedRoot(t, "create namespaces")
-	testenv.NeedPrograms(t, program, "ip", "unshare", "go", "cat", "grep", "mktemp", "rm", "seq")
+	testenv.NeedPrograms(t, program, "ip", "unshare", "go", "cat", "grep", "mktemp", "rm", "seq", "sleep")
 	if out, err := exec.Command("unshare", "--net", "--pid", "--fork", "true").CombinedOutput(); err != nil {
 		testenv.Missing(t, "cannot create namespaces: %v: %s", err, out)
 	}

@@ -29,6 +29,7 @@ func main() {
 func run(dir string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	cfg := node.DefaultConfig()
 	cfg.Name = filepath.Base(dir) // defaults to the hostname
 	// Use free loopback ports. The defaults are 7401 and 7402 on all interfaces.
@@ -42,12 +43,19 @@ func run(dir string) error {
 		return err
 	}
 	defer n.Close()
+
+	// Each call goes to the nearest peer that can take it.
 	peers, err := n.NewClient("g2g:///" + pb.Health_ServiceDesc.ServiceName)
 	if err != nil {
 		return err
 	}
 	answer, err := pb.NewHealthClient(peers).Check(ctx, &pb.HealthCheckRequest{}, grpc.WaitForReady(true))
 	fmt.Println("a peer answers:", answer.GetStatus(), err)
+
+	for _, peer := range n.Order() { // alternates between far and near peers
+		fmt.Println("next in query order:", peer.Name)
+	}
+
 	<-ctx.Done()
 	return nil
 }

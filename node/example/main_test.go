@@ -19,6 +19,7 @@ import (
 const noDebugInfo = "-ldflags=-s -w"
 
 // Two processes of the example find and call each other. One that is restarted rejoins without a token.
+// The README and docs/programs.md print this program.
 func TestProgramJoinsCallsAndRestarts(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedPrograms(t, "go")
@@ -34,14 +35,14 @@ func TestProgramJoinsCallsAndRestarts(t *testing.T) {
 	output(ctx, t, g2g, "wait", "--dir", alder, "--for", "joined")
 	token := strings.TrimSpace(output(ctx, t, g2g, "nominate", "--dir", alder))
 	second := startProgram(ctx, t, program, birch, "TOKEN="+token)
-	first.expectAnswer(t)
-	second.expectAnswer(t)
+	first.expectAnswer(t, "birch")
+	second.expectAnswer(t, "alder")
 	if peers := output(ctx, t, "go", "run", "./admin", alder); !strings.HasSuffix(peers, " alive\n") {
 		t.Errorf("the admin API lists %q, want a live peer", peers)
 	}
 	second.stop(t)
 	second = startProgram(ctx, t, program, birch, "")
-	second.expectAnswer(t)
+	second.expectAnswer(t, "alder")
 	second.stop(t)
 	first.stop(t)
 }
@@ -130,11 +131,13 @@ func startProgram(ctx context.Context, t *testing.T, program, dir, variable stri
 	return process{c, bufio.NewScanner(out)}
 }
 
-// expectAnswer checks that the next line of output reports a successful call to a peer.
-func (p process) expectAnswer(t *testing.T) {
+// expectAnswer checks that the next lines of output report a successful call, and the peer in the query order.
+func (p process) expectAnswer(t *testing.T, peer string) {
 	t.Helper()
-	if !p.lines.Scan() || p.lines.Text() != "a peer answers: SERVING <nil>" {
-		t.Fatalf("%s printed %q, want a peer's answer", p.Args[1], p.lines.Text())
+	for _, want := range []string{"a peer answers: SERVING <nil>", "next in query order: " + peer} {
+		if !p.lines.Scan() || p.lines.Text() != want {
+			t.Fatalf("%s printed %q, want %q", p.Args[1], p.lines.Text(), want)
+		}
 	}
 }
 
