@@ -54,8 +54,8 @@ func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.Clien
 
 // NewClientAllowing is like [Node.NewClient], but calls only the providers that the list allows, for
 // example Allow("role:db"). Any member can claim to serve a service, so use it for calls that carry
-// secrets. The others receive nothing, even if no allowed provider is left. If a provider loses its
-// role, its calls in flight end with code Unavailable.
+// secrets. The others receive nothing. If no provider is allowed, or one loses its role during a call,
+// the call fails with code Unavailable.
 func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return n.newClient(target, pki.ID{}, allow, options)
 }

@@ -21,6 +21,7 @@ import (
 //
 // The repeated test counts in the balancer's total of calls, but not in its error rates. It does not use a connection that
 // the balancer has given up, so sessions there can work while their provider is reported as unreachable.
+// It takes up to probeTime more, and can also use the connection on which an HTTP proxy port would send a new call.
 func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed bool) {
 	conn := u.openConn()
 	if conn == nil {

@@ -164,6 +164,7 @@ func (h *hook) Read(n int) (mem.BufferSlice, error) {
 
 // holdWhole reports whether to read a message whole, and reserves the memory for that. The previous
 // message counts too, because gRPC queues it while this one is read.
+// A stream's last request counts until the next one or the end of the stream.
 func (r *Reader) holdWhole(size int64, compressed bool) bool {
 	b := r.path.budget
 	reserved := size // zero for a message that is small or is split
