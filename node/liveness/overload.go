@@ -76,7 +76,8 @@ func (j *Detector) Timed(now time.Time, slow bool) {
 }
 
 // Overloaded reports whether this node or most of its peers have been slow for some time. The node
-// then passes on no suspicions, and probes one peer at a time.
+// then passes on no suspicions, and probes one peer at a time. It does not check other members'
+// suspicions either, unless the suspect's process has exited.
 func (j *Detector) Overloaded() bool {
 	return j.overload.active && len(j.cfg.View.Entries()) > overloadPeers
 }

@@ -284,6 +284,7 @@ func (h *handlers) saveJournal() {
 
 // errStaleQueue means that the queue file is out of date and could not be removed. The handler of a
 // saved broadcast then does not start, and runs after a restart if the broadcast is still in the file.
+// The node reports that in a handler event.
 var errStaleQueue = errors.New("cannot record the run in the data directory")
 
 // saveQueue writes the queued broadcasts. If that fails, it removes the file, because an outdated file could make
