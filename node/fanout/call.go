@@ -99,10 +99,7 @@ func (w *work) call(p Peer, r Request) outcome {
 
 // callOnce sends r to p once, and blocks until the call ends. For a sampling query, it signals w.slow
 // if p does not acknowledge the request in time, so that another peer is tried as well. A peer that has
-// acknowledged is not replaced for answering slowly.
-//
-// Once p has accepted the query, it waits for the answers of others, so a slow response does not mean that it is
-// unhealthy.
+// acknowledged is not replaced for answering slowly, because it waits for the answers of others.
 func (w *work) callOnce(p Peer, r Request) outcome {
 	sent := time.Now()
 	carrier := w.engine.cfg.Carrier

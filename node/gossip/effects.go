@@ -12,7 +12,7 @@ import (
 )
 
 // Effects is what the driver must do after a turn. A driver that saves in the background must hold
-// back what depends on Save; see "Background writes" in docs/internals/design.md.
+// back what depends on Save; the writer in package driver lists that.
 type Effects struct {
 	Save    Save
 	Sends   []Send

@@ -112,7 +112,7 @@ type Config struct {
 //  1. Package wire has validated every input, and from is the connection's authenticated peer.
 //  2. Time never decreases between calls. A late call only delays work.
 //  3. A token, token use, revocation record or broadcast that this node signed is saved before it
-//     is sent, and a broadcast's ID is saved before it is delivered. See docs/internals/design.md.
+//     is sent, and a broadcast's ID is saved before it is delivered.
 type Machine struct {
 	cfg Config
 

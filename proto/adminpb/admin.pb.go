@@ -343,7 +343,7 @@ type Self struct {
 	SdMs      float64  `protobuf:"fixed64,25,opt,name=sd_ms,json=sdMs,proto3" json:"sd_ms,omitempty"`       // Standard deviation of those heartbeat ages.
 	Isolated  bool     `protobuf:"varint,26,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	// Factor by which a peer may exceed its usual heartbeat interval before it is late. See
-	// docs/reference/peers.md.
+	// g2g staleness --help.
 	Stretch   float64  `protobuf:"fixed64,27,opt,name=stretch,proto3" json:"stretch,omitempty"`
 	FloorMs   int64    `protobuf:"varint,28,opt,name=floor_ms,json=floorMs,proto3" json:"floor_ms,omitempty"`      // Lower bound of the failure threshold.
 	Groups    []*Group `protobuf:"bytes,29,rep,name=groups,proto3" json:"groups,omitempty"`                        // Latency groups, farthest first.

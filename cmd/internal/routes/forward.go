@@ -52,8 +52,8 @@ route is a provider too if the list allows it; for tcp and grpc, that also requi
 
 --replace also deletes the forwards with the same service and tags at other addresses, and names
 them. If one has a different allow list than the forward at --listen, the command changes nothing,
-exits with status 2, and prints a command that changes only the forward at --listen. Passing
---local, or changing a rule of an HTTP proxy, deletes no other forward.` + ruleAddHelp,
+exits with status 2, and prints a command that changes only the forward at --listen. If there is
+one at --listen, passing --local, or changing a rule of an HTTP proxy, deletes no other forward.` + ruleAddHelp,
 		Example: `  g2g forward add etcd-prod --protocol grpc-app --listen 127.0.0.1:12379 --allow role:etcd
   g2g forward add redis --protocol tcp --listen 127.0.0.1:16379 --allow role:cache --local
   g2g forward add '*' --protocol http-proxy --listen 127.0.0.1:1055 --allow role:web`,
