@@ -12,7 +12,7 @@ import (
 
 const (
 	reachFirst   = time.Second      // from having a peer to the first test, and to the first retry
-	reachEvery   = 10 * time.Minute // after a test that succeeded
+	reachEvery   = 10 * time.Minute // after a test that succeeded; also how long a caller's failure to reach a relay counts
 	reachConfirm = 10 * time.Second // between the tests that let a node give up its relays
 	reachDoubt   = time.Minute      // after a test that failed, and between two that peers cause
 	reachTimeout = 3 * time.Second  // for one request, including the peer's attempt to dial
