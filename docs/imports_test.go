@@ -50,6 +50,7 @@ var layers = map[string]int{
 	"node/internal/inflight":    2,
 	"node/internal/callstats":   0,
 	"node/internal/handoff":     0,
+	"node/internal/http1":       0,
 	"node/internal/patience":    0,
 	"node/internal/loopback":    0,
 	"node/internal/offers":      3,

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/g2g-net/g2g/node/internal/http1"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,7 +34,7 @@ type forbiddenError struct{ error }
 
 // destinationOf returns where a request to the proxy is for. Its error is a forbiddenError unless the request is
 // malformed.
-func destinationOf(r *http.Request) (proxyHost, error) {
+func destinationOf(r *http1.Request) (proxyHost, error) {
 	// A browser sends neither form to a server that it has reached by a rebound DNS name.
 	isTunnel := r.Method == http.MethodConnect && r.URL.Path == "" && r.URL.RawQuery == ""
 	isAbsolute := r.Method != http.MethodConnect && r.URL.Scheme == "http"
@@ -44,12 +45,23 @@ func destinationOf(r *http.Request) (proxyHost, error) {
 	if err != nil {
 		return proxyHost{}, err
 	}
-	for _, origin := range r.Header["Origin"] {
+	for _, origin := range r.Origins {
 		if !host.isOrigin(origin) {
-			return proxyHost{}, forbiddenError{fmt.Errorf("a page from the origin %.100q may not use this host", origin)}
+			return proxyHost{}, foreignOrigin(origin, host)
 		}
 	}
 	return host, nil
+}
+
+// foreignOrigin explains why a request with an Origin header of another host is refused. Any page can hide its origin, and
+// any allowed member can serve a page, so neither "null" nor another host under .g2g can be an exception.
+func foreignOrigin(origin string, host proxyHost) error {
+	cause := fmt.Sprintf("its Origin header names another site, %.100q", origin)
+	if origin == "null" {
+		cause = `its Origin header is "null", as for a page with "Referrer-Policy: no-referrer" or in a sandbox`
+	}
+	return forbiddenError{fmt.Errorf("the request may come from a foreign web page, because %s; to allow it, use a TCP forward "+
+		"instead of this proxy: g2g forward add %s --protocol tcp --listen ADDRESS --allow PEER", cause, host.service)}
 }
 
 // parseProxyHost parses a host name without its port.

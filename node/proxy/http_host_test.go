@@ -1,11 +1,12 @@
 package proxy
 
 import (
-	"bufio"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/http1"
 )
 
 // hostGrammar describes the hosts that the proxy serves, without the parser's functions.
@@ -23,7 +24,7 @@ func FuzzProxyRequest(f *testing.F) {
 		f.Add("GET / HTTP/1.1\r\nHost: " + host + "\r\n\r\n")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
+		r, err := http1.NewReader(strings.NewReader(text)).ReadRequest()
 		if err != nil {
 			return
 		}
@@ -36,10 +37,10 @@ func FuzzProxyRequest(f *testing.F) {
 		if !isASCII || parts == nil || host != (proxyHost{parts[1], parts[2]}) || host.service == "g2g" {
 			t.Fatalf("%q leads to %+v", text, host)
 		}
-		if r.Method != http.MethodConnect && !strings.HasPrefix(strings.ToLower(r.RequestURI), "http://") {
+		if r.Method != http.MethodConnect && !strings.HasPrefix(strings.ToLower(text), strings.ToLower(r.Method)+" http://") {
 			t.Errorf("%q is served without an absolute URL", text)
 		}
-		for _, origin := range r.Header["Origin"] {
+		for _, origin := range r.Origins {
 			if !strings.Contains(strings.ToLower(origin), host.service+".") {
 				t.Errorf("%q is served for a foreign origin", text)
 			}

@@ -3,29 +3,24 @@ package proxy
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"log"
-	"log/slog"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/http1"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// Limits on the clients of an HTTP proxy.
-const (
-	maxProxyConns   = 4 * inflight.MaxPerForward // high enough that a request beyond a rule's limit gets an answer
-	maxProxyHeaders = 64 << 10
-	proxyIdleTime   = 2 * time.Minute // between two requests; longer than most scrape intervals
-)
+// maxProxyConns is high enough that a request beyond a rule's limit gets an answer.
+const maxProxyConns = 4 * inflight.MaxPerForward
 
 // An httpServer is an HTTP proxy that opens one tunnel for each request. It keeps none for later requests, because a
 // client's connection serves many hosts, and idle tunnels would keep their providers from stopping.
@@ -33,83 +28,92 @@ const (
 // A client such as Prometheus needs every member, and a forward for each would not fit config.MaxForwards. An HTTP
 // proxy lets the client name the member, needs no DNS server and no privileges, and works with most HTTP and gRPC
 // clients.
+//
+// It uses neither the server nor the transport of net/http. They end an upload when its response ends, change and invent
+// messages, log payload, and hide the client's socket from the memory limits.
 type httpServer struct {
-	server   *http.Server
-	table    *forwardTable
-	gate     *gate
-	config   ForwardsConfig
-	errorLog *log.Logger     // for net/http, whose messages clients can cause at will
-	ctx      context.Context //nolint:containedctx // ends all requests and tunnels
-	stop     context.CancelFunc
-	stopped  atomic.Bool
-
-	mu      sync.Mutex
-	closed  bool           // running is being waited for
-	running sync.WaitGroup // the handlers and tunnels, which net/http does not track after it has handed a connection over
+	table   *forwardTable
+	gate    *gate
+	config  ForwardsConfig
+	ctx     context.Context //nolint:containedctx // ends all connections and tunnels
+	stop    context.CancelFunc
+	closing context.Context //nolint:containedctx // ends the connections that are between two requests
+	close   context.CancelFunc
+	running sync.WaitGroup // the accept loop, the connections and the tunnels
+	stopped atomic.Bool
 }
 
+// newHTTPServer returns a server, whose Serve must be called.
 func newHTTPServer(p *port, c ForwardsConfig) *httpServer {
-	s := &httpServer{table: p.table, gate: p.gate, config: c, errorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug)}
+	s := &httpServer{table: p.table, gate: p.gate, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.server = &http.Server{
-		Handler: s, ErrorLog: s.errorLog, DisableGeneralOptionsHandler: true,
-		ReadHeaderTimeout: handshakeTime, IdleTimeout: proxyIdleTime, MaxHeaderBytes: maxProxyHeaders,
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return context.WithValue(ctx, proxyConnKey{}, conn)
-		},
-	}
+	s.closing, s.close = context.WithCancel(s.ctx)
+	s.running.Add(1)
 	return s
 }
 
+// Serve returns when l is closed.
 func (s *httpServer) Serve(l net.Listener) {
-	err := s.server.Serve(&limitedListener{Listener: l, gate: s.gate, slots: make(chan struct{}, maxProxyConns), wrap: newProxyConn})
-	if !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-		s.config.Log.Error("listener failed", "port", l.Addr().String(), "error", err)
+	defer s.running.Done()
+
+	limited := &limitedListener{Listener: l, gate: s.gate, slots: make(chan struct{}, maxProxyConns), wrap: newProxyConn}
+	logged := rate.Sometimes{First: 1, Interval: logEvery}
+	for {
+		conn, err := limited.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			logged.Do(func() { s.config.Log.Warn("cannot accept a connection", "port", l.Addr().String(), "error", err) })
+			chans.Sleep(s.ctx, acceptPause)
+		default:
+			s.running.Go(func() { s.serveConn(conn.(*proxyConn)) })
+		}
 	}
 }
 
 func (s *httpServer) GracefulStop() {
-	_ = s.server.Shutdown(s.ctx) // fails only after Stop, or if the listener is closed already
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
+	s.close()
 	s.running.Wait()
 	s.stopped.Store(true)
 }
 
-func (s *httpServer) Stop() {
-	s.stop()
-	_ = s.server.Close()
-}
+func (s *httpServer) Stop() { s.stop() }
 
 func (s *httpServer) Stopped() bool { return s.stopped.Load() }
 
-// enter counts a handler in running, unless the server has stopped.
-func (s *httpServer) enter() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.closed {
-		s.running.Add(1)
+func (s *httpServer) isClosing() bool { return s.closing.Err() != nil }
+
+// serveConn serves the requests of a client, one after another.
+func (s *httpServer) serveConn(conn *proxyConn) {
+	client := &socket{conn: conn}
+	defer client.close()
+	defer context.AfterFunc(s.ctx, client.close)()
+	client.limitBuffers(s.config.Calls.Budget())
+
+	// A graceful stop waits for the first request, because clients repeat only those that fail on a reused connection.
+	hasRequest := conn.awaitRequest(s.ctx, handshakeTime)
+	for hasRequest && s.serveRequest(conn) {
+		hasRequest = conn.awaitRequest(s.closing, proxyIdleTime)
 	}
-	return !s.closed
 }
 
-// ServeHTTP passes a request to the port's rule for its service.
-func (s *httpServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !s.enter() {
-		refuse(w, errStopping)
-		return
-	}
-	defer s.running.Done()
-	host, err := destinationOf(r)
-	if _, forbidden := errors.AsType[forbiddenError](err); forbidden {
-		refuse(w, status.Error(codes.PermissionDenied, err.Error()))
-		return
+// serveRequest passes the next request to the port's rule for its service. It reports whether another can follow.
+func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
+	request, err := conn.readRequest()
+	if isInvalidHTTP(err) || errors.Is(err, io.ErrUnexpectedEOF) {
+		conn.refuse(new(http1.Request), requestStatus(err), err.Error())
 	}
 	if err != nil {
-		writeRefusal(w, http.StatusBadRequest, err.Error())
-		return
+		return false
 	}
+
+	host, err := destinationOf(request)
+	if err != nil {
+		conn.refuse(request, requestStatus(err), err.Error())
+		return false
+	}
+
 	table := *s.table.Load()
 	f := table[host.service]
 	if f == nil { // a service with a rule of its own never uses this one, whose list may be wider
@@ -117,62 +121,57 @@ func (s *httpServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case f == nil:
-		refuse(w, status.Errorf(codes.PermissionDenied, "this port has no forward for the service %s", host.service))
-	case r.Method == http.MethodConnect:
-		s.connect(w, f, host)
+		conn.refuse(request, http.StatusForbidden, "this port has no forward for the service "+host.service)
+	case request.Method == http.MethodConnect:
+		s.connect(conn, request, f, host)
 	default:
-		s.request(w, r, f, host)
+		return newExchange(s, conn, request, host).serve(f)
 	}
+	return false
 }
 
 // connect serves a CONNECT request, and returns when its tunnel has ended.
-func (s *httpServer) connect(w http.ResponseWriter, f *forward, host proxyHost) {
-	hijacked, _, err := hijack(w)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	defer hijacked.Close()
-	conn := hijacked.Conn
+func (s *httpServer) connect(conn *proxyConn, request *http1.Request, f *forward, host proxyHost) {
 	client := newSocket(conn)
-	client.connected = func(*reach) { _, _ = io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\n") } // the tunnel notices a failure
-	if err := s.tunnel(s.ctx, f, host, client); err != nil && !client.established {
-		refuseConnect(client, err)
+	client.session = func(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
+		defer context.AfterFunc(ctx, client.close)()
+		_, _ = io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\n") // the tunnel notices a failure
+		return client.splice(ctx, out, cancel)
+	}
+
+	if err := s.tunnel(f, host, client); !client.established {
+		conn.refuse(request, tunnelStatus(err), reasonOf(err))
 	}
 }
 
-// httpStatusOf returns the response to a request whose tunnel has failed.
-func httpStatusOf(err error) (code int, text string) {
-	text = truncate(dialError(err), 500)
+func isInvalidHTTP(err error) bool {
+	_, ok := errors.AsType[http1.InvalidError](err)
+	return ok
+}
+
+// requestStatus returns the status for a request that the proxy does not accept.
+func requestStatus(err error) int {
+	_, forbidden := errors.AsType[forbiddenError](err)
+	switch {
+	case forbidden:
+		return http.StatusForbidden
+	case errors.Is(err, http1.ErrTooLarge):
+		return http.StatusRequestHeaderFieldsTooLarge
+	case errors.Is(err, http1.ErrEncoding):
+		return http.StatusNotImplemented
+	case errors.Is(err, http1.ErrVersion):
+		return http.StatusHTTPVersionNotSupported
+	}
+	return http.StatusBadRequest
+}
+
+// tunnelStatus returns the status for a request whose tunnel has not opened.
+func tunnelStatus(err error) int {
 	if status.Code(err) == codes.PermissionDenied {
-		return http.StatusForbidden, text
+		return http.StatusForbidden
 	}
-	return http.StatusBadGateway, text
+	return http.StatusBadGateway
 }
 
-// refuse answers a request with the status for err.
-func refuse(w http.ResponseWriter, err error) {
-	code, text := httpStatusOf(err)
-	writeRefusal(w, code, text)
-}
-
-// writeRefusal answers a request and closes its connection, so that net/http does not wait for the rest of a slow body.
-func writeRefusal(w http.ResponseWriter, code int, text string) {
-	w.Header().Set("Connection", "close")
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(lastRead)) // fails only if the connection is gone
-	http.Error(w, "g2g: "+text, code)
-}
-
-// refuseConnect is like refuse for a connection that net/http has handed over.
-func refuseConnect(client *socket, err error) {
-	code, text := httpStatusOf(err)
-	body := fmt.Sprintln("g2g:", text)
-	response := http.Response{
-		StatusCode: code, ProtoMajor: 1, ProtoMinor: 1, Close: true, ContentLength: int64(len(body)), Body: io.NopCloser(strings.NewReader(body)),
-		Header: http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "X-Content-Type-Options": {"nosniff"}},
-	}
-	_ = client.conn.SetDeadline(time.Now().Add(lastRead))
-	_ = response.Write(client.conn)
-	client.closeWrite()
-	_, _ = io.Copy(io.Discard, client.conn) // unread data would cause a reset, which can destroy the response
-}
+// reasonOf returns the text of a tunnel's status, which a peer can have chosen.
+func reasonOf(err error) string { return truncate(dialError(err), 500) }

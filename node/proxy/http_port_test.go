@@ -170,10 +170,10 @@ func TestHTTPProxyResetsAResponseWhenItsNodeExits(t *testing.T) {
 // The backend gets a request's path and trailers as the client sent them.
 func TestHTTPProxyKeepsPathsAndTrailers(t *testing.T) {
 	u := newHTTPProxy(t, "")
-	for path, want := range map[string]string{"/a%2Fb": "", "/a%2F..%2Fb/c|d?e|f": "", "/é": "", "//a": "", "//a%2F|": "http://db.g2g"} {
+	for _, path := range []string{"/a%2Fb", "/a%2F..%2Fb/c|d?e|f", "/é", "//a", "//a%2F|", "/a?"} {
 		client := u.send("POST http://db.g2g" + path + " HTTP/1.1\r\nHost: db.g2g\r\nTransfer-Encoding: chunked\r\nTrailer: Sum\r\n\r\n1\r\nx\r\n")
 		server := u.accept()
-		if got := readThrough(t, server, "x\r\n"); !strings.HasPrefix(got, "POST "+want+path+" ") {
+		if got := readThrough(t, server, "x\r\n"); !strings.HasPrefix(got, "POST "+path+" ") {
 			t.Errorf("%s: the backend got %q", path, got)
 		}
 		_, _ = io.WriteString(client, "0\r\nSum: abc\r\n\r\n")
@@ -225,8 +225,8 @@ func TestHTTPProxyEndsAFailedUpload(t *testing.T) {
 		sending bool
 		want    string
 	}{
-		"reset while the client pauses": {reset, false, "connection reset"},
-		"reset while the client sends":  {reset, true, "connection reset"},
+		"reset while the client pauses": {reset, false, "connection was reset"},
+		"reset while the client sends":  {reset, true, "connection was reset"},
 		"half-close":                    {func(server *net.TCPConn) { _ = server.CloseWrite() }, true, "EOF"},
 		"another protocol":              {func(server *net.TCPConn) { _, _ = io.WriteString(server, "-ERR\r\n") }, true, "malformed"},
 	} {

@@ -1,208 +1,136 @@
 package proxy
 
 import (
-	"bufio"
-	"context"
 	"errors"
-	"fmt"
 	"io"
-	"net"
-	"net/http"
-	"net/http/httputil"
-	"strings"
-	"sync"
-	"sync/atomic"
+	"os"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
-const (
-	maxResponseHeaders = 1 << 20
+// maxSilence is how long a backend may stay silent after its client may have left. A client that has closed its connection
+// looks like one that has half-closed it. Without a limit, the requests to one hung backend would therefore use up a rule
+// that all services share.
+const maxSilence = 15 * time.Second
 
-	// continueTime is how long a request with "Expect: 100-continue" waits for the backend before it sends its body.
-	continueTime = time.Second
-)
+var errUnwanted = errors.New("the backend takes no more of the request")
 
-// request passes a request with an absolute URL through a tunnel of its own, and the response back.
-func (s *httpServer) request(w http.ResponseWriter, r *http.Request, f *forward, host proxyHost) {
-	tunnel, err := s.openTunnel(r.Context(), f, host)
-	if err != nil {
-		refuse(w, err)
+// send passes the request to the backend, and deals with the client until the response has ended, as far as that is
+// necessary. It returns nil if the client has sent the whole request.
+func (x *exchange) send() error {
+	err := x.conn.readUntil(x.ended, x.copyRequest)
+	switch {
+	case err == nil:
+		x.watchClient()
+	case errors.Is(err, io.ErrUnexpectedEOF): // the backend sees the same early end, and can respond to it
+		x.halfClose()
+		x.limitSilence()
+	case errors.Is(err, errUnwanted) || errors.Is(err, os.ErrDeadlineExceeded):
+		x.abandonUpload()
+	default: // the body is invalid, or the client has reset the connection
+		x.cancel()
+		x.abandonUpload()
+	}
+	return err
+}
+
+// copyRequest copies the request from the client to the stream.
+func (x *exchange) copyRequest() error {
+	for isHead := true; ; isHead = false {
+		buffer := chunks.Get(chunkSize)
+		n, readErr := x.request.Read(*buffer)
+		*buffer = (*buffer)[:n]
+		if !isHead && x.declined() {
+			chunks.Put(buffer)
+			return errUnwanted
+		}
+
+		sendErr := x.client.sendChunk(x.out, buffer)
+		switch {
+		case errors.Is(readErr, io.EOF): // as with TCP, the fate of the last write shows only in the response
+			return nil
+		case sendErr != nil:
+			return errUnwanted
+		case readErr != nil:
+			return readErr
+		}
+	}
+}
+
+// declined reports whether the response has declined the body. It does not block.
+func (x *exchange) declined() bool {
+	return x.answered.Err() != nil && x.response != nil && x.response.DeclinesBody
+}
+
+// watchClient lets the backend know if the client leaves between its request and the end of the response. It leaves any
+// further bytes unread, because they belong to the next request.
+func (x *exchange) watchClient() {
+	err := x.conn.readUntil(x.responded, x.conn.requests.Await)
+	switch {
+	case err == nil || errors.Is(err, os.ErrDeadlineExceeded):
+	case !errors.Is(err, io.EOF):
+		x.client.close()
+		x.leave()
+	case x.request.Upgrade: // after a switch, splice passes the half-close on, and a second one would end the tunnel
+		x.limitSilence()
+	default:
+		x.halfClose()
+		x.limitSilence()
+	}
+}
+
+// abandonUpload deals with a client whose remaining body cannot reach the backend.
+func (x *exchange) abandonUpload() {
+	<-x.answered.Done()
+
+	// Many clients read only after they have sent everything. They may do so if the response will show the failure.
+	if x.response == nil || x.response.Refuses() {
+		_ = x.conn.readUntil(x.responded, x.conn.discard)
 		return
 	}
-	defer tunnel.Close()
-	client := r.Context().Value(proxyConnKey{}).(*proxyConn).Conn
-	body := &requestBody{from: r.Body, conn: client}
-	backend := &backendTunnel{Tunnel: tunnel, body: body}
-	proxy := httputil.ReverseProxy{
-		// This transport can use nothing but the tunnel, so no name is ever resolved. It does not ask the backend to close
-		// the connection, because a backend that responds early would then reset it, which can destroy the response.
-		Transport: &http.Transport{
-			DialContext:        func(context.Context, string, string) (net.Conn, error) { return backend, nil },
-			DisableCompression: true, ExpectContinueTimeout: continueTime, MaxResponseHeaderBytes: maxResponseHeaders,
-		},
-		Rewrite:       restoreRequest,
-		FlushInterval: -1, // after each write
-		ErrorLog:      s.errorLog,
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			refuse(w, fmt.Errorf("%s sent no HTTP response: %w", host.service, err))
-		},
-		ModifyResponse: func(response *http.Response) error {
-			body.markAnswered()
-			w.Header()["Content-Type"] = nil // keeps net/http from guessing a type that the backend has not sent
-			if response.StatusCode == http.StatusSwitchingProtocols {
-				backend.switchProtocols()
-			} else if r.ContentLength != 0 && !body.ended.Load() {
-				w.Header().Set("Connection", "close") // the rest of the body may never be read, so no request can follow it
-			}
-			return nil
-		},
-	}
-	_ = http.NewResponseController(w).EnableFullDuplex() // a backend may respond while it reads; fails only for HTTP/2
-	outbound := r.WithContext(r.Context())               // a copy, because net/http still needs the original body
-	outbound.Body = body
 
-	// An HTTP/1.0 client takes a normal close for the end of the response. Until that is complete, any close must therefore
-	// be a reset, including the kernel's if this process is killed.
-	resetting := newSocket(client)
-	completed := false
-	defer func() {
-		if !completed { // ReverseProxy panics if the response breaks off
-			resetting.close()
-		}
-	}()
-	defer context.AfterFunc(s.ctx, resetting.close)() // net/http does not close a connection that has switched protocols
-	proxy.ServeHTTP(switchingWriter{w}, outbound)
-	completed = true
-	resetting.linger(-1)
+	// The response shows a success, so only a failed write can show the loss. A client that is blocked in a write may
+	// never read the rest of the response.
+	chans.Sleep(x.responded, lastRead)
+	x.client.close()
 }
 
-// restoreRequest undoes the changes that ReverseProxy makes for a proxy at the edge of a site. The backend gets what it
-// would get over a direct connection.
-func restoreRequest(r *httputil.ProxyRequest) {
-	r.Out.Trailer = r.In.Trailer // its values arrive after the body, so a copy would lack them
-	r.Out.URL.RawQuery = r.In.URL.RawQuery
-	// If a path has a character that should have been escaped, net/url encodes all of it again, which turns %2F into /.
-	if raw := r.In.URL.RawPath; raw != "" && raw != r.In.URL.EscapedPath() {
-		r.Out.URL.Opaque = raw
-		if strings.HasPrefix(raw, "//") { // only an absolute URL can express this
-			r.Out.URL.Opaque = "//" + r.In.URL.Host + raw
+// limitSilence waits for the end of the response, and leaves the tunnel if the backend sends nothing for maxSilence.
+func (x *exchange) limitSilence() {
+	for wait := maxSilence; wait > 0; wait = maxSilence - x.in.silence() {
+		if !chans.Sleep(x.responded, wait) {
+			return
 		}
 	}
-	for _, key := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-		if values, ok := r.In.Header[key]; ok {
-			r.Out.Header[key] = values
-		}
+	x.leave()
+}
+
+// closeTunnel ends the tunnel after the last message. A backend that closes its end in time counts as no error.
+func (x *exchange) closeTunnel() {
+	x.halfClose()
+
+	var patience time.Duration
+	switch {
+	case x.delivered && x.request.HasBody: // the backend may still be reading
+		patience = maxSilence
+	case x.delivered:
+		patience = lastRead
+	}
+	if chans.Sleep(x.ended, patience) {
+		x.leave()
 	}
 }
 
-// A requestBody notes when a client's body has been read to its end, and can be aborted until the response arrives.
-type requestBody struct {
-	from    io.Reader
-	conn    net.Conn // the client's
-	ended   atomic.Bool
-	outcome sync.Once // the response or the first abort
-	failure atomic.Pointer[error]
-}
-
-func (b *requestBody) Read(p []byte) (int, error) {
-	n, err := b.from.Read(p)
-	if failure := b.failure.Load(); failure != nil {
-		return 0, *failure
+// halfClose shows the backend that nothing follows.
+func (x *exchange) halfClose() {
+	if !x.halfClosed.Swap(true) {
+		_ = x.out.SendMsg(new(frame)) // the other direction reports a failure
 	}
-	if err != nil {
-		b.ended.Store(true)
-	}
-	return n, err
 }
 
-// abort makes reads fail with err. The transport reports a failure only once it has stopped reading the body, so the client
-// would otherwise have to finish its upload to learn of it.
-func (b *requestBody) abort(err error) {
-	b.outcome.Do(func() {
-		b.failure.Store(&err)
-		_ = b.conn.SetReadDeadline(time.Now().Add(lastRead)) // for a client that has paused; fails only if it is gone
-	})
-}
-
-// markAnswered turns abort off, because a failed read would cut the response short.
-func (b *requestBody) markAnswered() {
-	b.outcome.Do(func() {})
-	// The end of the tunnel can overtake a response that has no body.
-	_ = b.conn.SetReadDeadline(time.Time{})
-}
-
-// Close leaves the body to net/http, which closes it after the response. Closing it here would wait for the client.
-func (*requestBody) Close() error { return nil }
-
-// A backendTunnel is the transport's connection to a backend. It hides failed writes, because the transport would give up
-// on the response of a backend that has answered and closed before the end of the request. Reads report any real failure.
-type backendTunnel struct {
-	*Tunnel
-	body     *requestBody
-	switched atomic.Bool
-}
-
-func (t *backendTunnel) Read(b []byte) (int, error) {
-	n, err := t.Tunnel.Read(b)
-	if err != nil {
-		t.body.abort(err)
-	}
-	return n, err
-}
-
-// Close also aborts the body, because the transport gives up on a response that it cannot parse without a failed read.
-func (t *backendTunnel) Close() error {
-	t.body.abort(errors.New("malformed response"))
-	return t.Tunnel.Close()
-}
-
-func (t *backendTunnel) Write(b []byte) (int, error) {
-	n, err := t.Tunnel.Write(b)
-	if t.switched.Load() {
-		return n, err
-	}
-	return len(b), nil
-}
-
-// switchProtocols makes the tunnel behave like any other: writes can fail, and only a half-close ends it normally.
-func (t *backendTunnel) switchProtocols() {
-	t.switched.Store(true)
-	_ = t.SetLinger(0) // cannot fail
-}
-
-// A switchingWriter hands the client's connection to ReverseProxy in the state that a tunnel needs.
-type switchingWriter struct{ http.ResponseWriter }
-
-func (w switchingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// Hijack returns a connection that has the bytes which followed the request, and that only a half-close ends normally.
-func (w switchingWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
-	conn, buffered, err := hijack(w.ResponseWriter)
-	if err == nil {
-		newSocket(conn.Conn).linger(0)
-	}
-	return conn, buffered, err
-}
-
-// openTunnel returns a tunnel to a host, which the caller must close. The tunnel outlives ctx once it is open, so that it
-// can end normally after the response.
-func (s *httpServer) openTunnel(ctx context.Context, f *forward, host proxyHost) (*Tunnel, error) {
-	nodeEnd, callerEnd := newPipe(nil, nil)
-	client := newSocket(nodeEnd)
-	opened := make(chan bool, 2) // only the first of up to two values is read
-	ended := make(chan error, 1)
-	tunnel := &Tunnel{pipe: callerEnd, wait: sync.OnceValue(func() error { return <-ended }), leave: client.leave}
-	client.connected = func(*reach) { opened <- true }
-	tunnelCtx, cancel := context.WithCancel(s.ctx)
-	defer context.AfterFunc(ctx, cancel)()
-	s.running.Go(func() {
-		defer cancel()
-		defer client.close()
-		ended <- s.tunnel(tunnelCtx, f, host, client)
-		opened <- false
-	})
-	if !<-opened {
-		return nil, tunnel.Wait()
-	}
-	return tunnel, nil
+// leave makes the provider close the backend's connection. Unlike cancel, it delivers all that has been sent first.
+func (x *exchange) leave() {
+	x.halfClose()
+	_ = x.out.CloseSend() // never fails
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -26,35 +27,56 @@ type memberFinder interface {
 	// FindMember returns the server-mode member that has a name or ID prefix, which may be this node. It considers the
 	// members outside the list only if none inside matches, and returns no connection for those.
 	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error)
+
+	// CheckMembership returns an error if this node knows that it is no longer a member.
+	CheckMembership(ctx context.Context) error
 }
 
-// tunnel carries a proxy client's connection to a host, as one call of the rule f. If no tunnel opens, it leaves the
-// connection untouched, so that the client can be told why.
-//
-// A member in the host narrows the allow list of f and never replaces it. A named rule never falls back to "*",
-// whose list may be wider. Clients choose the service names, so statistics and limits count under f.
-func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, client *socket) error {
-	err := f.track(ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
-		// The end of the call closes the client's connection, but only once the tunnel is open.
-		connected := client.connected
-		stopWatching := func() bool { return false }
-		defer func() { stopWatching() }()
-		client.connected = func(seen *reach) {
-			connected(seen)
-			stopWatching = context.AfterFunc(ctx, client.close)
+// tunnel runs the session of a proxy's client on a tunnel to a host, as one call of the rule f. It leaves the connection
+// to the session, so that the client can get the reason if no tunnel opens.
+func (s *httpServer) tunnel(f *forward, host proxyHost, client *socket) error {
+	err := f.track(s.ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
+		if err := s.checkMembership(ctx); err != nil {
+			return err
 		}
-		switch {
-		case host.member != "":
-			return s.tunnelToMember(ctx, f, host, client)
-		case f.service == anyService:
-			return s.tunnelToService(ctx, f, host.service, client)
+
+		err := s.tunnelToHost(ctx, f, host, client)
+		if !client.established { // the node may have learned of its eviction from this very attempt
+			err = cmp.Or(s.checkMembership(ctx), err)
 		}
-		return f.carry(ctx, client, nil)
+		return err
 	})
 	if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 		f.logFailure(err)
 	}
 	return err
+}
+
+// checkMembership returns a denial if the node knows that it is no longer a member. Its peers would otherwise just look
+// unknown or unreachable.
+func (s *httpServer) checkMembership(ctx context.Context) error {
+	finder, ok := s.config.Network.(memberFinder)
+	if !ok {
+		return nil
+	}
+	if err := finder.CheckMembership(ctx); err != nil {
+		return status.Error(codes.PermissionDenied, err.Error())
+	}
+	return nil
+}
+
+// tunnelToHost carries a connection to the providers that a host names.
+//
+// A member in the host narrows the allow list of f and never replaces it. A named rule never falls back to "*",
+// whose list may be wider. Clients choose the service names, so statistics and limits count under f.
+func (s *httpServer) tunnelToHost(ctx context.Context, f *forward, host proxyHost, client *socket) error {
+	switch {
+	case host.member != "":
+		return s.tunnelToMember(ctx, f, host, client)
+	case f.service == anyService:
+		return s.tunnelToService(ctx, f, host.service, client)
+	}
+	return f.carry(ctx, client, nil)
 }
 
 // tunnelToService carries a connection to the nearest provider of a service, under the rule f for every service.

@@ -197,11 +197,11 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	if s.connected != nil {
 		s.connected(seen)
 	}
-	return false, splice(ctx, s, out, cancel)
+	return false, s.session(ctx, out, cancel)
 }
 
 // splice copies both ways between a client and its stream, and returns the status of the tunnel.
-func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel context.CancelFunc) error {
+func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -234,6 +234,11 @@ func splice(ctx context.Context, s *socket, out grpc.ClientStream, cancel contex
 	if err == nil {
 		err = s.discard(out)
 	}
+	return endStatus(err, clientGone)
+}
+
+// endStatus returns the status of a tunnel whose stream has ended with err.
+func endStatus(err error, clientGone bool) error {
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil

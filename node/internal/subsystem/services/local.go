@@ -65,6 +65,15 @@ func (loopbackLease) End(error, bool)         {}
 func (loopbackLease) Note(connectivity.State) {}
 func (loopbackLease) Return()                 {}
 
+// CheckMembership returns an error if the node knows that it is no longer a member. It does not block while the node is one.
+func (c providers) CheckMembership(ctx context.Context) error {
+	s := c.services
+	if s.Self.Member() == nil || !s.Self.AsCaller().ID.IsZero() {
+		return nil
+	}
+	return s.lostMembership(ctx)
+}
+
 // FindMember returns the server-mode member that has a name or ID prefix, and the connection for a proxy's tunnels to it.
 // If only members outside the list match, it returns one of them without a connection.
 func (c providers) FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error) {

@@ -1,0 +1,170 @@
+package http1
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http/httputil"
+	"net/textproto"
+	"strconv"
+	"strings"
+	"sync/atomic"
+)
+
+// chunkOverhead is the most that framing adds to the data of a chunk: 16 digits and two line breaks.
+const chunkOverhead = 16 + 2*len(crlf)
+
+// unknownLength is the length of a body that its last chunk or the end of the connection delimits, as in net/http.
+const unknownLength = -1
+
+// A message yields the bytes of a request or response for its next recipient, while they arrive.
+type message struct {
+	from    *Reader
+	pending []byte // the head or the trailers, as far as they have not been returned
+
+	remaining  int64     // bytes of the body that have not arrived, or unknownLength
+	chunks     io.Reader // decodes the body; nil unless it arrives in chunks
+	sendChunks bool
+
+	options     map[string]bool // of the Connection header, which also apply to trailers
+	maxTrailers int
+
+	begun    atomic.Bool // a part of the body has arrived
+	received atomic.Bool // the whole message has arrived
+}
+
+// expectBody sets how the body arrives.
+func (m *message) expectBody(length int64, chunked bool) {
+	m.remaining = length
+	if length == 0 {
+		m.received.Store(true)
+	} else if chunked {
+		m.chunks = httputil.NewChunkedReader(m.from.buffered)
+	}
+}
+
+// Received reports whether the whole message has arrived. It may be called during a Read.
+func (m *message) Received() bool { return m.received.Load() }
+
+// Read returns the next bytes of the message, and io.EOF together with the last ones. It consumes nothing of the next
+// message. The buffer must be larger than the framing of a chunk. Read must not be called again after an error.
+func (m *message) Read(b []byte) (n int, err error) {
+	if len(b) <= chunkOverhead {
+		return 0, io.ErrShortBuffer
+	}
+	n = m.takePending(b)
+
+	// A head never waits for its body, but the two stay together if they have arrived together. A server that ignores a
+	// small body would otherwise leave it unread, and so reset the connection.
+	bodyIsReady := m.chunks == nil && m.from.buffered.Buffered() > 0
+	hasSpace := len(b)-n > chunkOverhead
+	if !m.Received() && hasSpace && (n == 0 || bodyIsReady) {
+		var size int
+		size, err = m.readBody(b[n:])
+		n += size
+		n += m.takePending(b[n:])
+	}
+
+	if m.Received() && m.pending == nil {
+		return n, io.EOF
+	}
+	return n, err
+}
+
+func (m *message) takePending(b []byte) int {
+	n := copy(b, m.pending)
+	m.pending = m.pending[n:]
+	if len(m.pending) == 0 {
+		m.pending = nil // a head can be large, and its body can take hours
+	}
+	return n
+}
+
+// readBody returns the next part of the body, with the framing for the recipient.
+func (m *message) readBody(b []byte) (int, error) {
+	if m.remaining == 0 { // only trailers are left, for which the last data has not waited
+		return 0, m.finish()
+	}
+
+	n, err := m.readData(b[:len(b)-chunkOverhead])
+	if n > 0 {
+		m.begun.Store(true)
+	}
+	if n > 0 && m.sendChunks {
+		n = frameChunk(b, n)
+	}
+
+	trailersMayBlock := m.chunks != nil && !bytes.HasPrefix(m.from.Buffered(), []byte(crlf))
+	if m.remaining == 0 && (n == 0 || !trailersMayBlock) {
+		err = m.finish()
+	}
+	return n, err
+}
+
+// readData returns the next part of the body without any framing. At the end of the body, it leaves remaining at zero.
+func (m *message) readData(b []byte) (n int, err error) {
+	switch {
+	case m.chunks != nil:
+		n, err = m.chunks.Read(b)
+	case m.remaining == unknownLength:
+		n, err = m.from.Read(b)
+	default:
+		n, err = m.from.Read(b[:min(int64(len(b)), m.remaining)])
+		m.remaining -= int64(n)
+	}
+
+	if errors.Is(err, io.EOF) && m.remaining == unknownLength {
+		m.remaining = 0
+	}
+	if err != nil && m.remaining != 0 {
+		return n, m.from.cause()
+	}
+	return n, nil
+}
+
+// frameChunk turns the first n bytes of b into a chunk, and returns its size.
+func frameChunk(b []byte, n int) int {
+	header := strconv.FormatInt(int64(n), 16) + crlf
+	end := len(header) + copy(b[len(header):], b[:n])
+	copy(b, header)
+	return end + copy(b[end:], crlf)
+}
+
+// finish reads what follows the data of the body. The recipient gets the last chunk only once the trailers have proved
+// valid, because many act on that chunk alone.
+func (m *message) finish() (err error) {
+	var trailers fields
+	if m.chunks != nil {
+		trailers, err = m.readTrailers()
+	}
+	if err != nil {
+		return err
+	}
+
+	if m.sendChunks {
+		m.pending = trailers.encode("0")
+	}
+	m.received.Store(true)
+	return nil
+}
+
+func (m *message) readTrailers() (fields, error) {
+	section, err := m.from.capture(m.maxTrailers, func() error {
+		_, err := textproto.NewReader(m.from.buffered).ReadMIMEHeader()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if section != crlf && !strings.HasSuffix(section, crlf+crlf) { // net/http lets only a head end with a bare LF
+		return nil, ErrMalformed
+	}
+
+	trailers := splitFields(section)
+	if err := trailers.repairNames(); err != nil {
+		return nil, err
+	}
+	trailers.removeHopByHop(m.options)
+	trailers.remove(contentLength, transferEncoding, host) // some recipients add trailers to the headers
+	return trailers, nil
+}

@@ -1,0 +1,126 @@
+package http1
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+)
+
+// A Request is a client's request to a proxy. If its URL is absolute, Read returns the request for the server, always in
+// HTTP/1.1 (RFC 9112, section 2.3).
+type Request struct {
+	message
+
+	Method  string
+	URL     *url.URL
+	Origins []string // the values of the Origin headers
+	HasBody bool
+	Upgrade bool // it asks to switch protocols
+
+	http10         bool
+	last           bool // no request may follow on its connection
+	awaitsContinue bool // it expects status 100, and has not received that; owned by the reader of the responses
+}
+
+// ReadRequest reads the head of a request.
+func (r *Reader) ReadRequest() (*Request, error) {
+	var parsed *http.Request
+	head, err := r.capture(maxRequestHead, func() (err error) {
+		parsed, err = http.ReadRequest(r.buffered)
+		return err
+	})
+	headers := headersOf(head)
+	if err != nil {
+		return nil, explain(err, headers)
+	}
+	if err := checkRequest(parsed, headers); err != nil {
+		return nil, err
+	}
+
+	chunked := len(parsed.TransferEncoding) > 0
+	ambiguous := chunked && headers.has(contentLength) // the client may see its end elsewhere (RFC 9112, section 6.1)
+	http10 := parsed.ProtoMinor == 0
+	request := &Request{
+		message:        message{from: r, sendChunks: chunked, options: headers.connectionOptions(), maxTrailers: maxRequestHead},
+		Method:         parsed.Method,
+		URL:            parsed.URL,
+		Origins:        parsed.Header["Origin"],
+		HasBody:        parsed.ContentLength != 0,
+		Upgrade:        !http10 && headers.has(upgrade) && headers.lists(connection, upgrade),
+		http10:         http10,
+		last:           parsed.Close || ambiguous,
+		awaitsContinue: !http10 && headers.lists("expect", "100-continue"),
+	}
+	request.expectBody(parsed.ContentLength, chunked)
+	request.pending = request.forwardedHeaders(headers).encode(parsed.Method + " " + originForm(parsed) + " HTTP/1.1")
+	return request, nil
+}
+
+// explain returns ErrEncoding instead of ErrMalformed if that applies, because net/http does not export its error.
+func explain(err error, headers fields) error {
+	encodings := headers.values(transferEncoding)
+	supported := len(encodings) == 0 || (len(encodings) == 1 && strings.EqualFold(encodings[0], "chunked"))
+	if errors.Is(err, ErrMalformed) && !supported {
+		return ErrEncoding
+	}
+	return err
+}
+
+// checkRequest makes the checks that http.ReadRequest leaves to a server.
+func checkRequest(parsed *http.Request, headers fields) error {
+	hosts := headers.values(host)
+	needsHost := parsed.ProtoMinor > 0 && parsed.Method != http.MethodConnect
+	switch {
+	case parsed.ProtoMajor != 1:
+		return ErrVersion
+	case len(hosts) == 0 && needsHost:
+		return ErrMalformed
+	case len(hosts) > 0 && !httpguts.ValidHostHeader(hosts[0]):
+		return ErrMalformed
+	case slices.ContainsFunc(headers, field.hasInvalidName):
+		return ErrMalformed
+	case parsed.ProtoMinor == 0 && headers.has(transferEncoding): // net/http would ignore the body
+		return errChunked10
+	}
+	return nil
+}
+
+// forwardedHeaders turns the client's headers into those for the server.
+//
+// They do not ask the server to close the connection. A server that responds early would then reset it, which can destroy
+// the response.
+func (r *Request) forwardedHeaders(headers fields) fields {
+	if r.Upgrade { // the connection becomes the server's, so its options are for the server too
+		headers.removeProxyFields()
+	} else {
+		acceptsTrailers := !r.http10 && headers.lists(te, "trailers")
+		headers.removeHopByHop(r.options)
+		if acceptsTrailers {
+			headers.set("TE", "trailers")
+		}
+	}
+
+	headers.set("Host", r.URL.Host)
+	headers.setFraming(r.sendChunks)
+	return headers
+}
+
+// originForm returns the path and query of an absolute URL as the client wrote them. Package net/url would encode them
+// anew, which can change their meaning.
+func originForm(parsed *http.Request) string {
+	_, rest, _ := strings.Cut(parsed.RequestURI, "://")
+	start := strings.IndexAny(rest, "/?")
+	switch {
+	case start < 0 && parsed.Method == http.MethodOptions: // RFC 9112, section 3.2.4
+		return "*"
+	case start < 0:
+		return "/"
+	case rest[start] == '?':
+		return "/" + rest[start:]
+	}
+	return rest[start:]
+}
