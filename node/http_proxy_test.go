@@ -75,7 +75,7 @@ func runHTTPProxy(t *testing.T, f func(p *httpFixture)) {
 		p.own = nw.startFounder(serving("own"), local, func(tn *testNode) {
 			tn.cfg.Forwards = []config.Passage{{Service: "*", Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: Allow("role:web")}}
 		})
-		p.web1 = nw.joinServer(1, p.own, serving("web1.example"), withEcho)
+		p.web1 = nw.joinServer(1, p.own, serving("web1.example"), withEcho, local)
 		p.web2 = nw.joinServer(2, p.own, serving("web2"))
 		p.outsider = nw.joinServer(3, p.own, serving("outsider"))
 		for _, tn := range []*testNode{p.own, p.web1, p.web2} {
@@ -231,11 +231,17 @@ func TestHTTPProxyRefuses(t *testing.T) {
 			"POST /" + host + "Content-Length: 100\r\n\r\nslow":                             http.StatusBadRequest,
 			"GET http://site.web2.g2g/" + host + "Origin: http://site.outsider.g2g\r\n\r\n": http.StatusForbidden,
 			"GET http://site.web2.g2g/" + host + "Origin: null\r\n\r\n":                     http.StatusForbidden,
+			"PUT http://site.web2.g2g/" + host + "Transfer-Encoding: gzip\r\n\r\n":          http.StatusNotImplemented,
+			"PRI * HTTP/2.0\r\n\r\n":                                                        http.StatusHTTPVersionNotSupported,
 			"GET http://site.web2.g2g/" + host + "X: " + strings.Repeat("x", 100<<10):       http.StatusRequestHeaderFieldsTooLarge,
 		} {
 			began := time.Now()
 			response, rest, conn := p.send(request)
-			_, _ = io.Copy(io.Discard, rest)
+			reason, _ := io.ReadAll(rest)
+			if strings.Contains(request, "Origin") {
+				expectContains(t, "cause", string(reason), "Origin header")
+				expectContains(t, "remedy", string(reason), "forward add site --protocol tcp")
+			}
 			if took := time.Since(began); response.StatusCode != want || took > 2*time.Second {
 				t.Errorf("%.60q: got %d and a close after %s, want %d at once", request, response.StatusCode, took, want)
 			}
@@ -324,6 +330,63 @@ func TestHTTPProxyEndsExcludedTunnels(t *testing.T) {
 				t.Error("a truncated response looks complete")
 			}
 		}
+	})
+}
+
+// A node that knows of its eviction says so at once, whatever the host, and even if its rule waits for providers.
+func TestHTTPProxyOfAnEvictedNode(t *testing.T) {
+	runHTTPProxy(t, func(p *httpFixture) {
+		p.setForwards()
+		p.web1.cfg.Forwards = []config.Passage{
+			{Service: "*", Protocol: config.ProtocolHTTPProxy, Address: proxyPort, Allow: Allow("*"), Wait: true},
+		}
+		p.web1.reload(p.web1.cfg)
+		p.expect("site.web2.g2g", http.StatusOK, "web2")
+
+		p.own.evictAndWait(p.web1, p.own, p.web2)
+		p.advance(time.Minute)
+		began := time.Now()
+		for _, host := range []string{"site.g2g", "site.web2.g2g", "site.web1.example.g2g", "none.g2g", "site.nobody.g2g"} {
+			p.expect(host, http.StatusForbidden, "no longer a member")
+		}
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the refusals took %s of virtual time, want no wait", took)
+		}
+	})
+}
+
+// A request to a hung backend lasts as long as its client waits, and gives up its place in the rule once the client has left.
+func TestHTTPProxyEndsAnAbandonedRequest(t *testing.T) {
+	runHTTPProxy(t, func(p *httpFixture) {
+		hung, err := p.web2.Listen("hung", Allow("*"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer hung.Close()
+		client, err := p.net.Host("127.0.0.1").Dial(context.Background(), proxyPort)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(client, "GET http://hung.web2.g2g/ HTTP/1.0\r\n\r\n")
+		backend, err := hung.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer backend.Close()
+
+		running := func() (calls int) {
+			for _, s := range p.own.adminSnapshot().ServiceStats {
+				calls += s.Running
+			}
+			return calls
+		}
+		p.advance(time.Minute)
+		if got := running(); got != 1 {
+			t.Errorf("while the client waits: got %d calls, want 1", got)
+		}
+
+		_ = client.Close()
+		p.waitFor(20*time.Second, "the request ends", func() bool { return running() == 0 })
 	})
 }
 

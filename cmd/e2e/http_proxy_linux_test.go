@@ -134,6 +134,7 @@ func TestProxyPort(t *testing.T) {
 			}
 		}
 	})
+	t.Run("payload", func(t *testing.T) { checkPayloadIsNotLogged(t, far, near) })
 	t.Run("address outside the network", func(t *testing.T) {
 		for _, c := range []*exec.Cmd{curl(proxy, web.URL), curl(proxy, "--proxytunnel", web.URL)} {
 			if out, err := c.CombinedOutput(); err == nil || !strings.Contains(string(out), "403") {
@@ -141,6 +142,31 @@ func TestProxyPort(t *testing.T) {
 			}
 		}
 	})
+}
+
+// checkPayloadIsNotLogged sends a secret in the places of a response where a parser would complain about it.
+func checkPayloadIsNotLogged(t *testing.T, far, near *site) {
+	const secret = "example-secret"
+	mirror := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		response, _ := io.ReadAll(r.Body)
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			_, _ = conn.Write(response)
+			_ = conn.Close()
+		}
+	}))
+	defer mirror.Close()
+	far.addTCPRoute("mirror", mirror.Listener.Addr().String(), near)
+	proxy := near.addForward("mirror", "--protocol", "http-proxy") // each rule has its own rate limit for the log
+
+	for _, before := range []string{"", "HTTP/1.1 204 OK\r\n\r\n", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n"} {
+		_ = curl(proxy, "--data-binary", before+secret+"\r\n\r\n", "http://mirror.g2g/").Run() // most of them fail
+	}
+	near.finishedCalls()
+
+	logged, err := os.ReadFile(near.log)
+	if err != nil || strings.Contains(string(logged), secret) || !strings.Contains(string(logged), "invalid response") {
+		t.Errorf("got the log %s (%v), want a failure without its payload", logged, err)
+	}
 }
 
 func checkCurlWithTLS(t *testing.T, proxy string, secure *httptest.Server) {

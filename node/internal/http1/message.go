@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http/httputil"
 	"net/textproto"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -160,10 +161,13 @@ func (m *message) readTrailers() (fields, error) {
 		return nil, ErrMalformed
 	}
 
+	// If the empty line after the last chunk is missing, net/http takes the next request for trailers. The first of them
+	// then has a name such as "GET http".
 	trailers := splitFields(section)
-	if err := trailers.repairNames(); err != nil {
-		return nil, err
+	if slices.ContainsFunc(trailers, field.hasInvalidName) {
+		return nil, ErrMalformed
 	}
+
 	trailers.removeHopByHop(m.options)
 	trailers.remove(contentLength, transferEncoding, host) // some recipients add trailers to the headers
 	return trailers, nil
