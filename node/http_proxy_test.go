@@ -355,41 +355,6 @@ func TestHTTPProxyOfAnEvictedNode(t *testing.T) {
 	})
 }
 
-// A request to a hung backend lasts as long as its client waits, and gives up its place in the rule once the client has left.
-func TestHTTPProxyEndsAnAbandonedRequest(t *testing.T) {
-	runHTTPProxy(t, func(p *httpFixture) {
-		hung, err := p.web2.Listen("hung", Allow("*"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer hung.Close()
-		client, err := p.net.Host("127.0.0.1").Dial(context.Background(), proxyPort)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.WriteString(client, "GET http://hung.web2.g2g/ HTTP/1.0\r\n\r\n")
-		backend, err := hung.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer backend.Close()
-
-		running := func() (calls int) {
-			for _, s := range p.own.adminSnapshot().ServiceStats {
-				calls += s.Running
-			}
-			return calls
-		}
-		p.advance(time.Minute)
-		if got := running(); got != 1 {
-			t.Errorf("while the client waits: got %d calls, want 1", got)
-		}
-
-		_ = client.Close()
-		p.waitFor(20*time.Second, "the request ends", func() bool { return running() == 0 })
-	})
-}
-
 // A port keeps working when its rule changes to and from an HTTP proxy, and the proxy's tunnels end after stop.timeout.
 func TestHTTPProxyChangesProtocol(t *testing.T) {
 	runHTTPProxy(t, func(p *httpFixture) {

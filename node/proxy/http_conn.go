@@ -2,8 +2,10 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -60,6 +62,15 @@ func (c *proxyConn) readUntil(ctx context.Context, read func() error) error {
 func (c *proxyConn) awaitRequest(ctx context.Context, limit time.Duration) bool {
 	_ = c.SetReadDeadline(time.Now().Add(limit))
 	return c.readUntil(ctx, c.requests.AwaitRequest) == nil
+}
+
+// awaitEnd returns io.EOF once the client has closed its direction, or why the connection has failed. It returns nil if ctx
+// ends first, or if too much unread data is in the way.
+func (c *proxyConn) awaitEnd(ctx context.Context) error {
+	if err := c.readUntil(ctx, c.requests.AwaitEnd); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil
 }
 
 // readRequest reads the head of a request that has begun.

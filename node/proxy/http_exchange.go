@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
-
 	"github.com/g2g-net/g2g/node/internal/http1"
 )
 
@@ -21,13 +19,13 @@ type exchange struct {
 	client  *socket // of conn
 	request *http1.Request
 	host    proxyHost
+	cancel  context.CancelFunc // resets the tunnel
 
 	// The tunnel's goroutine sets each group of fields before it reaches the stage at the top of the group.
 
 	opened stage
-	out    grpc.ClientStream // nil if no tunnel has opened
+	out    *requestSink // nil if no tunnel has opened
 	in     responseSource
-	cancel context.CancelFunc // resets the tunnel
 
 	answered stage
 	response *http1.Response // the final one; nil if there is none
@@ -38,8 +36,8 @@ type exchange struct {
 	ended stage
 	err   error // the status of the tunnel
 
-	sent       chan struct{} // closed when the connection's goroutine has finished with the request
-	halfClosed atomic.Bool   // the stream has been; before the end of the response, only the client causes that
+	sent     chan struct{} // closed when the connection's goroutine has finished with the request
+	unwanted stage         // the backend must get no more of the request
 
 	// claimed is set by the first goroutine that decides whether the client's connection ends with this exchange.
 	claimed atomic.Bool
@@ -62,6 +60,7 @@ func newExchange(s *httpServer, conn *proxyConn, request *http1.Request, host pr
 	x.client.session = x.receive
 
 	x.ended = stageBefore(context.Background())
+	x.unwanted = stageBefore(x.ended)
 	x.responded = stageBefore(x.ended)
 	x.answered = stageBefore(x.responded)
 	x.opened = stageBefore(x.answered)
@@ -71,11 +70,15 @@ func newExchange(s *httpServer, conn *proxyConn, request *http1.Request, host pr
 // serve runs the exchange under the rule f. It reports whether the client can send another request. If not, the caller
 // must close the connection, which resets it unless the responses have ended normally.
 func (x *exchange) serve(f *forward) (reusable bool) {
+	ctx, cancel := context.WithCancel(x.server.ctx)
+	x.cancel = cancel
 	x.server.running.Go(func() {
-		x.err = x.server.tunnel(f, x.host, x.client)
+		defer cancel()
+		x.err = x.server.tunnel(ctx, f, x.host, x.client)
 		x.ended.reach()
 	})
-	<-x.opened.Done()
+
+	x.awaitTunnel()
 	if x.out == nil {
 		x.conn.refuse(x.request, tunnelStatus(x.err), reasonOf(x.err))
 		return false

@@ -60,6 +60,23 @@ func TestHTTPProxyDeliversTheUploadOfAClientThatHasLeft(t *testing.T) {
 	}
 }
 
+// The backend sees at once that a client has closed its direction, and can still respond.
+func TestHTTPProxyPassesTheCloseOfAClient(t *testing.T) {
+	u := newHTTPProxy(t, "")
+	for request, response := range map[string]string{postHead + "\r\n\r\n": "HTTP/1.0 200 OK\r\n\r\n", upgradeRequest: switched} {
+		client, server := u.begin(request)
+		_ = client.CloseWrite()
+		if got, err := io.ReadAll(server); len(got) > 0 || err != nil {
+			t.Errorf("%q: the backend got %q, %v; want only a normal end", request, got, err)
+		}
+
+		for _, text := range []string{response + "one", "one", "one"} {
+			_, _ = io.WriteString(server, text)
+			readThrough(t, client, "one")
+		}
+	}
+}
+
 // A backend cannot get the client's next request, which may hold credentials for another host.
 func TestHTTPProxyKeepsTheNextRequestFromABackend(t *testing.T) {
 	const next = "GET http://other.g2g/ HTTP/1.1\r\nHost: other.g2g\r\nAuthorization: secret\r\n\r\n"

@@ -106,7 +106,7 @@ func (g generator) response(p *plan, isLast bool) {
 	for g.oneIn(4) {
 		p.interim += g.message(pick(g, "HTTP/1.1 102 Processing", "HTTP/1.1 103 Early Hints"), nil, noBody).head
 	}
-	answersInstead := p.early && (isLast || p.status < http.StatusMultipleChoices) && g.oneIn(2)
+	answersInstead := p.early && isLast && g.oneIn(2)
 	if p.expects && !answersInstead {
 		p.interim += "HTTP/1.1 100 Continue\r\n\r\n"
 	}

@@ -101,10 +101,8 @@ func (s *httpServer) serveConn(conn *proxyConn) {
 // serveRequest passes the next request to the port's rule for its service. It reports whether another can follow.
 func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 	request, err := conn.readRequest()
-	if isInvalidHTTP(err) || errors.Is(err, io.ErrUnexpectedEOF) {
-		conn.refuse(new(http1.Request), requestStatus(err), err.Error())
-	}
 	if err != nil {
+		conn.refuse(new(http1.Request), requestStatus(err), "cannot read the request: "+err.Error())
 		return false
 	}
 
@@ -139,7 +137,7 @@ func (s *httpServer) connect(conn *proxyConn, request *http1.Request, f *forward
 		return client.splice(ctx, out, cancel)
 	}
 
-	if err := s.tunnel(f, host, client); !client.established {
+	if err := s.tunnel(s.ctx, f, host, client); !client.established {
 		conn.refuse(request, tunnelStatus(err), reasonOf(err))
 	}
 }

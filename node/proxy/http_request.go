@@ -1,25 +1,45 @@
 package proxy
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/chans"
 )
 
-// maxSilence is how long a backend may stay silent after its client may have left. A client that has closed its connection
-// looks like one that has half-closed it. Without a limit, the requests to one hung backend would therefore use up a rule
-// that all services share.
-const maxSilence = 15 * time.Second
+// A client that has closed its connection looks like one that has half-closed it, and that still awaits its response. The
+// proxy therefore gives up on such a client only after some time.
+const (
+	// maxOpening is for a request whose tunnel has not opened. The request would otherwise take effect long after its
+	// client has timed out.
+	maxOpening = 2 * time.Second
+
+	// maxSilence is for a backend that sends nothing. The requests to one hung backend would otherwise use up a rule that
+	// all services share.
+	maxSilence = 15 * time.Second
+)
 
 var errUnwanted = errors.New("the backend takes no more of the request")
+
+// awaitTunnel returns once the tunnel has opened or failed. It cancels a request without a body if its client leaves
+// before that. A body is always delivered, because its sender need not wait for a response.
+func (x *exchange) awaitTunnel() {
+	if x.request.Received() && chans.Sleep(x.opened, maxOpening) && x.conn.awaitEnd(x.opened) != nil {
+		x.cancel()
+	}
+	<-x.opened.Done()
+}
 
 // send passes the request to the backend, and deals with the client until the response has ended, as far as that is
 // necessary. It returns nil if the client has sent the whole request.
 func (x *exchange) send() error {
-	err := x.conn.readUntil(x.ended, x.copyRequest)
+	err := x.conn.readUntil(x.unwanted, x.copyRequest)
 	switch {
 	case err == nil:
 		x.watchClient()
@@ -41,7 +61,7 @@ func (x *exchange) copyRequest() error {
 		buffer := chunks.Get(chunkSize)
 		n, readErr := x.request.Read(*buffer)
 		*buffer = (*buffer)[:n]
-		if !isHead && x.declined() {
+		if !isHead && x.unwanted.Err() != nil {
 			chunks.Put(buffer)
 			return errUnwanted
 		}
@@ -58,26 +78,28 @@ func (x *exchange) copyRequest() error {
 	}
 }
 
-// declined reports whether the response has declined the body. It does not block.
-func (x *exchange) declined() bool {
-	return x.answered.Err() != nil && x.response != nil && x.response.DeclinesBody
-}
-
 // watchClient lets the backend know if the client leaves between its request and the end of the response. It leaves any
 // further bytes unread, because they belong to the next request.
 func (x *exchange) watchClient() {
-	err := x.conn.readUntil(x.responded, x.conn.requests.Await)
-	switch {
-	case err == nil || errors.Is(err, os.ErrDeadlineExceeded):
-	case !errors.Is(err, io.EOF):
+	err := x.conn.awaitEnd(x.responded)
+	if err == nil {
+		return
+	}
+	if !errors.Is(err, io.EOF) {
 		x.client.close()
 		x.leave()
-	case x.request.Upgrade: // after a switch, splice passes the half-close on, and a second one would end the tunnel
-		x.limitSilence()
-	default:
-		x.halfClose()
-		x.limitSilence()
+		return
 	}
+
+	// A half-close must not overtake the next request, or the first bytes of another protocol.
+	following := x.conn.requests.Buffered()
+	if !x.request.Upgrade {
+		following = bytes.TrimLeft(following, "\r\n")
+	}
+	if len(following) == 0 {
+		x.halfClose()
+	}
+	x.limitSilence()
 }
 
 // abandonUpload deals with a client whose remaining body cannot reach the backend.
@@ -106,31 +128,44 @@ func (x *exchange) limitSilence() {
 	x.leave()
 }
 
-// closeTunnel ends the tunnel after the last message. A backend that closes its end in time counts as no error.
+// closeTunnel ends the tunnel after the last message.
 func (x *exchange) closeTunnel() {
 	x.halfClose()
 
-	var patience time.Duration
-	switch {
-	case x.delivered && x.request.HasBody: // the backend may still be reading
-		patience = maxSilence
-	case x.delivered:
-		patience = lastRead
+	// A backend can take any time to read a body that it has accepted. Closing its connection can destroy the part that
+	// does not fit into its socket.
+	accepted := x.delivered && !x.response.Refuses()
+	if accepted && x.client.call.BytesSent.Load() > chunkSize {
+		return
 	}
-	if chans.Sleep(x.ended, patience) {
+
+	// A backend that closes its end in time counts as no error.
+	if !x.delivered || chans.Sleep(x.ended, lastRead) {
 		x.leave()
 	}
 }
 
 // halfClose shows the backend that nothing follows.
 func (x *exchange) halfClose() {
-	if !x.halfClosed.Swap(true) {
-		_ = x.out.SendMsg(new(frame)) // the other direction reports a failure
-	}
+	_ = x.out.SendMsg(new(frame)) // the other direction reports a failure
 }
 
 // leave makes the provider close the backend's connection. Unlike cancel, it delivers all that has been sent first.
 func (x *exchange) leave() {
 	x.halfClose()
 	_ = x.out.CloseSend() // never fails
+}
+
+// A requestSink is the client's direction of a tunnel. It sends only one half-close, because a second would end the tunnel.
+type requestSink struct {
+	grpc.ClientStream
+	halfClosed atomic.Bool // before the end of the response, only the client causes that
+}
+
+func (s *requestSink) SendMsg(m any) error {
+	isHalfClose := m.(*frame).data.Len() == 0
+	if isHalfClose && s.halfClosed.Swap(true) {
+		return nil
+	}
+	return s.ClientStream.SendMsg(m)
 }

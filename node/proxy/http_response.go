@@ -19,29 +19,28 @@ import (
 
 // receive passes the backend's responses to the client, and returns the status of the tunnel once that has ended.
 func (x *exchange) receive(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
-	x.out = out
+	x.out = &requestSink{ClientStream: out}
 	x.in.messageStream = out
 	x.in.call = x.client.call
-	x.cancel = cancel
 	x.opened.reach()
 
 	responses := http1.NewReader(&x.in)
 	err := x.copyResponses(ctx, responses)
 	x.delivered = err == nil
-	clientGone := isSocketError(err) || (err != nil && x.halfClosed.Load())
+	clientGone := isSocketError(err) || (err != nil && x.out.halfClosed.Load())
 	x.responded.reach()
 
 	if x.delivered && x.response.Switches() {
 		defer context.AfterFunc(ctx, x.client.close)()
 		early := len(responses.Buffered()) + x.in.unread.Remaining()
 		_ = x.copyToClient(io.LimitReader(responses, int64(early))) // splice notices a failure
-		return x.client.splice(ctx, out, cancel)
+		return x.client.splice(ctx, x.out, cancel)
 	}
 	_ = x.in.unread.Close() // frees whatever follows the response
 
 	// The backend still gets the rest of the request, unless the client learns of a failure from the proxy.
 	if x.delivered || isSocketError(err) || x.showsTruncation(err) {
-		err = x.awaitEnd()
+		err = x.discardRest()
 	}
 	if isInvalidHTTP(err) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = status.Errorf(codes.Aborted, "invalid response: %v", err)
@@ -60,6 +59,9 @@ func (x *exchange) copyResponses(ctx context.Context, responses *http1.Reader) e
 			x.response = response
 			x.answered.reach()
 		}
+		if response.DeclinesBody { // before the client can react to the response
+			x.unwanted.reach()
+		}
 
 		// The end of the call resets the client only during a response. Between two, the client can still get the reason.
 		stop := context.AfterFunc(ctx, x.client.close)
@@ -74,7 +76,7 @@ func (x *exchange) copyResponses(ctx context.Context, responses *http1.Reader) e
 		}
 	}
 
-	if x.response.EndsWithConnection || x.response.DeclinesBody {
+	if x.response.EndsWithConnection {
 		x.client.closeWrite()
 	}
 	return nil
@@ -111,8 +113,8 @@ func (x *exchange) copyToClient(from io.Reader) error {
 	}
 }
 
-// awaitEnd drops what the backend sends after its response, and returns the error with which the stream ends.
-func (x *exchange) awaitEnd() error {
+// discardRest drops what the backend sends after its response, and returns the error with which the stream ends.
+func (x *exchange) discardRest() error {
 	// A client that is still uploading must see the backend's close, because it may be waiting for that.
 	x.in.onClose = func() {
 		if !x.request.Received() && !x.claimed.Swap(true) {

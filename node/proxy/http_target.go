@@ -34,8 +34,8 @@ type memberFinder interface {
 
 // tunnel runs the session of a proxy's client on a tunnel to a host, as one call of the rule f. It leaves the connection
 // to the session, so that the client can get the reason if no tunnel opens.
-func (s *httpServer) tunnel(f *forward, host proxyHost, client *socket) error {
-	err := f.track(s.ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
+func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, client *socket) error {
+	err := f.track(ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
 		if err := s.checkMembership(ctx); err != nil {
 			return err
 		}

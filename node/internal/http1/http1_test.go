@@ -70,6 +70,7 @@ var responses = []struct {
 	// These requests are still being sent.
 	{request: get + chunked, in: "HTTP/1.1 204 X||", want: "HTTP/1.1 204 X||"},
 	{request: get + chunked, in: "HTTP/1.1 204 X|Connection: close||", want: "HTTP/1.1 204 X|Connection: close||"},
+	{request: get + chunked + "Expect: 100-continue|", in: "HTTP/1.1 204 X||", want: "HTTP/1.1 204 X|Connection: close||"},
 	{request: get + chunked + "Content-Length: 1|", in: "HTTP/1.1 204 X||", want: "HTTP/1.1 204 X|Connection: close||"},
 
 	{request: get, in: "HTTP/1.1 101 X|Connection: upgrade|Upgrade: b||", err: errSwitched},

@@ -60,13 +60,15 @@ func (r *Reader) Buffered() []byte {
 	return b
 }
 
-// Await blocks until there is something to read. It can be called again after a timeout.
-func (r *Reader) Await() error {
-	_, err := r.buffered.Peek(1)
+// AwaitEnd reads ahead until the connection ends or fails, and returns the error. It returns nil if the buffer fills
+// first. It consumes nothing, and the Reader stays usable after a timeout.
+func (r *Reader) AwaitEnd() error {
+	_, err := r.buffered.Peek(bufferSize)
 	return err
 }
 
-// AwaitRequest is like Await, but skips empty lines, which some clients send after a body (RFC 9112, section 2.2).
+// AwaitRequest blocks until a request begins. It skips empty lines, which some clients send after a body (RFC 9112,
+// section 2.2).
 func (r *Reader) AwaitRequest() error {
 	for {
 		next, err := r.buffered.Peek(1)

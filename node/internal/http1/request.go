@@ -18,8 +18,7 @@ type Request struct {
 	Method  string
 	URL     *url.URL
 	Origins []string // the values of the Origin headers
-	HasBody bool
-	Upgrade bool // it asks to switch protocols
+	Upgrade bool     // it asks to switch protocols
 
 	http10         bool
 	last           bool // no request may follow on its connection
@@ -49,7 +48,6 @@ func (r *Reader) ReadRequest() (*Request, error) {
 		Method:         parsed.Method,
 		URL:            parsed.URL,
 		Origins:        parsed.Header["Origin"],
-		HasBody:        parsed.ContentLength != 0,
 		Upgrade:        !http10 && headers.has(upgrade) && headers.lists(connection, upgrade),
 		http10:         http10,
 		last:           parsed.Close || ambiguous,

@@ -21,8 +21,8 @@ type Response struct {
 	// EndsWithConnection means that the client takes a normal end of its connection for the end of the body.
 	EndsWithConnection bool
 
-	// DeclinesBody means that the server has refused a body for which the client awaited permission. Whatever the client
-	// sends next could be either that body or another request, so the server must not get it.
+	// DeclinesBody means that the server has refused a body for which the client awaited permission. Nothing that the
+	// client sends after that is for the server.
 	DeclinesBody bool
 }
 
@@ -96,7 +96,11 @@ func checkResponse(parsed *http.Response, headers fields, request *Request) erro
 // decideReuse sets DeclinesBody and Last for a final response.
 func (r *Response) decideReuse(request *Request, serverCloses, proxyCloses bool) {
 	uploading := !request.Received()
-	r.DeclinesBody = uploading && r.Refuses() && request.awaitsContinue && !request.begun.Load()
+
+	// A client that gets a final status instead of 100 may skip the body and send its next request, as curl does. That
+	// request would reach this server as the body, unless the client knows that the connection ends.
+	maySkipBody := uploading && request.awaitsContinue && !request.begun.Load()
+	r.DeclinesBody = maySkipBody && r.Refuses()
 
 	// A client stops its upload when a response announces a close (RFC 9112, section 9.5), so only the server may cause
 	// that. After the upload, the server's connection no longer concerns the client.
@@ -104,7 +108,7 @@ func (r *Response) decideReuse(request *Request, serverCloses, proxyCloses bool)
 	if uploading {
 		closes = serverCloses
 	}
-	r.Last = closes || request.last || r.DeclinesBody || r.EndsWithConnection
+	r.Last = closes || request.last || maySkipBody || r.EndsWithConnection
 }
 
 // forwardedHeaders turns the server's headers into those for the client.
