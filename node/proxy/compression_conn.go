@@ -17,6 +17,7 @@ type encodingConn struct {
 	headers   *filter
 	rewritten bytes.Buffer // the filter's output that has yet to be read
 	verbatim  int          // bytes of in that precede the next frame header
+	inBlock   bool         // the filter holds the start of a header block
 }
 
 func newEncodingConn(conn net.Conn) *encodingConn {
@@ -60,10 +61,16 @@ func (c *encodingConn) nextFrame() error {
 	size := frameHead + payloadSize(head)
 	kind := http2.FrameType(head[3])
 	isHeaderFrame := kind == http2.FrameHeaders || kind == http2.FrameContinuation
-	if !isHeaderFrame || size > frameHead+maxFrame { // gRPC rejects an oversized frame itself
-		c.verbatim = size
+	if !isHeaderFrame || size > frameHead+maxFrame {
+		// gRPC has not seen the start of the block, so it cannot know that this frame interrupts it (RFC 9113, section 6.10).
+		if c.inBlock {
+			return errFrames
+		}
+		c.verbatim = size // gRPC rejects an oversized frame itself
 		return nil
 	}
+
+	c.inBlock = !http2.Flags(head[4]).Has(http2.FlagHeadersEndHeaders) // CONTINUATION has the same flag
 	whole, err := c.in.Peek(size)
 	if err != nil {
 		return err
