@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/metadata"
 )
 
@@ -37,11 +38,19 @@ func (b *Budget) DialOptions(limit int32, rtt RTT) []grpc.DialOption {
 }
 
 func (p *path) serverOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{grpc.StaticStreamWindowSize(p.budget.Initial(p.limit)), grpc.ChainStreamInterceptor(p.serve)}
+	return []grpc.ServerOption{
+		grpc.StaticStreamWindowSize(p.budget.Initial(p.limit)),
+		grpc.ChainStreamInterceptor(p.serve),
+		experimental.BufferPool(buffers),
+	}
 }
 
 func (p *path) dialOptions() []grpc.DialOption {
-	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(p.budget.Initial(p.limit)), grpc.WithChainStreamInterceptor(p.call)}
+	return []grpc.DialOption{
+		grpc.WithStaticStreamWindowSize(p.budget.Initial(p.limit)),
+		grpc.WithChainStreamInterceptor(p.call),
+		experimental.WithBufferPool(buffers),
+	}
 }
 
 type readerKey struct{}
