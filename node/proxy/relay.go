@@ -48,7 +48,7 @@ type relay struct {
 func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int, application bool) *relay {
 	requests := flowctl.Inbound(in.Context())
 	r := &relay{
-		source: source{in: in, reader: requests, call: call, maxMessage: maxMessage},
+		source: source{in: in, reader: requests, call: call, maxMessage: maxMessage, pace: pacer{call: call}},
 		method: method, maxMessage: maxMessage, application: application,
 	}
 	r.source.attached.L = &r.source.mu
@@ -135,6 +135,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 		}
 	}
 	var f frame
+	pace := pacer{call: call}
 	for {
 		if err := f.receive(out, reader, r.source.maxMessage); errors.As(err, new(sizeError)) {
 			return nil, err // the stream has not ended, so it has no trailers
@@ -151,6 +152,8 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			}
 			return trailer, err
 		}
+
+		marked := pace.mark(&f)
 		m := f.message()
 		// A message that arrived uncompressed in a compressed stream stays so. The backend may have left it uncompressed
 		// to protect a secret.
@@ -166,6 +169,10 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 		f.free()
 		if err != nil {
 			return nil, err
+		}
+
+		if marked {
+			pace.wait(in.Context(), inflight.Response, 0)
 		}
 	}
 }

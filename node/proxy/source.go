@@ -31,8 +31,10 @@ type source struct {
 	out         grpc.ClientStream
 	cancel      context.CancelFunc // of out
 	kept        []*frame
-	countedSize int // of the kept messages that count toward maxKept
-	keptSize    int // of all kept messages
+	countedSize int   // of the kept messages that count toward maxKept
+	keptSize    int   // of all kept messages
+	sentSize    int64 // of all messages so far
+	pace        pacer
 	started     bool
 	ended       bool // the caller has sent its last message
 	closed      bool
@@ -114,17 +116,28 @@ func (s *source) send(f *frame) bool {
 	if s.countedSize > maxKept || scarce {
 		s.settled.Store(true)
 	}
-	s.call.Sending(inflight.Request, f.data.Len())
+
+	// Pacing rules out a retry, because a message that is kept for one is not freed when it is written.
+	size := f.data.Len()
+	mayPace := s.settled.Load() && s.sentSize >= minKept
+	marked := mayPace && s.pace.mark(f)
+	s.sentSize += int64(size)
+
+	s.call.Sending(inflight.Request, size)
 	err := s.out.SendMsg(f.message())
 	s.call.Sent(inflight.Request)
 	if scarce {
 		// As a side effect, Context makes gRPC give up its own retry and release its copies of the messages.
 		s.out.Context()
 	}
+
 	s.kept = append(s.kept, f)
-	s.keptSize += f.data.Len()
+	s.keptSize += size
 	if s.settled.Load() {
 		s.release()
+		if marked && err == nil {
+			s.pace.wait(s.out.Context(), inflight.Request, size) // needs the side effect of Context too
+		}
 		return err == nil
 	}
 	s.call.Keep(s.keptSize)

@@ -43,6 +43,14 @@ func (c *Conn) addBacklog(n, certain int64) {
 	}
 }
 
+// MayQueue reports whether the budget has capacity for every call of the node to fill its write queue in gRPC. It assumes
+// that they all will, because data that is queued cannot be taken back.
+func (c *Call) MayQueue() bool {
+	// One piece of a message can exceed the quota, and the next waits in SendMsg.
+	const perCall = 2 * writeQuota
+	return c.Budget().Fits(c.rule.tracker.calls.Load() * perCall)
+}
+
 // Respond sends a message of the given size to the caller, and accounts for its memory.
 func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
 	queued, certain := int64(size), int64(size)

@@ -69,6 +69,7 @@ type Config struct {
 type Tracker struct {
 	config      Config
 	memory      atomic.Int64
+	calls       atomic.Int64      // of all connections
 	held        atomic.Int64      // calls in Config.AwaitRecords
 	watching    atomic.Bool       // a memory check is scheduled or running
 	unexplained int               // checks in a row; see maxUnexplained
@@ -208,11 +209,15 @@ func (c *Conn) Closed() {
 // Enter counts a call until [Conn.Leave]. [Rule.Begin] calls it for the calls of applications.
 func (c *Conn) Enter() {
 	c.calls.Add(1)
+	c.tracker.calls.Add(1)
 	c.tracker.watch()
 }
 
 // Leave undoes [Conn.Enter].
-func (c *Conn) Leave() { c.calls.Add(-1) }
+func (c *Conn) Leave() {
+	c.calls.Add(-1)
+	c.tracker.calls.Add(-1)
+}
 
 // Busy reports whether the connection has calls in flight.
 func (c *Conn) Busy() bool { return c.calls.Load() > 0 }
