@@ -18,6 +18,9 @@ const (
 	// leastHeld spares a call that holds less than it takes to run one, because ending it would free nothing.
 	leastHeld = 4 << 10
 
+	// callOverhead is about what a call takes without any data, in its streams and the stacks of its goroutines.
+	callOverhead = 32 << 10
+
 	// largeBacklog is the backlog from which a local client counts as holding memory, even if compression may have
 	// made its messages smaller.
 	largeBacklog = 8 << 20
@@ -80,7 +83,8 @@ type holder struct {
 	calls   int64
 	backlog int64
 	stalled []stall // the oldest first
-	held    int64   // by the stalls, and by the backlog of a local client
+	held    int64   // by the stalls, and by the backlog if it is blamed
+	blamed  bool    // see blameBacklogs
 }
 
 type stall struct {
@@ -101,12 +105,7 @@ func (t *Tracker) estimate() (e estimate) {
 	cutoff := time.Now().Add(-stallTime).UnixNano()
 	for conn := range t.conns {
 		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
-		// Only a local client is blamed for its backlog, because the connection of a member is shared by many
-		// programs.
-		if conn.kind == Local && (conn.certain.Load() >= t.config.Window || h.backlog >= largeBacklog) {
-			h.held = h.backlog
-		}
-		e.backlog += h.backlog - h.held
+		e.backlog += h.backlog
 		for c := range conn.tracked {
 			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
 			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
@@ -114,6 +113,9 @@ func (t *Tracker) estimate() (e estimate) {
 				s.held += c.unread() + c.size.Load()
 			}
 			if s.held >= min(leastHeld, t.config.Window) && c.aborted == nil {
+				if t.config.OwnsHeap { // otherwise, only data counts; see potential
+					s.held += min(callOverhead, t.config.Window/2)
+				}
 				h.stalled = append(h.stalled, s)
 				h.held += s.held
 			}
@@ -124,6 +126,31 @@ func (t *Tracker) estimate() (e estimate) {
 		e.calls += h.calls
 	}
 	return e
+}
+
+// blameBacklogs adds the backlogs of local clients to what they hold, if together they are most of the used memory. Only
+// closing a connection frees its backlog, and that fails all of its calls. Every stalled call has some backlog, so
+// a smaller share is no reason for that. A member is never blamed, because many programs share its connection.
+func (t *Tracker) blameBacklogs(e *estimate, used int64) {
+	var clients []*holder
+	var total int64
+	for _, h := range e.holders {
+		holdsMemory := h.conn.certain.Load() >= t.config.Window || h.backlog >= largeBacklog
+		if h.conn.kind == Local && holdsMemory {
+			clients = append(clients, h)
+			total += h.backlog
+		}
+	}
+	if total <= used/2 {
+		return
+	}
+
+	for _, h := range clients {
+		h.blamed = true
+		h.held += h.backlog
+	}
+	e.held += total
+	e.backlog -= total
 }
 
 // unread returns the bytes that wait in the call's streams, or a whole window if that is unknown.
@@ -157,11 +184,15 @@ func (t *Tracker) enforce(limit int64) bool {
 	if used <= limit {
 		return false
 	}
+
+	t.blameBacklogs(&e, used)
 	if e.held >= used/4 {
 		// The holders explain the excess. Free enough to get an eighth below the limit.
 		t.config.Shed(t.shed(e.holders, min(e.held, used-limit+limit/8)))
+		t.unexplained = 0
 		return true
 	}
+
 	t.unexplained++
 	if t.unexplained < maxUnexplained {
 		return true
@@ -183,7 +214,7 @@ func (t *Tracker) enforce(limit int64) bool {
 func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	for excess > 0 {
 		h := slices.MaxFunc(all, compareHolders)
-		mostlyBacklog := len(h.stalled) > 0 && h.conn.kind == Local && h.backlog > h.held/2
+		mostlyBacklog := h.blamed && h.backlog > h.held/2
 		if len(h.stalled) == 0 || mostlyBacklog {
 			h.conn.close()
 			excess -= h.held

@@ -158,6 +158,17 @@ func TestMemberConnectionOutlivesItsStalledCalls(t *testing.T) {
 	})
 }
 
+// The client's backlog exceeds the estimate for its stalled calls, but ending some of those frees enough.
+func TestClientConnectionOutlivesItsStalledCalls(t *testing.T) {
+	withFixture(t, true, func(s *fixture) {
+		c := s.open(workload{calls: 5, size: 2 * testWindow, stalled: true, backlog: 45})
+		if c.closed.Load() || c.calls.Load() == 0 || s.heap.Load() > testLimit {
+			t.Errorf("got closed=%t, %d calls and %d bytes, want an open connection with calls, within the limit",
+				c.closed.Load(), c.calls.Load(), s.heap.Load())
+		}
+	})
+}
+
 // The 90 stalled calls hold one byte each. They continue, although the tracker estimates a whole window for each.
 func TestStalledCallsWithinTheLimitContinue(t *testing.T) {
 	withFixture(t, true, func(s *fixture) { s.expectUnharmed(s.open(workload{calls: 90, size: 1, stalled: true})) })
