@@ -116,7 +116,7 @@ func (l loopbackListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	var tracked *clientConn
-	tracked = newClientConn(conn, l.calls, inflight.Embedded, func() { l.loopback.conns.Delete(tracked) })
+	tracked = newClientConn(conn, l.calls, inflight.Loopback, func() { l.loopback.conns.Delete(tracked) })
 	l.loopback.conns.Store(tracked, nil)
 	return tracked, nil
 }

@@ -237,8 +237,25 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	return calls, conns
 }
 
-// compareHolders orders holders by their estimates, and then by how long they have been stalled.
+// priority is highest for the holders whose calls are ended first. A call through the node's own route is tracked twice.
+// Ending it at its client frees both halves. Ending it at the loopback fails it too, but the other half stays until the
+// client reads.
+func (h *holder) priority() int {
+	switch {
+	case h.held == 0:
+		return 0
+	case h.conn.kind == Loopback:
+		return 1
+	default:
+		return 2
+	}
+}
+
+// compareHolders orders holders by priority, then by their estimates, and then by how long they have been stalled.
 func compareHolders(a, b *holder) int {
+	if order := cmp.Compare(a.priority(), b.priority()); order != 0 {
+		return order
+	}
 	if order := cmp.Compare(a.held, b.held); order != 0 || len(a.stalled) == 0 || len(b.stalled) == 0 {
 		return order
 	}

@@ -169,6 +169,24 @@ func TestClientConnectionOutlivesItsStalledCalls(t *testing.T) {
 	})
 }
 
+// Each tunnel has a client of its own, so the loopback that they share is the largest holder.
+func TestCallsToOwnRoutesEndAtTheirClients(t *testing.T) {
+	withFixture(t, true, func(s *fixture) {
+		const tunnels = 7
+		s.kind = Loopback
+		loopback := s.open(workload{calls: tunnels, size: testWindow, stalled: true})
+		s.kind = Local
+		for range tunnels {
+			s.open(workload{calls: 1, size: testWindow, stalled: true})
+		}
+
+		s.expectUnharmed(loopback)
+		if s.heap.Load() > testLimit {
+			t.Errorf("%d bytes are in use, want at most %d", s.heap.Load(), testLimit)
+		}
+	})
+}
+
 // The 90 stalled calls hold one byte each. They continue, although the tracker estimates a whole window for each.
 func TestStalledCallsWithinTheLimitContinue(t *testing.T) {
 	withFixture(t, true, func(s *fixture) { s.expectUnharmed(s.open(workload{calls: 90, size: 1, stalled: true})) })

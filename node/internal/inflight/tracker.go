@@ -168,6 +168,7 @@ const (
 	Local    Kind = iota // one program
 	Member               // a node, whose connection carries the calls of many programs
 	Embedded             // the program that embeds the node
+	Loopback             // the node itself, whose calls continue those of other connections
 )
 
 // A Conn is a connection on which calls arrive, from a member or from a local client.
