@@ -44,35 +44,42 @@ func (p *pacer) mark(f *frame) bool {
 func (p *pacer) wait(ctx context.Context, d inflight.Direction, held int) {
 	p.call.Sending(d, held)
 	defer p.call.Sent(d)
-	for p.queued.references.Load() > 0 {
-		select {
-		case <-p.queued.freed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	p.queued.wait(ctx)
 }
 
-// A pacedStream is the stream of a tunnel at its route. It paces the responses, and shows the tracker when they stall.
-type pacedStream struct {
+// send sends a frame of a tunnel, which the caller must still free. It shows the tracker when the tunnel stalls.
+func (p *pacer) send(ctx context.Context, to messageStream, d inflight.Direction, f frame) error {
+	f.data.Ref()
+	size := f.data.Len()
+	marked := p.mark(&f)
+
+	p.call.Sending(d, size)
+	err := to.SendMsg(&f)
+	p.call.Sent(d)
+	f.free()
+
+	if marked && err == nil {
+		p.wait(ctx, d, size)
+	}
+	return err
+}
+
+// pacedResponses is the stream of a tunnel at its route.
+type pacedResponses struct {
 	grpc.ServerStream
 	pace pacer
 }
 
-// SendMsg sends a frame, which the caller must still free.
-func (s *pacedStream) SendMsg(m any) error {
-	f := *m.(*frame)
-	f.data.Ref()
-	size := f.data.Len()
-	marked := s.pace.mark(&f)
+func (s *pacedResponses) SendMsg(m any) error {
+	return s.pace.send(s.Context(), s.ServerStream, inflight.Response, *m.(*frame))
+}
 
-	s.pace.call.Sending(inflight.Response, size)
-	err := s.ServerStream.SendMsg(&f)
-	s.pace.call.Sent(inflight.Response)
-	f.free()
+// pacedRequests is the stream of a tunnel at its forward.
+type pacedRequests struct {
+	grpc.ClientStream
+	pace pacer
+}
 
-	if marked && err == nil {
-		s.pace.wait(s.Context(), inflight.Response, size)
-	}
-	return err
+func (s *pacedRequests) SendMsg(m any) error {
+	return s.pace.send(s.Context(), s.ClientStream, inflight.Request, *m.(*frame))
 }

@@ -244,7 +244,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		err = r.connection(rt, in, call, caller)
 	case isTunnel && rt.TCP() && !isWholeConn:
 		call.Attribute(inflight.ByBackend, false)
-		err = r.tunnel(rt, &pacedStream{in, pacer{call: call}}, call, caller, abort)
+		err = r.tunnel(rt, &pacedResponses{in, pacer{call: call}}, call, caller, abort)
 	case isTunnel:
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries gRPC, not TCP", service))
 	case rt.TCP():

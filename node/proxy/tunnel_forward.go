@@ -197,7 +197,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	if s.connected != nil {
 		s.connected(seen)
 	}
-	return false, s.session(ctx, out, cancel)
+	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
 }
 
 // splice copies both ways between a client and its stream, and returns the status of the tunnel.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 
@@ -39,6 +40,17 @@ func (m *queueMark) Free() {
 	}
 }
 
+// wait blocks until gRPC has written all messages with the mark, or ctx has ended.
+func (m *queueMark) wait(ctx context.Context) {
+	for m.references.Load() > 0 {
+		select {
+		case <-m.freed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 func newResponseStream(in grpc.ServerStream) *responseStream {
 	return &responseStream{ServerStream: in, queued: queueMark{freed: make(chan struct{}, 1)}}
 }
@@ -49,15 +61,7 @@ func (s *responseStream) SendMsg(m any) error {
 }
 
 // flush blocks until gRPC has written all messages, or the stream has ended.
-func (s *responseStream) flush() {
-	for s.queued.references.Load() > 0 {
-		select {
-		case <-s.queued.freed:
-		case <-s.Context().Done():
-			return
-		}
-	}
-}
+func (s *responseStream) flush() { s.queued.wait(s.Context()) }
 
 // reset drops the queued messages and sends RST_STREAM. gRPC has no API for that, but a server resets a stream whose
 // trailers exceed the client's limit, so reset sets an oversized trailer.
