@@ -54,7 +54,7 @@ func (t *Tracker) watch() {
 
 // check enforces the memory limit once. It schedules the next check if there are calls or the limit is exceeded.
 func (t *Tracker) check() {
-	limit, heap := t.memory.Load(), t.config.heap(false)
+	limit, heap := t.heapLimit(), t.config.heap(false)
 	over := limit > 0 && heap > limit && t.enforce(limit)
 	if !over {
 		t.unexplained = 0
@@ -63,6 +63,19 @@ func (t *Tracker) check() {
 	if t.clampBacklogs(heap) || over {
 		t.watch()
 	}
+}
+
+// heapLimit returns the size of the heap from which stalled calls are ended, or 0 if there is none.
+//
+// A container has capacity for a runtime overhead of about half of the limit. The stacks of a thousand calls can exceed
+// that, and then leave less for the heap.
+func (t *Tracker) heapLimit() int64 {
+	limit := t.memory.Load()
+	surplus := t.config.overhead() - limit/2
+	if surplus <= 0 || !t.config.OwnsHeap {
+		return limit
+	}
+	return limit - min(surplus, limit/2, t.estimate().held) // idle calls cause no overload
 }
 
 // clampBacklogs lowers the backlogs that cannot be true because they exceed the heap. It reports
@@ -192,6 +205,9 @@ func (t *Tracker) enforce(limit int64) bool {
 		t.unexplained = 0
 		return true
 	}
+	if used <= t.memory.Load() { // the overhead is no reason to close a connection
+		return false
+	}
 
 	t.unexplained++
 	if t.unexplained < maxUnexplained {
@@ -268,7 +284,26 @@ func heapSize(collect bool) int64 {
 		runtime.GC()
 		runtime.GC() // gRPC's free buffers are in a sync.Pool, which survives one collection
 	}
-	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	metrics.Read(sample)
-	return int64(sample[0].Value.Uint64()) //nolint:gosec // a size
+	return memoryClasses("heap/objects")
+}
+
+// runtimeOverhead returns the bytes that Go uses beside the heap's objects.
+func runtimeOverhead() int64 {
+	return memoryClasses("heap/stacks", "heap/unused", "metadata/mspan/inuse", "metadata/other", "other")
+}
+
+// memoryClasses returns the total size of some of the runtime's classes of memory.
+func memoryClasses(names ...string) (total int64) {
+	samples := make([]metrics.Sample, len(names))
+	for i, name := range names {
+		samples[i].Name = "/memory/classes/" + name + ":bytes"
+	}
+	metrics.Read(samples)
+
+	for _, sample := range samples {
+		if sample.Value.Kind() == metrics.KindUint64 { // another version of Go may lack a class
+			total += int64(sample.Value.Uint64()) //nolint:gosec // a size
+		}
+	}
+	return total
 }

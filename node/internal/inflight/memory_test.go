@@ -30,11 +30,12 @@ type client struct {
 // A fixture is a tracker with a fake heap.
 type fixture struct {
 	*testing.T
-	tracker *Tracker
-	rule    *Rule
-	heap    atomic.Int64
-	ends    []func()
-	kind    Kind // of the next connection
+	tracker  *Tracker
+	rule     *Rule
+	heap     atomic.Int64
+	overhead atomic.Int64
+	ends     []func()
+	kind     Kind // of the next connection
 }
 
 // withFixture runs f in virtual time. It then ends all calls, and checks that the tracker has released everything.
@@ -42,7 +43,10 @@ type fixture struct {
 func withFixture(t *testing.T, ownsHeap bool, f func(s *fixture)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := &fixture{T: t}
-		s.tracker = NewTracker(Config{Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap, heap: func(bool) int64 { return s.heap.Load() }})
+		s.tracker = NewTracker(Config{
+			Window: testWindow, MaxMessage: 4, OwnsHeap: ownsHeap,
+			heap: func(bool) int64 { return s.heap.Load() }, overhead: s.overhead.Load,
+		})
 		s.tracker.SetMemory(testLimit)
 		s.rule = s.tracker.NewRule(Client, "a.B", allow.List{})
 		f(s)
@@ -144,6 +148,22 @@ func TestMemoryLimitHarmsOnlyTheCause(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A large overhead of the runtime leaves less memory for stalled calls, but harms no others.
+func TestRuntimeOverheadEndsOnlyStalledCalls(t *testing.T) {
+	withFixture(t, true, func(s *fixture) {
+		idle := s.open(workload{calls: 60, size: 1})
+		slow := s.open(workload{calls: 4, size: testWindow, stalled: true})
+		s.expectUnharmed(idle, slow)
+
+		s.overhead.Store(testLimit)
+		time.Sleep(time.Second)
+		s.expectUnharmed(idle)
+		if slow.aborted.Load() == 0 {
+			s.Error("got no aborted calls, want some of the stalled ones")
+		}
+	})
 }
 
 // Over the limit, a member's stalled calls are ended but its connection stays open, because that connection also

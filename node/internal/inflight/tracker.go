@@ -62,7 +62,8 @@ type Config struct {
 	Log    *slog.Logger
 	NameOf func(pki.ID) string
 
-	heap func(collect bool) int64 // replaces heapSize in tests
+	heap     func(collect bool) int64 // replaces heapSize in tests
+	overhead func() int64             // replaces runtimeOverhead in tests
 }
 
 // A Tracker holds the calls of one node. It is safe for concurrent use.
@@ -88,6 +89,7 @@ type Tracker struct {
 func NewTracker(c Config) *Tracker {
 	if c.heap == nil {
 		c.heap = heapSize
+		c.overhead = runtimeOverhead
 	}
 	if c.Budget == nil {
 		c.Budget = flowctl.NewBudget(0)
