@@ -83,7 +83,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 		_, why = r.hold(ctx, from, true)
 	}
 	if why == nil {
-		why = status.Convert(r.checkCapacity(ctx, peer, method))
+		why = status.Convert(r.checkCapacity(ctx, conn, peer, method))
 	}
 	if why != nil {
 		now := time.Now()
@@ -99,13 +99,16 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	if r.side == Server {
 		t.byMember[peer]++
 	}
+	if usesLoopbackTunnel(conn, method) {
+		t.loopbackTunnels++
+	}
 	t.mu.Unlock()
 	conn.Enter()
 	return c, nil
 }
 
 // checkCapacity returns an error if the rule cannot take another call. The caller holds the lock.
-func (r *Rule) checkCapacity(ctx context.Context, peer pki.ID, method string) error {
+func (r *Rule) checkCapacity(ctx context.Context, conn *Conn, peer pki.ID, method string) error {
 	switch t := r.tracker; {
 	case r.retired:
 		return r.removed().Err()
@@ -117,8 +120,24 @@ func (r *Rule) checkCapacity(ctx context.Context, peer pki.ID, method string) er
 		return status.Errorf(codes.ResourceExhausted, "%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
 	case r.side == Server && t.running[Server] >= MaxInbound:
 		return status.Errorf(codes.ResourceExhausted, "%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
+	case r.side == Server && usesLoopbackTunnel(conn, method) && t.loopbackTunnels >= t.maxLoopbackTunnels():
+		return status.Errorf(codes.ResourceExhausted,
+			"%s: too many concurrent tunnels to this node's own routes (maximum %d); raise proxy.memory", r.service, t.maxLoopbackTunnels())
 	}
 	return nil
+}
+
+func usesLoopbackTunnel(conn *Conn, method string) bool { return conn.kind == Loopback && method == "" }
+
+// maxLoopbackTunnels returns how many tunnels the node may have to its own routes. It pays for both ends of each, and with no
+// network between them, their windows can fill faster than a memory check ends calls.
+func (t *Tracker) maxLoopbackTunnels() int64 {
+	const perTunnel = 80 << 10 // the smallest window, and a small buffer at each end
+	memory := t.memory.Load()
+	if memory == 0 || !t.config.OwnsHeap {
+		return MaxPerMember
+	}
+	return memory / perTunnel
 }
 
 // Deny records that a forward has no other provider than peer, which its allow list excludes, and

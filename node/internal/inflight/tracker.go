@@ -83,6 +83,8 @@ type Tracker struct {
 	byMember map[pki.ID]int // inbound calls
 	running  [sides]int
 	lastUsed time.Time // when a call through a forward last ended
+
+	loopbackTunnels int64
 }
 
 // NewTracker returns a tracker without a memory limit.
@@ -357,6 +359,9 @@ func (c *Call) End(err error) error {
 	delete(r.calls, c)
 	delete(c.conn.tracked, c)
 	t.running[r.side]--
+	if usesLoopbackTunnel(c.conn, c.method) {
+		t.loopbackTunnels--
+	}
 	if r.side == Server {
 		t.byMember[c.peer]--
 		if t.byMember[c.peer] == 0 {
