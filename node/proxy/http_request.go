@@ -58,7 +58,7 @@ func (x *exchange) send() error {
 // copyRequest copies the request from the client to the stream.
 func (x *exchange) copyRequest() error {
 	for isHead := true; ; isHead = false {
-		buffer := chunks.Get(chunkSize)
+		buffer := chunks.forCall(x.client.call)
 		n, readErr := x.request.Read(*buffer)
 		*buffer = (*buffer)[:n]
 		if !isHead && x.unwanted.Err() != nil {

@@ -90,7 +90,7 @@ func (x *exchange) showsTruncation(err error) bool {
 
 // copyToClient copies until io.EOF. A client that does not read counts as stalled.
 func (x *exchange) copyToClient(from io.Reader) error {
-	buffer := chunks.Get(chunkSize)
+	buffer := chunks.forCall(x.client.call)
 	defer chunks.Put(buffer)
 
 	for {

@@ -87,7 +87,11 @@ func (m *message) readBody(b []byte) (int, error) {
 		return 0, m.finish()
 	}
 
-	n, err := m.readData(b[:len(b)-chunkOverhead])
+	data := b
+	if m.sendChunks {
+		data = b[:len(b)-chunkOverhead]
+	}
+	n, err := m.readData(data)
 	if n > 0 {
 		m.begun.Store(true)
 	}

@@ -47,9 +47,11 @@ func (c *Conn) addBacklog(n, certain int64) {
 // that they all will, because data that is queued cannot be taken back.
 func (c *Call) MayQueue() bool {
 	// One piece of a message can exceed the quota, and the next waits in SendMsg.
-	const perCall = 2 * writeQuota
-	return c.Budget().Fits(c.rule.tracker.calls.Load() * perCall)
+	return c.FitsEveryCall(2 * writeQuota)
 }
+
+// FitsEveryCall reports whether the budget has capacity for n more bytes in every call of the node.
+func (c *Call) FitsEveryCall(n int64) bool { return c.Budget().Fits(c.rule.tracker.calls.Load() * n) }
 
 // Respond sends a message of the given size to the caller, and accounts for its memory.
 func (c *Call) Respond(stream grpc.ServerStream, m any, size int) error {
