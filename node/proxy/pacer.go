@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -11,6 +12,10 @@ import (
 
 // paceEvery is how many bytes a stream passes to gRPC between two waits, so that small messages still share a write.
 const paceEvery = 16 << 10
+
+// maxRequestWait limits one wait of a tunnel at its forward. The context of a client stream outlives a broken connection
+// until the responses are read, so only the next SendMsg shows the failure to a client that writes before it reads.
+const maxRequestWait = 15 * time.Second
 
 // A pacer keeps gRPC's write queue for one stream short while memory is scarce.
 //
@@ -58,10 +63,17 @@ func (p *pacer) send(ctx context.Context, to messageStream, d inflight.Direction
 	p.call.Sent(d)
 	f.free()
 
-	if marked && err == nil {
-		p.wait(ctx, d, size)
+	if !marked || err != nil {
+		return err
 	}
-	return err
+
+	if d == inflight.Request {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxRequestWait)
+		defer cancel()
+	}
+	p.wait(ctx, d, size)
+	return nil
 }
 
 // pacedResponses is the stream of a tunnel at its route.

@@ -7,13 +7,16 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -119,5 +122,50 @@ func TestStalledTunnelQueuesOneMessage(t *testing.T) {
 			return err
 		}
 		expectPaced(t, pipeChunks*chunkSize+smallWindow+chunkSize, write, client)
+	})
+}
+
+// scarceCall returns a call of a forward whose budget has no capacity for a write queue.
+func scarceCall(t *testing.T) *inflight.Call {
+	calls := inflight.NewTracker(inflight.Config{Budget: flowctl.NewBudget(1)})
+	rule := calls.NewRule(inflight.Client, "a.B", allow.List{})
+	return testutil.Must(rule.Begin(t.Context(), calls.Open(inflight.Local, nil), pki.Member{}, nil))
+}
+
+// A paced upload learns that its connection has broken, even if nothing reads the responses.
+func TestStalledTunnelUploadEndsWithItsConnection(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		l := NewListener(t.Context(), Addr{}, nil, func() {})
+		links := make(chan net.Conn, 1)
+		dial := func(ctx context.Context, _ string) (net.Conn, error) {
+			link, err := l.connect(ctx, pki.Member{})
+			links <- link
+			return link, err
+		}
+		conn := testutil.Must(grpc.NewClient("passthrough:///peer",
+			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial)))
+		defer conn.Close()
+
+		var sent atomic.Int64
+		failed := make(chan struct{})
+		go func() {
+			defer close(failed)
+			out := testutil.Must(conn.NewStream(t.Context(), bidiStream, "/a.B/Say", rawCodec))
+			for send := sendTo(&pacedRequests{out, pacer{call: scarceCall(t)}}); send(make([]byte, chunkSize)) == nil; {
+				sent.Add(chunkSize)
+			}
+		}()
+		acceptCall(t, l)
+		synctest.Wait()
+		if sent.Load() > smallWindow {
+			t.Errorf("%d bytes were sent before the receiver read any, want at most %d", sent.Load(), smallWindow)
+		}
+
+		_ = (<-links).Close()
+		select {
+		case <-failed:
+		case <-time.After(time.Minute):
+			t.Error("the upload still waits a minute after its connection broke, want an error")
+		}
 	})
 }

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -185,12 +184,7 @@ func TestResetThatAWriteConsumed(t *testing.T) {
 	for err == nil {
 		err = s.write(net.Buffers{make([]byte, 1)})
 	}
-
-	calls := inflight.NewTracker(inflight.Config{})
-	s.call, err = calls.NewRule(inflight.Client, "db", allow.List{}).Begin(t.Context(), calls.Open(inflight.Local, nil), pki.Member{}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.call = scarceCall(t)
 	if err := s.send(nil); !isSocketError(err) { // it must not send anything, so it needs no stream
 		t.Errorf("got %v, want a socket error", err)
 	}
