@@ -100,7 +100,7 @@ func TestHTTPProxyKeepsTheNextRequestFromABackend(t *testing.T) {
 		}
 		_, _ = io.WriteString(client, c.later)
 		readThrough(t, client, c.want)
-		_ = client.Close()
+		_ = client.CloseWrite() // a close would be a reset, which can destroy the evidence
 
 		if got, _ := io.ReadAll(server); strings.Contains(string(got), "secret") {
 			t.Errorf("%s: the backend got %q, want nothing of the next request", name, got)
