@@ -50,7 +50,7 @@ type stage struct {
 }
 
 func stageBefore(later context.Context) stage {
-	ctx, reach := context.WithCancel(later) //nolint:gosec // reaching the last stage cancels all
+	ctx, reach := context.WithCancel(later)
 	return stage{Context: ctx, reach: reach}
 }
 
