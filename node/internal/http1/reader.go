@@ -1,7 +1,7 @@
 // Package http1 turns the HTTP/1.0 and HTTP/1.1 messages that a proxy receives into those that it sends on.
 //
 // Package net/http decides whether a message is valid and where it ends. It also adds, sorts and renames headers, so
-// those are taken from the bytes that it has parsed. The framing is always written anew, which means that the next
+// those are taken from the bytes that it has parsed. The framing is always regenerated, which means that the next
 // recipient cannot see the end of a message elsewhere than this package did.
 //
 // The errors of net/http quote their input, which can hold secrets. No error of this package does.

@@ -108,7 +108,7 @@ func (r *Request) forwardedHeaders(headers fields) fields {
 }
 
 // originForm returns the path and query of an absolute URL as the client wrote them. Package net/url would encode them
-// anew, which can change their meaning.
+// again, which can change their meaning.
 func originForm(parsed *http.Request) string {
 	_, rest, _ := strings.Cut(parsed.RequestURI, "://")
 	start := strings.IndexAny(rest, "/?")
