@@ -51,6 +51,7 @@ var layers = map[string]int{
 	"node/internal/callstats":   0,
 	"node/internal/handoff":     0,
 	"node/internal/http1":       0,
+	"node/internal/memberaddr":  0,
 	"node/internal/patience":    0,
 	"node/internal/loopback":    0,
 	"node/internal/offers":      3,

@@ -116,10 +116,12 @@ type Options struct {
 
 	// Dial opens the connections that carry the node's TLS traffic. The default dials TCP. If
 	// Config.Outbound.Proxy is set, Dial connects to the proxy instead of to peers. With a custom Dial,
-	// connections through a relay never become direct, and IPv4 addresses are not translated for NAT64.
-	Dial     transport.Dialer
-	dialFrom direct.Dialer
-	hasRoute func(netip.Addr) bool
+	// connections through a relay never become direct, IPv4 addresses are not translated for NAT64, and
+	// routes cannot set MemberAddress.
+	Dial       transport.Dialer
+	customDial bool
+	dialFrom   direct.Dialer
+	hasRoute   func(netip.Addr) bool
 
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
 	// are passed to Dial unresolved. If both are nil, the system resolver is used.
@@ -156,7 +158,8 @@ func (o Options) withDefaults() Options {
 	if o.Listen == nil {
 		o.Listen = o.listenOnHost
 	}
-	if o.Dial == nil {
+	o.customDial = o.Dial != nil
+	if !o.customDial {
 		if o.Resolve == nil {
 			o.Resolve = dialer.SystemResolver
 		}

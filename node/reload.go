@@ -39,7 +39,13 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 // true. Otherwise, the node has not started yet, and machine is nil.
 func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Config, running bool) error {
 	next := n.cfg.Load().WithLive(cfg) // validated again below, because new live settings may conflict with the old ones
-	if err := cmp.Or(next.Validate(), services.CheckRoutes(next.Routes, n.services.Own()), admin.CheckBackends(n.dir.Path(), next.Routes...)); err != nil {
+	err := cmp.Or(
+		next.Validate(),
+		services.CheckRoutes(next.Routes, n.services.Own()),
+		services.CheckMemberAddresses(next.Routes, n.opt.customDial),
+		admin.CheckBackends(n.dir.Path(), next.Routes...),
+	)
+	if err != nil {
 		return err
 	}
 	if running && n.life.StopRequested.Reached() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -93,7 +94,7 @@ func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	out := &adminpb.Peer{
 		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: millis(r.Age),
 		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
-		Offers: offersOf(r.Offers),
+		Offers: offersOf(r.Offers), MemberAddress: memberaddr.Of(r.ID).String(),
 	}
 	switch {
 	case r.State == view.Dead && r.Stalled:

@@ -82,7 +82,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
-			Drain: r.Drain, MostlyErrors: r.MostlyErrors,
+			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress,
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}

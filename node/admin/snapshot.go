@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -203,6 +204,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Offers = offersOf(peer.Offers)
 	out.DirectLimitMs = millis(peer.DirectLimit)
 	out.Roles = peer.Roles.Names()
+	out.MemberAddress = memberaddr.Of(peer.ID).String()
 	out.Relays = relays.of(peer.Contact)
 	out.OffersRelay = peer.OffersRelay
 	dials := p.Dials[peer.ID]

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/access"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"
@@ -47,6 +48,7 @@ func (w world) peerMessage(who *pki.Identity, name string, token pki.Token, stat
 		Id: who.ID().String(), Name: name, Mode: token.Mode.String(), State: state, Addresses: []string{"10.0.0.2:7401"},
 		AgeMs: 1400, LimitMs: 10_000, Sequence: 65, Leaf: &adminpb.Leaf{Epoch: 9, NotAfter: noon.Add(2 * time.Hour).Unix()}, Services: []string{"10.9.9.9:80"}, Depth: 2,
 		NominatedBy: w.ada.ID().String(), FirstSeenMs: noonMs - 60_000, ContactSequence: 3, Incarnation: 4,
+		MemberAddress: memberaddr.Of(who.ID()).String(),
 		Chain: []*adminpb.ChainLink{{
 			Subject: who.ID().String(), Nominator: w.ada.ID().String(), Mode: token.Mode.String(), Depth: 2, IssuedAt: noon.Unix(),
 			TokenId: token.ID().String(), MayNominate: token.Mode == pki.Server,

@@ -314,6 +314,7 @@ var table = []Key{
 			"so run the backend on the same host. Only the members in allow can use the route; without allow, " +
 			"every member can. With protocol = \"grpc-app\", they can call every service of the backend. With health_check = false, the node advertises the service even while the backend " +
 			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
+			"member_address = true, it connects to a TCP backend on IPv4 loopback from a separate address for each caller. With " +
 			"balance = \"connection\", a gRPC route also accepts whole connections from forwards. With " +
 			"drain = true, the route refuses new calls and lets those in flight finish. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +

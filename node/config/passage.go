@@ -85,6 +85,11 @@ type Passage struct {
 	// Drain makes a route refuse new calls and connections, so that callers use other providers. Those in flight
 	// continue for as long as they last. For two seconds, it still accepts the calls that a caller may be unable to repeat.
 	Drain bool
+
+	// MemberAddress makes a TCP route connect to its backend from a loopback address that is derived from the caller's
+	// ID, instead of from 127.0.0.1. The address does not authenticate the caller. The backend must have an IPv4
+	// loopback address, and the node must not have a custom dialer.
+	MemberAddress bool
 }
 
 // TCP reports whether the rule has [ProtocolTCP].
@@ -103,8 +108,8 @@ const (
 		`The protobuf packages g2g and g2g.* are reserved. "allow" lists up to 256 entries, each role:NAME, a node ID or "*", ` +
 		`and is optional only for "grpc". "balance" (gRPC only) is "call" (the default) or "connection". `
 
-	routeRule = passageRule + `Each service can have only one route. "proxy_protocol" (TCP only) and "health_check" ` +
-		`are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
+	routeRule = passageRule + `Each service can have only one route. "proxy_protocol", "member_address" (both TCP only) ` +
+		`and "health_check" are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
 
 	forwardRule = passageRule + `A forward can also have the protocol "http-proxy", with the service "*" or the lowercase ` +
 		`name of a TCP service without dots. To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
@@ -158,7 +163,21 @@ func (p Passage) checkOptions(valid []string) error {
 			return fmt.Errorf("%s does not apply to this kind of rule", o.name)
 		}
 	}
-	return cmp.Or(p.checkProtocol(), p.Allow.Validate())
+	return cmp.Or(p.checkProtocol(), p.checkMemberAddress(), p.Allow.Validate())
+}
+
+// checkMemberAddress returns an error if p asks for a member address, and could not connect from one.
+func (p Passage) checkMemberAddress() error {
+	backend, _ := netip.ParseAddrPort(pki.CleanAddress(p.Address)) // a name or a socket gives the zero value
+	switch {
+	case !p.MemberAddress:
+		return nil
+	case !p.TCP():
+		return errors.New("member_address requires TCP; a gRPC backend receives the caller's ID as metadata")
+	case !backend.Addr().Is4() || !backend.Addr().IsLoopback():
+		return errors.New("member_address requires a backend with an IPv4 loopback address, such as 127.0.0.1:22")
+	}
+	return nil
 }
 
 func checkBackend(p Passage) string { return checkAddress(p.Address) }

@@ -56,6 +56,7 @@ var optionSpecs = []optionSpec{
 		},
 	},
 	boolOption("proxy_protocol", Route, false, func(p *Passage) *bool { return &p.ProxyProtocol }),
+	boolOption("member_address", Route, false, func(p *Passage) *bool { return &p.MemberAddress }),
 	boolOption("health_check", Route, true, func(p *Passage) *bool { return &p.NoHealthCheck }),
 	boolOption("wait", Forward, false, func(p *Passage) *bool { return &p.Wait }),
 	{

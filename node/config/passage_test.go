@@ -29,6 +29,7 @@ func TestRuleErrors(t *testing.T) {
 		forward + "protocol = 'tcp'\nallow = []\nbalance = 'connection'": "balance requires gRPC",
 		forward + "balance = 'connection'\n" + strings.Replace(forward, "db", "other", 1): "one that balances connections cannot share",
 		route + "proxy_protocol = true":  "proxy_protocol requires TCP",
+		route + "member_address = true":  "member_address requires TCP",
 		route + "health_check = 'false'": "expected true or false",
 		route + "wait = true":            `unknown key "route.wait"`,
 		forward + "protocol = 'tcp'\nallow = ['*']\n" + strings.Replace(forward, "db", "other", 1): "a TCP forward cannot share one",
@@ -183,5 +184,17 @@ level = "info"
 	}
 	if got, _, err := e.Apply([]byte(before), "f"); string(got) != after {
 		t.Errorf("%v, got:\n%s\nwant:\n%s", err, got, after)
+	}
+}
+
+func TestMemberAddressNeedsIPv4Loopback(t *testing.T) {
+	for backend, want := range map[string]bool{
+		"127.0.0.1:22": true, "127.77.0.1:22": true,
+		"localhost:22": false, "[::1]:22": false, "10.0.0.1:22": false, "unix:/run/sshd.sock": false,
+	} {
+		_, err := Route.Check(Passage{Service: "ssh", Address: backend, Protocol: ProtocolTCP, Allow: Allow(AnyMember), MemberAddress: true})
+		if got := err == nil; got != want {
+			t.Errorf("%s: got %v, want valid = %t", backend, err, want)
+		}
 	}
 }

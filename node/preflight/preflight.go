@@ -1,5 +1,5 @@
 // Package preflight checks, for the g2g command, whether a node could start with given settings. It
-// must not open a port.
+// must not open any of the node's ports.
 // This package is not meant for programs to import.
 package preflight
 
@@ -23,7 +23,8 @@ import (
 
 // Check returns an error if a member could not start with cfg on this host. The member has the
 // given mode, and an admission chain of depth links. In addition to [config.Config.Validate], it
-// checks that the member record can hold the settings and that no two listeners need the same port.
+// checks that the member record can hold the settings, that no two listeners need the same port, and that
+// the host can bind member addresses if a route asks for them.
 func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if depth < 1 || depth > pki.MaxDepth {
 		return fmt.Errorf("%w: depth %d is not between 1 and %d", admin.ErrInvalid, depth, pki.MaxDepth)
@@ -31,7 +32,7 @@ func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth))
+	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth), services.CheckMemberAddresses(cfg.Routes, false))
 }
 
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later

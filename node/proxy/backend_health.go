@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 )
 
 const (
@@ -165,7 +167,12 @@ func (r *route) connectTimeout(ctx context.Context) time.Duration {
 // checkTCP opens and closes a connection to the backend. A timeout becomes errConnectTimeout, unless it occurred in
 // the DNS lookup, whose own error is more useful.
 func (r *route) checkTCP(ctx context.Context) error {
-	conn, err := r.backend.dial(ctx, r.Address)
+	var source netip.Addr
+	if r.perMember.Load() {
+		source = memberaddr.ForChecks
+	}
+
+	conn, err := r.dialFrom(ctx, source)
 	if _, lookupFailed := errors.AsType[*net.DNSError](err); err != nil && !lookupFailed && (os.IsTimeout(err) || ctx.Err() != nil) {
 		return errConnectTimeout
 	} else if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -53,12 +54,13 @@ type Routes struct {
 	listeners map[string]*Listener
 }
 
-// A route is one backend. Its embedded Passage has neither the allow list nor Drain, because those can change; see
-// the fields allow and draining.
+// A route is one backend. Its embedded Passage lacks Allow, Drain and MemberAddress, because those can change; see
+// the fields allow, draining and perMember.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
 	draining   atomic.Bool
+	perMember  atomic.Bool
 	rule       *inflight.Rule
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
@@ -110,16 +112,20 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	old := *r.table.Load()
 	next := make(map[string]*route, len(rules))
 	for _, rule := range rules {
-		// Rules are compared without their allow lists and Drain, so that changing only those keeps the route and its calls.
-		list, drain := rule.Allow, rule.Drain
-		rule.Allow, rule.Drain = config.AllowList{}, false
-		if kept := old[rule.Service]; kept != nil && kept.Passage == rule {
-			next[rule.Service] = kept
-		} else {
-			next[rule.Service] = r.open(rule, list)
+		// A change to only these options keeps the route and its calls.
+		fixed := rule
+		fixed.Allow = config.AllowList{}
+		fixed.Drain = false
+		fixed.MemberAddress = false
+
+		rt := old[rule.Service]
+		if rt == nil || rt.Passage != fixed {
+			rt = r.open(fixed, rule.Allow)
 		}
-		next[rule.Service].allow.Store(&list)
-		next[rule.Service].setDraining(drain, old[rule.Service])
+		rt.allow.Store(&rule.Allow)
+		rt.perMember.Store(rule.MemberAddress)
+		rt.setDraining(rule.Drain, old[rule.Service])
+		next[rule.Service] = rt
 	}
 	r.table.Store(&next)
 	r.retired = slices.DeleteFunc(r.retired, func(rt *route) bool { return rt.rule.Drained() })
@@ -192,6 +198,7 @@ func (r *route) status() RouteStatus {
 	checked := r.checked.Load()
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
 	s.Drain = r.draining.Load()
+	s.MemberAddress = r.perMember.Load()
 	s.MostlyErrors = r.rule.MostlyErrors()
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list
@@ -233,6 +240,9 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return unsent(in, err)
 	}
 	call.Watch(inflight.Request, flowctl.Inbound(ctx))
+	if rt.perMember.Load() {
+		call.MemberAddress = memberaddr.Of(caller.ID)
+	}
 	if isTunnel {
 		ended := call.AuditTunnel(ctx)
 		defer func() { ended(err) }()

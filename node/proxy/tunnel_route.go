@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -25,7 +26,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	dialing, cancel := context.WithTimeout(ctx, rt.connectTimeout(ctx))
 	// A slow connection starts the health checks, even while this caller keeps waiting.
 	slow := time.AfterFunc(failoverTime, func() { rt.noteDial(ctx, errConnectTimeout) })
-	conn, err := rt.connect(dialing, caller)
+	conn, err := rt.connect(dialing, caller, call.MemberAddress)
 	slow.Stop()
 	cancel()
 	if err != nil {
@@ -87,12 +88,21 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	return nil
 }
 
-// connect opens a connection to the route's listener or backend.
-func (r *route) connect(ctx context.Context, caller pki.Member) (net.Conn, error) {
+// connect opens a connection to the route's listener or backend. For source, see [route.dialFrom].
+func (r *route) connect(ctx context.Context, caller pki.Member, source netip.Addr) (net.Conn, error) {
 	if r.listener != nil {
 		return r.listener.connect(ctx, caller)
 	}
-	return r.backend.dial(ctx, r.Address)
+	return r.dialFrom(ctx, source)
+}
+
+// dialFrom connects to the backend from a member address, or with the node's dialer if source is zero.
+func (r *route) dialFrom(ctx context.Context, source netip.Addr) (net.Conn, error) {
+	dial := r.backend.dial
+	if source.IsValid() {
+		dial = dialNoting(memberaddr.Dialer(source), "", r.reached.Store)
+	}
+	return dial(ctx, r.Address)
 }
 
 // The PROXY protocol, version 2: https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt.

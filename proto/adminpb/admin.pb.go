@@ -1248,6 +1248,7 @@ type ProxyRule struct {
 	Drain bool `protobuf:"varint,20,opt,name=drain,proto3" json:"drain,omitempty"`
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
+	MemberAddress bool `protobuf:"varint,22,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"` // A TCP route connects to its backend from the caller's Peer.member_address.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,6 +1426,13 @@ func (x *ProxyRule) GetDrain() bool {
 func (x *ProxyRule) GetMostlyErrors() bool {
 	if x != nil {
 		return x.MostlyErrors
+	}
+	return false
+}
+
+func (x *ProxyRule) GetMemberAddress() bool {
+	if x != nil {
+		return x.MemberAddress
 	}
 	return false
 }
@@ -2602,7 +2610,10 @@ type Peer struct {
 	// How the peer's data compares with this node's: "same" or "different" according to their hashes,
 	// "off" if the peer does not replicate, or "unknown". Only a peer that is alive and active has
 	// another value than "unknown". Empty if this node's version does not compare data.
-	DataSync      string `protobuf:"bytes,44,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
+	DataSync string `protobuf:"bytes,44,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
+	// The loopback address that stands for the peer at the backends of routes with member_address. It is
+	// the same on every node. Do not use it for authorization.
+	MemberAddress string `protobuf:"bytes,45,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2941,6 +2952,13 @@ func (x *Peer) GetDelayMs() int64 {
 func (x *Peer) GetDataSync() string {
 	if x != nil {
 		return x.DataSync
+	}
+	return ""
+}
+
+func (x *Peer) GetMemberAddress() string {
+	if x != nil {
+		return x.MemberAddress
 	}
 	return ""
 }
@@ -9246,7 +9264,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xc8\x04\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xef\x04\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -9270,7 +9288,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06denied\x18\x12 \x03(\tR\x06denied\x12\x14\n" +
 	"\x05local\x18\x13 \x01(\bR\x05local\x12\x14\n" +
 	"\x05drain\x18\x14 \x01(\bR\x05drain\x12#\n" +
-	"\rmostly_errors\x18\x15 \x01(\bR\fmostlyErrors\"\xa3\x05\n" +
+	"\rmostly_errors\x18\x15 \x01(\bR\fmostlyErrors\x12%\n" +
+	"\x0emember_address\x18\x16 \x01(\bR\rmemberAddress\"\xa3\x05\n" +
 	"\bBalancer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +
@@ -9379,7 +9398,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xe5\v\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\x8c\f\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9428,7 +9447,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"via_reason\x18* \x01(\tR\tviaReason\x12\x19\n" +
 	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x12\x1b\n" +
-	"\tdata_sync\x18, \x01(\tR\bdataSync\x1a7\n" +
+	"\tdata_sync\x18, \x01(\tR\bdataSync\x12%\n" +
+	"\x0emember_address\x18- \x01(\tR\rmemberAddress\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

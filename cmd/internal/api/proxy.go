@@ -20,6 +20,7 @@ type RouteView struct {
 	Backend       string   `json:"backend"`
 	Allow         []string `json:"allow"` // ["*"] for every member
 	ProxyProtocol bool     `json:"proxy_protocol"`
+	MemberAddress bool     `json:"member_address"`
 	Health        string   `json:"health"`
 	Error         string   `json:"error"` // of the last health check
 	Running       uint32   `json:"running"`
@@ -116,7 +117,7 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 		route := RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
-			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(),
+			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(),
 		}
 		for _, stats := range s.GetServiceStats() {
 			if route.Drain && stats.GetService() == route.Service && stats.GetSide() == SideServer {

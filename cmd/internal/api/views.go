@@ -175,6 +175,8 @@ type PeerView struct {
 	OffersRelay  bool              `json:"offers_relay"`
 	Roles        []string          `json:"roles"` // verified by this node
 
+	MemberAddress string `json:"member_address"` // what the backends of routes with that option see
+
 	Throttled    bool              `json:"-"` // the rate limit of Via is delaying the peer's connections
 	Direct       bool              `json:"-"` // see health.Direct
 	DialFailures []DialFailureView `json:"-"`
@@ -338,7 +340,7 @@ func PeerOf(p *adminpb.Peer) PeerView {
 		FirstSeen: atMilli(p.GetFirstSeenMs()), LastExchange: atMilli(p.GetLastExchangeMs()),
 		Leaf: cert, chain: viewsOf(p.GetChain(), linkOf), offers: health.Offers(p),
 		Via: health.RelayName(p.GetVia()), Throttled: p.GetVia().GetThrottled(), Relays: viewsOf(p.GetRelays(), relayOf),
-		ViaReason: p.GetViaReason(), Direct: health.Direct(p),
+		ViaReason: p.GetViaReason(), Direct: health.Direct(p), MemberAddress: p.GetMemberAddress(),
 		OffersRelay: p.GetOffersRelay(), DialFailures: viewsOf(p.GetDialFailures(), dialFailureOf), Roles: cli.NonNil(p.GetRoles()),
 	}
 }

@@ -30,7 +30,8 @@ type whyView struct {
 	Group    whyGroupView `json:"group"`
 	Position whyPlaceView `json:"position"`
 
-	Connection connectionView `json:"connection"`
+	Connection    connectionView `json:"connection"`
+	MemberAddress string         `json:"member_address"`
 
 	DataSync string `json:"data_sync"`
 	whyData  string // explains DataSync
@@ -211,8 +212,8 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		},
 		Group:      whyGroup(p, peer, reply.GetFloor()),
 		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
-		Connection: connectionOf(peer),
-		DataSync:   peer.DataSync, whyData: whyDataSync(p, peer),
+		Connection: connectionOf(peer), MemberAddress: peer.MemberAddress,
+		DataSync: peer.DataSync, whyData: whyDataSync(p, peer),
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
@@ -401,6 +402,9 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "", Value: v.Position.Why},
 		{Label: "data", Value: v.DataSync + ": " + v.whyData},
 	})
+	if v.MemberAddress != "" { // an older node has none
+		fields = slices.Insert(fields, 2, cli.Field{Label: "seen as", Value: v.MemberAddress + " by backends of routes with member_address"})
+	}
 	if len(v.Roles) > 0 {
 		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
 	}

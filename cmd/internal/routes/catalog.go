@@ -19,7 +19,7 @@ func NewCatalogCommand(a *cli.App) *cobra.Command {
 		Use:   "catalog [SERVICE]",
 		Short: "List gRPC and TCP services and their providers",
 		Long: `Lists the services that members provide through routes or Go programs, with each provider's health
-and its round-trip time from this node. SERVICE may have tags, as in postgres?db=primary.
+and its round-trip time from this node. SERVICE may have tags, as in postgres?zone=eu.
 
   healthy       the backend passes its health checks
   unchecked     the service is offered but not checked, such as a TCP route or a Go service

@@ -33,7 +33,7 @@ func forwardAddCommand(a *cli.App) *cobra.Command {
 		Use:   "add SERVICE... --listen ADDRESS",
 		Short: "Add or change a forward",
 		Long: `Listens on a local address and passes calls or connections to the nearest providers of SERVICE.
-To use only providers with certain tags, write 'postgres?db=primary'.
+To use only providers with certain tags, write 'postgres?zone=eu'.
 
   --protocol grpc-app     every service of a gRPC server
   --protocol tcp          a TCP service

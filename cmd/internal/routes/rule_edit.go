@@ -122,6 +122,10 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
+		if r.kind == config.Route && p.TCP() && p.Socket() != "" {
+			a.Warn("on a Unix socket, the backend of %s sees every caller as the node's user; "+
+				"if it logs that user in without a password, as databases often do, use its TCP port", p.Service)
+		}
 		if p.Drain {
 			a.Warn("the route for %s is still draining; to accept calls, run g2g route drain %[1]s --undo", p.Service)
 		}

@@ -51,6 +51,10 @@ var ruleOptions = []ruleOption{
 		field: func(p *config.Passage) any { return &p.ProxyProtocol },
 	},
 	{
+		flag: "member-address", only: config.Route, usage: "connect to a TCP backend from a separate loopback address for each caller",
+		field: func(p *config.Passage) any { return &p.MemberAddress },
+	},
+	{
 		flag: "no-health-check", only: config.Route, usage: "advertise the service even while the backend is down",
 		field: func(p *config.Passage) any { return &p.NoHealthCheck },
 	},

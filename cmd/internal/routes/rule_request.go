@@ -140,6 +140,7 @@ func withoutUnfitOptions(p config.Passage, protocol string) config.Passage {
 		p.Balance = ""
 	} else {
 		p.ProxyProtocol = false
+		p.MemberAddress = false
 	}
 	if alwaysLocal(protocol) {
 		p.Local = false

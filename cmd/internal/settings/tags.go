@@ -65,7 +65,7 @@ func tagsSetCommand(a *cli.App) *cobra.Command {
 		Short: "Add or replace tags",
 		Long: `Adds or replaces tags on the running node in a single atomic update. Without --save, they override
 g2g.toml and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.` + tagsSaveHelp,
-		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set db=primary",
+		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set zone=eu",
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

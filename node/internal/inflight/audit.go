@@ -45,10 +45,15 @@ func (c *Call) AuditTunnel(ctx context.Context) (ended func(error)) {
 func (c *Call) logUse(ctx context.Context, action string) (k audit.Key, written bool) {
 	k = audit.Key{Action: action, Peer: c.peer, Service: c.rule.service}
 	trail := c.rule.tracker.config.Trail
-	written = trail.Admit(k)
-	if written {
-		from, _ := peer.FromContext(ctx) // every inbound call has one
-		trail.Write(k, slog.String("roles", c.Roles.String()), slog.String("address", from.Addr.String()))
+	if !trail.Admit(k) {
+		return k, false
 	}
-	return k, written
+
+	from, _ := peer.FromContext(ctx) // every inbound call has one
+	attrs := []slog.Attr{slog.String("roles", c.Roles.String()), slog.String("address", from.Addr.String())}
+	if c.MemberAddress.IsValid() {
+		attrs = append(attrs, slog.String("member_address", c.MemberAddress.String()))
+	}
+	trail.Write(k, attrs...)
+	return k, true
 }

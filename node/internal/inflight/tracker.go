@@ -7,6 +7,7 @@ package inflight
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -239,6 +240,8 @@ const (
 // A Call is a gRPC call or a tunnel in flight.
 type Call struct {
 	Roles pki.Roles // of the caller, when the call began
+
+	MemberAddress netip.Addr // from which a route connects to its backend for the caller; usually zero
 
 	BytesReceived, BytesSent atomic.Int64 // by a tunnel, from and to the other node
 

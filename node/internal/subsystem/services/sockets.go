@@ -3,12 +3,15 @@ package services
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/memberaddr"
 )
 
 // backlogPause is the time between attempts to connect to a Unix socket whose accept queue is full.
@@ -34,4 +37,21 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 			return conn, err
 		}
 	}
+}
+
+// CheckMemberAddresses returns an error if a route asks for member addresses, and the node cannot connect from them.
+// customDial says whether the program has set Options.Dial, which takes no source address and must not be bypassed.
+func CheckMemberAddresses(routes []config.Passage, customDial bool) error {
+	i := slices.IndexFunc(routes, func(r config.Passage) bool { return r.MemberAddress })
+	if i < 0 {
+		return nil
+	}
+
+	if customDial {
+		return fmt.Errorf("route %q: member_address cannot be combined with Options.Dial", routes[i].Service)
+	}
+	if err := memberaddr.CheckHost(); err != nil {
+		return fmt.Errorf("route %q: remove member_address, because %w", routes[i].Service, err)
+	}
+	return nil
 }

@@ -1,0 +1,55 @@
+// Package memberaddr gives each member a loopback address, from which a route connects to its backend on that member's
+// behalf. A backend that counts failures per address then distinguishes the callers.
+//
+// Nothing must authenticate a member by its address: a member can choose a key whose address collides with another's,
+// and any local process can bind any of them.
+package memberaddr
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Members get the addresses of 127.128.0.0/9, except for the first, [ForChecks] and the broadcast address.
+const (
+	first = 0x7F800002 // 127.128.0.2
+	last  = 0x7FFFFFFE // 127.255.255.254
+)
+
+// ForChecks is the address of a route's own tests of its backend. A firewall that blocks the members' range therefore
+// fails the tests too, and a backend that penalizes empty connections penalizes no member and no local client.
+var ForChecks = netip.AddrFrom4([4]byte{127, 128, 0, 1})
+
+// Of returns the address of a member. Backends keep it in their logs and settings, so the function must never change.
+func Of(id pki.ID) netip.Addr {
+	sum := sha256.Sum256(id[:])
+	offset := binary.BigEndian.Uint32(sum[:]) % (last - first + 1)
+
+	var ip [4]byte
+	binary.BigEndian.PutUint32(ip[:], first+offset)
+	return netip.AddrFrom4(ip)
+}
+
+// Dialer returns a function that opens TCP connections from source.
+func Dialer(source netip.Addr) func(ctx context.Context, address string) (net.Conn, error) {
+	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: source.AsSlice()}, Control: deferPortChoice}
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		return d.DialContext(ctx, "tcp4", address)
+	}
+}
+
+// CheckHost returns an error if this host cannot bind the addresses. By default, macOS and the BSDs have only 127.0.0.1.
+func CheckHost() error {
+	// Test a member's address, because an alias for ForChecks alone would not be enough.
+	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: Of(pki.ID{}).AsSlice()})
+	if err != nil {
+		return fmt.Errorf("this host cannot bind the addresses in 127.128.0.0/9: %w", err)
+	}
+	return l.Close()
+}
