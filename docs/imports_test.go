@@ -51,6 +51,8 @@ var layers = map[string]int{
 	"node/internal/callstats":   0,
 	"node/internal/handoff":     0,
 	"node/internal/http1":       0,
+	"node/internal/frames":      0,
+	"node/internal/drain":       1,
 	"node/internal/memberaddr":  0,
 	"node/internal/patience":    0,
 	"node/internal/loopback":    0,

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/proxy"
@@ -42,6 +43,17 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 type adminBackend struct{ *Node }
 
 func (n adminBackend) Turn() uint64 { return n.loop.Counts().Turns }
+
+var _ inflight.LossReporter = adminBackend{}
+
+func (n adminBackend) AwaitLosses(ctx context.Context) (inflight.Losses, error) {
+	select {
+	case <-n.life.Stopped:
+		return n.losses, nil
+	case <-ctx.Done():
+		return inflight.Losses{}, ctx.Err()
+	}
+}
 
 func (n adminBackend) JoinRetry() error { return n.enroller.JoinRetry() }
 

@@ -5,14 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/internal/driver"
-	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 )
@@ -81,42 +77,6 @@ func (n *Node) serveUntil(ctx context.Context) error {
 	return errors.Join(cmp.Or(err, n.loop.Err()), drainErr, flushErr)
 }
 
-// drain waits up to stop.timeout for application calls to end. It stops the forwards last, because the handler of a
-// member's call may use them. It returns an error if the timeout may cut off data on a connection that the program had
-// already closed, since the program has no other way to learn of that loss.
-func (n *Node) drain() error {
-	timeout := n.cfg.Load().Stop.Timeout
-	// The forwards accept new calls until lingerDeadline at most, so the last call has a tenth of the timeout to finish.
-	lingerDeadline := time.Now().Add(timeout - timeout/10)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var undelivered atomic.Int64
-	defer time.AfterFunc(timeout, func() {
-		unconfirmed, closed := n.services.Calls.Undelivered() // count them before cancel ends them
-		if unconfirmed > 0 {
-			n.log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", unconfirmed)
-		}
-		undelivered.Store(int64(closed))
-		cancel()
-	}).Stop()
-	if m := n.self.Member(); m != nil && m.Listening() {
-		n.services.Routes.Drain()
-		var relayDrain sync.WaitGroup
-		relayDrain.Go(func() { n.relays.Drain(ctx) })
-		unconfirmed := func() int { conns, _ := n.services.Calls.Undelivered(); return conns }
-		n.ports.Drain(ctx, func() int { return n.services.Calls.Running(inflight.Server) + unconfirmed() })
-		ports.AwaitNone(ctx, unconfirmed)
-		relayDrain.Wait()
-	}
-	n.replicator.Close(ctx)
-	ports.Linger(lingerDeadline, n.services.Calls.LocalUse)
-	ports.Drain(ctx, n.services.Forwards, func() int { return n.services.Calls.Running(inflight.Client) })
-	if count := undelivered.Load(); count > 0 {
-		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered and confirmed; closed connections affected: %d", timeout, count)
-	}
-	return nil
-}
-
 // shutdown closes the subsystems, the connections to peers and the event log, and finally the admin socket.
 func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.services.Close()
@@ -129,7 +89,7 @@ func (n *Node) shutdown(adminServer *grpc.Server) {
 	n.events.Ring.Close() // ends the event streams
 	n.life.AwaitHolds()   // before the admin socket closes, because g2g leave takes that as the end
 	if adminServer != nil {
-		ports.Drain(context.Background(), adminServer, func() int { return 0 })
+		ports.Close(adminServer)
 	}
 }
 

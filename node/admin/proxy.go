@@ -64,6 +64,9 @@ type ServiceStats struct {
 
 	// MostlyErrors is as in Rule, but also for a Go service, which has no rule. Only the side "server" has it.
 	MostlyErrors bool
+
+	// BalancedTunnels counts the running tunnels of a route whose callers had another provider to choose.
+	BalancedTunnels int
 }
 
 // MethodCalls counts the calls to one method that ended with one status code.
@@ -189,7 +192,7 @@ func statsOf(stats []ServiceStats) (out []*adminpb.ServiceStats) {
 	for _, s := range stats {
 		pb := &adminpb.ServiceStats{
 			Service: s.Service, Side: s.Side, Calls: s.Calls, Running: count(s.Running), Denied: s.Denied, Refused: s.Refused,
-			MostlyErrors: s.MostlyErrors,
+			MostlyErrors: s.MostlyErrors, BalancedTunnels: count(s.BalancedTunnels),
 		}
 		for _, n := range s.Errors {
 			pb.Errors += n

@@ -17,7 +17,7 @@ import (
 //
 //  1. link and target change with both of the policy's locks held, so either lock is enough to read
 //     them.
-//  2. generation is guarded by policy.calls, and provider, outcomes, picker and err by policy.mu.
+//  2. generation is guarded by policy.calls, and provider, drains, outcomes, picker and err by policy.mu.
 //  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
 type branch struct {
 	policy     *policy
@@ -26,6 +26,7 @@ type branch struct {
 	link       *link
 
 	provider balance.Provider
+	drains   int              // see CountDrains
 	outcomes callstats.Recent // for reports; it does not affect balancing
 	picker   balancer.Picker  // of the link's pick_first
 	err      error            // why the connection failed
@@ -74,6 +75,18 @@ func (b *branch) Responded() {
 	b.provider.Restore()
 }
 
+// Service implements drain.Watcher.
+func (b *branch) Service() string { return b.policy.service }
+
+// CountDrains implements drain.Watcher.
+func (b *branch) CountDrains(delta int) {
+	b.policy.mu.Lock()
+	defer b.policy.mu.Unlock()
+	b.drains += delta
+	b.provider.Draining = b.drains > 0
+	b.policy.reconcileAsyncLocked() // makes waiting calls pick again
+}
+
 // connect creates a connection, or reconnects an idle one.
 func (b *branch) connect() {
 	if b.link != nil {
@@ -101,7 +114,7 @@ func (b *branch) dial() {
 	if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
 		t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
 	}
-	b.link.dial(t.endpoints(b.generation, b.owner()))
+	b.link.dial(t.endpoints(b.generation, b.owner(), b))
 }
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.

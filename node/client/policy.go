@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,6 +40,7 @@ type policy struct {
 
 	calls   sync.Mutex
 	node    Node
+	service string          // without tags; set with node, before any connection
 	caller  patience.Caller // set with node, under both locks
 	closed  bool
 	untrack func() // may be nil
@@ -78,6 +80,7 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 // attach connects the policy to the node of its first resolution.
 func (p *policy) attach(resolved *resolution) {
 	p.node = resolved.node
+	p.service, _, _ = strings.Cut(resolved.service, "?")
 	if t, ok := resolved.node.(tracker); ok {
 		p.untrack = t.Track(resolved.service, resolved.pick, p.report)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/drain"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
@@ -203,7 +204,7 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 			t.RTT = max(p.Distance, 1) // zero would mean unmeasured
 		}
 		r.targets = append(r.targets, t)
-		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil)...)
+		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil, nil)...)
 	}
 	_ = pr.cc.UpdateState(s)
 }
@@ -246,9 +247,12 @@ type target struct {
 }
 
 // endpoints returns one endpoint per address, in the order to try.
-func (t target) endpoints(generation int, owner patience.Owner) (out []resolver.Endpoint) {
+func (t target) endpoints(generation int, owner patience.Owner, watcher drain.Watcher) (out []resolver.Endpoint) {
 	for _, a := range t.addresses {
 		address := addressOf(a, expectation{t.ID, generation}, owner)
+		if watcher != nil {
+			address.Attributes = address.Attributes.WithValue(drain.WatcherKey{}, watcher)
+		}
 		if t.loopback != nil {
 			address.Attributes = address.Attributes.WithValue(loopback.Key{}, t.loopback)
 		}

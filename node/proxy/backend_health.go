@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/chans"
@@ -156,9 +155,8 @@ func (r *route) admit(ctx context.Context) error {
 // about acceptTime.
 func (r *route) connectTimeout(ctx context.Context) time.Duration {
 	last := r.checked.Load()
-	hasAlternative := len(metadata.ValueFromIncomingContext(ctx, inflight.Last)) == 0
 	unresponsive := last != nil && last.timeouts > int(acceptTime/(checkTimeout+recheckEvery))
-	if hasAlternative || unresponsive {
+	if inflight.HasAlternative(ctx) || unresponsive {
 		return failoverTime
 	}
 	return acceptTime

@@ -2,9 +2,7 @@ package proxy
 
 import (
 	"context"
-	"encoding/binary"
 	"io"
-	"math"
 	"net"
 	"sync"
 	"time"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/frames"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -76,7 +75,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		return
 	}
 	call.Multiplex()
-	whole := &wholeConn{Conn: c.Conn, skip: len(http2.ClientPreface)}
+	whole := &wholeConn{Conn: c.Conn, requests: frames.NewScanner(true)}
 	client := newSocket(whole)
 	var responses *filter
 	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
@@ -126,28 +125,19 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 // send a final GOAWAY even if the provider is gone.
 type wholeConn struct {
 	net.Conn
-	latest  uint32 // the highest stream that the client has opened
-	skip    int    // bytes before the next frame
-	head    []byte // of that frame
-	closing sync.Once
+	latest   uint32 // the highest stream that the client has opened
+	requests frames.Scanner
+	closing  sync.Once
 }
 
 // Read reads from the client, and records the highest stream that a HEADERS frame has opened.
 func (c *wholeConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	// Only frame headers are examined. A header or a payload can span several reads.
-	for ; c.skip < n; c.skip++ {
-		c.head = append(c.head, b[c.skip])
-		if len(c.head) == frameHead {
-			// A frame header has the type in byte 3, and the stream in the last 31 bits.
-			if http2.FrameType(c.head[3]) == http2.FrameHeaders {
-				c.latest = max(c.latest, binary.BigEndian.Uint32(c.head[5:])&math.MaxInt32)
-			}
-			c.skip += payloadSize(c.head)
-			c.head = c.head[:0]
+	c.requests.Scan(b[:n], func(h http2.FrameHeader) {
+		if h.Type == http2.FrameHeaders {
+			c.latest = max(c.latest, h.StreamID)
 		}
-	}
-	c.skip -= n
+	})
 	return n, err
 }
 

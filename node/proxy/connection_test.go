@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/frames"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
@@ -239,7 +240,7 @@ func TestWholeConnFindsTheLatestStream(t *testing.T) {
 		client, ours := newPipe(nil, nil)
 		_, _ = io.WriteString(client, http2.ClientPreface+s.sent.String())
 		_ = client.Close()
-		c := &wholeConn{Conn: ours, skip: len(http2.ClientPreface)}
+		c := &wholeConn{Conn: ours, requests: frames.NewScanner(true)}
 		for err := error(nil); err == nil; {
 			_, err = c.Read(make([]byte, size))
 		}

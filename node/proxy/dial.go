@@ -27,7 +27,7 @@ import (
 // dialIdleTime is how long the connections behind [Forwards.Dial] are kept for the next tunnel.
 const dialIdleTime = time.Minute
 
-var errStopping = status.Error(codes.Unavailable, "this node is stopping")
+var errStopping = inflight.CallerStopping.Err()
 
 // A Tunnel is a connection to a TCP service. Read returns io.EOF only after all that the service sent.
 type Tunnel struct {

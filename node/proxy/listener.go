@@ -9,9 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
@@ -152,8 +149,6 @@ func (r *Routes) Unlisten(service string) {
 	delete(r.listeners, service)
 	r.Apply(r.rules, r.grace)
 }
-
-var errProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
 
 // endWhenIdle waits until the stopping context ends, and then calls end once p has been idle for idleTime and has
 // nothing undelivered. It gives up if ctx ends first. A node cannot know when a program has finished with a

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/frames"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -45,16 +46,19 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 	}
 }
 
-// A clientConn is the connection of a local gRPC client. It reports the bytes that it writes to the tracker.
+// A clientConn is the connection of a local gRPC client. It reports its open streams and the bytes that it writes to
+// the tracker.
 type clientConn struct {
 	net.Conn
 	load    *inflight.Conn
+	streams *frames.Streams
 	release func()
 }
 
 // newClientConn registers a connection with the tracker until it is closed, and calls release then.
 func newClientConn(conn net.Conn, calls *inflight.Tracker, kind inflight.Kind, release func()) *clientConn {
 	c := &clientConn{Conn: conn, load: calls.Open(kind, func() { _ = conn.Close() })}
+	c.streams = frames.NewStreams(maxStreams, c.load.SetStreams)
 	c.release = sync.OnceFunc(func() {
 		c.load.Closed()
 		release()
@@ -76,9 +80,16 @@ func loadOf(ctx context.Context) *inflight.Conn {
 
 func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr(), c.load} }
 
+func (c *clientConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.streams.Received(b[:n])
+	return n, err
+}
+
 func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.load.Written(n)
+	c.streams.Sent(b[:n])
 	return n, err
 }
 

@@ -128,6 +128,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		next[rule.Service] = rt
 	}
 	r.table.Store(&next)
+	r.announceDrains(old, next)
 	r.retired = slices.DeleteFunc(r.retired, func(rt *route) bool { return rt.rule.Drained() })
 	for service, rt := range old {
 		if next[service] != rt {
@@ -145,17 +146,6 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		if current := next[rt.Service]; current != nil {
 			rt.rule.SetAllow(allow.Of(current.allow.Load()))
 		}
-	}
-}
-
-// setDraining makes the route refuse new calls and dismiss its whole connections, or accept calls again. before is the
-// service's route until now, and may be r or nil.
-func (r *route) setDraining(draining bool, before *route) {
-	wasOffered := before != nil && !before.draining.Load()
-	r.rule.SetDraining(draining, !wasOffered) // first, so that a route that is reported as draining does refuse calls
-	r.draining.Store(draining)
-	if draining {
-		r.dismissConnections()
 	}
 }
 

@@ -43,7 +43,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	if program != nil {
 		undelivered := func() bool { return program.ended() && !sent.Load() }
 		call.WatchDelivery(undelivered)
-		defer endWhenIdle(ctx, rt.listener.stopping, program, undelivered, func() { abort(errProviderStopping) })()
+		defer endWhenIdle(ctx, rt.listener.stopping, program, undelivered, func() { abort(inflight.ProviderStopping) })()
 	}
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)

@@ -102,6 +102,12 @@ func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, 
 	return v.member, nil
 }
 
+// isMember reports whether the other end was a member when it was last checked.
+func (c *connection) isMember() bool {
+	v := c.verdict.Load()
+	return v != nil && v.err == nil
+}
+
 // relayed reports whether a relay carries the connection now.
 func (c *connection) relayed() bool { return c.via != "" && !c.session.Direct() }
 

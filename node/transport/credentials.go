@@ -18,8 +18,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// http2 is the ALPN protocol of every connection (RFC 7301, RFC 9113).
-const http2 = "h2"
+// http2Protocol is the ALPN protocol of every connection (RFC 7301, RFC 9113).
+const http2Protocol = "h2"
 
 var errNoCert = errors.New("this node has no certificate")
 
@@ -38,7 +38,7 @@ const (
 func tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		NextProtos:             []string{http2},
+		NextProtos:             []string{http2Protocol},
 		SessionTicketsDisabled: true,
 		InsecureSkipVerify:     true, //nolint:gosec // VerifyConnection does it
 	}
@@ -51,8 +51,8 @@ func checkState(s tls.ConnectionState) error {
 		return errors.New("TLS session resumption is not allowed")
 	case s.Version != tls.VersionTLS13:
 		return fmt.Errorf("connection uses %s, but TLS 1.3 is required", tls.VersionName(s.Version))
-	case s.NegotiatedProtocol != http2 && s.NegotiatedProtocol != direct.Protocol:
-		return fmt.Errorf("negotiated application protocol %q, expected %q", s.NegotiatedProtocol, http2)
+	case s.NegotiatedProtocol != http2Protocol && s.NegotiatedProtocol != direct.Protocol:
+		return fmt.Errorf("negotiated application protocol %q, expected %q", s.NegotiatedProtocol, http2Protocol)
 	}
 	return nil
 }
@@ -177,11 +177,15 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	}
 	// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for pacing
 	// too.
+	var secured net.Conn = conn
 	if open.via != "" || c.calls != nil {
 		open.paced.Store(pace(conn, false, open.via != "", open.session))
-		return open.paced.Load(), info, nil
+		secured = open.paced.Load()
 	}
-	return conn, info, nil
+	if c.calls != nil && open.isMember() {
+		secured = c.calls.Drains().Wrap(secured)
+	}
+	return secured, info, nil
 }
 
 // runHandshake completes the server's side of the TLS handshake, registers the connection and starts its direct

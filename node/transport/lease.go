@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/drain"
 	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/view"
@@ -149,11 +150,16 @@ func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, d
 	if loopback.DialerOf(ctx) != nil { // the connection does not leave the process
 		return insecure.NewCredentials().ClientHandshake(ctx, name, dialled)
 	}
-	id, ok := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes)
+	attributes := credentials.ClientHandshakeInfoFromContext(ctx).Attributes
+	id, ok := client.Expected(attributes)
 	if !ok || id.IsZero() {
 		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",
 			dialled.RemoteAddr())
 	}
 	creds := peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true, allow: c.allow, owner: ownerOf(ctx)}
-	return creds.ClientHandshake(ctx, name, dialled)
+	conn, info, err := creds.ClientHandshake(ctx, name, dialled)
+	if watcher, ok := attributes.Value(drain.WatcherKey{}).(drain.Watcher); ok && err == nil {
+		conn = drain.Watch(conn, watcher)
+	}
+	return conn, info, err
 }

@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/frames"
 )
 
 const (
@@ -21,11 +24,11 @@ const (
 )
 
 // receiptPrefix starts an HTTP/2 PING frame with the ACK flag, which gRPC ignores. A [receipt] follows.
-var receiptPrefix = []byte{0, 0, 8, pingFrame, ackFlag, 0, 0, 0, 0, 'g', '2'}
+var receiptPrefix = []byte{0, 0, 8, byte(http2.FramePing), byte(http2.FlagPingAck), 0, 0, 0, 0, 'g', '2'}
 
 // probeFrame is an empty HTTP/2 SETTINGS frame, which the peer must acknowledge. Unlike a PING, it does not count
 // against a server's keepalive policy.
-var probeFrame = []byte{0, 0, 0, settingsFrame, 0, 0, 0, 0, 0}
+var probeFrame = []byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}
 
 // A paced connection keeps the queue short on a path through a relay or proxy, whose socket buffers
 // would otherwise hold megabytes of one stream ahead of all other streams and of keepalive pings.
@@ -41,7 +44,7 @@ type paced struct {
 	session *direct.Session // pacing ends when it becomes direct
 
 	// Owned by the reader.
-	in      frameScanner
+	in      frames.Scanner
 	active  bool   // this end sends receipts
 	covered uint32 // the value of received when a receipt last became due
 
@@ -51,8 +54,8 @@ type paced struct {
 	arrived  chan struct{} // has an element after a receipt has arrived
 
 	writing sync.Mutex // serializes the writes of gRPC and of receipts
-	out     frameScanner
-	gap     bool // a frame may be inserted now
+	out     frames.Scanner
+	written bool
 
 	mu     sync.Mutex
 	window sendWindow
@@ -62,7 +65,7 @@ type paced struct {
 // the path leads through a relay or proxy. If it does not, pacing starts only when the other end sends a receipt.
 func pace(conn net.Conn, client, indirect bool, session *direct.Session) *paced {
 	c := &paced{
-		Conn: conn, began: time.Now(), in: newFrameScanner(!client), out: newFrameScanner(client),
+		Conn: conn, began: time.Now(), in: frames.NewScanner(!client), out: frames.NewScanner(client),
 		session: session, active: indirect, arrived: make(chan struct{}, 1),
 	}
 	c.due.Store(indirect)
@@ -76,13 +79,11 @@ func (c *paced) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.reading.Store(false)
 	wasActive := c.active
-	for rest := b[:n]; len(rest) > 0; {
-		used, ended := c.in.next(rest)
-		rest = rest[used:]
-		if ended && c.in.start[4] == ackFlag { // byte 4 of a frame holds its flags
-			c.acknowledged(c.in.start[:])
+	c.in.Scan(b[:n], func(h http2.FrameHeader) {
+		if h.Flags == http2.FlagPingAck { // SETTINGS has the same flag
+			c.acknowledged(h.Type, c.in.Start())
 		}
-	}
+	})
 	if c.session.Direct() {
 		return n, err
 	}
@@ -99,12 +100,12 @@ func (c *paced) Read(b []byte) (int, error) {
 
 // acknowledged handles the start of a frame that has the ACK flag. A receipt advances the send window. The
 // acknowledgment of gRPC's initial SETTINGS frame gives the first RTT sample, and any later one answers a probe.
-func (c *paced) acknowledged(frame []byte) {
+func (c *paced) acknowledged(kind http2.FrameType, frame []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fields, isReceipt := bytes.CutPrefix(frame, receiptPrefix)
 	if !isReceipt {
-		if frame[3] == settingsFrame { // byte 3 of a frame holds its type
+		if kind == http2.FrameSettings {
 			c.window.measured(time.Since(c.began))
 			c.session.Answered()
 		}
@@ -134,7 +135,7 @@ func (c *paced) sendReceipt() {
 // insertReceipt writes a receipt if one is due and can be inserted. A direct connection needs no receipts, and gets a
 // probe instead. The caller holds c.writing.
 func (c *paced) insertReceipt() {
-	if !c.gap || !c.due.CompareAndSwap(true, false) {
+	if !c.out.AtGap() || !c.due.CompareAndSwap(true, false) {
 		return
 	}
 	frame := probeFrame
@@ -150,34 +151,26 @@ func (c *paced) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	var head int
-	if c.due.Load() || c.full() {
+	// The first write stays whole, because package drain relies on that. A receipt can follow it.
+	first := !c.written
+	c.written = true
+	if !first && (c.due.Load() || c.full()) {
 		// Finish the current frame first, because a receipt or a pause must not split it.
-		head = c.scan(b, true)
+		head = c.out.ScanToGap(b)
 		if n, err := c.write(b[:head]); err != nil {
 			return n, err
 		}
 		c.insertReceipt()
-		if c.gap && head < len(b) {
+		if c.out.AtGap() && head < len(b) {
 			c.writing.Unlock() // the other end may be waiting for a receipt too
 			c.await()
 			c.writing.Lock()
 		}
 	}
-	c.scan(b[head:], false)
+	c.out.Scan(b[head:], nil)
 	n, err := c.write(b[head:])
 	c.insertReceipt()
 	return head + n, err
-}
-
-// scan passes b to the scanner of outgoing frames, and returns the number of bytes scanned. If toGap is set, it stops
-// at the first point where a frame may be inserted.
-func (c *paced) scan(b []byte, toGap bool) (n int) {
-	for n < len(b) && (!toGap || !c.gap) {
-		used, ended := c.out.next(b[n:])
-		n += used
-		c.gap = ended && !c.out.inHeaders()
-	}
-	return n
 }
 
 // write records b in the send window and writes it, without waiting for capacity.

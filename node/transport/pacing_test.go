@@ -15,6 +15,15 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
+// HTTP/2 framing (RFC 9113).
+const (
+	clientPreface     = 24
+	headersFrame      = 1
+	settingsFrame     = 4
+	continuationFrame = 9
+	endHeadersFlag    = 4
+)
+
 // A recordingConn records what is written to it.
 type recordingConn struct {
 	net.Conn
@@ -65,11 +74,11 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 				conn.sendReceipt()
 			}
 		}
-		// Cut the receipts out of the output. A receipt is as long as conn.in.start. The rest must be the original
+		// Cut the receipts out of the output. Six bytes follow the prefix of each. The rest must be the original
 		// stream.
 		parts := bytes.Split(out.Bytes(), receiptPrefix)
 		for i := 1; i < len(parts); i++ {
-			parts[i] = parts[i][len(conn.in.start)-len(receiptPrefix):]
+			parts[i] = parts[i][6:]
 		}
 		if !bytes.Equal(bytes.Join(parts, nil), stream) || len(parts) < 20 {
 			t.Fatalf("seed %d: the stream has changed, or has only %d receipts", seed, len(parts)-1)

@@ -88,7 +88,7 @@ func TestVerifiedCertificatesAreCached(t *testing.T) {
 		r := nw.root.registry
 		r.remember(n.Leaf().Claims)
 		stateWith := func(raw []byte) tls.ConnectionState {
-			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
+			return tls.ConnectionState{Version: tls.VersionTLS13, NegotiatedProtocol: http2Protocol, PeerCertificates: []*x509.Certificate{{Raw: raw}}}
 		}
 		raw := n.Leaf().Certificate.Certificate[0]
 		if claims, err := r.verifyCert(stateWith(raw)); err != nil || claims.ID != n.ID() {

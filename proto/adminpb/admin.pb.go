@@ -1849,10 +1849,11 @@ type ServiceStats struct {
 	Refused uint64                 `protobuf:"varint,7,opt,name=refused,proto3" json:"refused,omitempty"` // Calls of a forward that failed because a provider's allow list denied them.
 	// The gRPC calls that have ended, sorted by method and code. Tunnels have none. A snapshot that would
 	// be too large omits them.
-	Methods       []*MethodCalls `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`
-	MostlyErrors  bool           `protobuf:"varint,9,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"` // As in ProxyRule, but also for a Go service, which has no rule. Only the side "server" has it.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Methods         []*MethodCalls `protobuf:"bytes,8,rep,name=methods,proto3" json:"methods,omitempty"`
+	MostlyErrors    bool           `protobuf:"varint,9,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`           // As in ProxyRule, but also for a Go service, which has no rule. Only the side "server" has it.
+	BalancedTunnels uint32         `protobuf:"varint,10,opt,name=balanced_tunnels,json=balancedTunnels,proto3" json:"balanced_tunnels,omitempty"` // The running tunnels of a route whose callers had another provider to choose.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ServiceStats) Reset() {
@@ -1946,6 +1947,13 @@ func (x *ServiceStats) GetMostlyErrors() bool {
 		return x.MostlyErrors
 	}
 	return false
+}
+
+func (x *ServiceStats) GetBalancedTunnels() uint32 {
+	if x != nil {
+		return x.BalancedTunnels
+	}
+	return 0
 }
 
 // MethodCalls counts the calls to one method that ended with one status code.
@@ -8097,6 +8105,111 @@ func (*LeaveResponse) Descriptor() ([]byte, []int) {
 	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
+type WatchStopRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchStopRequest) Reset() {
+	*x = WatchStopRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchStopRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchStopRequest) ProtoMessage() {}
+
+func (x *WatchStopRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchStopRequest.ProtoReflect.Descriptor instead.
+func (*WatchStopRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+}
+
+// StopReport counts what a node has cut off by stopping.
+type StopReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TimeoutMs     int64                  `protobuf:"varint,1,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that applied.
+	Calls         uint32                 `protobuf:"varint,2,opt,name=calls,proto3" json:"calls,omitempty"`                          // Calls and tunnels that were still open then, including those with unread responses.
+	Unconfirmed   uint32                 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`              // Other connections whose callers had not confirmed all responses.
+	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                      // Connections between other members. A relay cannot see whether they had calls.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StopReport) Reset() {
+	*x = StopReport{}
+	mi := &file_adminpb_admin_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopReport) ProtoMessage() {}
+
+func (x *StopReport) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopReport.ProtoReflect.Descriptor instead.
+func (*StopReport) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *StopReport) GetTimeoutMs() int64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *StopReport) GetCalls() uint32 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *StopReport) GetUnconfirmed() uint32 {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return 0
+}
+
+func (x *StopReport) GetRelayed() uint32 {
+	if x != nil {
+		return x.Relayed
+	}
+	return 0
+}
+
 type CountersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -8105,7 +8218,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8117,7 +8230,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8130,7 +8243,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 type CountersResponse struct {
@@ -8143,7 +8256,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8155,7 +8268,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8168,7 +8281,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -8197,7 +8310,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8322,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8335,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Counter) GetName() string {
@@ -8267,7 +8380,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8279,7 +8392,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8292,7 +8405,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -8380,7 +8493,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8392,7 +8505,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8405,7 +8518,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -8519,7 +8632,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8531,7 +8644,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8544,7 +8657,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -8580,7 +8693,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8592,7 +8705,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8605,7 +8718,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8639,7 +8752,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8651,7 +8764,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8664,7 +8777,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8691,7 +8804,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8703,7 +8816,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8716,7 +8829,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -8736,7 +8849,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8748,7 +8861,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8761,7 +8874,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -8796,7 +8909,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +8921,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +8934,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -8875,7 +8988,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8887,7 +9000,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8900,7 +9013,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -8970,7 +9083,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8982,7 +9095,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8995,7 +9108,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9035,7 +9148,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9047,7 +9160,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9339,7 +9452,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Offer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\tR\x06health\"\x90\x02\n" +
+	"\x06health\x18\x03 \x01(\tR\x06health\"\xbb\x02\n" +
 	"\fServiceStats\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04side\x18\x02 \x01(\tR\x04side\x12\x14\n" +
@@ -9349,7 +9462,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\arunning\x18\x06 \x01(\rR\arunning\x12\x18\n" +
 	"\arefused\x18\a \x01(\x04R\arefused\x123\n" +
 	"\amethods\x18\b \x03(\v2\x19.g2g.admin.v1.MethodCallsR\amethods\x12#\n" +
-	"\rmostly_errors\x18\t \x01(\bR\fmostlyErrors\"O\n" +
+	"\rmostly_errors\x18\t \x01(\bR\fmostlyErrors\x12)\n" +
+	"\x10balanced_tunnels\x18\n" +
+	" \x01(\rR\x0fbalancedTunnels\"O\n" +
 	"\vMethodCalls\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
@@ -9867,7 +9982,15 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bcoverage\x18\x05 \x01(\tR\bcoverage\x12\x18\n" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
-	"\rLeaveResponse\"\x11\n" +
+	"\rLeaveResponse\"\x12\n" +
+	"\x10WatchStopRequest\"}\n" +
+	"\n" +
+	"StopReport\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x01 \x01(\x03R\ttimeoutMs\x12\x14\n" +
+	"\x05calls\x18\x02 \x01(\rR\x05calls\x12 \n" +
+	"\vunconfirmed\x18\x03 \x01(\rR\vunconfirmed\x12\x18\n" +
+	"\arelayed\x18\x04 \x01(\rR\arelayed\"\x11\n" +
 	"\x0fCountersRequest\"b\n" +
 	"\x10CountersResponse\x12\x1b\n" +
 	"\tuptime_us\x18\x01 \x01(\x03R\buptimeUs\x121\n" +
@@ -9951,7 +10074,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xc2\x19\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\x8b\x1a\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -10000,7 +10123,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06Config\x12\x1b.g2g.admin.v1.ConfigRequest\x1a\x1c.g2g.admin.v1.ConfigResponse\x12C\n" +
 	"\x06Reload\x12\x1b.g2g.admin.v1.ReloadRequest\x1a\x1c.g2g.admin.v1.ReloadResponse\x12C\n" +
 	"\x06Forget\x12\x1b.g2g.admin.v1.ForgetRequest\x1a\x1c.g2g.admin.v1.ForgetResponse\x12@\n" +
-	"\x05Leave\x12\x1a.g2g.admin.v1.LeaveRequest\x1a\x1b.g2g.admin.v1.LeaveResponseB&Z$github.com/g2g-net/g2g/proto/adminpbb\x06proto3"
+	"\x05Leave\x12\x1a.g2g.admin.v1.LeaveRequest\x1a\x1b.g2g.admin.v1.LeaveResponse\x12G\n" +
+	"\tWatchStop\x12\x1e.g2g.admin.v1.WatchStopRequest\x1a\x18.g2g.admin.v1.StopReport0\x01B&Z$github.com/g2g-net/g2g/proto/adminpbb\x06proto3"
 
 var (
 	file_adminpb_admin_proto_rawDescOnce sync.Once
@@ -10014,7 +10138,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -10118,24 +10242,26 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*ForgetResponse)(nil),           // 99: g2g.admin.v1.ForgetResponse
 	(*LeaveRequest)(nil),             // 100: g2g.admin.v1.LeaveRequest
 	(*LeaveResponse)(nil),            // 101: g2g.admin.v1.LeaveResponse
-	(*CountersRequest)(nil),          // 102: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 103: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 104: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 105: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 106: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 107: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 108: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 109: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 110: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 111: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 112: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 113: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 114: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 115: g2g.admin.v1.Balancer.Provider
-	nil,                              // 116: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 117: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 118: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 119: g2g.admin.v1.MembersRequest.TagsEntry
+	(*WatchStopRequest)(nil),         // 102: g2g.admin.v1.WatchStopRequest
+	(*StopReport)(nil),               // 103: g2g.admin.v1.StopReport
+	(*CountersRequest)(nil),          // 104: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 105: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 106: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 107: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 108: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 109: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 110: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 111: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 112: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 113: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 114: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 115: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 116: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 117: g2g.admin.v1.Balancer.Provider
+	nil,                              // 118: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 119: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 120: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 121: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -10159,13 +10285,13 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	7,   // 18: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	8,   // 19: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	12,  // 20: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	115, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	117, // 21: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	12,  // 22: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	17,  // 23: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
 	20,  // 24: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	22,  // 25: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	24,  // 26: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	116, // 27: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	118, // 27: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	15,  // 28: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	7,   // 29: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	7,   // 30: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -10186,7 +10312,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	59,  // 45: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	66,  // 46: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	76,  // 47: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	117, // 48: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	119, // 48: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	84,  // 49: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	88,  // 50: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	87,  // 51: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
@@ -10194,18 +10320,18 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	95,  // 53: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
 	95,  // 54: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
 	95,  // 55: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	108, // 56: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	104, // 57: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	118, // 58: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	113, // 59: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	108, // 60: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	108, // 61: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	107, // 62: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	108, // 63: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	119, // 64: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	110, // 56: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	106, // 57: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	120, // 58: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	115, // 59: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	110, // 60: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	110, // 61: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	109, // 62: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	110, // 63: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	121, // 64: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	25,  // 65: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	108, // 66: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	114, // 67: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	110, // 66: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	116, // 67: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
 	17,  // 68: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
 	0,   // 69: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
 	1,   // 70: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
@@ -10224,14 +10350,14 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	51,  // 83: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
 	53,  // 84: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
 	55,  // 85: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	105, // 86: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	105, // 87: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
-	109, // 88: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	111, // 89: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	107, // 86: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	107, // 87: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	111, // 88: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	113, // 89: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
 	57,  // 90: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
 	60,  // 91: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
 	61,  // 92: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	102, // 93: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	104, // 93: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
 	62,  // 94: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
 	64,  // 95: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
 	67,  // 96: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
@@ -10245,60 +10371,62 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	82,  // 104: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
 	79,  // 105: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
 	85,  // 106: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	109, // 107: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	111, // 107: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
 	13,  // 108: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
 	89,  // 109: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
 	93,  // 110: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
 	96,  // 111: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
 	98,  // 112: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
 	100, // 113: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	2,   // 114: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 115: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	27,  // 116: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	29,  // 117: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	31,  // 118: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	35,  // 119: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	44,  // 120: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 121: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 122: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	44,  // 123: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	41,  // 124: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	46,  // 125: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	50,  // 126: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	92,  // 127: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	52,  // 128: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	54,  // 129: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	56,  // 130: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	106, // 131: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	106, // 132: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	110, // 133: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	112, // 134: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	58,  // 135: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	58,  // 136: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	58,  // 137: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	103, // 138: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	63,  // 139: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	65,  // 140: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	68,  // 141: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	70,  // 142: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	68,  // 143: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	72,  // 144: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	74,  // 145: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	76,  // 146: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	66,  // 147: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	81,  // 148: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	83,  // 149: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	78,  // 150: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	86,  // 151: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 152: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	14,  // 153: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	90,  // 154: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	94,  // 155: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	97,  // 156: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	99,  // 157: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	101, // 158: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	114, // [114:159] is the sub-list for method output_type
-	69,  // [69:114] is the sub-list for method input_type
+	102, // 114: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
+	2,   // 115: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 116: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	27,  // 117: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	29,  // 118: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	31,  // 119: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	35,  // 120: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	44,  // 121: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 122: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 123: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	44,  // 124: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	41,  // 125: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	46,  // 126: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	50,  // 127: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	92,  // 128: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	52,  // 129: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	54,  // 130: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	56,  // 131: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	108, // 132: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	108, // 133: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	112, // 134: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	114, // 135: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	58,  // 136: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 137: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	58,  // 138: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	105, // 139: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	63,  // 140: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	65,  // 141: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	68,  // 142: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	70,  // 143: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	68,  // 144: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	72,  // 145: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	74,  // 146: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	76,  // 147: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	66,  // 148: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	81,  // 149: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	83,  // 150: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	78,  // 151: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	86,  // 152: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 153: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	14,  // 154: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	90,  // 155: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	94,  // 156: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	97,  // 157: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	99,  // 158: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	101, // 159: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	103, // 160: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	115, // [115:161] is the sub-list for method output_type
+	69,  // [69:115] is the sub-list for method input_type
 	69,  // [69:69] is the sub-list for extension type_name
 	69,  // [69:69] is the sub-list for extension extendee
 	0,   // [0:69] is the sub-list for field type_name
@@ -10324,7 +10452,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   120,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

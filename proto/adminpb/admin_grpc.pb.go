@@ -67,6 +67,7 @@ const (
 	Admin_Reload_FullMethodName           = "/g2g.admin.v1.Admin/Reload"
 	Admin_Forget_FullMethodName           = "/g2g.admin.v1.Admin/Forget"
 	Admin_Leave_FullMethodName            = "/g2g.admin.v1.Admin/Leave"
+	Admin_WatchStop_FullMethodName        = "/g2g.admin.v1.Admin/WatchStop"
 )
 
 // AdminClient is the client API for Admin service.
@@ -184,6 +185,8 @@ type AdminClient interface {
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
+	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave.
+	WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error)
 }
 
 type adminClient struct {
@@ -737,6 +740,25 @@ func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *adminClient) WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_WatchStop_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchStopRequest, StopReport]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_WatchStopClient = grpc.ServerStreamingClient[StopReport]
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -852,6 +874,8 @@ type AdminServer interface {
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
+	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave.
+	WatchStop(*WatchStopRequest, grpc.ServerStreamingServer[StopReport]) error
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -996,6 +1020,9 @@ func (UnimplementedAdminServer) Forget(context.Context, *ForgetRequest) (*Forget
 }
 func (UnimplementedAdminServer) Leave(context.Context, *LeaveRequest) (*LeaveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leave not implemented")
+}
+func (UnimplementedAdminServer) WatchStop(*WatchStopRequest, grpc.ServerStreamingServer[StopReport]) error {
+	return status.Error(codes.Unimplemented, "method WatchStop not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1721,6 +1748,17 @@ func _Admin_Leave_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_WatchStop_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchStopRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).WatchStop(m, &grpc.GenericServerStream[WatchStopRequest, StopReport]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_WatchStopServer = grpc.ServerStreamingServer[StopReport]
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1923,6 +1961,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Backup",
 			Handler:       _Admin_Backup_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "WatchStop",
+			Handler:       _Admin_WatchStop_Handler,
 			ServerStreams: true,
 		},
 	},

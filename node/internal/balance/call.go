@@ -14,6 +14,8 @@ type Call struct {
 	Urgent  bool      // its deadline leaves no time to hold it
 	Waiting time.Time // when Pick first made the call wait; zero if it has not
 
+	skipDraining bool // see Policy.Pick
+
 	method   *method
 	provider *Provider
 	began    time.Time

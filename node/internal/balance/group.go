@@ -2,7 +2,6 @@ package balance
 
 import (
 	"math"
-	"slices"
 	"time"
 )
 
@@ -24,7 +23,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 	connected := p.members[:0]
 	considered := 0
 	for _, v := range group {
-		if v.state == Down || v.likelyToFail(now, c.method) || v.breaker.paused(now) || slices.Contains(c.Refused, v.ID) {
+		if v.state == Down || v.likelyToFail(now, c.method) || v.breaker.paused(now) || c.skips(v) {
 			continue
 		}
 		o.narrow = considered >= p.width

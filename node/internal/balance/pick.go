@@ -36,9 +36,12 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 	if demand := p.running + p.waiting + 1; demand > MinWidth {
 		p.widen(now, 2*demand) // twice the demand, because other callers use the same providers
 	}
-	d := p.pickFrom(now, c, p.groups)
-	if d.none() && c.Standby {
-		d = p.pickFrom(now, c, p.standby)
+	c.skipDraining = true
+	d := p.pickByHealth(now, c)
+	if d.none() {
+		// A draining provider says why the call fails, or has just resumed.
+		c.skipDraining = false
+		d = p.pickByHealth(now, c)
 	}
 	if d.none() && len(c.Refused) > 0 {
 		// Try a provider that has already refused the call, so that the caller gets that provider's own error.
@@ -54,6 +57,20 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 		}
 	}
 	return d
+}
+
+// pickByHealth decides about a call among the healthy providers, and then among the unhealthy ones if the call allows that.
+func (p *Policy) pickByHealth(now time.Time, c *Call) Decision {
+	d := p.pickFrom(now, c, p.groups)
+	if d.none() && c.Standby {
+		d = p.pickFrom(now, c, p.standby)
+	}
+	return d
+}
+
+// skips reports whether the present pick leaves v out.
+func (c *Call) skips(v *Provider) bool {
+	return (c.skipDraining && v.Draining) || slices.Contains(c.Refused, v.ID)
 }
 
 // pickFrom decides about a call, starting from the first of the groups that has a connected provider. On the way, it
@@ -128,7 +145,7 @@ func (p *Policy) lastResort(now time.Time, groups [][]*Provider, c *Call) (d Dec
 	for _, group := range groups {
 		for _, v := range group {
 			switch {
-			case v.state == Down || slices.Contains(c.Refused, v.ID):
+			case v.state == Down || c.skips(v):
 			case v.state != Ready:
 				headStartOver := unconnected != nil && unconnected.state == Connecting && now.Sub(unconnected.since) >= HeadStart
 				if unconnected == nil || headStartOver {

@@ -43,6 +43,11 @@ type Target struct {
 // A Provider is the policy's state for one peer. A change of its Target must be followed by [Policy.Set].
 type Provider struct {
 	Target
+
+	// Draining means that the provider has said on its connection that it refuses new calls. It then ranks below the
+	// unhealthy providers, because what the node knows of those may be out of date.
+	Draining bool
+
 	state  State
 	since  time.Time // when state last changed
 	wanted bool      // the driver has yet to connect
@@ -148,7 +153,7 @@ func (p *Policy) State() State {
 // whether there is an unhealthy one.
 func (p *Policy) Alternatives(chosen *Provider, refused []pki.ID) (healthy, unhealthy bool) {
 	return slices.ContainsFunc(p.providers, func(v *Provider) bool {
-		return v != chosen && v.Usable() && !slices.Contains(refused, v.ID)
+		return v != chosen && v.Usable() && !v.Draining && !slices.Contains(refused, v.ID)
 	}), p.standby != nil
 }
 

@@ -102,7 +102,7 @@ func (p *Policy) fadeUsage(elapsed time.Duration) {
 // condition returns why the provider gets fewer calls than its distance would give it, or "".
 func (v *Provider) condition(now time.Time) (c Condition) {
 	switch {
-	case v.Unhealthy:
+	case v.Unhealthy, v.Draining:
 		return Unhealthy
 	case v.state == Down:
 		return Unreachable

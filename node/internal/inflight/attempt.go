@@ -7,12 +7,18 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Last is the request header of a call whose caller has no other healthy provider to try.
 const Last = "g2g-last"
+
+// HasAlternative reports whether the inbound call of ctx lacks the header [Last].
+func HasAlternative(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, Last)) == 0
+}
 
 type dialDeadlineKey struct{}
 

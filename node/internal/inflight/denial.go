@@ -53,7 +53,7 @@ func (r *Rule) hold(ctx context.Context, from pki.Member, mayWait bool) (catchin
 	if t.config.CatchingUp == nil || !t.config.CatchingUp() {
 		return false, nil
 	}
-	waitsForRoles := mayWait && (r.side == Client || len(metadata.ValueFromIncomingContext(ctx, Last)) > 0)
+	waitsForRoles := mayWait && (r.side == Client || !HasAlternative(ctx))
 	// The allow list needs roles if it cannot decide about the caller without them.
 	needsRoles := r.denial(allow.Member{ID: from.ID, Unsynchronized: true}).Code() == codes.Unavailable
 	t.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -18,7 +17,7 @@ const announceTime = 2 * time.Second
 // after that, the number of running calls of a draining rule can only fall. If the callers already know of the drain, it
 // can only fall from the start.
 //
-// Advertising the route as unhealthy is not enough, because gossip takes time and callers try withdrawn routes as a
+// Notifying the callers is not enough, because that takes time and they try draining routes as a
 // last resort. The refusal and the count of running calls share a lock, so a count of zero then means that the
 // backend can stop.
 func (r *Rule) SetDraining(draining, known bool) {
@@ -37,8 +36,7 @@ func (r *Rule) drainRefuses(ctx context.Context, method string) bool {
 	}
 	// A caller can always repeat a tunnel or a single request, but may not have kept a stream of requests.
 	repeatable := method == "" || r.stats.methods.TakesOneRequest(method)
-	hasAlternative := len(metadata.ValueFromIncomingContext(ctx, Last)) == 0
-	spared := !repeatable && hasAlternative && time.Now().Before(r.announced)
+	spared := !repeatable && HasAlternative(ctx) && time.Now().Before(r.announced)
 	return !spared
 }
 

@@ -71,7 +71,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	t, peer := r.tracker, from.ID
 	c := &Call{
 		ctx: ctx, rule: r, conn: conn, method: method, peer: peer, lastPeer: peer, chain: from.Chain, began: time.Now(), abort: abort,
-		by: r.side.party(),
+		by: r.side.party(), balancedTunnel: r.side == Server && method == "" && HasAlternative(ctx),
 	}
 	t.mu.Lock()
 	r.stats.Calls++
@@ -95,6 +95,9 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	}
 	r.calls[c], conn.tracked[c] = struct{}{}, struct{}{}
 	r.stats.Running++
+	if c.balancedTunnel {
+		r.stats.BalancedTunnels++
+	}
 	t.running[r.side]++
 	if r.side == Server {
 		t.byMember[peer]++

@@ -21,6 +21,9 @@ type Stats struct {
 	Refused uint64                  // of a forward: denied by the provider's allow list
 	Errors  [callstats.Codes]uint64 // by status code
 
+	// BalancedTunnels counts the running tunnels of a route whose callers had another provider.
+	BalancedTunnels int
+
 	// Latency counts calls by the first of the Buckets that holds them. The last entry is the rest.
 	Latency    [len(Buckets) + 1]uint64
 	LatencySum time.Duration

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/callstats"
+	"github.com/g2g-net/g2g/node/internal/drain"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -76,6 +77,7 @@ type Tracker struct {
 	watching    atomic.Bool       // a memory check is scheduled or running
 	unexplained int               // checks in a row; see maxUnexplained
 	unmatched   [sides]failureLog // see LogUnmatched
+	drains      drain.Announcer
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
@@ -117,6 +119,9 @@ func NewTracker(c Config) *Tracker {
 
 // Budget returns Config.Budget.
 func (t *Tracker) Budget() *flowctl.Budget { return t.config.Budget }
+
+// Drains returns the announcer for the connections of members.
+func (t *Tracker) Drains() *drain.Announcer { return &t.drains }
 
 // Running returns the number of calls in flight on one side.
 func (t *Tracker) Running(side Side) int {
@@ -182,9 +187,10 @@ type Conn struct {
 	kind    Kind
 	close   func()
 	calls   atomic.Int64
-	backlog gauge    // bytes that gRPC has queued but not written, at most
-	certain gauge    // the part of them that is known to take memory, and counts toward the budget
-	audited sync.Map // the caller's pki.Roles by *Rule; see Call.Audit
+	streams atomic.Int64 // see SetStreams
+	backlog gauge        // bytes that gRPC has queued but not written, at most
+	certain gauge        // the part of them that is known to take memory, and counts toward the budget
+	audited sync.Map     // the caller's pki.Roles by *Rule; see Call.Audit
 
 	// Guarded by the tracker's lock.
 	tracked map[*Call]struct{}
@@ -255,6 +261,8 @@ type Call struct {
 	size    atomic.Int64    // of the message sent last
 	kept    atomic.Int64    // bytes held for another attempt
 	queued  atomic.Int64    // size of the last response that was added to the backlog
+
+	balancedTunnel bool // see Stats.BalancedTunnels
 
 	responded atomic.Int64 // bytes that Respond has passed to gRPC
 
@@ -378,6 +386,9 @@ func (c *Call) End(err error) error {
 		r.recent.note(c.peer, c.began)
 	}
 	r.stats.Running--
+	if c.balancedTunnel {
+		r.stats.BalancedTunnels--
+	}
 	code := CodeOf(c.ctx, c.began, err)
 	took := now.Sub(c.began)
 	var failure Failure

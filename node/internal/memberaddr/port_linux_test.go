@@ -24,7 +24,9 @@ func TestDialerReservesNoPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got int
-	_ = raw.Control(func(fd uintptr) { got, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT) })
+	_ = raw.Control(func(fd uintptr) {
+		got, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT)
+	})
 	if got != 1 {
 		t.Errorf("IP_BIND_ADDRESS_NO_PORT: got %d, %v; want 1", got, err)
 	}

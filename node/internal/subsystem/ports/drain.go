@@ -43,9 +43,12 @@ func AwaitNone(ctx context.Context, count func() int) {
 	}
 }
 
-// Drain makes s refuse new calls, and returns as soon as none is running. It ends the calls that
-// remain when ctx is done, and does not wait for their handlers.
-func Drain(ctx context.Context, s Server, running func() int) {
+// Close stops a server that carries no calls of applications.
+func Close(s Server) { Drain(context.Background(), s, func() int { return 0 }, func() {}) }
+
+// Drain makes s refuse new calls, and returns as soon as none is running. If some remain when ctx is done, it calls cut,
+// which should end them with a status. It then closes their connections, and does not wait for their handlers.
+func Drain(ctx context.Context, s Server, running func() int, cut func()) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -62,6 +65,11 @@ func Drain(ctx context.Context, s Server, running func() int) {
 		switch {
 		case running() == 0: // the quiet period continues
 		case ctx.Err() != nil:
+			cut()
+			select { // let the statuses be written
+			case <-ended:
+			case <-time.After(drainPoll):
+			}
 			s.Stop()
 			return
 		default:

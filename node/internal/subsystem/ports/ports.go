@@ -164,11 +164,11 @@ func (s *Ports) Serve(name string, server *grpc.Server, l net.Listener) {
 	})
 }
 
-// Drain stops both servers as the function [Drain] does. Running counts the calls of programs.
-func (s *Ports) Drain(ctx context.Context, running func() int) {
+// Drain stops both servers as the function [Drain] does. Running and cut apply to the calls of programs.
+func (s *Ports) Drain(ctx context.Context, running func() int, cut func()) {
 	var all sync.WaitGroup
-	all.Go(func() { Drain(ctx, s.register, func() int { return 0 }) })
-	all.Go(func() { Drain(ctx, s.gossip, running) })
+	all.Go(func() { Close(s.register) })
+	all.Go(func() { Drain(ctx, s.gossip, running, cut) })
 	all.Wait()
 }
 

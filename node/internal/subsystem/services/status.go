@@ -31,6 +31,7 @@ func serviceStats(s inflight.Stats) admin.ServiceStats {
 	out := admin.ServiceStats{
 		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied, Refused: s.Refused,
 		Errors: map[string]uint64{}, Latency: map[float64]uint64{}, LatencySum: s.LatencySum, MostlyErrors: s.MostlyErrors,
+		BalancedTunnels: s.BalancedTunnels,
 	}
 	for code := codes.Canceled; code <= codes.Unauthenticated; code++ { // every code except OK
 		if n := s.Errors[code]; n > 0 {

@@ -1,0 +1,22 @@
+package admin
+
+import (
+	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// WatchStop waits until the node has stopped, and reports what it has cut.
+func (s *service) WatchStop(pb *adminpb.WatchStopRequest, stream adminpb.Admin_WatchStopServer) error {
+	node, ok := s.node.(inflight.LossReporter)
+	if !ok {
+		return s.UnimplementedAdminServer.WatchStop(pb, stream)
+	}
+
+	lost, err := node.AwaitLosses(stream.Context())
+	if err != nil {
+		return err
+	}
+	return stream.Send(&adminpb.StopReport{
+		TimeoutMs: millis(lost.Timeout), Calls: count(lost.Calls), Unconfirmed: count(lost.Unconfirmed), Relayed: count(lost.Relayed),
+	})
+}

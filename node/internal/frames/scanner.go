@@ -1,0 +1,101 @@
+// Package frames follows the frames of an HTTP/2 connection (RFC 9113) as its bytes pass, without buffering or validating them.
+package frames
+
+import (
+	"encoding/binary"
+	"math"
+
+	"golang.org/x/net/http2"
+)
+
+// HeaderSize is the size of a frame without its payload.
+const HeaderSize = 9
+
+// A Scanner follows one direction of a connection. The zero value follows the frames of a server.
+type Scanner struct {
+	start [HeaderSize + 8]byte // of the current frame; enough for a whole PING
+	seen  int                  // bytes of the current frame so far; negative in the client's preface
+	gap   bool
+}
+
+// NewScanner returns a scanner for the frames that a client sends, or for those of a server if client is false.
+func NewScanner(client bool) Scanner {
+	if client {
+		return Scanner{seen: -len(http2.ClientPreface)}
+	}
+	return Scanner{}
+}
+
+// Scan consumes b. It calls ended, unless that is nil, after the last byte of each frame.
+func (s *Scanner) Scan(b []byte, ended func(http2.FrameHeader)) {
+	for len(b) > 0 {
+		n, complete := s.next(b)
+		b = b[n:]
+		if complete && ended != nil {
+			ended(s.header())
+		}
+	}
+}
+
+// ScanToGap consumes b up to the first point at which [Scanner.AtGap] holds, and returns the number of bytes consumed.
+func (s *Scanner) ScanToGap(b []byte) (n int) {
+	for n < len(b) && !s.gap {
+		used, _ := s.next(b[n:])
+		n += used
+	}
+	return n
+}
+
+// AtGap reports whether another frame may be inserted now. None may precede the first frame, or interrupt a header block.
+func (s *Scanner) AtGap() bool { return s.gap }
+
+// Start returns the header of the frame that has just ended, and up to 8 bytes of its payload. The next scan overwrites them.
+func (s *Scanner) Start() []byte {
+	return s.start[:min(len(s.start), HeaderSize+int(s.header().Length))]
+}
+
+// next consumes b up to the end of the current frame. It returns the number of bytes consumed, and whether the frame
+// has ended.
+func (s *Scanner) next(b []byte) (n int, ended bool) {
+	s.gap = false
+	for n < len(b) {
+		// While s.seen is negative, skip the rest of the preface. After that, keep the start of each frame.
+		step := min(len(b)-n, -s.seen)
+		if s.seen >= 0 {
+			step = min(len(b)-n, s.size()-s.seen)
+			copy(s.start[min(s.seen, len(s.start)):], b[n:n+step])
+		}
+		n += step
+		s.seen += step
+		if s.seen == s.size() {
+			s.seen = 0
+			s.gap = !s.inHeaders()
+			return n, true
+		}
+	}
+	return n, false
+}
+
+func (s *Scanner) header() http2.FrameHeader {
+	return http2.FrameHeader{
+		Length:   binary.BigEndian.Uint32(s.start[:]) >> 8,
+		Type:     http2.FrameType(s.start[3]),
+		Flags:    http2.Flags(s.start[4]),
+		StreamID: binary.BigEndian.Uint32(s.start[5:]) & math.MaxInt32,
+	}
+}
+
+// size returns the length of the current frame. Until its header is complete, that is the length of the header.
+func (s *Scanner) size() int {
+	if s.seen < HeaderSize {
+		return HeaderSize
+	}
+	return HeaderSize + int(s.header().Length)
+}
+
+// inHeaders reports whether the frame that has just ended leaves a header block open.
+func (s *Scanner) inHeaders() bool {
+	h := s.header()
+	hasHeaders := h.Type == http2.FrameHeaders || h.Type == http2.FrameContinuation
+	return hasHeaders && !h.Flags.Has(http2.FlagHeadersEndHeaders)
+}

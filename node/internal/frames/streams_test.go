@@ -1,0 +1,56 @@
+package frames
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"golang.org/x/net/http2"
+)
+
+// A stream is open from the client's first headers until the server ends it or either side resets it, up to the limit.
+func TestStreamsFollowAModel(t *testing.T) {
+	const limit = 5
+	random := rand.New(rand.NewPCG(1, 0))
+	var got int
+	streams := NewStreams(limit, func(open int) { got = open })
+	streams.Received([]byte(http2.ClientPreface))
+
+	var requests, responses bytes.Buffer
+	client, server := http2.NewFramer(&requests, nil), http2.NewFramer(&responses, nil)
+	open := map[uint32]bool{}
+	for id := uint32(1); id < 2000; id += 2 {
+		_ = client.WriteHeaders(http2.HeadersFrameParam{StreamID: id, EndHeaders: true})
+		_ = client.WriteData(id, true, []byte("the client's end leaves the stream open"))
+		_ = server.WriteHeaders(http2.HeadersFrameParam{StreamID: id, EndHeaders: true})
+		if len(open) < limit {
+			open[id] = true
+		}
+
+		for other := uint32(1); other <= id; other += 2 {
+			if !open[other] || random.IntN(5) > 0 {
+				continue
+			}
+			delete(open, other)
+			switch random.IntN(3) {
+			case 0:
+				_ = client.WriteRSTStream(other, http2.ErrCodeCancel)
+			case 1:
+				_ = server.WriteRSTStream(other, http2.ErrCodeRefusedStream)
+			default:
+				_ = server.WriteHeaders(http2.HeadersFrameParam{StreamID: other, EndHeaders: true, EndStream: true})
+			}
+		}
+
+		for piece := range slices.Chunk(requests.Next(requests.Len()), 1+random.IntN(30)) {
+			streams.Received(piece)
+		}
+		for piece := range slices.Chunk(responses.Next(responses.Len()), 1+random.IntN(30)) {
+			streams.Sent(piece)
+		}
+		if got != len(open) {
+			t.Fatalf("after stream %d: got %d open streams, want %d", id, got, len(open))
+		}
+	}
+}

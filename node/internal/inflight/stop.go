@@ -1,0 +1,106 @@
+package inflight
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// The statuses of the calls that a stopping node ends. Callers recognize the first by its text, so that is wire format.
+var (
+	ProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
+	CallerStopping   = status.New(codes.Unavailable, "this node is stopping")
+)
+
+// SetStreams records how many HTTP/2 streams a local client has open. A stream outlives its call until the client has
+// made room for the last response, which gRPC holds meanwhile.
+func (c *Conn) SetStreams(n int) { c.streams.Store(int64(n)) }
+
+// forwarded returns the number of calls that a program on this host would lose with the connection. The caller holds the lock.
+func (c *Conn) forwarded() int {
+	if c.kind != Local && c.kind != Embedded {
+		return 0
+	}
+	return max(len(c.tracked), int(c.streams.Load()))
+}
+
+// Forwarded returns the number of calls through forwards that are running, or whose responses are unread.
+func (t *Tracker) Forwarded() (calls int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for conn := range t.conns {
+		calls += conn.forwarded()
+	}
+	return calls
+}
+
+// CutForwarded ends the calls through forwards, and returns what [Tracker.Forwarded] would have.
+func (t *Tracker) CutForwarded() (calls int) {
+	var aborts []func()
+	t.mu.Lock()
+	for conn := range t.conns {
+		if n := conn.forwarded(); n > 0 {
+			calls += n
+			aborts = append(aborts, conn.markAllAborted(CallerStopping)...)
+		}
+	}
+	t.mu.Unlock()
+
+	for _, abort := range aborts {
+		abort()
+	}
+	return calls
+}
+
+// CutInbound ends the calls of other members, and returns their number. It also counts the other connections on which
+// responses may still be in transit. The node's calls to its own routes are left to [Tracker.CutForwarded].
+func (t *Tracker) CutInbound() (calls, unconfirmed int) {
+	var aborts []func()
+	now := time.Now()
+	t.mu.Lock()
+	for conn := range t.conns {
+		if conn.kind != Member {
+			continue
+		}
+		marked := conn.markAllAborted(ProviderStopping)
+		aborts = append(aborts, marked...)
+		if len(marked) == 0 && conn.unconfirmed(now) {
+			unconfirmed++
+		}
+	}
+	t.mu.Unlock()
+
+	for _, abort := range aborts {
+		abort()
+	}
+	return len(aborts), unconfirmed
+}
+
+// markAllAborted is [Call.markAborted] for each call whose caller still waits for it.
+func (c *Conn) markAllAborted(why *status.Status) (aborts []func()) {
+	for call := range c.tracked {
+		if call.ctx.Err() != nil {
+			continue
+		}
+		if abort, ok := call.markAborted(why); ok {
+			aborts = append(aborts, abort)
+		}
+	}
+	return aborts
+}
+
+// Losses counts what a node has cut off by stopping.
+type Losses struct {
+	Timeout     time.Duration // the stop.timeout that applied
+	Calls       int           // and tunnels
+	Unconfirmed int           // see Tracker.CutInbound
+	Relayed     int           // connections between other members, which may have carried calls
+}
+
+// A LossReporter is a node that can say what its stop has cut.
+type LossReporter interface {
+	// AwaitLosses blocks until the node has stopped or ctx ends.
+	AwaitLosses(ctx context.Context) (Losses, error)
+}
