@@ -91,6 +91,8 @@ func (f *ConfigFile) Reload(ctx context.Context, a *cli.App, node *api.Client, k
 	if len(others) > 0 {
 		a.Warn("the reload also applied earlier changes to %s", cli.SettingList(others))
 	}
+	original, _ := f.Settings() // if the edit has repaired the file, nothing counts as removed on purpose
+	api.UndoneBy(changes, original).Warn(a)
 	return changes, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
@@ -50,7 +51,26 @@ func newReloader(a *cli.App, o serveOptions, log cli.NodeLog, loaded config.Load
 func (r *reloader) onHangup(ctx context.Context) {
 	notifySystemd(r.a, "RELOADING=1"+monotonicLine())
 	defer notifySystemd(r.a, "READY=1")
-	_, _ = r.Reload(ctx)
+	settings, _ := r.Reload(ctx)
+	r.logUndone(settings)
+}
+
+// logUndone logs the warnings that a command would have printed for a reload with the given result.
+func (r *reloader) logUndone(settings []admin.Setting) {
+	var changes []api.ChangeView
+	for _, s := range settings {
+		if s.Live && s.Pending != nil {
+			changes = append(changes, api.ChangeView{Key: s.Key, Old: s.Value, New: *s.Pending, Status: api.ChangeApplied})
+		}
+	}
+
+	undone := api.UndoneBy(changes, config.Config{})
+	if len(undone.Drains) > 0 {
+		r.log.Warn("the reload ended a drain", "services", strings.Join(undone.Drains, ", "))
+	}
+	if len(undone.Tags) > 0 {
+		r.log.Warn("the reload dropped saved tags", "tags", strings.Join(undone.Tags, ", "))
+	}
 }
 
 // Settings implements [admin.Reloader].

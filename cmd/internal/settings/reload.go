@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/config"
 )
 
 // NewReloadCommand returns the reload command.
@@ -21,7 +22,8 @@ func NewReloadCommand(a *cli.App) *cobra.Command {
   restart      the new value takes effect when the node restarts
   overridden   the node was started with a flag or environment variable that overrides the file
 
-It also reports who gains or loses access to routes, forwards and handlers.
+It also reports who gains or loses access to routes, forwards and handlers, and warns if the
+file ends a drain or drops saved tags.
 
 If the file is invalid, the node keeps all of its settings, and the command prints the errors and
 exits with status 1. Settings that require a restart cause a warning but not a failure.`,
@@ -34,6 +36,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			changes, err = node.Reload(c.Context())
 			node.ReportReload(c.Context(), a, changes, func(api.AccessChange) bool { return true })
+			api.UndoneBy(changes, config.Config{}).Warn(a)
 			return api.OrTooOld(err, "g2g reload, only SIGHUP")
 		})
 		if err != nil {
