@@ -22,9 +22,10 @@ import (
 )
 
 const (
-	dbRoute  = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
-	webRoute = "[[route]]\nservice = 'web'\nbackend = '127.0.0.1:2'\n"
-	drainKey = "drain = true\n"
+	dbRoute    = "[[route]]\nservice = 'db'\nbackend = '127.0.0.1:1' # keep\n"
+	webRoute   = "[[route]]\nservice = 'web'\nbackend = '127.0.0.1:2'\n"
+	shellRoute = "[[route]]\nservice = 'shell'\nbackend = '127.0.0.1:22'\nprotocol = 'tcp'\nallow = ['*']\n"
+	drainKey   = "drain = true\n"
 )
 
 // drainEdits returns the cases of TestRuleEdits for draining routes.
@@ -40,6 +41,9 @@ func drainEdits() []ruleEdit {
 		{dbRoute, "route drain", cli.ExitUsage, "", "missing SERVICE"},
 		{dbRoute, "route drain db --all", cli.ExitUsage, "", "cannot be combined"},
 		{dbRoute, "route drain db --timeout -1s", cli.ExitUsage, "", "negative"},
+
+		// Without a session, a route for logins drains with a warning.
+		{shellRoute, "route drain --all -q", 0, shellRoute + drainKey, "shell refuses new logins"},
 
 		// Other commands keep the key.
 		{dbRoute + drainKey, "route add db --backend 127.0.0.1:1 -q", 0, "", "still draining"},

@@ -70,6 +70,8 @@ func ruleEdits() []ruleEdit {
 		{tcp + onlyA, "route add db --backend 127.0.0.1:1", cli.ExitFailed, "", "pass --replace"},
 		{tcp + onlyA, "route add db --replace --proxy-protocol=false", 0, strings.Replace(tcp, "proxy_protocol = true\n", "", 1) + onlyA, ""},
 		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:2", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"127.0.0.1:2"`, 1) + onlyA, "$A gains"},
+		{tcp + onlyA, "route add db --replace --backend 10.0.0.1:1 --member-address", cli.ExitUsage, "", "IPv4 loopback"},
+		{tcp + onlyA, "route add db --replace --backend unix:/db", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"unix:/db"`, 1) + onlyA, "as the node's user"},
 		{tcp + onlyA, "route add web --replace", cli.ExitUsage, "", "missing --backend"},
 		{first + "wait = true\npick = 'order'\n", "forward add db --replace --wait=false", 0, first + "pick = 'order'\n", ""},
 		{first + "wait = true\n", "forward add db --replace --allow $A", 0, first + "wait = true\n" + onlyA, ""},

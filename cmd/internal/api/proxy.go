@@ -27,7 +27,8 @@ type RouteView struct {
 	Balance       string   `json:"balance,omitempty"`
 	Denied        []string `json:"denied,omitempty"` // IDs of the callers that it has recently denied
 	Drain         bool     `json:"drain"`
-	MostlyErrors  bool     `json:"mostly_errors"` // over half of at least ten recent calls ended with an error
+	Skipped       bool     `json:"skipped,omitempty"` // g2g route drain --all has left it open
+	MostlyErrors  bool     `json:"mostly_errors"`     // over half of at least ten recent calls ended with an error
 }
 
 // Words that tables show in place of a health. JSON output keeps the health.

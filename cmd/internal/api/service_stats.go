@@ -20,7 +20,8 @@ type ServiceStatsView struct {
 	Running uint32            `json:"running"`
 	Methods []MethodCallsView `json:"methods"`
 
-	MostlyErrors bool `json:"mostly_errors"`
+	MostlyErrors    bool   `json:"mostly_errors"`
+	BalancedTunnels uint32 `json:"-"`
 }
 
 // GoServicesWithErrors returns the node's services without a route whose recent calls mostly ended with an error.
@@ -45,6 +46,7 @@ func serviceStatsOf(s *adminpb.ServiceStats) ServiceStatsView {
 	return ServiceStatsView{
 		Service: s.GetService(), Side: s.GetSide(), Calls: s.GetCalls(), Errors: s.GetErrors(), Denied: s.GetDenied(),
 		Refused: s.GetRefused(), Running: s.GetRunning(), Methods: viewsOf(s.GetMethods(), methodCallsOf), MostlyErrors: s.GetMostlyErrors(),
+		BalancedTunnels: s.GetBalancedTunnels(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package routes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,9 +104,35 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		a.Note("connected to %s (%s)", check.Name, check.Provider)
 	}
 	if err = copyStreams(ctx, a, stream); status.Code(err) == codes.Unavailable {
-		return fmt.Errorf("lost the connection to %s, to its relay or to the local node: %w", check.Name, err)
+		return explainLoss(ctx, node, check, err)
 	}
 	return err
+}
+
+// What a tunnel's status says if one of its nodes stops. See inflight.ProviderStopping.
+const (
+	providerStopping = "the provider is stopping"
+	callerStopping   = "this node is stopping"
+)
+
+// explainLoss returns the error for a tunnel to the provider of check that has become unavailable.
+func explainLoss(ctx context.Context, node *api.Client, check health.Check, cause error) error {
+	// A provider's status is missing if it was queued behind data, or if the provider is older. Its leave then shows the stop.
+	p, err := node.Picture(ctx)
+	left := slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == check.Provider && peer.State == api.StateLeft })
+
+	var which string
+	switch message := status.Convert(cause).Message(); {
+	case message == providerStopping, left:
+		which = "the node " + cmp.Or(check.Name, check.Provider)
+	case message == callerStopping, hasStopped(err):
+		which = "the local node"
+	default:
+		return fmt.Errorf("lost the connection to %s or to its relay: %w", check.Name, cause)
+	}
+	return &cli.Failure{
+		Why: fmt.Errorf("the connection ended because %s stopped", which), Hint: "connect again when it is running", Code: cli.ExitUnreachable,
+	}
 }
 
 // connectFailure returns the error for a check that has failed.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,13 +43,17 @@ The command saves drain = true in g2g.toml and reloads the node, so a route keep
 restart, until you pass --undo. That tests the backend, and warns if it is still down. If the node is
 not running, only the file is changed. Routes from G2G_ROUTE or from flags cannot be drained.
 
+--all skips a TCP route that is named ssh or has backend port 22, while it has a session whose caller
+has no other provider. That may be your own login, which a drain would keep you from repeating. In
+JSON, such a route has "skipped": true. To drain it, name it.
+
 The command never ends a call. If some are left after --timeout, it exits with status 6 and the routes
 keep draining; repeat it to wait longer. It exits with status 5, and changes nothing, if a service has
 no route in the file, and with status 3 if the node stops during the wait or does not answer.`,
 		Example: "  g2g route drain postgres --timeout 10m\n  g2g route drain --all\n  g2g route drain --all --undo",
 	}
 	var r drainRequest
-	c.Flags().BoolVar(&r.all, "all", false, "select every route in g2g.toml")
+	c.Flags().BoolVar(&r.all, "all", false, "select every route in g2g.toml, except an SSH route that a login depends on")
 	c.Flags().BoolVar(&r.undo, "undo", false, "accept calls and connections again")
 	cli.DurationFlag(c, &r.timeout, "timeout", time.Minute, "maximum time to wait for calls to end; 0 skips waiting")
 	f := cli.Output(c)
@@ -87,70 +90,116 @@ func (r drainRequest) run(ctx context.Context, a *cli.App, f *cli.Format) error 
 	if err := checkRoutesAreFromFile(ctx, a); err != nil {
 		return err
 	}
-	before, _ := api.Fetch(ctx, a) // editRules reports any error
-	embedded := goServices(before)
-	selected, applied, err := r.save(ctx, a, embedded)
+	before, err := api.Fetch(ctx, a)
+	if err != nil && !errors.Is(err, api.ErrNoNode) {
+		return err // without the open sessions, --all could lock the operator out
+	}
+
+	change, err := r.save(ctx, a, before)
 	if err != nil {
 		return err
 	}
-	if !applied {
+	if !change.applied {
 		if err := checkNodeIsStopped(a); err != nil {
 			return err
 		}
 	}
-	services := cli.Map(selected, func(p config.Passage) string { return p.Service })
-	if r.all && !r.undo {
-		// The reload may have removed routes that were no longer in the file. Their calls count too.
-		services = append(services, servicesOf(before.Self.Routes)...)
-		if len(embedded) > 0 {
-			a.Warn("Go services are not routes, and still accept calls: %s", cli.ListFirst(embedded))
-		}
+
+	services := r.affected(change, before)
+	if !r.undo {
+		r.warnOfScope(a, change, before)
 	}
-	slices.Sort(services)
-	services = slices.Compact(services)
-	if len(services) == 0 {
+	noRoutes := len(services) == 0 && len(change.skipped) == 0
+	if noRoutes {
 		a.Warn("%s has no routes", config.FileName)
 	}
-	if !applied || len(services) == 0 {
+	if !change.applied || noRoutes {
 		return writeForScripts[api.RouteView](a, f, nil, nil) // nothing is in effect
 	}
+
 	return api.Call(ctx, a, func(node *api.Client) error {
 		if r.undo {
-			return reportUndo(ctx, a, node, selected, f.Value)
+			return reportUndo(ctx, a, node, change.selected, f.Value)
 		}
 		warnOfLastProviders(ctx, a, node, services)
-		return drainWait{services: services, timeout: r.timeout}.run(ctx, a, node, f.Value)
+		return drainWait{services: services, skipped: change.skipped, timeout: r.timeout}.run(ctx, a, node, f.Value)
 	})
 }
 
-// save sets the key of the selected routes. It returns them as they were before, and whether a running node has put the
-// change into effect. embedded lists the node's Go services.
-func (r drainRequest) save(ctx context.Context, a *cli.App, embedded []string) (selected []config.Passage, applied bool, err error) {
+// A drainChange is what route drain has saved.
+type drainChange struct {
+	selected []config.Passage // as they were before
+	skipped  []string         // the services that --all has left open
+	applied  bool             // a running node has put the change into effect
+}
+
+// affected returns the services whose calls the command waits for, sorted.
+func (r drainRequest) affected(change drainChange, before api.Picture) []string {
+	services := cli.Map(change.selected, func(p config.Passage) string { return p.Service })
+	if r.all && !r.undo {
+		// The reload may have removed routes that were no longer in the file. Their calls count too.
+		services = append(services, servicesOf(before.Self.Routes)...)
+	}
+	services = slices.DeleteFunc(services, func(service string) bool { return slices.Contains(change.skipped, service) })
+	slices.Sort(services)
+	return slices.Compact(services)
+}
+
+// warnOfScope warns of what a drain includes or leaves out against the user's likely expectation.
+func (r drainRequest) warnOfScope(a *cli.App, change drainChange, before api.Picture) {
+	warnOfDrainedLogins(a, change.selected)
+	for _, service := range change.skipped {
+		a.Warn("skipped %s, because a login depends on it; to drain it too, run g2g route drain %[1]s", service)
+	}
+	if embedded := goServices(before); r.all && len(embedded) > 0 {
+		a.Warn("Go services are not routes, and still accept calls: %s", cli.ListFirst(embedded))
+	}
+}
+
+// choose returns the routes of the file that the request applies to, and the services that it skips.
+func (r drainRequest) choose(routes []config.Passage, before api.Picture) (selected []config.Passage, skipped []string, err error) {
+	if !r.all {
+		selected, err = rulesFor(config.Route, routes, r.services, "")
+		return selected, nil, err
+	}
+
+	for _, route := range routes {
+		startsToDrain := !r.undo && !route.Drain
+		if startsToDrain && isLogin(route) && hasBoundSession(before, route.Service) {
+			skipped = append(skipped, route.Service)
+		} else {
+			selected = append(selected, route)
+		}
+	}
+	return selected, skipped, nil
+}
+
+// save sets the key of the selected routes. before is empty if the node is not running.
+func (r drainRequest) save(ctx context.Context, a *cli.App, before api.Picture) (change drainChange, err error) {
 	for _, service := range r.services {
-		if slices.Contains(embedded, service) {
-			return nil, false, &cli.Failure{
+		if slices.Contains(goServices(before), service) {
+			return change, &cli.Failure{
 				Why:  fmt.Errorf("%s is a Go service of the program that runs this node, and only routes can be drained", service),
 				Hint: "stop that program gracefully instead", Code: cli.ExitNobody,
 			}
 		}
 	}
-	_, applied, err = editRules(ctx, a, config.Route, func(file config.Config) (config.Edit, error) {
-		selected = file.Routes
-		if !r.all {
-			if selected, err = rulesFor(config.Route, file.Routes, r.services, ""); err != nil {
-				return config.Edit{}, err
-			}
+
+	_, change.applied, err = editRules(ctx, a, config.Route, func(file config.Config) (config.Edit, error) {
+		change.selected, change.skipped, err = r.choose(file.Routes, before)
+		if err != nil {
+			return config.Edit{}, err
 		}
-		changed := slices.Clone(selected)
+		changed := slices.Clone(change.selected)
 		for i := range changed {
 			changed[i].Drain = !r.undo
 		}
-		return config.EditRules(config.Route, func(p config.Passage) bool { return slices.Contains(selected, p) }, changed...)
+		return config.EditRules(config.Route, func(p config.Passage) bool { return slices.Contains(change.selected, p) }, changed...)
 	})
 	if errors.Is(err, local.ErrRejected) && strings.Contains(err.Error(), "unknown") && strings.Contains(err.Error(), "drain") {
 		err = api.TooOld("draining routes, so " + config.FileName + " was left as it was")
 	}
-	return selected, applied, err
+	return change, err
 }
 
 // checkRoutesAreFromFile fails if a variable or a flag overrides the routes in g2g.toml. For a node that is not running,
@@ -236,66 +285,4 @@ func hasOtherProvider(p api.Picture, route api.RouteView) bool {
 // routesIn returns the routes that p has for the services.
 func routesIn(p api.Picture, services []string) []api.RouteView {
 	return api.Matching(p.Self.Routes, func(r api.RouteView) bool { return slices.Contains(services, r.Service) })
-}
-
-// reportUndo tests the backends of the routes whose drain was undone, and prints the routes. before holds them as they were.
-func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []config.Passage, format string) error {
-	p, err := node.Picture(ctx)
-	if err != nil {
-		return err
-	}
-	routes := routesIn(p, cli.Map(before, func(p config.Passage) string { return p.Service }))
-	// The last regular check may be from before the backend was stopped or started.
-	errs := make([]error, len(routes))
-	var tests sync.WaitGroup
-	for i := range routes {
-		tests.Go(func() { routes[i], errs[i] = testRoute(ctx, node, routes[i]) })
-	}
-	tests.Wait()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	for i, r := range routes {
-		wasDraining := slices.ContainsFunc(before, func(p config.Passage) bool { return p.Service == r.Service && p.Drain })
-		switch {
-		case errs[i] != nil:
-			a.Warn("the backend of %s was not tested: %s", r.Service, cli.Reason(errs[i]))
-		case r.Error != "":
-			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
-			a.Hint("%s", r.BackendAdvice())
-		case wasDraining:
-			a.Note("%s accepts calls again", r.Service)
-		default:
-			a.Note("%s was not draining", r.Service)
-		}
-	}
-	return routeListing(ctx, node).Write(a.Out, format, routes)
-}
-
-// testRoute tests the backend of a route, and returns the route with the result. It waits briefly for the node's regular
-// checks to agree, because only they change what the node advertises.
-func testRoute(ctx context.Context, node *api.Client, route api.RouteView) (api.RouteView, error) {
-	p, err := node.CheckService(ctx, route.Service)
-	if err != nil || len(p.Self.Routes) == 0 {
-		return route, err
-	}
-	route = p.Self.Routes[0] // the result lists only the tested route
-	down := route.Error != ""
-	agrees := func(current api.RouteView) bool {
-		if down {
-			return current.Health == health.Unhealthy
-		}
-		return health.Available(current.Health)
-	}
-	for deadline := time.Now().Add(firstCheckTime); !agrees(route) && time.Now().Before(deadline); {
-		cli.Pause(ctx, cli.RetryInterval)
-		if p, err = node.Picture(ctx); err != nil {
-			return route, err
-		}
-		// A route without health checks never agrees that its backend is down, and must keep the test's error.
-		if current := routesIn(p, []string{route.Service}); len(current) > 0 && agrees(current[0]) {
-			route = current[0]
-		}
-	}
-	return route, nil
 }

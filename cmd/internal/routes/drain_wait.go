@@ -22,6 +22,7 @@ const announceTime = 2 * time.Second
 // A drainWait waits for the calls to draining routes to end.
 type drainWait struct {
 	services []string
+	skipped  []string      // only listed in the result
 	timeout  time.Duration // 0 skips waiting
 }
 
@@ -36,6 +37,8 @@ func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format
 		return err
 	}
 	switch left := w.callsLeft(p); {
+	case len(w.services) == 0:
+		a.Note("there is no other route to drain")
 	case left == "" && w.timeout == 0:
 		a.Note("draining %s: no call is in flight", cli.ListFirst(w.services))
 	case left == "":
@@ -48,7 +51,20 @@ func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format
 			Hint: "no call was ended, and the routes keep draining; " + drainChoices, Code: cli.ExitTimeout,
 		}
 	}
-	return cmp.Or(routeListing(ctx, node).Write(a.Out, format, routesIn(p, w.services)), err)
+	return cmp.Or(routeListing(ctx, node).Write(a.Out, format, w.rows(p, format)), err)
+}
+
+// rows returns the routes to print. A list of names omits the skipped ones, because it cannot mark them.
+func (w drainWait) rows(p api.Picture, format string) []api.RouteView {
+	rows := routesIn(p, w.services)
+	if format == cli.AsName {
+		return rows
+	}
+	for _, route := range routesIn(p, w.skipped) {
+		route.Skipped = true
+		rows = append(rows, route)
+	}
+	return rows
 }
 
 const drainChoices = "repeat the command to wait again, or pass --undo to accept calls"

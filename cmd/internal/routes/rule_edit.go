@@ -183,9 +183,10 @@ no %[1]s in the file.`, kind),
 	selectRules := ruleSelector(a, c, kind)
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, services []string) error {
+		var rules []config.Passage
 		var removed []removedView
-		_, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (config.Edit, error) {
-			rules, err := selectRules(file, services...)
+		_, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (_ config.Edit, err error) {
+			rules, err = selectRules(file, services...)
 			if err != nil {
 				return config.Edit{}, err
 			}
@@ -200,6 +201,9 @@ no %[1]s in the file.`, kind),
 		for i, r := range removed {
 			a.Note("removed the %s for %s at %s", kind, r.Service, r.Address)
 			removed[i].Status = editStatus(applied)
+		}
+		if kind == config.Route {
+			warnOfRemovedLogins(c, a, rules)
 		}
 		return writeForScripts(a, f, removed, func(r removedView) string { return r.Service })
 	}

@@ -7,15 +7,57 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // exitTimeout is longer than a node takes to leave and exit, not counting stop.timeout.
 const exitTimeout = 15 * time.Second
+
+// leave stops the node, waits for its exit, and warns of what it has cut.
+func leave(ctx context.Context, a *cli.App, node *api.Client) error {
+	// Ask for the report first, because the node may be gone a moment after Leave.
+	stop, err := node.RPC.WatchStop(ctx, &adminpb.WatchStopRequest{})
+	if err != nil {
+		return err
+	}
+	if err := node.Leave(ctx); err != nil {
+		return err
+	}
+	if err := awaitExit(ctx, a, node); err != nil {
+		return err
+	}
+
+	report, err := stop.Recv()
+	if err != nil && status.Code(err) != codes.Unimplemented { // an older node has no report
+		a.Warn("the node exited before it had finished stopping, and may have cut calls")
+	}
+	warnOfLosses(a, report)
+	return nil
+}
+
+// warnOfLosses prints a report, which may be nil.
+func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
+	timeout := time.Duration(r.GetTimeoutMs()) * time.Millisecond
+	if n := r.GetCalls(); n > 0 {
+		a.Warn("stop.timeout (%s) passed, so the node cut the calls and connections that were still open: %d", timeout, n)
+		a.Hint("to let long calls finish, raise stop.timeout or run g2g route drain first")
+		a.Hint(`pooled connections never finish; for a short restart, set stop.timeout = "1s" and give the callers' forwards --wait`)
+	}
+	if n := int(r.GetUnconfirmed()); n > 0 {
+		a.Warn("stop.timeout (%s) passed before callers confirmed the responses on %s, so their calls may have failed",
+			timeout, cli.Count(n, "connection"))
+	}
+	if n := int(r.GetRelayed()); n > 0 {
+		a.Warn("the node closed %s between other members, with any calls in flight", cli.Count(n, "relayed connection"))
+	}
+}
 
 // awaitExit waits until the leaving node has exited and released its data directory. It watches the
 // existing connection, because a service manager may already have restarted the node.
@@ -62,7 +104,8 @@ func NewLeaveCommand(a *cli.App) *cobra.Command {
 		Aliases: []string{"stop"},
 		Short:   "Stop the node gracefully",
 		Long: `Notifies peers that this node is leaving, waits up to stop.timeout for calls in flight to finish,
-and stops the node. Peers show the node as left rather than dead.
+and stops the node. Peers show the node as left rather than dead. If the node had to cut calls or
+connections, the command warns with their number, and still exits with status 0.
 
 The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
 new token. To revoke the credentials, for example when you decommission the machine, use
@@ -80,10 +123,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 			if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
 				restartHint = "to start it again, restart the program that embeds it"
 			}
-			if err := node.Leave(c.Context()); err != nil {
-				return err
-			}
-			return awaitExit(c.Context(), a, node)
+			return leave(c.Context(), a, node)
 		})
 		if err != nil {
 			return err
