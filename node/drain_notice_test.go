@@ -8,8 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-
-	"github.com/g2g-net/g2g/node/config"
 )
 
 // upload makes a call that a Go client cannot repeat, because it has sent two messages before any refusal can arrive.
@@ -63,11 +61,16 @@ func TestQuietCallerLosesNoUploadToADrain(t *testing.T) {
 					replica.setDrain(false)
 				}
 
-				replicas[0].cfg.Routes = []config.Passage{}
-				replicas[0].reload(replicas[0].cfg)
-				replicas[0].reload(replicas[0].cfg) // a later reload must not withdraw the notice
-				n.advance(time.Second)
-				expectUploads("after the removal of a route")
+				for _, replica := range replicas {
+					n.advance(2 * time.Minute) // the device has the latest records again
+					without := replica.cfg
+					without.Routes = nil
+					replica.reload(without)
+					replica.reload(without) // a later reload must not withdraw the notice
+					n.advance(time.Second)
+					expectUploads("after the removal of a route")
+					replica.reload(replica.cfg)
+				}
 			})
 		})
 	}

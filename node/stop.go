@@ -36,7 +36,7 @@ func (n *Node) drain() error {
 	n.replicator.Close(ctx)
 	ports.Linger(lingerDeadline, calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
-	lost.Relayed = n.relays.Hub.Stats().ForOthers
+	lost.Relayed = n.relays.Hub.Stats().Programs
 
 	n.losses = lost
 	n.logLosses()

@@ -91,6 +91,16 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 	}
 }
 
+// The notices of a drain must arrive together with the SETTINGS frame before them, although a receipt is due from the start.
+func TestReceiptDoesNotSplitTheFirstWrite(t *testing.T) {
+	var out bytes.Buffer
+	first := appendFrame(appendFrame(nil, settingsFrame, 0, nil), 0, 0, nil)
+	_, _ = pace(recordingConn{written: &out}, false, true, nil).Write(first)
+	if want := append(first, receiptPrefix...); !bytes.HasPrefix(out.Bytes(), want) {
+		t.Errorf("got %x, want it to start with %x", out.Bytes(), want)
+	}
+}
+
 // A bottleneck is one direction of a path with a rate and a practically unlimited buffer.
 type bottleneck struct {
 	net.Conn

@@ -55,7 +55,6 @@ type call struct {
 	edge        *edge
 	epoch       uint64 // of the edge's certificate
 	programs    bool
-	own         bool // this node is the caller
 	unknownHost bool // the caller's address is not known
 
 	ctx    context.Context
@@ -154,7 +153,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		return nil, errTooMany
 	}
 	c := &call{
-		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, unknownHost: !from.Known, own: from.Conn == nil,
+		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, unknownHost: !from.Known,
 		pickup: make(chan net.Conn, 1), proven: make(chan struct{}),
 	}
 	c.ctx, c.cancel = context.WithCancel(ctx)

@@ -328,7 +328,6 @@ type Stats struct {
 	Connections int
 	Programs    int      // how many of the connections are for programs
 	Called      []pki.ID // the edge of each of those
-	ForOthers   int      // how many of those come from other members than this node
 	Bytes       uint64
 	Waited      time.Duration
 	Throttled   bool
@@ -351,9 +350,6 @@ func (h *Hub) Stats() Stats {
 		if c.programs {
 			s.Programs++
 			s.Called = append(s.Called, c.edge.id)
-		}
-		if c.programs && !c.own {
-			s.ForOthers++
 		}
 	}
 	return s
