@@ -145,3 +145,21 @@ func TestVouchAsksAfterThePreview(t *testing.T) {
 		}
 	}
 }
+
+// A command must not query the terminal, because waiting for the answer would swallow the next line of a pasted procedure.
+func TestCommandLeavesPastedInputAlone(t *testing.T) {
+	parallel(t)
+	for _, setup := range []string{"unset TERM", "export TERM=xterm"} {
+		term := ptytest.Open(t, 120, 36)
+		term.Type("next\n")
+		c := exec.Command("sh", "-c", setup+`; unset CI; g2g version; read line; echo "got $line"`) // CI disables the query
+		c.Stdin, c.Stdout, c.Stderr = term.Inner, term.Inner, term.Inner
+		c.SysProcAttr = term.Attach()
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Process.Kill() })
+		term.Until("got next", clitest.Timeout)
+		_ = c.Wait()
+	}
+}

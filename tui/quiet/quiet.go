@@ -18,12 +18,10 @@ const name = "TERM"
 
 var original, wasSet = hide()
 
-// hide sets TERM to "dumb" if it is set. It returns the original value, and whether there was one.
+// hide sets TERM to "dumb". It returns the original value, and whether there was one.
 func hide() (string, bool) {
 	value, set := os.LookupEnv(name)
-	if set {
-		_ = os.Setenv(name, "dumb") // cannot fail: the name is valid
-	}
+	_ = os.Setenv(name, "dumb") // cannot fail: the name is valid
 	return value, set
 }
 
@@ -32,5 +30,7 @@ func hide() (string, bool) {
 func Restore() {
 	if wasSet {
 		_ = os.Setenv(name, original)
+	} else {
+		_ = os.Unsetenv(name)
 	}
 }
