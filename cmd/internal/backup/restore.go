@@ -104,7 +104,7 @@ func explainRestore(a *cli.App, err error, dir string) error {
 	var hint string
 	switch {
 	case errors.Is(err, store.ErrBusy):
-		hint = "stop the node first, with its service manager or g2g leave" + a.AtDir(dir)
+		hint = "stop the node first, with its service manager or g2g leave" + a.AtDir(dir) + cli.StopEndsLogins
 	case errors.Is(err, store.ErrOccupied):
 		hint = "pass --force to restore anyway; the files that are replaced are kept in a subdirectory"
 	case errors.Is(err, store.ErrForeignArchive):

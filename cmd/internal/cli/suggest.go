@@ -61,7 +61,8 @@ func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 		hint = DidYouMean(WithPrefix(prefix+" ", near))
 	}
 	if typed == "restart" && !c.HasParent() { // its nearest word is restore, which replaces the node
-		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or g2g leave and then g2g serve"
+		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or without systemd, " +
+			"(nohup sh -c 'g2g leave; exec g2g serve' >>g2g.log 2>&1 &)"
 	}
 	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
 }
@@ -142,3 +143,6 @@ func FirstArg(args []string) string {
 	}
 	return args[0]
 }
+
+// StopEndsLogins follows a hint to stop the node, whose reader may have no other way into the machine.
+const StopEndsLogins = "; a stop locks you out if SSH through this node is your only way in"

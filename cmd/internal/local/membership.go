@@ -131,6 +131,6 @@ func CurrentMembership(ctx context.Context, dir string) (m Membership, running b
 func OtherNetwork(m Membership) error {
 	return &cli.Failure{
 		Why:  fmt.Errorf("the token is for a different network: this node is already a member of %s", m.Network()),
-		Hint: "to leave the current network permanently, stop the node and run g2g join --leave-network", Code: cli.ExitFailed,
+		Hint: "to leave the current network permanently, stop the node and run g2g join --leave-network" + cli.StopEndsLogins, Code: cli.ExitFailed,
 	}
 }

@@ -91,7 +91,7 @@ func BusyHint(err error) error {
 	if errors.Is(err, node.ErrFolderBusy) {
 		return &cli.Failure{
 			Why:  err,
-			Hint: "stop the node that is using it with g2g leave, or give each node its own --dir", Code: cli.ExitFailed,
+			Hint: "stop the node that is using it with g2g leave, or give each node its own --dir" + cli.StopEndsLogins, Code: cli.ExitFailed,
 		}
 	}
 	return err

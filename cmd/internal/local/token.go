@@ -142,7 +142,7 @@ func JoinFailure(err error) error {
 			f.Hint = "check that the token's issuer is running, or " + f.Hint
 		}
 	case cli.HasNetwork(err):
-		f.Hint = "to leave the current network permanently, stop the node and run g2g join --leave-network"
+		f.Hint = "to leave the current network permanently, stop the node and run g2g join --leave-network" + cli.StopEndsLogins
 	}
 	return &f
 }

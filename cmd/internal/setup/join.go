@@ -213,7 +213,7 @@ func joinRunning(
 	if o.leaveNetwork {
 		return api.JoinedView{}, &cli.Failure{
 			Why:  fmt.Errorf("cannot switch networks while the node in %s is running", o.dir),
-			Hint: "stop the node first with g2g leave" + a.AtDir(o.dir), Code: cli.ExitFailed,
+			Hint: "stop the node first with g2g leave" + a.AtDir(o.dir) + cli.StopEndsLogins, Code: cli.ExitFailed,
 		}
 	}
 	if len(o.flags) > 0 {

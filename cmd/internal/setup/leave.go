@@ -107,6 +107,8 @@ func NewLeaveCommand(a *cli.App) *cobra.Command {
 and stops the node. Peers show the node as left rather than dead. If the node had to cut calls or
 connections, the command warns with their number, and still exits with status 0.
 
+An SSH session through this node ends too, so you need another way in to start the node again.
+
 The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
 new token. To revoke the credentials, for example when you decommission the machine, use
 "g2g evict" before you stop the node.`,
