@@ -3,9 +3,11 @@ package e2e
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -165,6 +167,44 @@ func TestStopSaysWhatItCut(t *testing.T) {
 	n.wantMessages(n.server, "leave", "stop.timeout (1s) passed", "still open: 2")
 	n.server.kill()
 	clitest.WantContains(t, session.line(), "the connection ended because the node server")
+}
+
+// However little of a finished download is still in the node, a stop counts the g2g connect that loses it.
+func TestStopCountsUnreadOutputOfConnect(t *testing.T) {
+	n := startLoginNetwork(t)
+	backend := listenLoopback(t)
+	go serveModes(backend, nil)
+	n.other.addTCPRoute("echo", backend.Addr().String(), n.server)
+
+	// The sizes span the buffers between the node and the reader.
+	outputs := map[*exec.Cmd]io.Reader{}
+	for size := 100_000; size < 600_000; size += 40_000 {
+		c := n.server.command("g2g", "connect", "--dir", n.server.dir, "echo", "other")
+		c.Stdin = strings.NewReader("echo\n" + strings.Repeat("x", size))
+		outputs[c], _ = c.StdoutPipe()
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Process.Kill() })
+		if _, err := outputs[c].Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	_, messages := n.server.runVerbose("leave")
+	n.server.kill() // collects the process
+	var reported, failed int
+	_, count, _ := strings.Cut(messages, "still open: ")
+	_, _ = fmt.Sscan(count, &reported) // without a warning, it stays 0
+	for c, output := range outputs {
+		_, _ = io.Copy(io.Discard, output)
+		if c.Wait() != nil {
+			failed++
+		}
+	}
+	if reported != failed {
+		t.Errorf("leave reported %d cut connections, want the %d that failed", reported, failed)
+	}
 }
 
 // A template that overwrites the file undoes what commands have saved. Every way to reload says so.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
@@ -70,8 +71,12 @@ func carry(stream adminpb.Admin_ConnectServer, request *adminpb.ConnectRequest, 
 	}()
 	for buffer := make([]byte, 32<<10); ; {
 		n, err := t.Read(buffer)
-		if ended := errors.Is(err, io.EOF); err == nil || ended {
-			err = cmp.Or(stream.Send(&adminpb.ConnectResponse{Data: buffer[:n], Eof: ended}), err)
+		response := &adminpb.ConnectResponse{Data: buffer[:n], Eof: errors.Is(err, io.EOF)}
+		if response.GetEof() {
+			// The tunnel counts as open until Wait, which must therefore not leave data in the node.
+			_ = codec.SendAndFlush(stream, response) // a failure ends the stream's context
+		} else if err == nil {
+			err = stream.Send(response)
 		}
 		if err != nil {
 			return t.Wait()

@@ -35,10 +35,14 @@ type Tunnel struct {
 	wait   func() error
 	closed atomic.Bool
 	leave  func()
+	finish func() // says that the caller has passed on all that it will read
 }
 
 // Wait returns the status of the tunnel once both directions have ended.
-func (t *Tunnel) Wait() error { return t.wait() }
+func (t *Tunnel) Wait() error {
+	t.finish()
+	return t.wait()
+}
 
 // Read adds the reason to the error of a broken tunnel.
 func (t *Tunnel) Read(b []byte) (int, error) {
@@ -55,6 +59,7 @@ func (t *Tunnel) Read(b []byte) (int, error) {
 // There is no time limit for that, because a limit would cut off a slow reader, which TCP does not. The limits on
 // concurrent tunnels already bound what such connections hold.
 func (t *Tunnel) Close() error {
+	t.finish()
 	if !t.closed.Swap(true) {
 		time.AfterFunc(lastRead, t.leave) // a service that closes its end in time sees no reset
 	}
@@ -116,6 +121,8 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 	ended := make(chan error, 1)
 	s.connected = func(seen *reach) { connected <- seen }
 	t := &Tunnel{pipe: callerEnd, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
+	finished := make(chan struct{})
+	t.finish = sync.OnceFunc(func() { close(finished) })
 	var lastAttempt *reach
 	var lastErr error
 	go func() {
@@ -127,7 +134,19 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 			kind = inflight.Embedded
 			defer endWhenIdle(ctx, f.dialer.closing, nodeEnd, t.closed.Load, cancel)()
 		}
-		err := d.tunnel(ctx, s, f.config.Calls, kind, func(seen *reach, err error) { lastAttempt, lastErr = seen, err })
+		err := d.track(ctx, s, f.config.Calls, kind, func(ctx context.Context) error {
+			defer context.AfterFunc(ctx, s.close)()
+			err := d.carry(ctx, s, func(seen *reach, err error) { lastAttempt, lastErr = seen, err })
+			if err == nil && s.established && kind == inflight.Local {
+				// Unlike a socket's buffer, the pipe does not outlive the node, so a stop must wait for its reader.
+				select {
+				case <-finished:
+				case <-ctx.Done():
+				}
+			}
+			return err
+		})
+		s.close()
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
 			lastAttempt, err = nil, errStopping
 		}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -24,11 +25,11 @@ const maxRequestWait = 15 * time.Second
 // their call. A relay that waits for the write instead leaves the data with the sender.
 type pacer struct {
 	call     *inflight.Call
-	unmarked int        // bytes since the last mark
-	queued   *queueMark // nil until the first mark
+	unmarked int              // bytes since the last mark
+	queued   *codec.QueueMark // nil until the first mark
 }
 
-// mark reports whether the caller must wait after it has sent and freed f. If so, it adds a queueMark to f.
+// mark reports whether the caller must wait after it has sent and freed f. If so, it adds a mark to f.
 func (p *pacer) mark(f *frame) bool {
 	p.unmarked = min(p.unmarked+f.data.Len()+frameOverhead, paceEvery)
 	if p.unmarked < paceEvery || p.call.MayQueue() {
@@ -36,7 +37,7 @@ func (p *pacer) mark(f *frame) bool {
 	}
 
 	if p.queued == nil {
-		p.queued = &queueMark{freed: make(chan struct{}, 1)}
+		p.queued = codec.NewQueueMark()
 	}
 	p.unmarked = 0
 	p.queued.Ref() // f.free releases it
@@ -49,7 +50,7 @@ func (p *pacer) mark(f *frame) bool {
 func (p *pacer) wait(ctx context.Context, d inflight.Direction, held int) {
 	p.call.Sending(d, held)
 	defer p.call.Sent(d)
-	p.queued.wait(ctx)
+	p.queued.Wait(ctx)
 }
 
 // send sends a frame of a tunnel, which the caller must still free. It shows the tracker when the tunnel stalls.

@@ -67,7 +67,7 @@ func (s *tunnelServer) Serve(l net.Listener) {
 			} else if leave := s.gate.admit(conn); leave != nil {
 				s.running.Go(func() {
 					defer leave()
-					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls, inflight.Local, nil)
+					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls)
 					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 						f.logFailure(err)
 					}
@@ -94,12 +94,11 @@ func (f *forward) logFailure(err error) {
 }
 
 // tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
-// It reports the outcome of each attempt to onAttempt, unless that is nil.
-func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker, kind inflight.Kind, onAttempt func(*reach, error)) error {
+func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker) error {
 	defer s.close()
-	return f.track(ctx, s, calls, kind, func(ctx context.Context) error {
+	return f.track(ctx, s, calls, inflight.Local, func(ctx context.Context) error {
 		defer context.AfterFunc(ctx, s.close)()
-		return f.carry(ctx, s, onAttempt)
+		return f.carry(ctx, s, nil)
 	})
 }
 
@@ -117,7 +116,8 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 	return s.call.End(run(ctx))
 }
 
-// carry finds a provider for a tracked connection, and runs its tunnel to the end.
+// carry finds a provider for a tracked connection, and runs its tunnel to the end. It reports the outcome of each
+// attempt to onAttempt, unless that is nil.
 func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, error)) error {
 	waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 	defer stopWaiting()

@@ -1,17 +1,14 @@
 package proxy
 
 import (
-	"context"
 	"strings"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/codec"
 )
 
 // resetSize is at least the limit on headers that any node announces for application calls.
@@ -22,46 +19,20 @@ const resetSize = 32 << 10
 // reset.
 type responseStream struct {
 	grpc.ServerStream
-	queued queueMark
-}
-
-// A queueMark is an empty buffer at the end of each message. gRPC frees it once it has written the message.
-type queueMark struct {
-	mem.SliceBuffer
-	references atomic.Int32
-	freed      chan struct{}
-}
-
-func (m *queueMark) Ref() { m.references.Add(1) }
-
-func (m *queueMark) Free() {
-	if m.references.Add(-1) == 0 {
-		chans.TrySend(m.freed, struct{}{})
-	}
-}
-
-// wait blocks until gRPC has written all messages with the mark, or ctx has ended.
-func (m *queueMark) wait(ctx context.Context) {
-	for m.references.Load() > 0 {
-		select {
-		case <-m.freed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	queued *codec.QueueMark
 }
 
 func newResponseStream(in grpc.ServerStream) *responseStream {
-	return &responseStream{ServerStream: in, queued: queueMark{freed: make(chan struct{}, 1)}}
+	return &responseStream{ServerStream: in, queued: codec.NewQueueMark()}
 }
 
 // SendMsg sends a frame, which the caller must still free.
 func (s *responseStream) SendMsg(m any) error {
-	return s.ServerStream.SendMsg(&frame{data: append(m.(*frame).data, &s.queued)})
+	return s.ServerStream.SendMsg(&frame{data: append(m.(*frame).data, s.queued)})
 }
 
 // flush blocks until gRPC has written all messages, or the stream has ended.
-func (s *responseStream) flush() { s.queued.wait(s.Context()) }
+func (s *responseStream) flush() { s.queued.Wait(s.Context()) }
 
 // reset drops the queued messages and sends RST_STREAM. gRPC has no API for that, but a server resets a stream whose
 // trailers exceed the client's limit, so reset sets an oversized trailer.

@@ -44,8 +44,8 @@ restart, until you pass --undo. That tests the backend, and warns if it is still
 not running, only the file is changed. Routes from G2G_ROUTE or from flags cannot be drained.
 
 --all skips a TCP route that is named ssh or has backend port 22, while it has a session whose caller
-has no other provider. That may be your own login, which a drain would keep you from repeating. In
-JSON, such a route has "skipped": true. To drain it, name it.
+had no other provider to choose, as with "g2g connect ssh NAME". That may be your own login, which a
+drain would keep you from repeating. In JSON, such a route has "skipped": true. To drain it, name it.
 
 The command never ends a call. If some are left after --timeout, it exits with status 6 and the routes
 keep draining; repeat it to wait longer. It exits with status 5, and changes nothing, if a service has

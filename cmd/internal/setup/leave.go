@@ -47,7 +47,7 @@ func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
 	timeout := time.Duration(r.GetTimeoutMs()) * time.Millisecond
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("stop.timeout (%s) passed, so the node cut the calls and connections that were still open: %d", timeout, n)
-		a.Hint("to let long calls finish, raise stop.timeout or run g2g route drain first")
+		a.Hint("to let long calls finish, raise stop.timeout")
 		a.Hint(`pooled connections never finish; for a short restart, set stop.timeout = "1s" and give the callers' forwards --wait`)
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {

@@ -45,9 +45,9 @@ func BySubtype(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &desc
 }
 
-// withSubtype wraps a message so that it uses the codec of a subtype, unless the subtype is empty.
+// withSubtype wraps a message so that it uses the codec of a subtype, unless the subtype is empty or the message encodes itself.
 func withSubtype(m any, subtype string) any {
-	if subtype == "" {
+	if _, custom := m.(Custom); custom || subtype == "" {
 		return m
 	}
 	return Program{m, subtype}
