@@ -1,6 +1,9 @@
 package node
 
 import (
+	"bytes"
+	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -8,6 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // upload makes a call that a Go client cannot repeat, because it has sent two messages before any refusal can arrive.
@@ -74,4 +79,30 @@ func TestQuietCallerLosesNoUploadToADrain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member gets the notice in the first TLS record of its connection. Anyone else must not learn which services exist.
+func TestOnlyMembersGetDrainNotices(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		p.far.setDrain(true)
+		digest := sha256.Sum256([]byte(backendName))
+		notice := append([]byte{0, 0, 8, 0xF2, 1, 0, 0, 0, 0}, digest[:8]...)
+
+		member, outsider := p.admittedAttacker("10.0.9.1", p.far, pki.Client), p.unauthenticatedAttacker("10.0.9.2", p.far)
+		for _, from := range []*attacker{member, outsider} {
+			raw, err := from.host.Dial(p.t.Context(), p.far.Info().Gossip)
+			if err != nil {
+				p.t.Fatal(err)
+			}
+			conn := tls.Client(raw, &tls.Config{
+				NextProtos: []string{"h2"}, InsecureSkipVerify: true, Certificates: []tls.Certificate{from.Leaf().Certificate},
+			})
+			record := make([]byte, 4096)
+			n, err := conn.Read(record)
+			_ = conn.Close()
+			if want := from == member; err != nil || bytes.Contains(record[:n], notice) != want {
+				p.t.Errorf("got %x, %v; want a notice: %t", record[:n], err, want)
+			}
+		}
+	})
 }

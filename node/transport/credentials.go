@@ -182,7 +182,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		open.paced.Store(pace(conn, false, open.via != "", open.session))
 		secured = open.paced.Load()
 	}
-	if c.calls != nil && open.isMember() {
+	if c.calls != nil && open.isMember() { // the notices show which services exist
 		secured = c.calls.Drains().Wrap(secured)
 	}
 	return secured, info, nil

@@ -44,8 +44,8 @@ func (m *QueueMark) Wait(ctx context.Context) {
 	}
 }
 
-// SendAndFlush sends a message on a stream of a service from [BySubtype]. It then blocks until the client has made room
-// for that message, and so for all earlier ones, or the stream has ended.
+// SendAndFlush sends a message on a stream of a service from [BySubtype]. It then blocks until gRPC has written
+// that message, and so all earlier ones, or the stream has ended.
 func SendAndFlush(s grpc.ServerStream, message any) error {
 	m := marked{message: withSubtype(message, Subtype(s.Context())), mark: NewQueueMark()}
 	if err := s.SendMsg(m); err != nil {

@@ -8,14 +8,14 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The statuses of the calls that a stopping node ends. Callers recognize the first by its text, so that is wire format.
+// The statuses of the calls that a stopping node ends. g2g connect recognizes them by their text, which is wire format.
 var (
 	ProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
 	CallerStopping   = status.New(codes.Unavailable, "this node is stopping")
 )
 
 // SetStreams records how many HTTP/2 streams a local client has open. A stream outlives its call until the client has
-// made room for the last response, which gRPC holds meanwhile.
+// opened its window for the last response, which gRPC holds meanwhile.
 func (c *Conn) SetStreams(n int) { c.streams.Store(int64(n)) }
 
 // forwarded returns the number of calls that a program on this host would lose with the connection. The caller holds the lock.
