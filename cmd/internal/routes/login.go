@@ -40,16 +40,8 @@ func warnOfRemovedLogins(c *cobra.Command, a *cli.App, removed []config.Passage)
 		p, _ := api.Fetch(c.Context(), a) // a node that is not running has no sessions
 		if hasBoundSession(p, route.Service) {
 			a.Warn("the sessions through %s end after stop.timeout; if it is your only way in, add it again now", route.Service)
-			a.Hint("%s", addCommand(route, globalFlags(c)))
+			flags := slices.Concat(flagsOf(config.Route, route), globalFlags(c))
+			a.Hint("g2g route add %s %s", route.Service, strings.Join(flags, " "))
 		}
 	}
-}
-
-// addCommand returns the command that adds a route.
-func addCommand(route config.Passage, globalFlags []string) string {
-	words := []string{"g2g route add", route.Service, "--backend", cli.ShellWord(route.Address)}
-	for _, o := range optionsOf(config.Route) {
-		words = append(words, o.arguments(route)...)
-	}
-	return strings.Join(append(words, globalFlags...), " ")
 }

@@ -99,6 +99,15 @@ func addressFlag(kind config.RuleKind) string {
 	return "listen"
 }
 
+// flagsOf returns the words with which a shell command adds the rule p.
+func flagsOf(kind config.RuleKind, p config.Passage) []string {
+	flags := []string{"--" + addressFlag(kind), cli.ShellWord(p.Address)}
+	for _, o := range optionsOf(kind) {
+		flags = append(flags, o.arguments(p)...)
+	}
+	return flags
+}
+
 // define adds the option's flag to c.
 func (o ruleOption) define(c *cobra.Command) {
 	switch o.field(new(config.Passage)).(type) {

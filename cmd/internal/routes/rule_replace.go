@@ -84,10 +84,7 @@ func (r ruleRequest) changeInPlace(existing, added []config.Passage) string {
 	var address string
 	servicesByFlags := map[string][]string{} // services with the same options share a command
 	for _, p := range added {
-		flags := []string{"--listen", cli.ShellWord(p.Address)}
-		for _, o := range optionsOf(config.Forward) {
-			flags = append(flags, o.arguments(p)...)
-		}
+		flags := flagsOf(config.Forward, p)
 		if _, exists := forwardAt(existing, p); exists {
 			removed = append(removed, cli.ShellWord(p.Name()))
 			address = p.Address
