@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -26,6 +27,7 @@ func (nw *testNetwork) upload(conn grpc.ClientConnInterface) error {
 // While one of two replicas is drained or has lost its route, a device that rarely gossips loses no upload, whether its
 // connection was open and idle or is new. It also returns to a replica that accepts calls again.
 func TestQuietCallerLosesNoUploadToADrain(t *testing.T) {
+	testenv.Long(t)
 	for _, relayed := range []bool{false, true} {
 		t.Run(fmt.Sprint("relayed=", relayed), func(t *testing.T) {
 			runNATNetwork(t, natNetwork{}, 1, 0, func(n *natNetwork) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -96,7 +97,7 @@ func TestReceiptDoesNotSplitTheFirstWrite(t *testing.T) {
 	var out bytes.Buffer
 	first := appendFrame(appendFrame(nil, settingsFrame, 0, nil), 0, 0, nil)
 	_, _ = pace(recordingConn{written: &out}, false, true, nil).Write(first)
-	if want := append(first, receiptPrefix...); !bytes.HasPrefix(out.Bytes(), want) {
+	if want := slices.Concat(first, receiptPrefix); !bytes.HasPrefix(out.Bytes(), want) {
 		t.Errorf("got %x, want it to start with %x", out.Bytes(), want)
 	}
 }
