@@ -81,6 +81,7 @@ func (n *Network) Audit() Audit {
 			a.Names[l.id] = l.Name
 		}
 	}
+
 	for _, nomination := range n.Nominations {
 		a.Tokens[nomination.TokenID()] = n.tokenStatus(nomination.TokenID(), nomination.Nominator)
 	}
@@ -90,6 +91,7 @@ func (n *Network) Audit() Audit {
 			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
 		}
 	}
+
 	evicted := n.evictedBy()
 	for _, s := range n.Existing {
 		v := Verdict{Ruling: s.Ruling}
@@ -99,6 +101,7 @@ func (n *Network) Audit() Audit {
 		if s.Out && v.WhyVoid != whySignerEvicted {
 			v.Members = slices.Sorted(slices.Values(evicted[recordKey{s.Sealer, subjectOf(s.Ruling)}]))
 		}
+
 		if s.Out && !s.Token.IsZero() && v.Status != Void {
 			// The signer of a revocation need not be the token's issuer, so no issuer is passed.
 			token := n.tokenStatus(s.Token, pki.Key{})
@@ -106,6 +109,7 @@ func (n *Network) Audit() Audit {
 			token.Roles = cmp.Or(token.Roles, a.Tokens[s.Token].Roles)
 			a.Tokens[s.Token] = token
 		}
+
 		// The issuer's revocation has replaced its announcement, so it must describe the token even if it is void.
 		if _, described := a.Tokens[s.Token]; !described && !s.Token.IsZero() && v.WhyVoid == whySignerEvicted {
 			a.Tokens[s.Token] = n.tokenStatus(s.Token, s.Sealer)
@@ -177,6 +181,7 @@ func (n *Network) status(s rulings.Sealed, signerEvicted bool) (status Status, w
 	if !s.Node.IsZero() && n.vouchedInSpiteOf(s.Ruling) {
 		return Superseded, ""
 	}
+
 	status = Enforced
 	for _, l := range links {
 		// The eviction of a token is meant for its members too.
@@ -193,6 +198,7 @@ func (n *Network) status(s rulings.Sealed, signerEvicted bool) (status Status, w
 			status = Superseded
 		}
 	}
+
 	switch {
 	case signerEvicted && n.isCovered(s):
 		return Superseded, ""
@@ -247,6 +253,7 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 	} else if issuer == n.Founder {
 		status.Roles = n.Granted.ForToken(issuer, pki.Chain{}, id)
 	}
+
 	for _, l := range n.bySubject[subject{token: id}] {
 		if l.standing {
 			status.Roles, _ = n.Granted.Explain(l.Chain)
@@ -261,6 +268,7 @@ func (n *Network) tokenStatus(id pki.TokenID, issuer pki.Key) (status TokenStatu
 			}
 		}
 	}
+
 	if l := n.current(issuer.ID()); l != nil && !standingAndUsable {
 		if e, ok := errors.AsType[*pki.Eviction](l.denied); ok && e.Ended == 0 {
 			status.RevokedAt = signedAt(e.Ruling)

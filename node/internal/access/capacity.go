@@ -57,6 +57,7 @@ func (n *Network) howToFree(u usage) string {
 	if len(members) == 0 {
 		return "the founder key signed all of them, and its records never expire; plan the move to a new network"
 	}
+
 	topSigner := slices.MaxFunc(members, func(a, b pki.Key) int { return cmp.Or(u.bySigner[a]-u.bySigner[b], a.ID().Compare(b.ID())) })
 	var commands []string
 	// A signer's grants stay needed while they can override those of a descendant, so descendants that have signed
@@ -68,11 +69,13 @@ func (n *Network) howToFree(u usage) string {
 			commands = append(commands, "g2g evict "+l.id.Short()+" --keep-others")
 		}
 	}
+
 	// Descendants come before their ancestors.
 	slices.Reverse(commands)
 	if len(commands) == 0 { // the signer has no access now, but the plan that is being checked reinstates it
 		commands = []string{"g2g evict " + topSigner.ID().Short() + " --keep-others"}
 	}
+
 	how := "retire it on an ancestor or with --founder-key"
 	if n.chainOf(topSigner).Depth() == 1 {
 		how = "add a root with g2g join --founder-key, then retire this one with --founder-key"
@@ -178,6 +181,7 @@ func (n *Network) grantUsage(set *roles.Set, includeDormant bool) usage {
 			signers[g.Signer] = g
 		}
 	}
+
 	needed := set.Needed(signers)
 	maps.DeleteFunc(u.bySigner, func(signer pki.Key, _ int) bool {
 		l := n.byChain[signers[signer].SignerChain.Hash()]
@@ -187,6 +191,7 @@ func (n *Network) grantUsage(set *roles.Set, includeDormant bool) usage {
 		countsAsDormant := includeDormant && hasAccess(l) && n.decision(set, l).Decides
 		return !countsAsDormant
 	})
+
 	for _, count := range u.bySigner {
 		u.used += float64(count)
 	}
@@ -226,6 +231,7 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 	if err := p.checkGrowth(before, after, fraction); err != nil {
 		return err
 	}
+
 	if len(exposed) > 0 {
 		why := "these can regain access once the records of evicted signers are dropped to free space, " +
 			"so evict them again, on an ancestor or with --founder-key: " + listFirst(exposed)
@@ -236,9 +242,11 @@ func (p *planner) checkRulingCapacity(fraction float64) error {
 		}
 		p.warn("%s", why)
 	}
+
 	if after.total <= after.limit {
 		return nil
 	}
+
 	table := rulings.New(pki.Key{}, p.Existing)
 	table.Limit = p.TableLimit
 	dropped, err := table.Displaces(p.Now, p.asSigned(p.Rulings))

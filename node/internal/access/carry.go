@@ -46,6 +46,7 @@ func (p *planner) takeOver(r pki.Ruling, spare func(*link) bool) pki.Ruling {
 func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, opened func(*link) bool) error {
 	after := p.after()
 	openNames := p.openBranches(evicted, opened)
+
 	// A member that signed many records must remain possible to retire. Those about unknown subjects can be left
 	// out if no branch stays open that could contain the subjects.
 	skipUnknown := (len(openNames) == 0 || p.req.Force) &&
@@ -54,11 +55,13 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		p.warn("this drops the records of %s about IDs and tokens that no member knows; any that joined through these regain access: %s",
 			p.label(evicted), listFirst(openNames))
 	}
+
 	var names []string
 	for _, s := range p.Existing {
 		if skipUnknown && len(p.bySubject[subjectOf(s.Ruling)]) == 0 {
 			continue
 		}
+
 		evictsAnother := s.Out && s.Sealer.ID() == evicted && s.Node != evicted
 		// A vouch copies records that have long been void, and whose subjects may have been vouched for since.
 		own := p.held(p.signer, subjectOf(s.Ruling))
@@ -66,12 +69,14 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 		if !evictsAnother || withdrawn || !filter(s) || p.isCovered(s) {
 			continue
 		}
+
 		if !p.appliesBelow(s, opened) {
 			if len(openNames) > 0 && p.keepsIDOut(s.Ruling) {
 				p.byID = append(p.byID, s.Ruling)
 			}
 			continue
 		}
+
 		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return subjectOf(r) == subjectOf(s.Ruling) }) {
 			continue // add would replace the record that the plan already has about this subject
 		}
@@ -80,9 +85,11 @@ func (p *planner) carryOver(evicted pki.ID, filter func(rulings.Sealed) bool, op
 				"retire or revoke those first, or evict with --force to drop the records about IDs that no member knows",
 				maxCarried, p.label(evicted), listFirst(openNames))
 		}
+
 		p.addCopy(p.copyOf(s.Ruling, after), s.Ruling)
 		names = append(names, p.subjectLabel(s.Ruling))
 	}
+
 	if len(names) > 0 {
 		p.warn("what %s evicted or revoked stays so: %s", p.label(evicted), strings.Join(names, ", "))
 	}

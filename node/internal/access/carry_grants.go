@@ -49,14 +49,17 @@ func (p *planner) carryGrants() {
 	if p.Granted.IsEmpty() {
 		return
 	}
+
 	rulingsBefore := p.with()
 	rulingsAfter := p.after()
 	grantsIgnoringEvictions := p.Granted.With(nil)
 	grantsAfter := p.rolesAfter()
+
 	for _, l := range p.links { // parents first, whose new grants limit what their descendants get
 		if l.viaStandingToken() || !p.hasAuthority(p.signer, l) || !p.keepsAccess(rulingsAfter, l) {
 			continue
 		}
+
 		was, is := p.decision(p.Granted, l), p.decision(grantsAfter, l)
 		if !p.keepsAccess(rulingsBefore, l) && is.Signer.ID() == p.req.Peer { // Request.Reinstate restores this member
 			was = p.decision(grantsIgnoringEvictions, l)
@@ -64,11 +67,13 @@ func (p *planner) carryGrants() {
 				was.Effect = roles.Result{}
 			}
 		}
+
 		wasInEffect := was.Decides && was.Why != roles.SignerEvicted
 		staysInEffect := was.Signer == is.Signer && is.Why != roles.SignerEvicted
 		if !wasInEffect || staysInEffect {
 			continue
 		}
+
 		g := pki.Grant{Chain: l.Chain.Hash(), Name: cmp.Or(p.name(l.id), was.Name), Roles: was.Effect.Roles, MayGrant: was.Effect.MayGrant}
 		g.Until = untilOfCopy(l)
 		p.addGrant(g)

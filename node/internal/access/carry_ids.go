@@ -43,11 +43,13 @@ func (p *planner) checkCapacityWithCopies() error {
 func (p *planner) carryByID(space float64) {
 	needed := slices.Clone(p.Rulings)
 	after := p.after()
+
 	var copied, omitted []string
 	for _, original := range p.byID {
 		if slices.ContainsFunc(p.Rulings, func(r pki.Ruling) bool { return r.Node == original.Node }) {
 			continue // the plan has decided on this ID
 		}
+
 		if len(p.Rulings) <= maxCarried && space >= 1 {
 			r := p.copyOf(original, after)
 			size := slots(p.asSigned([]pki.Ruling{r}))
@@ -61,6 +63,7 @@ func (p *planner) carryByID(space float64) {
 		omitted = append(omitted, fmt.Sprintf("%s (%s)", p.label(original.Node), original.Node.Short()))
 	}
 	p.moveToEnd(needed...) // so that no peer applies them before the copies
+
 	if len(copied) > 0 {
 		p.warn("these stay evicted, also if they try to join through a kept member or token: %s", listFirst(copied))
 	}

@@ -117,6 +117,7 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 		}
 	}
 	statements = append(statements, p.about[subject{token: id}]...)
+
 	trustedIndex := slices.IndexFunc(statements, func(s rulings.Sealed) bool {
 		if p.signer == p.Founder || s.Sealer == p.signer {
 			return true
@@ -124,6 +125,7 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 		issuer := p.current(s.Sealer.ID())
 		return issuer != nil && p.hasAuthority(p.signer, issuer)
 	})
+
 	// A chain proves who issued the token. Any member could sign a record about it.
 	links := p.bySubject[subject{token: id}]
 	where := "; pass --founder-key FILE"
@@ -135,6 +137,7 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 		// The placeholder link stands for a member of the token, so that the issuer itself is named too.
 		where = p.whereToRun(&link{parent: issuer})
 	}
+
 	switch own := p.held(p.signer, subject{token: id}); {
 	case !authorized:
 		return pki.Ruling{}, fmt.Errorf("evict token %s: the token's issuer %w%s", id, ErrNotAbove, where)
@@ -143,6 +146,7 @@ func (p *planner) describeToken(id pki.TokenID) (pki.Ruling, error) {
 	case trustedIndex < 0:
 		return pki.Ruling{Token: id}, nil
 	}
+
 	r := statements[trustedIndex].Ruling
 	r.Until = 0 // another member must not decide when this record is discarded
 	return r, nil
@@ -157,6 +161,7 @@ func (p *planner) revoke(r pki.Ruling) error {
 	if held.Out {
 		r.Reason = cmp.Or(r.Reason, held.Reason) // repeating an eviction keeps its reason
 	}
+
 	if p.req.KeepOthers {
 		pins, err := p.chooseKept(r, held.Kept)
 		if err != nil {
@@ -171,13 +176,16 @@ func (p *planner) revoke(r pki.Ruling) error {
 			p.warn("%s is already evicted; to restore the members that were evicted with it, add --reinstate", p.Name)
 		}
 	}
+
 	p.add(r)
 	if p.req.Reinstate {
 		p.warnOfCopies()
 	}
+
 	if len(r.Kept) == 0 || r.Node.IsZero() || p.req.Reinstate {
 		return nil
 	}
+
 	// Kept descendants must not restore what the evicted member itself has evicted, so its records are signed again.
 	after := p.after()
 	inEffect := func(s rulings.Sealed) bool { return !s.Chain.IsZero() && hasAccess(p.byChain[s.Chain.Hash()]) }

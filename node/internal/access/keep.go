@@ -114,6 +114,7 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 		eligible = func(l *link) bool { return p.allows(set, l) }
 	}
 	kept := p.branches(subjectOf(r), eligible, r.Node.IsZero())
+
 	// A branch is as recent as its most recently seen member. The oldest sort last, where they are dropped first.
 	lastSeen := map[*link]int64{}
 	for _, branch := range kept {
@@ -124,11 +125,13 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 		}
 	}
 	slices.SortStableFunc(kept, func(a, b *link) int { return cmp.Compare(lastSeen[b], lastSeen[a]) })
+
 	pins := p.unknownPins(previous)
 	if within := p.req.SeenWithin; within != nil {
 		pins = nil
 		kept = slices.DeleteFunc(kept, func(l *link) bool { return lastSeen[l] <= p.Now.Add(-*within).UnixMilli() })
 	}
+
 	limit := p.maxKept(r)
 	if total := len(pins) + len(kept); total > limit && p.req.DropAbsent && p.isStanding(r) {
 		// Drop the branches that have been absent longest, but never one with a running member.
@@ -138,6 +141,7 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 		p.warn("a revocation cannot keep more than %d members, so the %d that have been absent longest lose access; "+
 			"use g2g vouch to reinstate any that you still need", limit, total-len(pins)-len(kept))
 	}
+
 	if total := len(pins) + len(kept); total > limit {
 		advice := fmt.Sprintf("evict %d of them first, and have those join again through another member, with new data directories", total-limit)
 		if p.isStanding(r) {
@@ -145,6 +149,7 @@ func (p *planner) chooseKept(r pki.Ruling, previous []pki.ChainPin) ([]pki.Chain
 		}
 		return nil, fmt.Errorf("too many members to keep: %d (limit %d); leave out absent members with --seen-within, or %s", total, limit, advice)
 	}
+
 	for _, l := range kept {
 		if l.standing {
 			p.warn("standing token %s remains valid and can admit more nodes, because kept members joined with it", l.token)

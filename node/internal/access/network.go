@@ -96,6 +96,7 @@ func New(f Facts) *Network {
 		Facts: f, byChain: map[[sha256.Size]byte]*link{}, bySubject: map[subject][]*link{},
 		byPin: map[pki.ChainPin]*link{}, about: map[subject][]rulings.Sealed{},
 	}
+
 	for _, r := range f.Admissions {
 		l := n.insert(r.Chain)
 		l.Record = l.Merge(r)
@@ -111,6 +112,7 @@ func New(f Facts) *Network {
 			n.insert(g.SignerChain)
 		}
 	}
+
 	set := n.with()
 	for _, l := range n.links {
 		l.ends, l.denied = n.verify(set, l)

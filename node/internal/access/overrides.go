@@ -46,6 +46,7 @@ func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin
 		if r.Sealer == p.signer {
 			vouches = append(vouches, p.vouchesOf(r)...)
 		}
+
 		// A planned record has no part in the present access, but the version that it replaces may have.
 		existing := p.held(r.Sealer, subjectOf(r))
 		overriding := existing.Kept
@@ -55,6 +56,7 @@ func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin
 		if len(overriding) > 0 {
 			withoutVouches = append(withoutVouches, onlyKeeping(existing))
 		}
+
 		for _, pin := range p.unknownPins(overriding) {
 			if p.lowerSignerEvicts(existing, pin) {
 				vouches = append(vouches, pin)
@@ -64,11 +66,13 @@ func (p *planner) inheritVouches(replaced ...pki.Ruling) (vouches []pki.ChainPin
 	if len(withoutVouches) == 0 {
 		return vouches
 	}
+
 	set := p.with(withoutVouches...)
 	for _, l := range p.links {
 		if !hasAccess(l) || p.allows(set, l) {
 			continue
 		}
+
 		// The new record can exempt l through any link of its chain, and allow lists look at the member's other chains.
 		for above := l; above != nil; above = above.parent {
 			vouches = append(vouches, above.Chain.Pin())

@@ -114,6 +114,7 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
+
 	for _, r := range p.Rulings {
 		if err := n.checkRecord(r); err != nil {
 			return Plan{}, err
@@ -124,12 +125,14 @@ func (n *Network) Plan(signer pki.Key, req Request) (Plan, error) {
 			return Plan{}, err
 		}
 	}
+
 	if req.KeepOthers {
 		p.carryGrants()
 	}
 	if err := p.checkCapacityWithCopies(); err != nil {
 		return Plan{}, err
 	}
+
 	p.listMembers()
 	p.warnOfInheritedVouches()
 	p.warnOfOlderPeers()
@@ -220,6 +223,7 @@ func (p *planner) listMembers() {
 			}
 		}
 	}
+
 	after := p.after()
 	history := p.historyWith(p.Rulings...)
 	grants := p.rolesAfter()
@@ -236,9 +240,11 @@ func (p *planner) listMembers() {
 		case err == nil && !grants.IsEmpty() && grants.Of(l.Chain) != p.Granted.Of(l.Chain):
 			action = SetRoles
 		}
+
 		if action == "" || !p.isCurrent(l) {
 			continue
 		}
+
 		m := p.member(l)
 		m.Action = action
 		if err == nil {
@@ -247,6 +253,7 @@ func (p *planner) listMembers() {
 		}
 		p.Members = append(p.Members, m)
 	}
+
 	order := []Action{Evict, Reinstate, Keep, SetRoles}
 	slices.SortFunc(p.Members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Action), slices.Index(order, b.Action)), byName(a, b))
@@ -289,12 +296,14 @@ func (n *Network) Scope(req Request) []uint64 {
 		}
 		return nil
 	}
+
 	scope := []uint64{req.Peer.Prefix()}
 	include := func(s subject) {
 		if n.isRevoked(s) && !slices.Contains(scope, s.prefix()) {
 			scope = append(scope, s.prefix())
 		}
 	}
+
 	// A vouch affects the revoked nodes and tokens in the member's chains.
 	signers := []pki.ID{req.Peer}
 	for _, l := range n.bySubject[subject{node: req.Peer}] {
@@ -306,6 +315,7 @@ func (n *Network) Scope(req Request) []uint64 {
 			include(subject{token: l.token})
 		}
 	}
+
 	// The records of the target, and of its evicted ancestors, may be signed again. That affects their subjects too.
 	for _, s := range n.Existing {
 		if (req.KeepOthers || req.Vouch) && slices.Contains(signers, s.Sealer.ID()) {

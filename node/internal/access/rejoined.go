@@ -68,18 +68,21 @@ func (p *planner) warnOfLists() {
 		if !p.isCurrent(l) || !p.allows(after, l) {
 			continue
 		}
+
 		evictedAt := history.EvictedAt(l.id, l.Chain)
 		newlyRefused := evictedAt > p.history.EvictedAt(l.id, l.Chain)
 		returnsRefused := evictedAt != 0 && !hasAccess(l)
 		if newlyRefused || returnsRefused {
 			refusedNames = append(refusedNames, p.label(l.id))
 		}
+
 		// The target may have evicted a member outside its own branch. That record ends with the target.
 		targetsRecord := p.held(p.keyOf(p.req.Peer), subject{node: l.id})
 		if targetsRecord.Out && p.req.KeepOthers && l.ancestor(targetsRecord.Sealer) == nil && !refused(history, l) {
 			noLongerRefused = append(noLongerRefused, p.label(l.id))
 		}
 	}
+
 	if len(refusedNames) > 0 {
 		p.warn("these are members, but allow lists that name them refuse them until you allow them again, "+
 			"because an earlier admission of theirs is evicted: %s", strings.Join(refusedNames, ", "))

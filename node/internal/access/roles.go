@@ -113,6 +113,7 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		where := n.whereToRun(cmp.Or(n.current(req.Peer), n.byChain[own.Hash()], &link{}))
 		return Plan{}, Refusal(fmt.Sprintf("this node cannot change roles: %v%s", err, where))
 	}
+
 	subjectToGrant := p.memberToGrant
 	if req.Peer.IsZero() {
 		subjectToGrant = p.tokenToGrant
@@ -122,11 +123,13 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		return Plan{}, err
 	}
 	g.Signer = signer
+
 	current := n.Granted.ForToken(signer, own, g.Token)
 	if target != nil {
 		current, _ = n.explain(n.Granted, target)
 		p.Subject = target.Chain
 	}
+
 	grantsToSelf := target != nil && target.id == signer.ID()
 	if grantsToSelf && !req.KeepMayGrant && req.MayGrant.IsZero() {
 		req.KeepMayGrant = true // only a grant from above can change what this node may grant
@@ -134,6 +137,7 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 			p.warn("this node may still grant %s; only an ancestor or the founder key can change that", current.MayGrant)
 		}
 	}
+
 	want := req.apply(current)
 	g.Roles, g.MayGrant = want.Roles, want.MayGrant
 	if grantsToSelf { // a node's own grant only adds roles to those from above
@@ -144,26 +148,31 @@ func (n *Network) PlanRoles(signer pki.Key, own pki.Chain, req RoleRequest) (Pla
 		after, _ := n.explain(n.Granted.With(n.with(), g), target)
 		want.Roles = g.Roles.Union(after.Roles)
 	}
+
 	if !own.IsZero() {
 		if err := n.CheckAuthority(own, g.Roles.Union(g.MayGrant)); err != nil {
 			return Plan{}, err
 		}
 	}
+
 	p.addGrant(g) // even if it repeats the stored one, because peers may hold a newer version
 	if err := cmp.Or(p.checkGrants(), p.checkEffect(target, want)); err != nil {
 		return Plan{}, err
 	}
+
 	// A removal that finds nothing to remove may mean that this node has missed a grant.
 	if current == want && req.Roles.Union(req.MayGrant).IsZero() && !own.IsZero() {
 		if err := p.checkAncestorsHeard(); err != nil {
 			return Plan{}, err
 		}
 	}
+
 	p.clearOtherAdmissions(req.Peer, target, want)
 	addsNothing := want.Intersect(current) == want
 	if err := p.checkRoleCapacity(target, addsNothing); err != nil {
 		return Plan{}, err
 	}
+
 	p.Repeats = current == want && !slices.ContainsFunc(p.Grants, func(g Grant) bool {
 		held := n.Granted.Held(g.Grant)
 		return held.Version == 0 || held.Roles != g.Roles || held.MayGrant != g.MayGrant
@@ -200,6 +209,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 	if g.Token, err = p.findToken(Request{Token: req.Token}); err != nil {
 		return g, nil, err
 	}
+
 	// Revocation records, admission chains and nominations can each name the issuer. A later source can override it.
 	var issuer pki.Key
 	mayNominate := false
@@ -211,6 +221,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 			g.Until = s.Until
 		}
 	}
+
 	for _, other := range p.bySubject[subject{token: g.Token}] {
 		admission := other.Chain.Links()[other.Chain.Depth()-1]
 		issuedBySigner := admission.Nominator == p.signer && l == nil // a standing token's link takes precedence
@@ -223,6 +234,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 			mayNominate = other.Chain.MayNominate()
 		}
 	}
+
 	for _, n := range p.Nominations {
 		if n.TokenID() == g.Token {
 			issuer = n.Nominator
@@ -230,6 +242,7 @@ func (p *planner) tokenToGrant(req RoleRequest) (g pki.Grant, l *link, err error
 			mayNominate = n.MayNominate && n.Mode == pki.Server
 		}
 	}
+
 	p.Token, p.Name = g.Token, g.Name
 	switch {
 	case !req.KeepMayGrant && !req.MayGrant.IsZero() && (!mayNominate || l != nil):

@@ -35,6 +35,7 @@ func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
 	if u := n.grantUsage(n.Granted, true); u.isHigh() {
 		warnings = append(warnings, LimitWarning{"roles", u.String(), n.howToFree(u)})
 	}
+
 	// The founder key has authority over every branch, so its planner counts all that a retirement would have to keep.
 	founder := &planner{Network: n, signer: n.Founder}
 	for _, l := range n.sponsors(n.with()) {
@@ -46,6 +47,7 @@ func (n *Network) LimitWarnings(self pki.ID) (warnings []LimitWarning) {
 			})
 		}
 	}
+
 	running := lists.Filter(n.sponsors(n.with()), func(l *link) bool { return l.Running })
 	if lack := lackOfSponsors(running, n.Granted); lack != "" {
 		warnings = append(warnings, LimitWarning{"admission", "no running member " + lack, "start or reconnect one that does, or " + addRoot})

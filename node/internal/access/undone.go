@@ -30,11 +30,13 @@ func (n *Network) UndoneRemovals() (warnings []LimitWarning) {
 			commands = append(commands, commandFor(s.Ruling))
 		}
 	}
+
 	for _, l := range n.links {
 		if regained := n.regainedRoles(l); !regained.IsZero() {
 			undoneRoleRemovals = append(undoneRoleRemovals, fmt.Sprintf("%s (%s)", n.linkLabel(l), regained))
 		}
 	}
+
 	if len(undoneEvictions) > 0 {
 		warnings = append(warnings, LimitWarning{
 			"rulings", "these evictions or revocations ended when their signer was evicted: " + listFirst(undoneEvictions),

@@ -22,6 +22,7 @@ func (p *planner) vouch() error {
 		own.Out, own.Joins = false, 0
 		p.add(p.exempt(own, nil, nil))
 	}
+
 	switch {
 	case l == nil && len(p.Rulings) == 0:
 		return fmt.Errorf("vouch: the admission chain of %s is %w; "+
@@ -30,11 +31,13 @@ func (p *planner) vouch() error {
 		p.warn("no member has a record of %s, so another revocation record may still apply to it", p.Name)
 		return nil
 	}
+
 	if err := p.reinstate(l); err != nil {
 		return err
 	}
 	p.confirmOlderKeep(l)
 	p.acceptUndone(l)
+
 	// Allow lists refuse a member while one of its earlier chains is evicted, so reinstate those chains too.
 	for _, old := range p.historyWith(p.Rulings...).Evaded(l.Chain) {
 		planned := slices.Clone(p.Rulings)
@@ -46,6 +49,7 @@ func (p *planner) vouch() error {
 			p.warn("an earlier eviction of %s stands, so only the lists that have allowed it again accept it (%v)", p.Name, err)
 		}
 	}
+
 	p.discardUnseen(l)
 	return nil
 }

@@ -192,18 +192,21 @@ func Missing(now time.Time, silent, live []Record) []Record {
 			standingJoined = max(standingJoined, at)
 		}
 	}
+
 	counted := map[pki.Key]bool{}
 	silent = slices.DeleteFunc(silent, func(r Record) bool {
 		duplicate := counted[r.Chain.Subject()]
 		counted[r.Chain.Subject()] = true
 		return duplicate || joinedByName[r.Name] > r.Absence.Since
 	})
+
 	slices.SortStableFunc(silent, func(a, b Record) int { return cmp.Compare(b.Absence.Since, a.Absence.Since) })
 	silent = together(silent)
 	if len(silent) <= len(live) {
 		replacedBefore := max(standingJoined, now.Add(-StandingPatience).UnixMilli())
 		silent = together(slices.DeleteFunc(silent, func(r Record) bool { return r.Standing() && r.Absence.Since < replacedBefore }))
 	}
+
 	// Fewer than one in missingShare members are affected.
 	if len(silent)*missingShare < len(silent)+len(live) {
 		return nil
@@ -221,10 +224,12 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	if !slices.ContainsFunc(absent, Record.Standing) {
 		return nil
 	}
+
 	joined := map[pki.Key]int64{} // the first admission of each member, because a renewal does not make a member young again
 	for _, e := range t.entries {
 		joined[e.Chain.Subject()] = min(e.Chain.IssuedAt(), cmp.Or(joined[e.Chain.Subject()], e.Chain.IssuedAt()))
 	}
+
 	// youngPodAt reports whether r is a member of a standing token that had joined less than limit before the time at.
 	youngPodAt := func(r Record, at int64, limit time.Duration) bool {
 		return r.Standing() && at-1000*cmp.Or(joined[r.Chain.Subject()], r.Chain.IssuedAt()) < limit.Milliseconds()
@@ -232,6 +237,7 @@ func (t *Table) Departed(now time.Time, absent, live []Record) map[pki.Key]bool 
 	shortLived := func(r Record) bool {
 		return youngPodAt(r, r.Absence.Since, min(max(shortLife, now.Sub(time.UnixMilli(r.Absence.Since))), StandingPatience))
 	}
+
 	lost := lists.Filter(absent, func(r Record) bool { return r.Absence.Silent && !shortLived(r) })
 	departed := map[pki.Key]bool{}
 	for _, r := range lists.Filter(absent, shortLived) {

@@ -215,6 +215,7 @@ func (t *Table) trim() {
 			permanent = append(permanent, e)
 		}
 	}
+
 	classes := [][]*entry{byPriority(permanent, 0), byPriority(standing, 0), byPriority(evicted, 0), byPriority(listed, 0)}
 	for len(ordered) < len(t.entries) {
 		for i, share := range []int{4, 1, 1, 1} {
@@ -223,6 +224,7 @@ func (t *Table) trim() {
 			classes[i] = classes[i][n:]
 		}
 	}
+
 	t.entries = nil
 	t.bytes = 0
 	t.rewrite = true // appending to the file cannot remove a record
@@ -244,6 +246,7 @@ func byPriority(entries []*entry, depth int) []*entry {
 	if len(entries) <= 1 {
 		return entries
 	}
+
 	var branches [][]*entry
 	index := map[pki.Key]int{}
 	for _, e := range entries {
@@ -259,6 +262,7 @@ func byPriority(entries []*entry, depth int) []*entry {
 		}
 		branches[i] = append(branches[i], e)
 	}
+
 	turn := make(map[*entry]int, len(entries))
 	for _, branch := range branches {
 		for i, e := range byPriority(branch, depth+1) {

@@ -74,12 +74,14 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 	l := v.lane(m)
 	took := now.Sub(c.began)
 	wasTimed := m.timed() // classify and observe can change that
+
 	p.running--
 	v.running--
 	l.running--
 	l.unanswered = 0
 	m.classify(o)
 	p.noteOutcome(now, c, o)
+
 	completed := o == Succeeded && !m.streams() && m != &p.untimed
 	// A call that was cut short shows only that the response would have taken longer. Its duration is used only if it
 	// exceeds the estimate, or if the call timed out and there is no estimate yet.
@@ -93,6 +95,7 @@ func (p *Policy) Finish(now time.Time, c *Call, o Outcome) (changed bool) {
 		c.correctBaseline(took)
 	}
 	c.advanceSlowStart(o, took, completed || overdue)
+
 	if o == TimedOut && !p.Ordered && m.alsoTimesOutElsewhere(now, v) {
 		o = Failed // the method may be a long poll, so the timeout must not eject the provider
 	}

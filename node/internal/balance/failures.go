@@ -154,12 +154,14 @@ func (p *Policy) noteOutcome(now time.Time, c *Call, o Outcome) {
 	case o != TimedOut: // a long poll can time out while all other methods work
 		v.errors++
 	}
+
 	if !f.failing {
 		p.forgive(m, v.Tier)
 	}
 	v.usage.fail()
 	f.add(c.others)
 	p.compareFailures(m)
+
 	if f.failing {
 		v.brokenUntil = now.Add(firstPause)
 	} else if !v.breaker.ejected() {
@@ -196,20 +198,24 @@ func (p *Policy) compareFailures(m *method) {
 	if p.Ordered {
 		return
 	}
+
 	p.sums = p.sums[:0]
 	for _, group := range p.groups {
 		p.sums = append(p.sums, m.tallyOf(group))
 	}
+
 	for _, v := range p.providers {
 		f := v.failuresOf(m)
 		if f == nil {
 			continue
 		}
+
 		counted := !f.failing // tallyOf has left out the failing providers
 		f.failing = false
 		if f.failed < minFailures || !v.Usable() {
 			continue
 		}
+
 		for i, others := range p.sums {
 			if counted && v.Tier == p.groups[i][0].Tier {
 				// Subtract the provider from the sum of its own group.

@@ -30,6 +30,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		if len(connected) == p.width {
 			break
 		}
+
 		switch {
 		case v.state == Ready && v.breaker.ejected():
 			return offer{best: v} // a probe
@@ -46,6 +47,7 @@ func (p *Policy) offer(now time.Time, c *Call, group []*Provider) (o offer) {
 		considered++
 	}
 	p.members = connected
+
 	connected, o.full = withCapacity(now, c.method, connected)
 	o.best = leastLoaded(now, c.method, connected)
 	if len(p.groups) > 1 { // otherwise, calls cannot overflow
@@ -87,6 +89,7 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 			fastest, secondFastest = min(fastest, bound), min(secondFastest, max(fastest, bound))
 		}
 	}
+
 	leastCost := math.Inf(1)
 	for _, v := range members {
 		l := v.lane(m)
@@ -97,6 +100,7 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 			if len(members) == 2 || l.queueAge(now) < queueMemory {
 				reference = fastest
 			}
+
 			excess := l.atLeast(l.recent) - l.relief() - reference
 			if excess > outlier {
 				l.avoided = now
@@ -104,6 +108,7 @@ func leastLoaded(now time.Time, m *method, members []*Provider) (best *Provider)
 			}
 			cost *= math.Exp(max(0, excess-tolerance))
 		}
+
 		winsTie := best != nil && cost == leastCost && v.turn < best.turn
 		if best == nil || cost < leastCost || winsTie {
 			best, leastCost = v, cost

@@ -29,6 +29,7 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 	if near.delay == 0 || near.best.needsCall(c.method) {
 		return near.best
 	}
+
 	l := near.queuing.lane(c.method)
 	chosen := near
 	unloaded := math.Exp(l.baseline.mean)
@@ -38,6 +39,7 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 		if bestCaseSeconds >= chosenSeconds {
 			continue
 		}
+
 		if chosen.narrow && p.width < MaxWidth { // the rest of the nearer group comes first
 			p.widen(now, p.width+1)
 			break
@@ -45,6 +47,7 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 		if chosen.idle != nil || now.Sub(chosen.connecting) < HeadStart {
 			break // the chosen group has a provider that is not connected yet
 		}
+
 		far := p.offerFarther(now, c, group)
 		if far.full {
 			continue
@@ -61,6 +64,7 @@ func (p *Policy) nearestThatCan(now time.Time, c *Call, near offer, groups [][]*
 			break // this group is about to connect, so do not try an even farther one
 		}
 	}
+
 	if chosen.best != near.best {
 		c.bypassed = near.queuing
 		l.avoided = now
@@ -93,6 +97,7 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 	if l.doubt < 1 && !timingDue {
 		return nil
 	}
+
 	nearTally := l.tallyOf(groups[0])
 	for _, group := range groups[1:] {
 		farTally := l.tallyOf(group)
@@ -103,6 +108,7 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 		if !mayFailLess && !mayBeFaster {
 			continue
 		}
+
 		if o := p.offerFarther(now, c, group); o.best != nil {
 			doubtSpent := 1.0
 			if nearTally.evidence(farTally) > minEvidence/2.0 {
@@ -118,6 +124,7 @@ func (p *Policy) comparison(now time.Time, c *Call, near *Provider, groups [][]*
 			return nil // the group is still connecting, so a later call makes the comparison
 		}
 	}
+
 	// No farther group can be compared, so the comparison is no longer due.
 	l.doubt = 0
 	if timingDue {

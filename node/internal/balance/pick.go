@@ -30,12 +30,14 @@ func (d Decision) none() bool { return d.Provider == nil && !d.Wait }
 func (p *Policy) Pick(now time.Time, c *Call) Decision {
 	c.method = p.method(c.Method)
 	p.review(now, c.method)
+
 	if !c.Waiting.IsZero() {
 		p.waiting = max(0, p.waiting-1)
 	}
 	if demand := p.running + p.waiting + 1; demand > MinWidth {
 		p.widen(now, 2*demand) // twice the demand, because other callers use the same providers
 	}
+
 	c.skipDraining = true
 	d := p.pickByHealth(now, c)
 	if d.none() {
@@ -47,6 +49,7 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 		// Try a provider that has already refused the call, so that the caller gets that provider's own error.
 		d = p.lastResort(now, p.groups, &Call{})
 	}
+
 	if d.Provider != nil {
 		p.begin(now, c, d.Provider)
 	} else if d.Wait {
@@ -80,6 +83,7 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 	for i, group := range groups {
 		o := p.offer(now, c, group)
 		burst := o.best != nil && o.best.lane(c.method).running > 0 && p.inBurst(now, c, o.best.lane(c.method).began)
+
 		// Each new call adds a connection, except the first: a program that makes one call needs only one.
 		furtherCall := c.Waiting.IsZero() && (p.calls > 0 || p.waiting > 1)
 		noneReady := o.best == nil && now.Sub(o.connecting) >= HeadStart
@@ -88,10 +92,12 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 			p.connect(now, o.idle)
 			o.connecting = now
 		}
+
 		connecting = latest(connecting, o.connecting)
 		if o.best == nil {
 			continue
 		}
+
 		// A burst waits for the pending connections, so that its calls do not all stay at the first provider.
 		if burst && c.hold(now, connecting).Wait {
 			return c.hold(now, connecting)
@@ -101,11 +107,13 @@ func (p *Policy) pickFrom(now time.Time, c *Call, groups [][]*Provider) Decision
 		if (p.Starting || p.measuring) && p.running > 0 && p.inBurst(now, c, p.lastCall) && c.hold(now, p.started).Wait {
 			return c.hold(now, p.started)
 		}
+
 		if p.Ordered || o.best.breaker.ejected() {
 			return Decision{Provider: o.best}
 		}
 		return Decision{Provider: p.nearestThatCan(now, c, o, groups[i:])}
 	}
+
 	switch {
 	case connecting.IsZero():
 		return p.lastResort(now, groups, c)

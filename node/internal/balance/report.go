@@ -111,10 +111,12 @@ func (v *Provider) condition(now time.Time) (c Condition) {
 	}):
 		return Failing
 	}
+
 	for _, l := range v.lanes {
 		if l == nil {
 			continue
 		}
+
 		avoided := now.Sub(l.avoided) < overflowLife
 		queues := now.Sub(l.queued.at) < overflowLife && l.running > 1 && l.recent.load > l.baseline.load+tolerance
 		// If the response time per call in flight is still near the baseline, the load explains the delay.

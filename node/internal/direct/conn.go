@@ -67,6 +67,7 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 		chans.Sleep(c.open, closeWait)
 		return cmp.Or(c.open.Err(), err)
 	}
+
 	c.mu.Lock()
 	c.next, c.pending = next, pending
 	err := cmp.Or(c.open.Err(), pending.SetReadDeadline(c.readBy))
@@ -77,10 +78,12 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	if err != nil {
 		return fail(err)
 	}
+
 	// The edge switches first. The caller switches once it has the edge's count.
 	if p.edge {
 		c.switchWrites(p)
 	}
+
 	// There is no deadline, because the peer may have switched already.
 	count, err := p.receive(next, countMessage)
 	if err != nil && p.edge { // the edge has switched its writes, so it cannot return to the first socket
@@ -89,11 +92,13 @@ func (c *movable) move(next net.Conn, p prover, deadline time.Time) error {
 	} else if err != nil {
 		return fail(err)
 	}
+
 	c.update(func() { c.count = count })
 	_ = decided.Close()
 	if !p.edge {
 		c.switchWrites(p)
 	}
+
 	select {
 	case <-c.drained:
 		// A relay delivers what precedes an EOF, and the other direction is empty.

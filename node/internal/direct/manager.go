@@ -98,11 +98,13 @@ func (m *Manager) callerObstacle(s *Session, programs bool) State {
 func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	// Trying is zero, so this picks the first obstacle, if there is one.
 	state = cmp.Or(s.outcome.State, m.obstacle(), state)
 	if state == Trying {
 		s.remote = to.Addr()
 	}
+
 	stalledUntil := m.stalledUntil(s)
 	switch {
 	case state != Trying:
@@ -120,6 +122,7 @@ func (m *Manager) start(s *Session, state State, to netip.AddrPort) State {
 		go m.run(s, to)
 	}
 	s.outcome.State = state
+
 	if m.sessions == nil {
 		m.sessions = map[pki.ID][]*Session{}
 	}
@@ -150,8 +153,10 @@ func (m *Manager) run(s *Session, to netip.AddrPort) {
 	if errors.Is(err, context.Canceled) {
 		return // a short-lived connection says nothing about the routers
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	f := m.failureOf(s)
 	withoutThisFailure := func() []failure { return slices.DeleteFunc(m.failures, func(other failure) bool { return other == f }) }
 	s.outcome.State = Failed

@@ -89,9 +89,11 @@ func (s *Session) Review(now time.Time, signs Signs) Action {
 		}
 		*w = watch{traffic: w.traffic, pause: w.pause}
 	}
+
 	if signs.Outage {
 		w.outage = now
 	}
+
 	// A silence that includes an outage proves nothing, because the peer may have closed the connection unnoticed.
 	excused := w.outage.After(signs.LastRead)
 	switch {

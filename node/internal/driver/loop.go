@@ -280,6 +280,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 			f(effects)
 		}
 	}
+
 	l.save(&effects)
 	if l.fatal != nil {
 		if j != nil {
@@ -288,6 +289,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 		}
 		return
 	}
+
 	for i := range l.hooks {
 		if f := l.hooks[i].Effects; f != nil && l.machine != nil {
 			f(l.machine, effects)
@@ -300,6 +302,7 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 	for _, v := range effects.Visits {
 		l.dialSeed(v)
 	}
+
 	if j != nil {
 		close(j.done)
 	}

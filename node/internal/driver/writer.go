@@ -139,6 +139,7 @@ func (l *Loop) advanceWriter() {
 		l.recordResult(now, b)
 		l.complete(b, b.err)
 	}
+
 	failure := w.err()
 	cannotRetry := failure != nil && (now.Before(w.again) || l.machine == nil)
 	if l.fatal != nil || cannotRetry {
@@ -148,6 +149,7 @@ func (l *Loop) advanceWriter() {
 		}
 		return
 	}
+
 	if failure != nil {
 		// The changes since the failure are only in memory, so the retry writes the whole state.
 		w.next().hasten().whole = true
@@ -291,6 +293,7 @@ func (l *Loop) SaveAll(ctx context.Context, submit Submit) error {
 	if err != nil || b == nil {
 		return err
 	}
+
 	err = b.wait(ctx)
 	if err == nil {
 		err = b.seedsErr
@@ -314,6 +317,7 @@ func (l *Loop) FinalFlush() error {
 		l.SaveSeeds()
 	}
 	l.Commit()
+
 	timeout := time.After(flushTimeout)
 	inTime := true
 	for b := w.last(); inTime && b != nil && !b.completed(); {
@@ -326,10 +330,12 @@ func (l *Loop) FinalFlush() error {
 			inTime = false
 		}
 	}
+
 	// The saved operations have released their calls to peers. Give those calls time to finish.
 	if mayHoldSends && inTime {
 		l.awaitCalls()
 	}
+
 	if !inTime || !l.blockOn(w.last(), timeout) {
 		for _, b := range w.pending() {
 			b.result = ErrFlushTimeout

@@ -70,12 +70,14 @@ func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 		}
 		return
 	}
+
 	if event.Name != "" {
 		l.Trail.SetName(event.Peer, event.Name)
 	}
 	if n := l.counts[event.Kind]; n != nil {
 		n.Add(1)
 	}
+
 	if !l.admit(&event) {
 		if event.Kind == gossip.KindDenied {
 			l.AuditDenial(event, attrs...)
@@ -83,6 +85,7 @@ func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 		return
 	}
 	l.Ring.Add(time.Now(), event)
+
 	level := slog.LevelInfo
 	switch event.Severity {
 	case gossip.Warning:
@@ -91,6 +94,7 @@ func (l *Log) Emit(event gossip.Notice, attrs ...any) {
 		level = slog.LevelError
 	case gossip.Info:
 	}
+
 	args := []any{"detail", event.Detail}
 	if !event.Peer.IsZero() {
 		args = append(args, "peer", event.Peer.Short(), "name", event.Name)

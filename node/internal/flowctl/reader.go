@@ -124,6 +124,7 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 			r.previous = 0
 			r.reserve(&r.messages, &r.path.budget.messages, 0)
 		}
+
 		if err := r.stream.ReadMessageHeader(header); err != nil {
 			return err
 		}
@@ -132,17 +133,20 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 		if !r.split {
 			return nil
 		}
+
 		r.piece.compressed = r.keepCompressed && header[0] == compressedFlag
 		if r.piece.compressed {
 			header[0] = 0 // so that gRPC does not decompress it
 			r.piece.Total = int(min(size, math.MaxInt32))
 			r.piece.first = true
 		}
+
 		if r.holdWhole(size, header[0] != 0) {
 			return nil
 		}
 		r.piece.Total, r.left = int(size), int(size)
 	}
+
 	// Present the next piece to the parser as an uncompressed message of its own.
 	n := min(r.left, pieceSize)
 	r.piece.first = r.left == r.piece.Total

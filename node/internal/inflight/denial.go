@@ -78,6 +78,7 @@ func (r *Rule) denial(m allow.Member) *status.Status {
 	if len(r.others) > 0 && !slices.ContainsFunc(r.others, func(l allow.List) bool { return l.Check(m) == nil }) {
 		list = r.others[0]
 	}
+
 	var text string
 	code := codes.PermissionDenied
 	switch err := list.Check(m); {
@@ -94,6 +95,7 @@ func (r *Rule) denial(m allow.Member) *status.Status {
 	default:
 		text = fmt.Sprintf("forward %s: provider %s is not in the forward's allow list%s", r.service, m.ID, list.Accepts())
 	}
+
 	why := status.New(code, text)
 	if roles := list.Roles(); len(roles) > 0 {
 		info := &errdetails.ErrorInfo{Domain: roleDomain, Reason: "ROLE_REQUIRED", Metadata: map[string]string{"role": roles[0]}}

@@ -88,6 +88,7 @@ func (t *Tracker) logFailure(l *failureLog, f Failure) {
 	if !t.config.Log.Enabled(ctx, level) {
 		return
 	}
+
 	attrs := []slog.Attr{slog.String("service", Printable(f.Service))}
 	if f.Method != "" {
 		attrs = append(attrs, slog.String("method", Printable(f.Method)))
@@ -103,6 +104,7 @@ func (t *Tracker) logFailure(l *failureLog, f Failure) {
 	if suppressed > 0 {
 		attrs = append(attrs, slog.Int("suppressed", suppressed))
 	}
+
 	t.config.Log.LogAttrs(ctx, level, "call failed", attrs...)
 }
 

@@ -115,10 +115,12 @@ type estimate struct {
 func (t *Tracker) estimate() (e estimate) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	cutoff := time.Now().Add(-stallTime).UnixNano()
 	for conn := range t.conns {
 		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
 		e.backlog += h.backlog
+
 		for c := range conn.tracked {
 			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
 			if since := cmp.Or(c.sending[Response].Load(), c.sending[Request].Load()); since != 0 && since <= cutoff {
@@ -133,6 +135,7 @@ func (t *Tracker) estimate() (e estimate) {
 				h.held += s.held
 			}
 		}
+
 		slices.SortFunc(h.stalled, func(a, b stall) int { return cmp.Compare(a.since, b.since) })
 		e.holders = append(e.holders, h)
 		e.held += h.held

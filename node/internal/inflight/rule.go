@@ -73,6 +73,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 		ctx: ctx, rule: r, conn: conn, method: method, peer: peer, lastPeer: peer, chain: from.Chain, began: time.Now(), abort: abort,
 		by: r.side.party(), balancedTunnel: r.side == Server && method == "" && HasAlternative(ctx),
 	}
+
 	t.mu.Lock()
 	r.stats.Calls++
 	var why *status.Status
@@ -85,6 +86,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	if why == nil {
 		why = status.Convert(r.checkCapacity(ctx, conn, peer, method))
 	}
+
 	if why != nil {
 		now := time.Now()
 		r.count(now, method, why.Code(), false)
@@ -93,6 +95,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 		r.logFailure(failure)
 		return nil, r.deny(peer, why)
 	}
+
 	r.calls[c], conn.tracked[c] = struct{}{}, struct{}{}
 	r.stats.Running++
 	if c.balancedTunnel {
@@ -106,6 +109,7 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 		t.loopbackTunnels++
 	}
 	t.mu.Unlock()
+
 	conn.Enter()
 	return c, nil
 }

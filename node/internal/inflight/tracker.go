@@ -359,6 +359,7 @@ func (c *Call) End(err error) error {
 	r, t := c.rule, c.rule.tracker
 	c.conn.Leave()
 	now := time.Now()
+
 	t.mu.Lock()
 	if c.aborted != nil {
 		err = c.aborted.Err()
@@ -367,6 +368,7 @@ func (c *Call) End(err error) error {
 	} else {
 		c.responsesInTransit(now)
 	}
+
 	delete(r.calls, c)
 	delete(c.conn.tracked, c)
 	t.running[r.side]--
@@ -381,6 +383,7 @@ func (c *Call) End(err error) error {
 	} else if c.conn.kind == Local {
 		t.lastUsed = now
 	}
+
 	if r.side == Client && status.Code(err) != codes.PermissionDenied {
 		// The provider counts as in use; see RecentPeers.
 		r.recent.note(c.peer, c.began)
@@ -389,6 +392,7 @@ func (c *Call) End(err error) error {
 	if c.balancedTunnel {
 		r.stats.BalancedTunnels--
 	}
+
 	code := CodeOf(c.ctx, c.began, err)
 	took := now.Sub(c.began)
 	var failure Failure
@@ -406,6 +410,7 @@ func (c *Call) End(err error) error {
 	if !c.timed {
 		r.stats.observe(took)
 	}
+
 	drained := r.takeDrained()
 	t.mu.Unlock()
 	r.logFailure(failure)

@@ -56,11 +56,13 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 	if err != nil {
 		return Admissions{}, err
 	}
+
 	out := Admissions{Reached: len(result.Reached), Missed: result.Missed}
 	if !exhaustive(s, result) {
 		out.Gap = gap(s, result)
 	}
 	read := f.directory.admissionReader(l, local)
+
 	// Collect the nodes whose records have a gap, and the latest time before which records may be missing.
 	since := local.Since
 	incomplete := []string{}
@@ -78,6 +80,7 @@ func (f *Finder) Admissions(ctx context.Context, peer string, subjects []uint64)
 			incomplete = append(incomplete, a.Name)
 		}
 	}
+
 	if len(incomplete) > 0 {
 		out.Incomplete = append(out.Incomplete, fmt.Sprintf("members that were last seen before %s may be missing, "+
 			"because of an upgrade, a lost file or the size limit on %s",
@@ -134,16 +137,19 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 	if err != nil {
 		return fanout.Records{}, err
 	}
+
 	read := d.admissionReader(l, local)
 	records := fanout.Records{Rank: func(answer fanout.Answer) (uint64, bool) {
 		a, ok := read(answer)
 		return admissionRank(a), ok
 	}}
+
 	servers := uint64(len(s.Peers) + 1)
 	for i, r := range local.Records {
 		if !matchesAdmission(l, r) {
 			continue
 		}
+
 		a := wire.Admission{Record: r}
 		hash := r.Chain.Hash()
 		e, listed := s.Get(r.Chain.Subject().ID())
@@ -151,14 +157,17 @@ func (d *Directory) listAdmissions(ctx context.Context, l wire.Lookup, s *overla
 		// reports a share that depends on its ID, so that each record comes from about as many nodes as the constant
 		// copies says.
 		shouldReport := r.Witnessed || l.Peer != "" || (s.Self.ID.Prefix()^binary.BigEndian.Uint64(hash[:]))%servers < copies
+
 		addAnswer := func(a wire.Admission) {
 			records.Answers = append(records.Answers,
 				fanout.Answer{ID: answerID(a.Record), Name: cmp.Or(r.Name, "unknown"), Body: wire.EncodeAdmission(a)})
 		}
+
 		a.Former = r.Former[:min(len(r.Former), admissions.MaxFormer)]
 		if shouldReport && len(a.Former) > 0 {
 			addAnswer(a)
 		}
+
 		a.Former = nil
 		switch {
 		case i == 0: // this node's own record

@@ -51,6 +51,7 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		return fanout.Records{}, err
 	}
 	l.Signed = true
+
 	// Rank validates each answer that this node relays. It also caches the members that the view lacks.
 	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
 		r, ok := d.read(l, a)
@@ -62,6 +63,7 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 		}
 		return r.Sequence, true
 	}}
+
 	var found []wire.Record
 	if s.Self.Mode == pki.Server && !s.Self.Left && d.matches(l, s.Self.Contact) {
 		found = append(found, recordOf(s.Self, true))
@@ -74,9 +76,11 @@ func (d *Directory) Find(ctx context.Context, question []byte, hops int) (fanout
 			found = append(found, r)
 		}
 	}
+
 	for _, r := range found[:min(len(found), MaxProviders)] {
 		records.Answers = append(records.Answers, answer(r, true))
 	}
+
 	// Only a search that would be relayed further counts toward the limits.
 	records.Throttled = len(found) == 0 && hops > 0 && !d.throttle.allow(key(l), hops)
 	return records, nil
@@ -107,6 +111,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 	if l.Admissions {
 		return d.listAdmissions(ctx, l, s)
 	}
+
 	records := fanout.Records{Rank: func(a fanout.Answer) (uint64, bool) {
 		r, ok := d.read(l, a)
 		if !ok {
@@ -114,6 +119,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		}
 		return rank(r), true
 	}}
+
 	if matches(l, s.Self.Contact) {
 		self := recordOf(s.Self, true)
 		if s.Overdue { // its own report outranks those of its peers
@@ -121,11 +127,13 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		}
 		records.Answers = append(records.Answers, answer(self, l.Signed))
 	}
+
 	for _, e := range s.Entries {
 		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {
 			records.Answers = append(records.Answers, answer(listed(l, e), l.Signed))
 		}
 	}
+
 	if l.Lost && !l.Signed {
 		for _, a := range s.Expected {
 			if r := wire.ExpectedRecord(a); matches(l, r.Contact) {

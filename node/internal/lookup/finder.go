@@ -104,6 +104,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 		var raised <-chan struct{}
 		change := changed()
 		wait := pinRefresh
+
 		// A view that holds the whole network already has every match.
 		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
 			var quota int
@@ -119,6 +120,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}
+
 		ready()
 		select {
 		case <-change:

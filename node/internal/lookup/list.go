@@ -62,6 +62,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 	if err != nil {
 		return Listing{}, err
 	}
+
 	records := map[pki.ID]wire.Record{}
 	// Keep the highest-ranking report about each member other than this node.
 	for _, a := range result.Answers {
@@ -69,6 +70,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 			records[r.ID] = r
 		}
 	}
+
 	for _, e := range s.Entries {
 		if !e.Listed || !matches(l, e.Contact) {
 			continue
@@ -78,6 +80,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 			records[e.ID] = local
 		}
 	}
+
 	return Listing{
 		Records: slices.SortedFunc(maps.Values(records), func(a, b wire.Record) int {
 			return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID))

@@ -23,14 +23,17 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	if !q.RequireAnswers || q.Fanout != 0 {
 		return f.engine.Query(ctx, q)
 	}
+
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
 		return fanout.Result{}, err
 	}
+
 	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
 	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
 	listCtx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
+
 	var listing Listing
 	l := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}
 	listed := make(chan error, 1)
@@ -39,15 +42,18 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 		listing, err = f.list(listCtx, l, budget)
 		listed <- err
 	}()
+
 	q.RequireAnswers = false
 	r, err := f.engine.Query(ctx, q)
 	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
 		return r, err
 	}
+
 	why := <-listed
 	lost := takeLost(&listing, s, r)
 	r.Unanswered = unanswered(s, l, listing, r)
 	r.Exhaustive = listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
+
 	// The end of the listing's budget must not look like the end of the caller's context.
 	listedTooLate := errors.Is(why, context.DeadlineExceeded) && ctx.Err() == nil
 	switch {
@@ -65,6 +71,7 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	default:
 		return r, err
 	}
+
 	if err != nil {
 		why = fmt.Errorf("%w; %w", why, err)
 	}
@@ -93,6 +100,7 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 	due := map[pki.ID]fanout.Member{}
 	evicted := map[pki.ID]bool{}
 	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}
+
 	// An answer is due from every matching server that is not evicted.
 	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
 		evicted[m.ID] = m.State == view.Evicted
@@ -100,6 +108,7 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
 		}
 	}
+
 	// The query's own result has more exact reasons, and may name members that the listing lacks.
 	for _, m := range slices.Concat(r.Reached, r.Missed) {
 		e, known := s.Get(m.ID)
@@ -112,6 +121,7 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 			due[m.ID] = m
 		}
 	}
+
 	// A successful answer settles a member. A failed one replaces its reason.
 	for _, a := range r.Answers {
 		switch {
@@ -123,5 +133,6 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 			delete(due, a.ID)
 		}
 	}
+
 	return slices.SortedFunc(maps.Values(due), func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
 }

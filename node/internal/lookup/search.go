@@ -68,12 +68,14 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	if err != nil {
 		return err
 	}
+
 	l.Signed = true
 	known := []*view.Contact{s.Self.Contact}
 	for _, e := range s.Entries {
 		known = append(known, e.Contact)
 	}
 	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !f.directory.matches(l, c) })
+
 	var silent *view.Contact // a match that did not respond
 	var coverage fanout.Coverage
 	for ringIndex, stale := 0, 0; ringIndex < len(rings) && stale <= maxStale; {
@@ -81,6 +83,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 		if optional && ringIndex > 0 && f.directory.throttle.flooded(key(l), quietTime) {
 			break
 		}
+
 		var found []*view.Contact
 		if found, coverage, err = f.ask(ctx, l, known, ringIndex); err != nil {
 			return err
@@ -89,6 +92,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			ringIndex++
 			continue
 		}
+
 		known = append(known, found...)
 		stale++ // counts unless one of these matches responds
 		// Other nodes may report an old record that matches. Drop it if this node has a newer one.
@@ -96,6 +100,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			e, listed := s.Get(c.ID)
 			return listed && e.Sequence > c.Sequence
 		})
+
 		if live, err := f.confirm(ctx, found); len(live) > 0 || err != nil {
 			return err
 		}
@@ -103,6 +108,7 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			silent = found[0]
 		}
 	}
+
 	switch {
 	case silent != nil:
 		return unresponsive(silent)
@@ -165,6 +171,7 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		if err != nil {
 			return nil, err
 		}
+
 		// Poll again only while no member has responded and a probe is still in flight.
 		pending = pending && len(live) == 0 && time.Since(began) < confirmTime
 		if pending && !sleep(ctx, confirmPoll) {

@@ -124,11 +124,13 @@ func decodeSet(b []byte, limit uint64) (s Set, err error) {
 			zeros++
 			continue
 		}
+
 		n = n<<1 | bit
 		width++
 		if width <= zeros {
 			continue
 		}
+
 		at += n
 		if zeros > 62 || at > limit {
 			return nil, errSet
@@ -136,11 +138,13 @@ func decodeSet(b []byte, limit uint64) (s Set, err error) {
 		if inRun {
 			s = append(s, Run{from, at})
 		}
+
 		from = at
 		inRun = !inRun // gaps and runs alternate
 		n = 0
 		zeros, width = 0, 0
 	}
+
 	// The input must end after a whole run, with less than a byte of padding.
 	if inRun || width > 0 || zeros > 7 {
 		return nil, errSet

@@ -86,6 +86,7 @@ func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error)
 	if err != nil {
 		return nil, err
 	}
+
 	if ping, ok := s.Request.(gossip.PingRequest); ok {
 		rtts, err := m.Pool.Measure(ctx, s.To, s.Addresses, ping.Count)
 		if len(rtts) > 0 {
@@ -93,11 +94,13 @@ func (m *Member) Ask(ctx context.Context, s gossip.Send) (gossip.Message, error)
 		}
 		return gossip.PingResponse{RTTs: rtts}, err
 	}
+
 	begun := time.Now()
 	resp, err := transport.Ask(ctx, conn, m.Gate, s.Request)
 	if !transport.Unreached(err) {
 		return resp, err
 	}
+
 	// The call failed for lack of a connection. Try once more if the pool agrees to reconnect.
 	retryCtx, end, ok := m.Pool.Reconnect(ctx, s.To, begun, s.Fresh)
 	if !ok {

@@ -126,6 +126,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	next.before = s.order.now.Load().chains
 	historyChanged := s.history.Swap(history) != history
 	next.lastResorts, next.dead = s.findLastResorts(now, machine)
+
 	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
 		e := machine.Held(p.ID)
 		if e == nil || e.Chain.IsZero() {
@@ -142,16 +143,19 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 			}
 		}
 	}
+
 	next.own = ownStateOf(now, machine)
 	next.chains[s.ID()] = next.own.record.Chain
 	s.order.at = now
 	s.order.changed = false
 	previous := s.order.now.Swap(next)
 	close(previous.replaced)
+
 	lostMembership := previous.own.isMember && !next.own.isMember
 	if historyChanged || len(next.evictedAt) > 0 || lostMembership {
 		s.RecheckAccess()
 	}
+
 	m := s.Member()
 	if m == nil {
 		return // the machine's first turn precedes the pool

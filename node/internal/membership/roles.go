@@ -42,6 +42,7 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 	for _, e := range machine.Entries() {
 		chains = append(chains, e.Chain)
 	}
+
 	// Find the latest chain of each member that has joined with a standing token.
 	for _, c := range chains {
 		if known := s.roles.Load().standing[c.Subject().ID()]; known.IssuedAt() > c.IssuedAt() {
@@ -51,9 +52,11 @@ func (s *Self) publishRoles(machine *gossip.Machine) {
 			next.standing[c.Subject().ID()] = c
 		}
 	}
+
 	if own := wire.EncodeOwnGrants(next.set, machine.Contact().Chain); len(own) <= maxPresented {
 		next.own = own
 	}
+
 	old := s.roles.Swap(next)
 	if machine.RolesSynchronized() && !s.RolesSynchronized() {
 		close(s.rolesSynchronized)

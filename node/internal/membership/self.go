@@ -142,21 +142,25 @@ func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 		s.trust.Store(machine.Trust())
 		s.enforce(machine.Trust())
 	}
+
 	s.order.changed = s.order.changed || effects.Order || effects.Trust
 	if !s.order.now.Load().own.describes(machine.Contact()) {
 		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing.
 		s.order.changed = true
 		s.order.at = time.Time{}
 	}
+
 	now := time.Now()
 	if s.order.changed && !now.Before(s.order.next()) {
 		s.publishOrder(now, machine)
 	}
+
 	for _, event := range effects.Notices {
 		if event.Kind == gossip.KindDead {
 			s.declaredDead(now, machine, event.Peer)
 		}
 	}
+
 	s.contact.Store(machine.Contact())
 	s.publishHold(now, machine)
 }

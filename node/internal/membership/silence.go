@@ -146,6 +146,7 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 	if m == nil || now.Before(s.silence.next) {
 		return
 	}
+
 	// Silence says nothing about a peer if this node itself was paused, or has heard from nobody while its calls fail.
 	paused := now.Sub(s.silence.reviewed) > 2*patience.Heard
 	cutOff := now.Sub(s.silence.failed) < patience.Heard && m.Registry.SinceRead(pki.ID{}) > patience.Heard
@@ -156,6 +157,7 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 		path.Removed = removed
 		return path
 	})
+
 	for _, r := range s.order.now.Load().lastResorts {
 		if d, ok := s.doubt(now, machine, machine.Held(r.ID)); !ok || d != r.Doubt {
 			s.order.changed = true
@@ -164,12 +166,14 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 			toProbe = append(toProbe, r.ID)
 		}
 	}
+
 	s.silence.reviewed = now
 	s.silence.urgent = len(toProbe) > 0
 	if !s.silence.urgent {
 		s.silence.next = now.Add(reviewEvery)
 		return
 	}
+
 	s.silence.next = now.Add(reviewSoon)
 	for _, id := range toProbe {
 		machine.Await(now, id)

@@ -171,6 +171,7 @@ type Backoff struct {
 func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)) (net.Conn, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	presumedRejected := len(b.rejected) >= maxRejected && address != b.good
 	retry := b.proxy == via.String() && (b.rejected[address] || presumedRejected)
 	if retry {
@@ -180,9 +181,11 @@ func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)
 		b.retrying = true
 		defer func() { b.retrying = false }()
 	}
+
 	b.mu.Unlock()
 	conn, err := dial()
 	b.mu.Lock()
+
 	// A success or a change of the proxy URL starts over.
 	if err == nil || b.proxy != via.String() {
 		b.proxy = via.String()
@@ -190,6 +193,7 @@ func (b *Backoff) Do(via *url.URL, address string, dial func() (net.Conn, error)
 		b.rejected = map[string]bool{}
 		b.delay = 2 * time.Second
 	}
+
 	if via.User != nil && LoginFailed(err) {
 		if retry {
 			b.delay = min(2*b.delay, time.Minute)

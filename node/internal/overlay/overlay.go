@@ -66,14 +66,17 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 	s.Isolated = m.Stranded()
 	s.Lost = m.Lost(now)
 	s.Expected = m.Expected(now)
+
 	for _, p := range m.Order(now) {
 		s.Peers = append(s.Peers, peerOf(m.Held(p.ID), p))
 	}
+
 	for _, e := range m.Entries() {
 		s.Entries = append(s.Entries, Entry{
 			Contact: e.Contact, State: e.State, Listed: e.Listed(), Stalled: e.Reason == stale.Stalled.String(),
 			Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
 		})
+
 		// These peers are not in the query order, but a complete result must account for them.
 		unreachable := e.State == view.Alive && e.Unreachable
 		unheard := e.State == view.Unheard && e.Active

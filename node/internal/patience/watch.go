@@ -103,11 +103,13 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	if s.called.IsZero() && f.LastCall.After(s.began) {
 		s.called = f.LastCall
 	}
+
 	pingDue := s.began.Add(Ping)
 	busyWhenDue := f.Busy && now.After(pingDue)
 	if s.pinged.IsZero() && (busyWhenDue || f.LastCall.After(pingDue)) {
 		s.pinged = latest(pingDue, f.LastCall) // the ping of an idle connection counts from its next call
 	}
+
 	if s.outage.IsZero() && (f.Doubted || f.Deaf) {
 		s.outage = now
 	}
@@ -119,6 +121,7 @@ func (w *Watch) observe(now time.Time, f Facts) {
 	} else if s.over.IsZero() && !s.outage.IsZero() && f.Answered.After(s.outage) {
 		s.over = now
 	}
+
 	if f.Doubted && !f.Alternative {
 		w.alone = now
 	}
@@ -134,10 +137,12 @@ func (w *Watch) ends(now time.Time, f Facts) bool {
 	if lostAccess || failsOver {
 		return true
 	}
+
 	// In all other cases, the connection stays until a ping has gone unanswered for PingTimeout.
 	if s.pinged.IsZero() || now.Sub(s.pinged) < PingTimeout {
 		return false
 	}
+
 	switch {
 	case f.Left:
 		return true

@@ -80,12 +80,14 @@ func (h *Hub) Pass(from Caller) {
 		return
 	}
 	defer h.finish(c)
+
 	proofTimer := time.AfterFunc(ProofTime, func() {
 		if !c.isProven() {
 			c.cancel()
 		}
 	})
 	defer proofTimer.Stop()
+
 	edgeConn, err := c.await()
 	if err != nil {
 		return
@@ -94,6 +96,7 @@ func (h *Hub) Pass(from Caller) {
 		_ = from.Conn.Close()
 		_ = edgeConn.Close()
 	})
+
 	var both sync.WaitGroup
 	// The edge's direction has no budget. The caller's starts with the opening, which counts toward UnprovenBytes.
 	both.Go(func() { h.copy(c, from.Conn, edgeConn, nil) })
@@ -131,10 +134,12 @@ func (h *Hub) Pickup(t Ticket, conn net.Conn) bool {
 func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	e := h.edges[from.Opening.edge]
 	if !e.attached() {
 		return nil, ErrNoEdge
 	}
+
 	// Only gossip from known addresses is spaced out. Programs and unproven callers at other addresses have a lower
 	// priority, and the relay's own connections, which have no Conn, are not paced.
 	if from.Known && from.Conn != nil && !from.Opening.programs {
@@ -144,6 +149,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		}
 		e.admitted = time.Now()
 	}
+
 	limiter := e.unknown
 	if from.Known {
 		limiter = e.known
@@ -152,6 +158,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		h.reached(LimitConnections, e.id)
 		return nil, errTooMany
 	}
+
 	c := &call{
 		edge: e, epoch: e.session.credentials.Epoch, programs: from.Opening.programs, unknownHost: !from.Known,
 		pickup: make(chan net.Conn, 1), proven: make(chan struct{}),
@@ -162,6 +169,7 @@ func (h *Hub) offer(ctx context.Context, from Caller) (*call, error) {
 		from.Proven()
 	})
 	_, _ = rand.Read(c.ticket[:]) // never fails
+
 	h.calls[c.ticket] = c
 	e.calls++
 	e.offers <- Offer{Ticket: c.ticket, Caller: from.Host, Port: from.Port}
@@ -219,6 +227,7 @@ func (h *Hub) copy(c *call, dst, src net.Conn, budget *int) {
 				}
 			}
 		}
+
 		n, ok := h.copyOnce(c, dst, src, small, useLargeBuffer, limit)
 		if !ok {
 			return

@@ -160,6 +160,7 @@ func (h *Hub) endSessions(err error) {
 func (h *Hub) Attach(c Credentials) (*Session, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	e := h.edges[keyOf(c.ID)]
 	switch {
 	case h.stopping:
@@ -177,6 +178,7 @@ func (h *Hub) Attach(c Credentials) (*Session, error) {
 	default:
 		e.session.end(ErrReplaced)
 	}
+
 	if h.edges == nil {
 		h.edges, h.calls = map[edgeKey]*edge{}, map[Ticket]*call{}
 	}

@@ -123,6 +123,7 @@ func (p *pacer) dispatch() {
 		if contested && (len(p.turns[gossipClass]) == 0 || p.favored >= gossipTurns*p.turn()) {
 			c = programClass
 		}
+
 		s := p.turns[c][0]
 		r := s.waiting[c][0]
 		if rate := float64(p.rate.Load()); rate > 0 && !r.canceled.Load() {
@@ -137,6 +138,7 @@ func (p *pacer) dispatch() {
 				p.favored = 0
 			}
 		}
+
 		close(r.granted)
 		s.waiting[c] = s.waiting[c][1:]
 		p.turns[c] = p.turns[c][1:]

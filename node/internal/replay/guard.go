@@ -80,8 +80,10 @@ func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) erro
 	if err := CheckTime(now, sent); err != nil {
 		return err
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if all := g.senders[pki.ID{}]; all != nil && sent <= all.floor {
 		return ErrReplayed
 	}
@@ -90,6 +92,7 @@ func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) erro
 	if sent <= s.floor || slices.Contains(s.recent, q) {
 		return ErrReplayed
 	}
+
 	if sent > s.mark {
 		if err := g.advance(now, from, sent+lease.Milliseconds()); err != nil {
 			return err
@@ -97,6 +100,7 @@ func (g *Guard) Accept(now time.Time, from pki.ID, id [16]byte, sent int64) erro
 		s.mark = sent + lease.Milliseconds()
 		g.senders[from] = s
 	}
+
 	s.recent = append(s.recent, q)
 	if len(s.recent) > MaxPerSender {
 		// Raising the floor keeps the forgotten query from being accepted again.

@@ -128,17 +128,20 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 		}
 		return r, nil
 	}
+
 	var signers []signer
 	for i, link := range c.Links() {
 		if i == 0 {
 			signers = append(signers, signer{key: link.Nominator, mayGrant: All})
 		}
+
 		prefix := c.Until(i)
 		token, standing := c.Token(i)
 		r = Result{}
 		if i == 0 {
 			r.MayGrant = All
 		}
+
 		for _, v := range s.fromAbove(signers, key{link.Nominator, prefix.Hash(), token}) {
 			v.Link = i
 			if v.Decides {
@@ -146,10 +149,12 @@ func (s *Set) Explain(c pki.Chain) (r Result, verdicts []Verdict) {
 			}
 			verdicts = append(verdicts, v)
 		}
+
 		// The members of a standing token get its roles and no others, because they can change their identities.
 		if standing || !prefix.MayNominate() {
 			return Result{Roles: r.Roles}, verdicts
 		}
+
 		_, err := s.rulings.Judge(prefix)
 		self := signer{link.Subject, r.MayGrant, err != nil}
 		if g, ok := s.grants[key{signer: self.key, chain: prefix.Hash()}]; ok && s.void[self.key] == "" {
@@ -222,6 +227,7 @@ func NeedsFounder(s *Set, member pki.Chain, wanted pki.Roles) bool {
 	if _, standing := member.StandingToken(); standing { // the token's link holds the roles of its members
 		subject = member.Until(member.Depth() - 2)
 	}
+
 	last := subject.Depth() - 1
 	mayGrant := func(signer pki.Chain) bool {
 		may := s.Of(signer).MayGrant
@@ -230,6 +236,7 @@ func NeedsFounder(s *Set, member pki.Chain, wanted pki.Roles) bool {
 	if last == 0 { // a root can give roles to itself
 		return !subject.MayNominate() || !mayGrant(subject)
 	}
+
 	var decider pki.Key
 	_, verdicts := s.Explain(subject)
 	for _, v := range verdicts {
@@ -237,6 +244,7 @@ func NeedsFounder(s *Set, member pki.Chain, wanted pki.Roles) bool {
 			decider = v.Signer
 		}
 	}
+
 	for i, link := range subject.Links()[:last] {
 		if link.Nominator == decider { // the remaining ancestors are below the signer that decides
 			return true

@@ -172,11 +172,13 @@ func (t *Table) shrink() {
 	if len(t.entries) <= cmp.Or(t.Limit, Max) && len(t.dropped) <= MaxDropped {
 		return
 	}
+
 	newest, count := map[pki.Key]Signed{}, map[pki.Key]int{}
 	for _, s := range slices.Backward(t.sorted()) {
 		newest[s.Signer] = s
 		count[s.Signer]++
 	}
+
 	excess := len(t.entries) - cmp.Or(t.Limit, Max)
 	for _, s := range t.byPriority(newest, count) {
 		if excess > 0 {
@@ -186,6 +188,7 @@ func (t *Table) shrink() {
 		}
 	}
 	t.removeDropped()
+
 	excess = len(t.dropped) - MaxDropped
 	if excess > 0 {
 		for _, s := range t.byPriority(t.dropped, nil)[:excess] {

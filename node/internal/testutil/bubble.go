@@ -33,12 +33,14 @@ func Bubble(t *testing.T, f func(t *testing.T)) {
 		}
 		t.FailNow()
 	}()
+
 	var skipped atomic.Bool
 	synctest.Test(t, func(t *testing.T) {
 		label <- bubbleLabel.FindString(string(debug.Stack()))
 		// This cleanup runs last. Goroutines that the others wake may still call t.Error, which
 		// panics once the test has completed.
 		t.Cleanup(synctest.Wait)
+
 		returned := false
 		defer func() {
 			skipped.Store(t.Skipped())
@@ -48,9 +50,11 @@ func Bubble(t *testing.T, f func(t *testing.T)) {
 				t.FailNow() // f may have called Fatal on the outer test, which this one would report as a stray Goexit
 			}
 		}()
+
 		f(t)
 		returned = true
 	})
+
 	if skipped.Load() {
 		t.SkipNow()
 	}

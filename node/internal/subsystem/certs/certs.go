@@ -129,6 +129,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error
 	if err != nil {
 		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
+
 	err = driver.Try(ctx, r.Loop.Do, r.NextEpoch)
 	if err == nil {
 		err = r.Loop.Flush(ctx, r.Self.DoWithOrder)
@@ -136,10 +137,12 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error
 	if err != nil {
 		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
+
 	out := admin.Rotated{Leaf: r.Self.Leaf().Claims}
 	if !revoke {
 		return out, nil
 	}
+
 	out.Redialled = r.redial(ctx, m)
 	err = r.Loop.Durably(ctx, r.Loop.Do, func(now time.Time, machine *gossip.Machine) error {
 		err := machine.RevokeLeaves(now)

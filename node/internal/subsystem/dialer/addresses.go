@@ -110,6 +110,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	}
 	own.checkAt = now.Add(interfacesEvery)
 	own.listed = now
+
 	m := d.Self.Member()
 	cfg := d.Settings()
 	hosts := d.Hosts()
@@ -117,6 +118,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 		return
 	}
 	d.dropLost(now, m, hosts)
+
 	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 {
 		return
 	}
@@ -124,6 +126,7 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	if slices.Equal(addresses, own.advertised) {
 		return
 	}
+
 	own.advertised = addresses
 	if err := d.Advertise(now, machine); err != nil {
 		d.Log.Error("failed to advertise new addresses", "error", err)

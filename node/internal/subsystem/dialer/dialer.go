@@ -197,6 +197,7 @@ func (d *Dialer) DialFor(observed string) transport.Dialer {
 		if err != nil {
 			return nil, err
 		}
+
 		return dialFirst(ctx, addresses, func(ctx context.Context, resolved string) (net.Conn, error) {
 			connect, proxied, err := d.connector(address)
 			// Without a resolver, the address still has its host name, which must not reach the proxy.
@@ -206,6 +207,7 @@ func (d *Dialer) DialFor(observed string) transport.Dialer {
 			if err := cmp.Or(err, d.CheckAddress(resolved, observed)); err != nil {
 				return nil, err
 			}
+
 			conn, err := connect(ctx, resolved)
 			if err != nil {
 				return nil, err
@@ -247,10 +249,12 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	if req.Observed == "" && d.CheckAddress(req.Address, "") != nil {
 		return transport.ErrBusy // a relayed caller may be on this host, so a refusal would mislead it
 	}
+
 	if !chans.TrySend(d.reachTests, struct{}{}) {
 		return transport.ErrBusy
 	}
 	defer func() { <-d.reachTests }()
+
 	_, proxied, _ := d.connector(req.Address)
 	limit := Timeout
 	if proxied {
@@ -258,8 +262,10 @@ func (d *Dialer) Reach(ctx context.Context, from pki.ID, req gossip.ReachRequest
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	m := d.Self.Member()
 	err := transport.Found(ctx, transport.PoolConfig{Source: d.Self, Registry: m.Registry, Dial: d.DialFor(req.Observed)}, req.Address, from)
+
 	_, isDNSError := errors.AsType[*net.DNSError](err)
 	// These failures say nothing about the member.
 	proxyUnusable := proxied && (isDNSError || outbound.LoginFailed(err))

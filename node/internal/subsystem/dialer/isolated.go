@@ -96,6 +96,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if err != nil {
 		d.addresses.callFailed()
 	}
+
 	state := &d.isolated
 	if !machine.Isolated() {
 		if state.reported != "" {
@@ -107,6 +108,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if err == nil {
 		return
 	}
+
 	if state.why == "" {
 		// This failure starts a new period, and any remedy is better than remedyCount.
 		state.warnAt, state.remedy = now.Add(isolatedFor), remedyCount
@@ -114,14 +116,17 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	if r := remedyFor(err); r < state.remedy {
 		state.remedy, state.why = r, nodeerr.Plain(err)
 	}
+
 	if now.Before(state.warnAt) {
 		return
 	}
+
 	// The errors of calls can miss a DNS failure: a call can time out before its lookup does, and the dials
 	// of seed addresses are not calls.
 	if err := d.names.recentFailure(); err != nil && state.remedy > remedyDNS {
 		state.remedy, state.why = remedyDNS, err.Error()
 	}
+
 	if text := advice[state.remedy]; text != state.reported {
 		state.reported = text
 		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,

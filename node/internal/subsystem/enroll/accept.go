@@ -62,6 +62,7 @@ func (e *Enroller) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain
 	if acceptor := claim.Binding.Acceptor; acceptor != e.Self.ID() {
 		submit = func(ctx context.Context, f driver.Func) error { return e.Loop.DoFor(ctx, acceptor, f) }
 	}
+
 	var refusal error
 	err = submit(ctx, func(now time.Time, m *gossip.Machine) {
 		if _, known := m.Nomination(claim.Binding.Token); !known {
@@ -72,6 +73,7 @@ func (e *Enroller) Decide(ctx context.Context, claim pki.Claim) (chain pki.Chain
 	if err := cmp.Or(err, refusal); err != nil {
 		return pki.Chain{}, err
 	}
+
 	err = e.Loop.Durably(ctx, submit, func(now time.Time, m *gossip.Machine) (err error) {
 		chain, err = m.Admit(now, claim)
 		return err

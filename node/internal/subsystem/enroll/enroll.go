@@ -114,12 +114,14 @@ func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (to
 	if err := e.prepareRoles(ctx, req); err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)
 	}
+
 	if len(req.Addresses) == 0 {
 		req.Addresses = e.TokenAddresses(ctx)
 	}
 	req.Mode = cmp.Or(req.Mode, pki.Server)
 	req.Life = cmp.Or(req.Life, TokenLife)
 	req.Uses = cmp.Or(req.Uses, 1)
+
 	var refusal error
 	err = e.Loop.Durably(ctx, e.Loop.Do, func(now time.Time, m *gossip.Machine) error {
 		token, nomination, refusal = m.Nominate(now, req)

@@ -80,11 +80,13 @@ func founding(out *admin.Founded, network string, addresses []string, identity, 
 	if err != nil {
 		return store.Founding{}, err
 	}
+
 	out.ID, out.Network = identity.ID().String(), genesis.Network().String()
 	f := store.Founding{Genesis: genesis, Chain: chain}
 	if len(addresses) == 0 {
 		return f, nil
 	}
+
 	// Issue one token for each mode. Their order does not matter.
 	for mode, text := range map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken} {
 		token, nomination, err := tokens.NewNomination(crand.Reader, identity, genesis.Network(), now,

@@ -89,6 +89,7 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 		return admin.Joined{}, fmt.Errorf("join: %w", err)
 	}
 	defer e.endJoin()
+
 	switch _, err := e.Self.Require(); {
 	case err == nil:
 		return admin.Joined{}, fmt.Errorf("join: %w", admin.ErrHasNetwork)
@@ -97,6 +98,7 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 	case !e.Life.Begun():
 		return admin.Joined{}, fmt.Errorf("join: %w: the node is not running yet", admin.ErrInvalid)
 	}
+
 	addresses := token.Addresses
 	if at != "" {
 		if err := pki.CheckAddress(at); err != nil {
@@ -108,14 +110,17 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 		return admin.Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
 			admin.ErrInvalid)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, JoinTimeout)
 	defer cancel()
 	ctx, unbind := e.Life.Bind(ctx)
 	defer unbind()
+
 	listeners, err := e.Listen(token.Mode)
 	if err != nil {
 		return admin.Joined{}, fmt.Errorf("join: %w", err)
 	}
+
 	joined, err := e.joinAt(ctx, token, addresses, listeners)
 	if err != nil && e.Self.Member() == nil { // a membership that has started owns the listeners
 		listeners.Close()
@@ -137,6 +142,7 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 		if joined.Advice != "" {
 			e.Alerts.Warn("joined, but the network may be unreachable", "detail", joined.Advice)
 		}
+
 		switch {
 		case err == nil && joined.Warning != "":
 			e.Alerts.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
@@ -150,6 +156,7 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 			// A retry would not help: the failure is not a lack of connectivity, or the only address is a gossip port.
 			return err
 		}
+
 		if ctx.Err() != nil {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(last, err))
 		}
@@ -157,6 +164,7 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 		if time.Since(time.Unix(token.NotAfter, 0)) > pki.Tolerance {
 			return nodeerr.Also(fmt.Errorf("%w; the token expired by this machine's clock, so issue a new one", err), admin.ErrRefused)
 		}
+
 		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
 		e.Alerts.Warn("cannot reach any member to join, retrying", "error", err, "after", wait.String())
 		select {
@@ -253,6 +261,7 @@ func (e *Enroller) joinOnce(
 			}
 			return joined, nil
 		}
+
 		if errors.Is(err, errNotSaved) {
 			return admin.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
 		}
@@ -264,6 +273,7 @@ func (e *Enroller) joinOnce(
 			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, errs[len(errs)-1])
 		}
 	}
+
 	err := errors.Join(errs...)
 	if !errors.Is(err, transport.ErrOtherNetwork) && (errors.Is(err, transport.ErrUnreachable) || ctx.Err() != nil) {
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
@@ -291,8 +301,10 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	if dialedBack && slices.ContainsFunc(out.Acceptor.Addresses, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
 		return ""
 	}
+
 	limited, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
+
 	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
 	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
 	ids := lists.Map(members, func(c *view.Contact) string { return c.ID.String() })
@@ -306,6 +318,7 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 	if err == nil || ctx.Err() != nil {
 		return ""
 	}
+
 	advice := "this node is isolated until you " + exposeAdvice(out.Acceptor)
 	switch {
 	case !dialedBack && strings.Contains(err.Error(), nat64.NoRoute):

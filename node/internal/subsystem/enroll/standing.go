@@ -46,12 +46,14 @@ func (e *Enroller) joinSigned(
 		return out, err
 	}
 	defer func() { _ = conn.Close() }()
+
 	peekCtx, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
 	welcome, err := transport.Peek(peekCtx, conn, leaf, cmp.Or(network, leaf.Network.Pin()))
 	if err != nil {
 		return out, err
 	}
+
 	now := time.Now()
 	chain, err := sign(welcome.Genesis, e.Self.Identity.Key(), now)
 	if err == nil {
@@ -60,6 +62,7 @@ func (e *Enroller) joinSigned(
 	if err != nil {
 		return out, err
 	}
+
 	out.Admission = transport.Admission{Genesis: welcome.Genesis, Acceptor: welcome.Contact, Admitted: wire.Admitted{Chain: chain}}
 	_, err = e.admitted(ctx, out.Admission, listeners)
 	return out, err
@@ -72,8 +75,10 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 	if err != nil {
 		return err
 	}
+
 	registry := transport.NewRegistry()
 	defer registry.CloseAll()
+
 	source := trial{leaf: leaf, trust: &pki.Trust{Genesis: welcome.Genesis}}
 	pool := transport.PoolConfig{Source: source, Registry: registry, Dial: e.Dialer.Dial}
 	conn, err := transport.First(ctx, welcome.Contact.Addresses, func(ctx context.Context, address string) (*grpc.ClientConn, error) {
@@ -84,6 +89,7 @@ func (e *Enroller) tryChain(ctx context.Context, welcome wire.Welcome, chain pki
 		return fmt.Errorf("%w (joining this way also needs the gossip port: %s)", err, exposeAdvice(welcome.Contact))
 	}
 	defer func() { _ = conn.Close() }()
+
 	ctx, cancel := context.WithTimeout(ctx, peekTimeout)
 	defer cancel()
 	switch _, err := transport.Ping(ctx, conn); {
@@ -163,6 +169,7 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 		return err
 	}
 	defer e.endJoin()
+
 	if current, _ := m.Chain().StandingToken(); current == token {
 		return nil // a concurrent call has switched
 	}
@@ -172,9 +179,11 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	if err != nil {
 		return err
 	}
+
 	if err := e.Dir.SaveMembership(m.Genesis, chain); err != nil {
 		return err
 	}
+
 	ctx = context.WithoutCancel(ctx)
 	err = driver.Try(ctx, e.Self.DoWithOrder, func(now time.Time, machine *gossip.Machine) error {
 		m.SetChain(chain)
@@ -184,6 +193,7 @@ func (e *Enroller) switchChain(ctx context.Context, m *membership.Member, chain 
 	if err == nil {
 		err = e.Loop.Flush(ctx, e.Self.DoWithOrder)
 	}
+
 	for _, c := range m.Pool.Clients() { // a call has the roles of the chain in its connection's handshake
 		m.Pool.Redial(c.ID)
 		if e.Self.HasGrants() {

@@ -99,6 +99,7 @@ func (e *Evictor) Audit(ctx context.Context, verify bool) (access.Audit, error) 
 	if err != nil {
 		return access.Audit{}, fmt.Errorf("check revocation records: %w", err)
 	}
+
 	audit := network.Audit()
 	audit.Limits = slices.Concat(network.LimitWarnings(e.Self.ID()), network.UndoneRemovals(), network.OverriddenEvictions())
 	audit.Gap = found.Gap
@@ -114,10 +115,12 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 	if req.KeepOthers || req.Vouch { // an eviction that this node has missed decides who has access afterward
 		e.AwaitEvictions(ctx)
 	}
+
 	found = e.AskAdmissions(ctx, "", nil)
 	if found.Gap == "" {
 		return found, nil
 	}
+
 	const rounds = 3 // the target, the records that apply to it, and the records of their subjects
 	var asked []uint64
 	for range rounds {
@@ -130,6 +133,7 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 		if !slices.ContainsFunc(scope, func(s uint64) bool { return !slices.Contains(asked, s) }) {
 			break
 		}
+
 		earlier := found.Records
 		found = e.AskAdmissions(ctx, "", scope)
 		asked = scope

@@ -88,6 +88,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 		return out, fmt.Errorf("change membership: %w", err)
 	}
 	out.Network = m.Genesis.Network()
+
 	var found lookup.Admissions
 	var leadGrants []access.Grant // signed ahead of the eviction
 	var lateGrants []pki.Envelope // the grants that fit only after the eviction
@@ -105,34 +106,40 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 	if err != nil {
 		return out, err
 	}
+
 	rule := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureRulings)
 		if len(req.Sealed) > 0 {
 			return applySigned(now, machine, req, lateGrants)
 		}
+
 		if out.Plan, err = machine.Plan(now, req.RuleRequest, found.Records); err != nil {
 			return err
 		}
 		network := access.New(machine.Facts(now, found.Records))
 		out.Warnings = append(out.Warnings, warnOfUnaware(machine, network, out.Plan, found.Missed)...)
 		out.Warnings = append(out.Warnings, warnOfMissedRemovals(network, req.RuleRequest, out.Plan, found.Missed)...)
+
 		switch {
 		case req.KeepOthers && !req.Force && found.Gap != "":
 			return errCannotKeep(found.Gap)
 		case req.DryRun:
 			return nil
 		}
+
 		scope := network.Scope(req.RuleRequest)
 		affected := slices.DeleteFunc(slices.Clone(found.Records), func(r admissions.Record) bool {
 			return !admissions.Contains(r.Chain, scope)
 		})
 		return e.carryOut(now, machine, req, out.Plan, affected)
 	}
+
 	if req.DryRun && len(req.Sealed) == 0 {
 		err = driver.Try(ctx, e.Self.DoWithOrder, rule)
 	} else {
 		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, rule)
 	}
+
 	if found.Gap != "" {
 		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
 	}
@@ -150,12 +157,14 @@ func (e *Evictor) carryOut(
 	if req.Founder {
 		return nil
 	}
+
 	var lateGrants []pki.Grant // the grants that fit only after the eviction
 	if err := machine.SignGrants(now, plan.Unsigned()...); errors.Is(err, records.ErrFull) {
 		lateGrants = plan.Unsigned()
 	} else if err != nil {
 		return err
 	}
+
 	var signed []pki.Envelope
 	for _, r := range plan.Rulings {
 		record, err := r.Seal(e.Self.Identity, e.Self.Member().Genesis.Network())
@@ -164,6 +173,7 @@ func (e *Evictor) carryOut(
 		}
 		signed = append(signed, record)
 	}
+
 	if err := machine.Rule(now, signed...); err != nil {
 		return err
 	}
@@ -183,6 +193,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 		}
 		records[i].Sealer = signed[i].Key
 	}
+
 	network := access.New(machine.Facts(now, nil))
 	// The last record is about the target. If it announces a standing token, the tables need capacity for that token.
 	if last := records[len(records)-1]; last.Mode != 0 && !last.Out {
@@ -195,12 +206,14 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 			return err
 		}
 	}
+
 	// An eviction that keeps members must not void grants that its signer has not replaced.
 	_, grants, _ := parseGrants(req.SignedGrants) // applyGrants has checked them
 	network.Granted = network.Granted.With(machine.Trust().Rulings, grants...)
 	if err := network.CheckCarried(signed[0].Key, records); err != nil && !req.Vouch && len(records[len(records)-1].Kept) > 0 {
 		return err
 	}
+
 	if err := machine.Rule(now, signed...); err != nil {
 		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
 	}

@@ -65,6 +65,7 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 	if len(listed) == 0 || e.Self.Trust().Rulings.IsEmpty() {
 		return true
 	}
+
 	var doubtful map[pki.ID]int64
 	if e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
 		m.SetListed(listed)
@@ -72,6 +73,7 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 	}) != nil {
 		return false
 	}
+
 	complete = true
 	for id, doubt := range doubtful {
 		if checked[id] == doubt {
@@ -80,9 +82,11 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 		if e.lookups.Wait(ctx) != nil {
 			return false
 		}
+
 		lookupCtx, cancel := context.WithTimeout(ctx, listedLookupTime)
 		found := e.AskAdmissions(lookupCtx, id.String(), nil)
 		cancel()
+
 		used := slices.DeleteFunc(found.Records, func(r admissions.Record) bool { return !r.Used() })
 		err := e.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
 			m.RecordAdmissions(now, used[:min(len(used), admissions.Max/16)])
@@ -100,6 +104,7 @@ func (e *Evictor) lookUpListed(ctx context.Context, checked map[pki.ID]int64) (c
 // The value for an ID changes when there is a new reason to ask.
 func doubts(now time.Time, m *gossip.Machine, listed []pki.ID) map[pki.ID]int64 {
 	facts := m.Facts(now, nil)
+
 	// The times of the oldest and the newest eviction, and of the newest one that names each ID.
 	oldest := now.UnixMilli()
 	var newest int64
@@ -111,12 +116,14 @@ func doubts(now time.Time, m *gossip.Machine, listed []pki.ID) map[pki.ID]int64 
 			evictedAt[s.Node] = max(evictedAt[s.Node], at)
 		}
 	}
+
 	joinedAt := map[pki.ID]int64{} // in Unix seconds, the earliest admission of each ID that is proven to be used
 	for _, r := range facts.Admissions {
 		if id, at := r.Chain.Subject().ID(), r.Chain.IssuedAt(); r.Used() && (joinedAt[id] == 0 || at < joinedAt[id]) {
 			joinedAt[id] = at
 		}
 	}
+
 	doubtful := map[pki.ID]int64{}
 	for _, id := range listed {
 		switch {

@@ -32,20 +32,24 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 	if err != nil {
 		return out, fmt.Errorf("set roles: %w", err)
 	}
+
 	out.Network = m.Genesis.Network()
 	if len(req.Signed) > 0 {
 		return out, e.applyGrants(ctx, req.Signed)
 	}
+
 	found, err := e.gather(ctx, gossip.RuleRequest{Peer: req.Peer, Token: req.Token})
 	if err != nil {
 		return out, err
 	}
+
 	change := func(now time.Time, machine *gossip.Machine) (err error) {
 		out.Old = machine.PeersWithout(view.FeatureGrants)
 		facts := machine.Facts(now, found.Records)
 		for _, missed := range found.Missed {
 			facts.Silent = append(facts.Silent, missed.ID)
 		}
+
 		network := access.New(facts)
 		out.Plan, err = machine.PlanRoles(now, req.RoleRequest, network)
 		out.Warnings = append(out.Warnings, warnOfUnawareOfRemoval(network, out.Plan, found.Missed)...)
@@ -54,11 +58,13 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 		}
 		return machine.SignGrants(now, out.Unsigned()...)
 	}
+
 	if req.DryRun || req.Founder {
 		err = driver.Try(ctx, e.Self.DoWithOrder, change)
 	} else {
 		err = e.Loop.Durably(ctx, e.Self.DoWithOrder, change)
 	}
+
 	if found.Gap != "" {
 		out.Warnings = append(out.Warnings, "the list of affected members may be incomplete: "+found.Gap)
 	}

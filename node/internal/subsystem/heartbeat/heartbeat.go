@@ -116,16 +116,19 @@ func (p *Publisher) ScanSamples() {
 		case <-p.Life.Stopping:
 			return
 		}
+
 		timer.Reset(p.Settings().Signature.Period)
 		if p.Stalled != nil && p.Stalled() {
 			continue
 		}
+
 		p.scanned.Store(nil) // catchUp must not produce heartbeats while a scan hangs, or after it has failed
 		sum, err := p.Dir.Samples().Pass()
 		p.recordScan(err)
 		if err != nil {
 			continue
 		}
+
 		s := sum.Signature()
 		p.scanned.Store(&s)
 		_, err = p.publish(context.Background(), s, p.Dir.Samples().Hash)
@@ -135,6 +138,7 @@ func (p *Publisher) ScanSamples() {
 		if errors.Is(err, gossip.ErrHasty) {
 			err = nil // catchUp has just published
 		}
+
 		if err != nil && err.Error() != lastFailure {
 			p.Log.Error("failed to publish heartbeat", "error", err)
 		}

@@ -54,6 +54,7 @@ func Drain(ctx context.Context, s Server, running func() int, cut func()) {
 		defer close(ended)
 		s.GracefulStop()
 	}()
+
 	poll := time.NewTicker(drainPoll)
 	defer poll.Stop()
 	for quiet := time.Duration(0); quiet < quietTime; quiet += drainPoll {
@@ -62,6 +63,7 @@ func Drain(ctx context.Context, s Server, running func() int, cut func()) {
 			return
 		case <-poll.C:
 		}
+
 		switch {
 		case running() == 0: // the quiet period continues
 		case ctx.Err() != nil:
@@ -76,5 +78,6 @@ func Drain(ctx context.Context, s Server, running func() int, cut func()) {
 			quiet = 0
 		}
 	}
+
 	s.Stop()
 }

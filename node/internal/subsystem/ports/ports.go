@@ -50,10 +50,12 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	if mode == pki.Client {
 		return membership.Listeners{}, nil
 	}
+
 	lastGossip, lastRegister, err := s.Dir.Ports()
 	if err != nil {
 		return membership.Listeners{}, err
 	}
+
 	var listeners membership.Listeners
 	cfg := s.Settings()
 	preferred := lastGossip
@@ -63,6 +65,7 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	if listeners.Gossip, err = s.bind("gossip", cfg.Gossip.Listen, preferred); err != nil {
 		return membership.Listeners{}, err
 	}
+
 	// Equal addresses share one listener, unless they leave the port number to the system.
 	if cfg.Register.Listen == cfg.Gossip.Listen && !strings.HasSuffix(cfg.Gossip.Listen, ":0") {
 		listeners.Register, listeners.Shared = listeners.Gossip, true
@@ -70,6 +73,7 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 		listeners.Close()
 		return membership.Listeners{}, err
 	}
+
 	gossipNumber, registerNumber := PortOf(listeners.Gossip), PortOf(listeners.Register)
 	if gossipNumber != lastGossip || registerNumber != lastRegister {
 		// A full disk is not an error here. At worst, the next start picks other ports.

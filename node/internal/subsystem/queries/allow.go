@@ -125,6 +125,7 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 		}
 		return errors.New("the sender is not known")
 	}
+
 	if q.Self.CatchingUp() {
 		ctx, cancel := lifecycle.WithinHalf(ctx)
 		defer cancel()
@@ -136,6 +137,7 @@ func (q *Queries) AuthorizeSender(ctx context.Context, chain *pki.Chain, list co
 			return allow.ErrUnsynchronized
 		}
 	}
+
 	err := q.Self.Authorize(list, *chain)
 	if errors.Is(err, allow.ErrNotListed) {
 		err = fmt.Errorf("%w%s", err, allow.Of(list).Accepts())

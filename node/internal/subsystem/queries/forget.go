@@ -34,6 +34,7 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, 
 	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
 		return admin.Forgotten{}, err
 	}
+
 	result := admin.Forgotten{Coverage: r.Coverage}
 	answered := map[pki.ID]bool{}
 	for _, a := range r.Answers {
@@ -52,6 +53,7 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, 
 		}
 		result.Clients = result.Clients || a.Body[0]&clientsFlag != 0
 	}
+
 	// A member that was reached but has no answer does not know the forget query.
 	for _, m := range r.Reached {
 		if !answered[m.ID] {
@@ -70,11 +72,13 @@ func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, err
 	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
 		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", admin.MaxForget)
 	}
+
 	var sender pki.ID // zero if unknown
 	var mode pki.Mode
 	if chain := SenderFrom(ctx); chain != nil {
 		sender, mode = chain.Subject().ID(), chain.Mode()
 	}
+
 	var flags byte
 	var refusal error
 	err := q.Self.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) {

@@ -39,10 +39,12 @@ func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*vi
 	if err != nil {
 		return nil, err
 	}
+
 	viewSuffices := snapshot.Whole && (inView || q.Life.Settled.Reached())
 	if viewSuffices || snapshot.Evicted != "" {
 		return nil, nil
 	}
+
 	found, err := q.finder.Find(ctx, l)
 	switch {
 	case errors.Is(err, lookup.ErrNotFound), errors.Is(err, lookup.ErrInconclusive) && snapshot.Whole:

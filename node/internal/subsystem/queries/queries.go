@@ -160,12 +160,14 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 	if s.Evicted != "" {
 		return nodeerr.NotMember(s.Evicted)
 	}
+
 	var rejection atomic.Pointer[string]
 	reached, missed, err := send(context.WithValue(ctx, rejectionKey{}, &rejection))
 	// A peer's rejection counts only if the query reached no member besides this node.
 	if why := rejection.Load(); why != nil && reached <= 1 {
 		return nodeerr.NotMember(*why)
 	}
+
 	if len(missed) > 0 {
 		q.Loop.Offer(func(now time.Time, m *gossip.Machine) {
 			for _, member := range missed {
@@ -173,6 +175,7 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 			}
 		})
 	}
+
 	switch {
 	case errors.Is(err, fanout.ErrQuery):
 		return nodeerr.Also(err, admin.ErrInvalid)

@@ -33,11 +33,13 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*v
 		if err != nil {
 			return nil, err
 		}
+
 		matches = lists.Filter(all, func(c candidate) bool { return allowed(c.record) })
 		others = lists.Filter(all, func(c candidate) bool { return !allowed(c.record) })
 		if exhausted || searches == maxSearches || slices.ContainsFunc(matches, func(c candidate) bool { return c.responsive }) {
 			break
 		}
+
 		l := wire.Lookup{Peer: text}
 		for _, c := range others[:min(len(others), maxNamed)] {
 			l.Known = append(l.Known, wire.Version{Node: c.ID.Prefix(), Sequence: c.record.Sequence})
@@ -49,6 +51,7 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*v
 		// The view is read again in any case, because a starting node may have met its first peers while lookUp waited.
 		exhausted = len(found) == 0
 	}
+
 	if len(matches) == 0 && len(others) > 0 {
 		return others[0].record, nil
 	}

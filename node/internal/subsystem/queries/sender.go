@@ -89,6 +89,7 @@ func (q *Queries) verify(ctx context.Context, d fanout.Delivery) (querySender, e
 	if peer, ok := transport.MemberFrom(ctx); ok && err == nil && bytes.Equal(proof.Chain, peer.Leaf.Chain) {
 		return querySender{chain: &peer.Chain, signed: &d.Query}, nil // mTLS has authenticated the sender
 	}
+
 	m := q.Self.Member()
 	local := d.From == q.Self.ID()
 	var chain pki.Chain
@@ -101,10 +102,12 @@ func (q *Queries) verify(ctx context.Context, d fanout.Delivery) (querySender, e
 	if err != nil {
 		return querySender{}, fmt.Errorf("the query has been altered: %w", err)
 	}
+
 	// An evicted ID that has joined again is a member. Whether to refuse it is decided for each handler.
 	if err := q.Self.CheckSender(&chain); err != nil && !errors.Is(err, nodeerr.ErrEvictedID) {
 		return querySender{}, err
 	}
+
 	sender := querySender{chain: &chain, local: local, signed: &d.Query}
 	if replay.CheckTime(time.Now(), proof.Time) != nil {
 		sender.chain = nil // anyone could be replaying the query, so the sender is not known

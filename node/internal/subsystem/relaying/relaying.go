@@ -134,10 +134,12 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 		r.record = c
 		r.configureHub()
 	}
+
 	m := r.Self.Member()
 	if m == nil {
 		return
 	}
+
 	if effects.Trust {
 		r.Hub.Enforce(machine.Trust().MinEpoch)
 	}
@@ -147,6 +149,7 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 			r.reconcile(id)
 		}
 	}
+
 	for _, event := range effects.Notices {
 		// Calls through a relay that hangs would otherwise wait for their keepalive.
 		if evicted := event.Kind == gossip.KindEvicted; evicted || event.Kind == gossip.KindDead {
@@ -157,9 +160,11 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 			}
 		}
 	}
+
 	if !effects.Relays {
 		return
 	}
+
 	// Stop the links to relays that are no longer wanted, then update or start the others.
 	wanted := machine.WantedRelays()
 	for id, l := range r.links {
@@ -188,6 +193,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 			}
 		})
 	}
+
 	l.Config = transport.PoolConfig{Source: r.Self, Registry: m.Registry, Dial: r.Dial}
 	l.Port, l.Contact = r.Port, r.Self.Contact
 	l.Up = func(s gossip.RelayState) {
@@ -195,6 +201,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 	}
 	l.Relay.Store(to)
 	r.links[to.ID] = l
+
 	r.Loop.Go(func() {
 		defer stop()
 		err := l.Run(ctx)
@@ -292,12 +299,14 @@ func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 		Limit:  uint64(r.Settings().Relay.Rate), //nolint:gosec // validated
 		Waited: stats.Waited, Throttled: stats.Throttled, Full: len(stats.Edges) == relay.MaxEdges,
 	}
+
 	p.Dials = map[pki.ID]admin.Dials{}
 	for _, peer := range p.Gossip.Peers {
 		history, ok := m.Registry.Dials(peer.ID)
 		if !ok {
 			continue
 		}
+
 		var dials admin.Dials
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)

@@ -81,27 +81,33 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		f.checkCapacity(time.Now(), nil, nil)
 		return pollEvery
 	}
+
 	if wait := f.in.debt(); wait > 0 {
 		return wait
 	}
+
 	f.flowing = false
 	var candidates []transfers.Candidate
 	if err := f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { candidates = f.sources(m) }); err != nil {
 		return pollEvery
 	}
+
 	defer f.expect(source, candidates)
 	f.checkCapacity(time.Now(), source, candidates)
+
 	for range 2 { // try a second peer if the first is busy
 		next, ok := f.chooser.Next(time.Now(), candidates)
 		if !ok {
 			return pollEvery
 		}
+
 		p := f.stateOf(next, candidates)
 		p.link.Limit = source.maxBatch(&f.in)
 		next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom
 		if !next.Bulk {
 			p.link.Limit = 0 // a batch must then fit in one message
 		}
+
 		fresh, pause, err := f.transfer(ctx, source, next, p)
 		switch {
 		case err == nil:
@@ -154,6 +160,7 @@ func (f *fetcher) transfer(
 ) (fresh int, pause time.Duration, err error) {
 	stepCtx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 	defer cancel()
+
 	have, err := source.request(stepCtx, p)
 	if err != nil {
 		if !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
@@ -162,12 +169,14 @@ func (f *fetcher) transfer(
 		}
 		return 0, 0, err
 	}
+
 	conn := f.channel(ctx, source, from.ID)
 	var (
 		result      batchResult
 		size, count int
 		answered    bool
 	)
+
 	capacity := p.link.Batch()
 	start := time.Now()
 	err = transport.AskTransfer(ctx, conn, have, capacity, func(items [][]byte) (err error) {
@@ -181,12 +190,14 @@ func (f *fetcher) transfer(
 		pause = p.link.Received(size, sizeForLargest(items), elapsed)
 		return err
 	})
+
 	f.in.meter.Add(time.Now(), size)
 	f.out.meter.Add(time.Now(), len(have))
 	if !answered && !errors.Is(err, transport.ErrBusy) {
 		size = capacity // any part of it may have crossed the link
 	}
 	f.in.spend(len(have) + size)
+
 	if capacity > transport.MaxRoom && !answered && errors.Is(err, context.DeadlineExceeded) {
 		f.abandonBulk(conn, p)
 	}
@@ -196,6 +207,7 @@ func (f *fetcher) transfer(
 		}
 		return 0, pause, err
 	}
+
 	// Estimate the new bytes from the share of new items.
 	freshBytes := size * min(result.fresh, count) / max(1, count)
 	identical := from.Same && from.Hash != 0
@@ -203,6 +215,7 @@ func (f *fetcher) transfer(
 	if result.larger && !identical {
 		enlarged = p.link.Enlarge(capacity)
 	}
+
 	if result.more || enlarged {
 		f.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
 	} else {
@@ -256,6 +269,7 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 		f.chooser.Busy(now, from)
 		return 0
 	}
+
 	f.chooser.Failed(now, from)
 	switch {
 	case answered:

@@ -42,9 +42,11 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	if !ok {
 		return nil, nil, transport.ErrBusy
 	}
+
 	capacity = min(capacity, source.maxBatch(&r.out))
 	ctx, cancel := context.WithTimeout(ctx, transport.TransferTime)
 	defer cancel()
+
 	warnLate := sync.OnceFunc(func() {
 		r.warn("timed out offering data to a peer", "peer", to.Short(), "limit", transport.TransferTime.String())
 	})
@@ -53,6 +55,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	if !lateTimer.Stop() || errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		warnLate()
 	}
+
 	offered = r.fit(offered, capacity)
 	size := bytesOf(offered)
 	r.out.spend(max(size, transport.MaxHave)) // a search that finds nothing has a cost too
@@ -66,6 +69,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 		}
 		return nil, nil, err
 	}
+
 	r.out.meter.Add(time.Now(), size)
 	return offered, func(acked bool) {
 		defer r.end(to)

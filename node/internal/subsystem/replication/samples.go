@@ -27,6 +27,7 @@ func (r *Replicator) Load(
 	if r.Life.Stopped.Reached() {
 		return loaded, nodeerr.ErrStopped
 	}
+
 	load, err := r.Dir.Samples().Begin(time.Now(), opt)
 	if err != nil {
 		return loaded, orBusy(err)
@@ -36,11 +37,13 @@ func (r *Replicator) Load(
 			r.Log.Error("failed to roll back data load", "error", err)
 		}
 	}()
+
 	for more := true; more; {
 		if more, err = r.loadSome(ctx, load, next); err != nil {
 			return loaded, err
 		}
 	}
+
 	stat, err := load.Commit()
 	if load.Displaced > 0 && !opt.DryRun {
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
@@ -94,6 +97,7 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 	if s.Evicted != "" {
 		return 0, fmt.Errorf("purge data: %w", nodeerr.NotMember(s.Evicted))
 	}
+
 	running := slices.ContainsFunc(s.Peers, func(p gossip.Peer) bool { return p.ID == origin && !p.State.Fallen() })
 	_, replicates := r.currentSource().(sampleSource)
 	switch {
@@ -103,6 +107,7 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
 			`use a server-mode node with signature.source = "data" and a data.rate above 0`, admin.ErrInvalid)
 	}
+
 	evictedAt, err := r.EvictedAt(ctx, origin)
 	if err != nil {
 		return 0, fmt.Errorf("purge data: %w", err)
@@ -111,6 +116,7 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 	if evictedAt.After(now) && evictedAt.Sub(now) < maxEvictorLead {
 		now = evictedAt // a purge stands only if it is dated after the eviction
 	}
+
 	removed, err = r.Dir.Samples().Purge(now, origin)
 	return removed, orBusy(err)
 }

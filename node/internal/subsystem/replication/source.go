@@ -107,9 +107,11 @@ func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) 
 	if errors.Is(err, store.ErrItems) {
 		return batchResult{}, badItems{err}
 	}
+
 	if took.SameManifests {
 		p.otherSamples = !took.SameSamples
 	}
+
 	if took.Overrode {
 		s.warn("this node's samples were purged while it was away or unreachable, and are replicating again",
 			"hint", "run g2g data clear here to delete them")
@@ -126,6 +128,7 @@ func (s sampleSource) accept(ctx context.Context, p *peerState, items [][]byte) 
 		s.warn("too many nodes have loaded data; ignoring the samples and deletions of further nodes",
 			"limit_bytes", store.MaxManifestBytes)
 	}
+
 	return batchResult{fresh: took.Fresh, more: took.More, larger: took.Stuck}, orBusy(err)
 }
 

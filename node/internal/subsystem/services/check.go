@@ -30,12 +30,14 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	if s.AwaitsRoles() {
 		_ = s.Self.AwaitRoles(ctx) // the result reports ctx's error
 	}
+
 	var p admin.Picture
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
 	isOtherService := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
 	proxies := proxiesFor(p.Forwards, service)
 	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
+
 	if len(routes) > 0 {
 		// A node that offers a service itself need not reach it, unless a proxy's list suggests that it does.
 		proxies = lists.Filter(proxies, s.allowsAProvider)
@@ -46,6 +48,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
 		forwards = []admin.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, selector.Service)}}}
 	}
+
 	var tests sync.WaitGroup
 	slots := make(chan struct{}, maxConcurrentChecks)
 	start := func(test func()) {
@@ -55,6 +58,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 			<-slots
 		})
 	}
+
 	for i, r := range routes {
 		start(func() {
 			routes[i].Error = s.Routes.Check(ctx, r.Service)
@@ -72,6 +76,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 			forwards[i].Checks = &checks
 		})
 	}
+
 	tests.Wait()
 	return routes, forwards, ctx.Err()
 }

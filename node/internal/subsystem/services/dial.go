@@ -99,15 +99,18 @@ type redialer interface {
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
 	tunnelCtx, cancel := inflight.TunnelContext(ctx)
 	detach := context.AfterFunc(ctx, cancel)
+
 	began := time.Now()
 	hadProvider := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
 	tunnel, check, err := s.Tunnel(tunnelCtx, to)
+
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
 	}
 	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(tunnelCtx, began) {
 		tunnel, check, err = s.Tunnel(tunnelCtx, to)
 	}
+
 	mayBeStarting := func() bool {
 		if status.Code(err) != codes.Unavailable {
 			return false
@@ -121,6 +124,7 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 		chans.Sleep(tunnelCtx, pause)
 		tunnel, check, err = s.Tunnel(tunnelCtx, to)
 	}
+
 	detached := detach() // from here on, the end of ctx does not close the tunnel
 	if detached && err == nil {
 		return tunnel, nil
@@ -142,6 +146,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	if colon <= 0 {
 		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", admin.ErrInvalid)
 	}
+
 	peer := strings.Trim(head[:colon], "[]") // as net.JoinHostPort adds them
 	anyPeer := peer == "*" || strings.HasPrefix(peer, "role:")
 	to = proxy.Target{From: s.Self.ID(), Service: proxy.ServiceName(head[colon+1:]), Allow: config.Allow("*")}
@@ -151,6 +156,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	if anyPeer {
 		to.Allow = config.Allow(peer)
 	}
+
 	_, err = pki.ParseSelector(to.Service)
 	switch {
 	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "g2g", ""}, network):
@@ -161,9 +167,11 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	if err = cmp.Or(err, to.Allow.Validate()); err != nil {
 		return to, nodeerr.Also(err, admin.ErrInvalid)
 	}
+
 	if _, err = s.Self.Require(); err != nil || s.Life.Stopped.Reached() {
 		return to, cmp.Or(err, nodeerr.ErrStopped)
 	}
+
 	if anyPeer {
 		s.awaitProvider(ctx, to.Service)
 		return to, nil

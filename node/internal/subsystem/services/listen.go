@@ -72,6 +72,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 	case slices.Contains(s.Own(), addr.Service) || slices.ContainsFunc(routes, func(r config.Passage) bool { return r.Service == addr.Service }):
 		return nil, nodeerr.Also(errors.New("the node already provides this service"), syscall.EADDRINUSE)
 	}
+
 	l := proxy.NewListener(s.Life.Context(), addr, s.Self, func() { s.removeListener(addr.Service) })
 	s.listeners[addr.Service] = l
 	err := CheckRoutes(routes, s.Own())
@@ -83,6 +84,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 		l.Fail(err)
 		return nil, nodeerr.Also(err, admin.ErrInvalid)
 	}
+
 	s.Routes.Listen(l, list)
 	s.setList(addr.Service, list)
 	if member != nil {

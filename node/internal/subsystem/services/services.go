@@ -120,9 +120,11 @@ func New(cfg Config) *Services {
 	s.listeners = map[string]*proxy.Listener{}
 	s.withdrawn = map[string]bool{}
 	s.Limits = transport.Limits{MaxMessage: int32(limits.MaxMessage), Window: int32(limits.Window)} //nolint:gosec // validated
+
 	if err := flowctl.Check(); err != nil {
 		s.Log.Warn("unsupported version of grpc-go; upgrade g2g, or build with the version in its go.mod", "error", err)
 	}
+
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
@@ -131,9 +133,11 @@ func New(cfg Config) *Services {
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
 	s.SetMemory(limits)
+
 	for _, name := range s.Registered.Names() {
 		s.Rules[name] = s.Calls.NewRule(inflight.Server, name, allow.Of(s.Allow[name]))
 	}
+
 	s.Routes = proxy.NewRoutes(proxy.RoutesConfig{
 		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
 	})
@@ -259,9 +263,11 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 	if encoding.GetCompressor("gzip") != nil {
 		gzip = view.OfferGzip
 	}
+
 	for _, name := range registered {
 		offers = append(offers, view.Offer{Name: name, Flags: gzip})
 	}
+
 	for _, r := range routes {
 		o := view.Offer{Name: r.Service, Flags: gzip | view.OfferChecked}
 		switch {
@@ -281,6 +287,7 @@ func OffersOf(registered []string, routes []config.Passage, unhealthy map[string
 		}
 		offers = append(offers, o)
 	}
+
 	slices.SortFunc(offers, func(a, b view.Offer) int { return strings.Compare(a.Name, b.Name) })
 	return offers
 }
@@ -301,15 +308,18 @@ func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 			delete(s.withdrawn, r.Service)
 		}
 	}
+
 	if machine == nil || s.Life.StopRequested.Reached() || maps.Equal(unhealthy, s.withdrawn) {
 		return
 	}
+
 	due := s.changedAt.Add(withdrawEvery)
 	for service := range s.withdrawn {
 		if !unhealthy[service] {
 			due = s.changedAt.Add(restoreEvery)
 		}
 	}
+
 	if !now.Before(due) {
 		before := s.withdrawn
 		s.withdrawn, s.changedAt = unhealthy, now
@@ -321,6 +331,7 @@ func (s *Services) AdvertiseHealth(now time.Time, machine *gossip.Machine) {
 		s.withdrawn = before
 		due = now.Add(withdrawEvery)
 	}
+
 	if s.recheck != nil {
 		s.recheck.Stop()
 	}
