@@ -98,6 +98,7 @@ func (b *backend) acquire(ctx context.Context, timeout time.Duration) (*backendC
 func (b *backend) take() (c *backendConn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.conns = slices.DeleteFunc(b.conns, func(c *backendConn) bool {
 		unused := c.running.Load() == 0 && c.suspect()
 		if unused {
@@ -105,6 +106,7 @@ func (b *backend) take() (c *backendConn, err error) {
 		}
 		return unused
 	})
+
 	limit := int64(b.streams.Load()) // 0 until it is known
 	for _, c := range b.conns {
 		if limit != 0 && c.running.Load() >= limit {
@@ -117,6 +119,7 @@ func (b *backend) take() (c *backendConn, err error) {
 			return c, nil
 		}
 	}
+
 	switch {
 	case b.closed:
 		return nil, status.Error(codes.Unavailable, "the route was removed")
@@ -124,6 +127,7 @@ func (b *backend) take() (c *backendConn, err error) {
 		return nil, status.Errorf(codes.ResourceExhausted,
 			"the backend allows only %d streams on each of %d connections", limit, maxBackendConns)
 	}
+
 	c = new(backendConn)
 	if c.ClientConn, err = grpc.NewClient("passthrough:///"+b.address, b.options(c)...); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())

@@ -65,10 +65,12 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus), loopOf fun
 		if ctx.Err() != nil {
 			return
 		}
+
 		// Once a looping route is unhealthy, its forward reports only that, which would hide the cause.
 		if err != nil {
 			err = cmp.Or(loopOf(r), err)
 		}
+
 		before := r.checked.Load()
 		result := &checkResult{err: err}
 		last := cmp.Or(before, result) // without an earlier result, the counts start at zero
@@ -82,6 +84,7 @@ func (r *route) watch(ctx context.Context, changed func(RouteStatus), loopOf fun
 			result = nil // the backend works, so checks stop until a connection fails
 		}
 		r.checked.Store(result)
+
 		if result.health() == Unhealthy {
 			r.dismissConnections()
 		}
@@ -109,8 +112,10 @@ func (r *route) nextCheck(ctx context.Context) error {
 	default:
 		chans.Sleep(ctx, checkEvery)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, busyTimeout)
 	defer cancel()
+
 	// End the check after checkTimeout. A busy server queues the check behind its calls, so a backend that has worked
 	// so far gets more time, up to busyTimeout, while it has calls in flight.
 	go func() {
@@ -121,6 +126,7 @@ func (r *route) nextCheck(ctx context.Context) error {
 			chans.Sleep(ctx, checkTimeout)
 		}
 	}()
+
 	servedBefore := r.served.Load()
 	check := r.checkGRPC
 	if r.TCP() {
@@ -210,6 +216,7 @@ func (r *route) checkGRPC(ctx context.Context) error {
 		return err
 	}
 	defer conn.release()
+
 	client := grpc_health_v1.NewHealthClient(conn)
 	service := r.Service
 	if r.application() {
@@ -220,6 +227,7 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	if unknown && service != "" {
 		reply, err = client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}, rawCodec)
 	}
+
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Unavailable:
 		return errors.New(truncate(dialError(err), 200))

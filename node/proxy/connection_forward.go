@@ -65,25 +65,30 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	defer cancel()
 	timeout := time.AfterFunc(connectTime, cancel)
 	defer timeout.Stop()
+
 	up := f.upstreams.acquire()
 	defer f.upstreams.release(up)
 	if !f.connected(ctx) || up.fallback() != "" {
 		return
 	}
+
 	call, err := f.rule.Begin(ctx, c.load, pki.Member{}, func(*status.Status) { cancel() })
 	if err != nil {
 		return
 	}
 	call.Multiplex()
+
 	whole := &wholeConn{Conn: c.Conn, requests: frames.NewScanner(true)}
 	client := newSocket(whole)
 	var responses *filter
 	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
 	client.call = call
+
 	client.connected = func(seen *reach) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, client.close)
+
 		method := tunnelMethod(f.service, f.application())
 		observe := func(e inflight.Event) {
 			call.Record(e)
@@ -92,6 +97,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 			}
 		}
 		responses = newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))
+
 		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
 		// watch starts after the first message.
 		watchDraining := sync.OnceFunc(func() {
@@ -105,6 +111,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 			return responses.pass(data)
 		}
 	}
+
 	_, err = f.offer(ctx, up, call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
 		return f.connect(ctx, client, conn, seen)
 	})
@@ -112,6 +119,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	if status.Code(err) > codes.Unknown { // not Canceled or Unknown, which a normal close can cause
 		f.logFailure(err)
 	}
+
 	if responses != nil { // a provider took the connection
 		responses.end(whole.latest, http2.ErrCodeNo, truncate(status.Convert(err).Message(), 500))
 		client.closeWrite()

@@ -37,9 +37,11 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	if err != nil {
 		return r.unreachable(rt, in, err)
 	}
+
 	s := newSocket(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
+
 	out := filteredStream{messageStream: in}
 	out.filter = newResponseFilter(out.write, func(e inflight.Event) {
 		e.Begins = false // the request has begun the call
@@ -48,6 +50,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 			rt.served.Add(1)
 		}
 	})
+
 	requests := &requestFilter{
 		responses: out.filter, service: rt.Service, application: rt.application(), authority: rt.backend.authority(),
 		identity: []hpack.HeaderField{field(PeerID, caller.ID.String()), field(PeerMode, caller.Mode().String())},
@@ -56,6 +59,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 			return call.Judge()
 		},
 	}
+
 	s.call = call
 	s.deliver = requests.start(func(data net.Buffers) error {
 		_ = s.write(data) // after a failed write, the client must still get what the backend has sent
@@ -65,15 +69,18 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		s.close() // first, so that no further call reaches the backend
 		out.filter.end(requests.passed.Load(), code, reason)
 	}
+
 	if err := out.filter.pass(net.Buffers{settings}); err != nil { // also sends the response headers
 		return err
 	}
+
 	rt.whole.Store(out.filter, nil)
 	defer rt.whole.Delete(out.filter)
 	if rt.draining.Load() { // since the call was admitted
 		rt.dismissConnections()
 	}
 	defer context.AfterFunc(rt.active, out.filter.goAway)()
+
 	// A goroutine copies the requests, while this one copies the responses.
 	received := make(chan error, 1)
 	go func() {
@@ -85,11 +92,13 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 			s.close()
 		}
 	}()
+
 	err = s.send(out)
 	if errors.Is(err, errFrames) {
 		out.end(http2.ErrCodeInternal, "the backend does not send valid gRPC")
 		return err
 	}
+
 	// Wait for the request side only if the response side ended cleanly.
 	if err == nil || len(received) > 0 {
 		if requestErr := <-received; errors.Is(requestErr, errFrames) {

@@ -115,6 +115,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 	if to.Via != nil {
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Last, "true")
 	}
+
 	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
 	s := newSocket(nodeEnd)
 	connected := make(chan *reach, 1)
@@ -123,17 +124,20 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 	t := &Tunnel{pipe: callerEnd, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
 	finished := make(chan struct{})
 	t.finish = sync.OnceFunc(func() { close(finished) })
+
 	var lastAttempt *reach
 	var lastErr error
 	go func() {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(f.dialer.ctx, cancel)()
+
 		kind := inflight.Local
 		if !to.From.IsZero() {
 			kind = inflight.Embedded
 			defer endWhenIdle(ctx, f.dialer.closing, nodeEnd, t.closed.Load, cancel)()
 		}
+
 		err := d.track(ctx, s, f.config.Calls, kind, func(ctx context.Context) error {
 			defer context.AfterFunc(ctx, s.close)()
 			err := d.carry(ctx, s, func(seen *reach, err error) { lastAttempt, lastErr = seen, err })
@@ -146,6 +150,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 			}
 			return err
 		})
+
 		s.close()
 		if status.Code(err) == codes.Canceled && f.dialer.closing.Err() != nil {
 			lastAttempt, err = nil, errStopping
@@ -154,6 +159,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		ended <- err
 		close(connected)
 	}()
+
 	// If the tunnel never opens, connected is closed after the last write to lastAttempt and lastErr.
 	seen := <-connected
 	if seen != nil {
@@ -183,6 +189,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 	if !to.Allow.IsSet() {
 		rule.Allow = f.listOf(rule.Name())
 	}
+
 	s := &f.dialer
 	key := dialKey{rule: rule, named: to.Allow.IsSet(), peer: to.Peer, from: to.From}
 	s.mu.Lock()
@@ -190,6 +197,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 	if s.closing.Err() != nil {
 		return nil, nil
 	}
+
 	d = s.forwards[key]
 	if d == nil {
 		up := newUpstream(f.config, rule, nil)
@@ -204,6 +212,7 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 		d.upstreams.set(up)
 		s.forwards[key] = d
 	}
+
 	d.users++
 	s.running.Add(1)
 	return d, func(keep bool) {

@@ -68,6 +68,7 @@ func (u *upstream) failedAt(p gossip.Place, cause health.Cause, err error) healt
 func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []health.Check) {
 	want, _ := pki.ParseSelector(u.Service) // validated with the configuration
 	peers := slices.Clip(u.network.Order())
+
 	// Add the known servers that are out of the query order, but have neither left nor been evicted.
 	absent := map[pki.ID]*view.Entry{}
 	for _, p := range known {
@@ -77,6 +78,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 			absent[p.ID] = &p.Entry
 		}
 	}
+
 	for _, p := range peers {
 		fail := func(cause health.Cause, message string) { checks = append(checks, checkOf(p, cause, message)) }
 		absentEntry := absent[p.ID]
@@ -84,6 +86,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 		if absentEntry != nil {
 			chain = absentEntry.Chain
 		}
+
 		offer := offerOf(p, u.Name())
 		denial := u.list.Check(u.calls.Identify(p.ID, chain))
 		switch {
@@ -112,6 +115,7 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 			fail(health.CauseUnreachable, "the node is down or unreachable")
 		}
 	}
+
 	if len(usable)+len(checks) == 0 {
 		checks = []health.Check{{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}}
 		if tags := u.missingTags(peers); tags != "" {

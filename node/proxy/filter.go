@@ -109,11 +109,13 @@ func (f *filter) next(size int) error {
 	if size > frameHead+maxFrame {
 		return http2.ConnectionError(http2.ErrCodeFrameSize)
 	}
+
 	raw := f.in.Bytes()[:size]
 	frame, err := f.framer.ReadFrame()
 	if err != nil {
 		return err
 	}
+
 	switch frame := frame.(type) {
 	case *http2.HeadersFrame:
 		f.block, f.encoded = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}, f.encoded[:0]
@@ -129,6 +131,7 @@ func (f *filter) next(size int) error {
 	case *http2.PushPromiseFrame:
 		return errFrames
 	}
+
 	// Frame types beyond CONTINUATION are extensions. They are dropped, because they could carry metadata.
 	if h := frame.Header(); h.Type < http2.FrameContinuation && (f.drop == nil || !f.drop(h)) {
 		f.out.Write(raw)

@@ -79,6 +79,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		up.remember(checks)
 		return false, f.rule.Deny(pki.ID{})
 	}
+
 	if up.via != nil { // the caller has chosen the only provider
 		seen := &reach{call: call, up: up}
 		seen.picked(up.peer)
@@ -89,10 +90,12 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		}
 		return again && up.Wait, err
 	}
+
 	conn, err := up.conn()
 	if err != nil {
 		return true, status.Errorf(codes.Unavailable, "forward %s: %v", f.service, err)
 	}
+
 	var tried tries
 	var seen *reach
 	defer func() {
@@ -100,6 +103,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 			f.rule.Refused()
 		}
 	}()
+
 	var refusal error // of the latest provider
 	for {
 		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.tunnels()}}
@@ -110,6 +114,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		if !again || ctx.Err() != nil {
 			return again, err
 		}
+
 		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
 		if !seen.handed.Load() {   // no provider has a connection
 			why := status.Convert(err).Message() + up.hint()
@@ -118,6 +123,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 			}
 			return true, status.Errorf(codes.Unavailable, "forward %s: %s", f.service, why)
 		}
+
 		refusal = err
 		if !tried.recordRefusal(seen, len(up.providers())) {
 			return true, err
@@ -132,6 +138,7 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	if err != nil {
 		return err
 	}
+
 	if f.application() {
 		method = "/" + f.service + method
 	}
@@ -140,6 +147,7 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	if size := sizeOf(relay.headers) + len(method); size > maxHeaders {
 		return call.End(headersTooLarge("request headers", size))
 	}
+
 	relay.source.keepFirst = f.upstreams.current().Wait
 	var trailer metadata.MD
 	err = f.dispatch(ctx, call, func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
@@ -150,6 +158,7 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 		}
 		return again && !relay.source.settled.Load(), err
 	})
+
 	in.SetTrailer(trailer)
 	return call.End(err)
 }

@@ -61,6 +61,7 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 	if u.Name() == anyService {
 		return []health.Check{{Time: time.Now(), Message: "the rule is for every service; test one with g2g why SERVICE"}}
 	}
+
 	if len(u.providers()) == 0 { // connecting makes the node search for providers beyond its view
 		if conn, err := u.network.Connect(u.selection()); err == nil {
 			defer conn.Close()
@@ -69,6 +70,7 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 			awaitConnection(searching, conn)
 		}
 	}
+
 	usable, checks := u.survey(u.peers(ctx))
 	probed := make([]health.Check, min(len(usable), maxChecks))
 	var probes sync.WaitGroup
@@ -76,11 +78,13 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 		probes.Go(func() { probed[i] = u.probe(ctx, usable[i]) })
 	}
 	probes.Wait()
+
 	if len(usable) > 0 {
 		u.testOpen(ctx, probed, true)
 	} else { // only then does the balancer stay connected to providers that are out of the query order
 		u.testOpen(ctx, checks, false)
 	}
+
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -97,6 +101,7 @@ func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
 			return checks[i]
 		}
 	}
+
 	cause := seen.cause(err)
 	code := status.Code(err)
 	isRoute := offerOf(p, u.Name()).Has(view.OfferChecked)
@@ -147,6 +152,7 @@ func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) e
 func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, seen *reach) error {
 	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")), probeTime)
 	defer cancel()
+
 	method := checkMethod(u.Name(), u.Protocol == config.ProtocolGRPCApp)
 	if u.tunnels() {
 		method = tunnelMethod(u.Name(), false)
@@ -155,16 +161,19 @@ func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, see
 	if err != nil {
 		return err
 	}
+
 	if u.tunnels() {
 		_ = out.SendMsg(new(frame)) // a half-close; RecvMsg reports any error
 	} else {
 		_ = out.CloseSend()
 	}
+
 	header, _ := out.Header()
 	if header != nil {
 		// The backend is connected. Wait briefly for a normal end, because the provider counts a cancellation as an error.
 		defer time.AfterFunc(lastRead, cancel).Stop()
 	}
+
 	for f := new(frame); err == nil; f.free() {
 		err = out.RecvMsg(f)
 	}

@@ -27,10 +27,12 @@ func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed b
 	if conn == nil {
 		return
 	}
+
 	var providers []pki.ID
 	for _, p := range u.providers() {
 		providers = append(providers, p.ID)
 	}
+
 	unreachable := map[pki.ID]*health.Check{}
 	for i, c := range checks {
 		id, err := pki.ParseID(c.Provider)
@@ -40,6 +42,7 @@ func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed b
 			providers = append(providers, id)
 		}
 	}
+
 	var probes sync.WaitGroup
 	for id, c := range unreachable {
 		probes.Go(func() {

@@ -115,6 +115,7 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 			available[e.port.key] = append(available[e.port.key], e.port)
 		}
 	}
+
 	for _, rule := range rules {
 		key := portKey(rule)
 		if len(available[key]) == 0 {
@@ -129,6 +130,7 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 			}}
 			c.opened = append(c.opened, available[key][0])
 		}
+
 		c.ports = append(c.ports, available[key][0])
 		if key != rule.Address { // rules share a fixed port, but each rule with port 0 has its own
 			available[key] = available[key][1:]
@@ -154,6 +156,7 @@ func (c *Change) Commit(grace time.Duration) {
 		byPort[c.ports[i]] = append(byPort[c.ports[i]], rule)
 	}
 	f.draining = slices.DeleteFunc(f.draining, func(e entry) bool { return e.rule.Drained() })
+
 	// Build the new entries, and the table of forwards for each port.
 	next := make([]entry, len(c.rules))
 	tables := map[*port]map[string]*forward{}
@@ -166,6 +169,7 @@ func (c *Change) Commit(grace time.Duration) {
 		}
 		tables[p][rule.Name()] = next[i].forward
 	}
+
 	// The first rule of a port gives the settings that apply to the whole port.
 	for p, table := range tables {
 		p.gate.set(byPort[p][0].Networks())
@@ -177,6 +181,7 @@ func (c *Change) Commit(grace time.Duration) {
 		f.serve(p, table, modeOf(byPort[p][0]), grace)
 	}
 	f.entries.Store(&next)
+
 	// Retire the ports and forwards that the new configuration no longer has.
 	for _, e := range old {
 		if tables[e.port] == nil && e.port.server != nil {
@@ -189,6 +194,7 @@ func (c *Change) Commit(grace time.Duration) {
 			f.draining = append(f.draining, e)
 		}
 	}
+
 	// Apply the new allow lists to the calls in flight.
 	for _, e := range next {
 		e.rule.SetAllow(e.upstreams.current().list)
@@ -239,11 +245,13 @@ func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.
 		p.usage.reconsider(table)
 		return
 	}
+
 	p.usage.reset()
 	l := p.socket.Next()
 	if p.server != nil {
 		f.retire(p, grace)
 	}
+
 	p.table, p.mode = new(forwardTable), m
 	p.table.Store(&table)
 	switch m.protocol {
@@ -256,6 +264,7 @@ func (f *Forwards) serve(p *port, table map[string]*forward, m mode, grace time.
 	default:
 		p.server = newGRPCServer(p, f.config)
 	}
+
 	s := p.server
 	f.tasks.Go(func() { s.Serve(l) })
 }

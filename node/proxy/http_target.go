@@ -96,6 +96,7 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	if !ok {
 		return status.Error(codes.Unimplemented, "this node cannot look up members")
 	}
+
 	finding, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
 	member, conn, err := finder.FindMember(finding, host.member, up.Allow)
@@ -105,12 +106,14 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	if err := client.call.SetVerifiedPeer(member.ID, member.Chain); err != nil {
 		return err
 	}
+
 	target := up.narrow(s.config, host.service)
 	defer target.close()
 	wanted, _ := pki.ParseSelector(target.Service) // the tags were validated with the configuration
 	if conn == nil || !pki.HasTags(pki.TagMap(member.Tags), wanted.Tags) {
 		return status.Errorf(codes.PermissionDenied, "forward %s does not select the member %s", up.Service, host.member)
 	}
+
 	target.peer = member.ID
 	target.chain = member.Chain
 	target.via = conn

@@ -124,6 +124,7 @@ func (p *pipe) Write(b []byte) (n int, err error) {
 	f := p.out
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	// One Write at a time owns the pipe, so that concurrent writes do not interleave while they wait for space.
 	owner := false
 	for err == nil && (n < len(b) || !owner) {
@@ -154,6 +155,7 @@ func (p *pipe) Write(b []byte) (n int, err error) {
 			f.changed.Wait()
 		}
 	}
+
 	if owner {
 		f.writing = false
 		f.changed.Broadcast()

@@ -23,10 +23,12 @@ func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 	if !watch && method != grpc_health_v1.Health_Check_FullMethodName {
 		return status.Errorf(codes.Unimplemented, "unknown method %s", truncate(method, 300))
 	}
+
 	var request grpc_health_v1.HealthCheckRequest
 	if err := in.RecvMsg(&request); err != nil {
 		return err
 	}
+
 	ticker := time.NewTicker(watchEvery)
 	defer ticker.Stop()
 	// Check sends the status once, and Watch whenever it changes. No status equals -1, so the first is always sent.
@@ -41,6 +43,7 @@ func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 			}
 			lastSent = current
 		}
+
 		select {
 		case <-ticker.C:
 		case <-s.closing.Done():

@@ -84,6 +84,7 @@ func (r *relay) close() { r.source.close() }
 func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
+
 	responses, readerOption := flowctl.Outbound()
 	r.split(responses)
 	r.source.call.Watch(inflight.Response, responses)
@@ -97,6 +98,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 	case seen.backend && r.encodings.request != "":
 		options = append(options, grpc.PerRPCCredentials(backendEncoding(r.encodings.request)))
 	}
+
 	seen.header = make(chan struct{}, 1)
 	out, err := conn.NewStream(seen.watch(ctx), bidiStream, r.method, options...)
 	if err == nil {
@@ -105,6 +107,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 	if err != nil {
 		return nil, err
 	}
+
 	r.source.attach(out, cancel)
 	trailer, err := r.relayResponse(out, responses, seen)
 	cancel() // unblocks the source
@@ -126,6 +129,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
+
 		compression = seen.responseEncoding(in.Context())
 		if decompresses := r.setResponseEncoding(reader, compression); decompresses {
 			limited = true
@@ -134,6 +138,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			return nil, err
 		}
 	}
+
 	var f frame
 	pace := pacer{call: call}
 	for {

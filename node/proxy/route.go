@@ -109,6 +109,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	for service, l := range r.listeners {
 		rules = append(rules, config.Passage{Service: service, Protocol: config.ProtocolTCP, NoHealthCheck: true, Allow: *l.list.Load()})
 	}
+
 	old := *r.table.Load()
 	next := make(map[string]*route, len(rules))
 	for _, rule := range rules {
@@ -129,6 +130,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 	}
 	r.table.Store(&next)
 	r.announceDrains(old, next)
+
 	r.retired = slices.DeleteFunc(r.retired, func(rt *route) bool { return rt.rule.Drained() })
 	for service, rt := range old {
 		if next[service] != rt {
@@ -141,6 +143,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 			r.retired = append(r.retired, rt)
 		}
 	}
+
 	// A service's current allow list also applies to the calls of its retired routes.
 	for _, rt := range slices.AppendSeq(slices.Clone(r.retired), maps.Values(next)) {
 		if current := next[rt.Service]; current != nil {
@@ -210,25 +213,30 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		r.logRefusal(in, path, caller, codes.Unimplemented)
 		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", truncate(method, 300)))
 	}
+
 	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.
 	if path.application != rt.application() {
 		r.logRefusal(in, path, caller, codes.Unimplemented)
 		return unsent(in, status.Errorf(codes.Unimplemented, "route %s has the protocol %s", service, protocolOf(rt.Passage)))
 	}
+
 	// Answer a test of the path. One with the wrong protocol continues, and is refused below like a call.
 	markedAsCheck := isTunnel == rt.TCP() && len(metadata.ValueFromIncomingContext(ctx, checkKey)) > 0
 	if markedAsCheck || path.check {
 		return r.answerCheck(rt, in, caller)
 	}
+
 	if err := r.checkLoop(ctx, rt); err != nil {
 		r.logRefusal(in, path, caller, codes.Unavailable)
 		return r.unreachable(rt, in, err)
 	}
+
 	abort := conn.Aborter(ctx)
 	call, err := rt.rule.BeginMethod(ctx, conn, caller, path.method, abort)
 	if err != nil {
 		return unsent(in, err)
 	}
+
 	call.Watch(inflight.Request, flowctl.Inbound(ctx))
 	if rt.perMember.Load() {
 		call.MemberAddress = memberaddr.Of(caller.ID)
@@ -237,6 +245,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		ended := call.AuditTunnel(ctx)
 		defer func() { ended(err) }()
 	}
+
 	isWholeConn := isTunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
 	switch {
 	case isWholeConn && rt.Balance == config.BalanceConnection:
@@ -277,6 +286,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	if err != nil && !asksHealth {
 		return r.unreachable(rt, in, err)
 	}
+
 	conn, err := rt.backend.acquire(ctx, rt.connectTimeout(ctx))
 	if timedOut(err) {
 		return r.unreachable(rt, in, err)
@@ -284,6 +294,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 		return unsent(in, err)
 	}
 	defer conn.release()
+
 	relay := newRelay(in, call, method, r.config.MaxMessage, rt.application())
 	defer relay.close()
 	delete(relay.headers, opaqueEncodingKey) // run gives the backend the standard header
@@ -293,6 +304,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	if !call.Roles.IsZero() {
 		relay.headers[PeerRoles] = []string{call.Roles.String()}
 	}
+
 	seen := reach{backend: true}
 	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
 	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
@@ -300,6 +312,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	if seen.Requests.Load() > 1 {
 		call.SentSeveralRequests()
 	}
+
 	if seen.unseen(err) {
 		return r.unreachable(rt, in, err)
 	}

@@ -152,6 +152,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
 	defer cancel()
+
 	limit := connectTime
 	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
@@ -160,6 +161,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 			cancelFor(errStuck)
 		}
 	})
+
 	seen.Tunnel = true
 	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
@@ -167,11 +169,13 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	if err == nil {
 		err = cmp.Or(seen.allowed(), seen.verify(conn, out))
 	}
+
 	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.
 	if seen.Last.Load() && timeout.Stop() {
 		limit = acceptTime + time.Second
 		timeout.Reset(limit)
 	}
+
 	if err == nil {
 		if header, _ := out.Header(); header == nil {
 			err = out.RecvMsg(new(frame)) // a stream without headers has ended, and this returns its status
@@ -180,6 +184,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 			}
 		}
 	}
+
 	if !timeout.Stop() {
 		// The timer has fired or a restart has stopped it. Either one cancels ctx, and the cause says which.
 		<-ctx.Done()
@@ -191,6 +196,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	if err != nil {
 		return true, err
 	}
+
 	s.call.Connected()
 	seen.Responded()
 	s.established = true
@@ -219,12 +225,14 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 			}
 		}
 	}()
+
 	defer func() {
 		// The sender may be blocked on the socket or on the stream, so end both before waiting for it.
 		s.close()
 		cancel()
 		<-sent
 	}()
+
 	err := s.receive(out, inflight.Response)
 	clientGone := isSocketError(err)
 	if clientGone { // the backend should still get what the client sent before it left

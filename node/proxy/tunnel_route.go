@@ -34,10 +34,12 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		return r.unreachable(rt, in, err)
 	}
 	rt.served.Add(1)
+
 	s := newSocket(conn)
 	s.call = call
 	defer s.close()
 	defer context.AfterFunc(ctx, s.close)()
+
 	var sent atomic.Bool       // all of the program's data has been passed to gRPC
 	program, _ := conn.(*pipe) // nil unless the backend is a Listener in this process
 	if program != nil {
@@ -45,17 +47,20 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		call.WatchDelivery(undelivered)
 		defer endWhenIdle(ctx, rt.listener.stopping, program, undelivered, func() { abort(inflight.ProviderStopping) })()
 	}
+
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)
 		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller, call.Roles)); err != nil {
 			return r.unreachable(rt, in, err)
 		}
 	}
+
 	if err := in.SendHeader(nil); err != nil {
 		return err
 	}
 	call.Connected()
 	out := newResponseStream(in)
+
 	// A goroutine copies the caller's data to the backend, while this one copies the backend's data to the caller.
 	received := make(chan error, 1)
 	go func() {
@@ -70,6 +75,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 			out.reset(abort)
 		}
 	}()
+
 	err = s.send(out)
 	if err == nil {
 		if program != nil {
@@ -78,6 +84,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		}
 		err = <-received
 	}
+
 	if err != nil && ctx.Err() != nil { // the caller has left, which is no error of the backend
 		return status.FromContextError(ctx.Err()).Err()
 	}
