@@ -86,6 +86,7 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 		// deadline passes, which is just before the forward's timer fires.
 		code = codes.DeadlineExceeded
 	}
+
 	// Headers can precede the work, so a unary call is silent until its response arrives.
 	awaitsResponse := attempt != nil && !attempt.Tunnel && !attempt.Stream && attempt.Responses.Load() == 0
 	silent := !info.BytesReceived || awaitsResponse

@@ -21,6 +21,7 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 	if d.Provider != nil || p.rules.State() == balance.Ready {
 		return d
 	}
+
 	switch {
 	case p.doubt.awaited && c.attempt != nil:
 		// A provider is expected back, so the call waits whatever d says.
@@ -31,6 +32,7 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 		// Only the wait of a patient caller is limited here, and only an attempt records when the wait began.
 		return d
 	}
+
 	if c.Waiting.IsZero() {
 		c.Waiting = now
 	}
@@ -41,6 +43,7 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 	if !now.Before(until) {
 		return balance.Decision{}
 	}
+
 	if d.Until.IsZero() || until.Before(d.Until) {
 		d.Until = until
 	}

@@ -39,6 +39,7 @@ func (p *policy) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	attempt := c.attempt
 	if attempt != nil {
@@ -52,6 +53,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		// Without an attempt, nothing shows whether the call has waited before, so assume that it has.
 		c.Waiting = now
 	}
+
 	d := p.rules.Pick(now, &c.Call)
 	if d.Wait && inflight.DueWithin(info.Ctx, 2*balance.MaxHold) {
 		// The deadline is near, so pick again without holding the call for more connections.
@@ -59,6 +61,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		d = p.rules.Pick(now, &c.Call)
 	}
 	p.followUp(now)
+
 	d = p.hold(info.Ctx, now, c, d)
 	if d.Wait {
 		p.wakeAt(d.Until)
@@ -70,12 +73,14 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	if d.Provider == nil {
 		return r, p.failures()
 	}
+
 	b := p.branches[d.Provider.ID]
 	if r, err = b.picker.Pick(info); err != nil {
 		p.rules.Finish(now, &c.Call, balance.Unsent)
 		return r, err
 	}
 	c.link = b.link
+
 	if attempt != nil {
 		// Let the caller know whether another provider is left, in case this one refuses the call.
 		healthyLeft, unhealthyLeft := p.rules.Alternatives(d.Provider, attempt.Refused)

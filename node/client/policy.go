@@ -119,11 +119,13 @@ func (p *policy) setTargets(resolved *resolution) (removed []*branch) {
 		next[t.ID] = b
 		order = append(order, b)
 	}
+
 	for _, b := range p.order {
 		if next[b.target.ID] == nil {
 			removed = append(removed, b)
 		}
 	}
+
 	p.mu.Lock()
 	p.branches, p.order = next, order
 	p.none, p.doubt = resolved.none, resolved.doubt

@@ -47,12 +47,14 @@ func parse(target string) (service, pick string, err error) {
 	if !ok {
 		return "", "", fmt.Errorf("target %q: expected the form %s:///pkg.Service", target, Scheme)
 	}
+
 	rest = strings.TrimPrefix(rest, applicationPrefix)
 	name, query, _ := strings.Cut(rest, "?")
 	parameters, err := url.ParseQuery(query)
 	if err != nil {
 		return "", "", fmt.Errorf("target %q: %w", target, err)
 	}
+
 	pick = PickNear
 	if values, given := parameters["pick"]; given { // any other parameter is a tag
 		valid := len(values) == 1 && (values[0] == PickNear || values[0] == PickOrder)
@@ -63,6 +65,7 @@ func parse(target string) (service, pick string, err error) {
 		pick = values[0]
 		delete(parameters, "pick")
 	}
+
 	if len(parameters) > 0 {
 		name += "?" + parameters.Encode()
 	}
@@ -126,6 +129,7 @@ func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	if s, ok := pr.node.(settler); ok {
 		settled = s.Settled()
 	}
+
 	for {
 		replaced := pr.node.OrderReplaced()
 		if places := pr.suitable(pr.node.Serving(pr.service)); len(places) > 0 {
@@ -134,6 +138,7 @@ func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 		} else if settled == nil && searched == nil {
 			pr.updateWithLastResorts()
 		}
+
 		select {
 		case <-replaced:
 		case <-settled:
@@ -173,12 +178,14 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 	if whyNone == nil && unavailable {
 		whyNone = fmt.Errorf("no available peer serves %s", pr.service)
 	}
+
 	r := &resolution{node: pr.node, service: pr.service, pick: pr.pick, none: whyNone, doubt: d}
 	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
 	rank := func(p gossip.Place) int { return p.Rank }
 	if pr.pick == PickNear {
 		places = order.Nearest(places, rank)
 	}
+
 	healthyCount := len(places)
 	if s, ok := pr.node.(standbyLister); ok && !errors.Is(whyNone, errStopped) {
 		// A peer can be in both lists if the order has changed since places was read.
@@ -186,6 +193,7 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 			return slices.ContainsFunc(places, func(q gossip.Place) bool { return q.ID == p.ID })
 		}))
 	}
+
 	name, _, _ := strings.Cut(pr.service, "?")
 	for i, p := range places {
 		t := target{
@@ -203,9 +211,11 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 		if p.Rank != order.Unmeasured {
 			t.RTT = max(p.Distance, 1) // zero would mean unmeasured
 		}
+
 		r.targets = append(r.targets, t)
 		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil, nil)...)
 	}
+
 	_ = pr.cc.UpdateState(s)
 }
 
