@@ -291,6 +291,7 @@ func (c *gated) prove(joiner bool) error {
 	g := c.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	switch {
 	case c.state == stateProven:
 		return nil
@@ -301,6 +302,7 @@ func (c *gated) prove(joiner bool) error {
 	case joiner && g.joiners >= MaxJoiners:
 		return errTooMany
 	}
+
 	g.leave(c)
 	c.state = stateProven
 	c.free.Store(true)
@@ -309,6 +311,7 @@ func (c *gated) prove(joiner bool) error {
 	if joiner {
 		g.joiners++
 	}
+
 	g.remember(c.host)
 	if c.proved != nil {
 		c.proved()

@@ -145,6 +145,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	if conn, handedOver := accepted.(*tls.Conn); handedOver && c.port == portRegistration {
 		return conn, tlsInfo(conn), nil
 	}
+
 	open := &connection{raw: hook(accepted), inbound: true, verify: c.registry.VerifyChain, rolesOf: c.registry.RolesOf}
 	var registration *Port
 	if g, ok := accepted.(*gated); ok {
@@ -155,6 +156,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 			c.port = portShared
 		}
 	}
+
 	counted := c.registry.traffic.count(open, &c.registry.traffic.accepted)
 	var belowTLS net.Conn = counted
 	if c.calls != nil {
@@ -162,6 +164,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		open.pingedUntil = time.Now().Add(c.maxAge - c.maxAge/10) // gRPC varies the age by a tenth
 		belowTLS = &lingering{Conn: counted, open: open, reading: make(chan struct{}, 1)}
 	}
+
 	conn := tls.Server(belowTLS, c.config(open))
 	info, err := c.runHandshake(conn, open)
 	if err != nil {
@@ -171,10 +174,12 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, err
 	}
 	counted.endHandshake()
+
 	if c.port == portShared && open.claims.ID.IsZero() {
 		registration.deliver(arrival{conn: conn})
 		return nil, nil, credentials.ErrConnDispatched
 	}
+
 	// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for pacing
 	// too.
 	var secured net.Conn = conn
@@ -268,6 +273,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	if address, relayed := view.SplitPath(route.path); relayed {
 		c.via, c.session = address, route.session
 	}
+
 	began := time.Now()
 	conn, open, err := c.connectTLS(ctx, dialled)
 	if err != nil && c.via != "" {
@@ -282,6 +288,7 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 		}
 		return nil, nil, err
 	}
+
 	route.watch.endHandshake()
 	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
 	proxiedCalls := c.programs && route.proxied

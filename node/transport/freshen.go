@@ -33,10 +33,12 @@ func (p *Pool) Freshen(id pki.ID) {
 func (p *Pool) freshen(id pki.ID) (dropped []*grpc.ClientConn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	peer, ok := p.peers[id]
 	if !ok || p.closed {
 		return nil
 	}
+
 	now := time.Now()
 	for _, u := range []use{forPrograms, forPatient, forBulk} {
 		l := peer.conns[u]
@@ -45,6 +47,7 @@ func (p *Pool) freshen(id pki.ID) (dropped []*grpc.ClientConn) {
 			l.update(peer.addresses, true)
 		}
 	}
+
 	peer.useFallback(now)
 	switch l := peer.conns[forGossip]; l.state() {
 	case connectivity.TransientFailure:

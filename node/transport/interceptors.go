@@ -65,10 +65,12 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			tracked.calls = &c.traffic.method(name).answered
 			tracked.calls.count.Add(1)
 		}
+
 		ctx, err := c.authorizer.authorize(stream.Context(), name)
 		if err != nil {
 			return err
 		}
+
 		caller, _ := MemberFrom(ctx) // authorize has set it
 		conn := connectionFrom(ctx).load
 		if tracked.call, err = c.rule.BeginMethod(ctx, conn, caller, name, conn.Aborter(ctx)); err != nil {
@@ -76,17 +78,21 @@ func (c checks) guard(name string, unary bool, handle grpc.StreamHandler) grpc.S
 			inflight.MarkUnsent(stream)
 			return err
 		}
+
 		tracked.call.Audit(ctx)
 		tracked.call.Watch(inflight.Request, flowctl.Inbound(ctx))
+
 		// Hide the grants header from the application.
 		if len(metadata.ValueFromIncomingContext(ctx, inflight.Grants)) > 0 {
 			md, _ := metadata.FromIncomingContext(ctx)
 			delete(md, inflight.Grants)
 			ctx = metadata.NewIncomingContext(ctx, md)
 		}
+
 		tracked.subtype = codec.Subtype(ctx)
 		ctx = codec.WithProgramCodec(ctx, tracked.subtype, inflight.Compression(ctx))
 		tracked.ServerStream = streamWith{stream, ctx}
+
 		tracked.call.Attribute(inflight.ByBackend, true)
 		inflight.MarkHandled(stream)
 		err = errPanicked                            // the return below replaces this unless the handler panics

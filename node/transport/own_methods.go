@@ -31,6 +31,7 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 				return nil, err
 			}
 			defer leave()
+
 			reply, err := m.Handler(impl, ctx, func(v any) error { return decodeBounded(decode, v, MaxMessage) }, wrap)
 			if err != nil {
 				return nil, err
@@ -42,6 +43,7 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 			return reply, nil
 		}
 	}
+
 	desc.Streams = slices.Clone(desc.Streams)
 	for i, m := range desc.Streams {
 		recvLimit := MaxMessage
@@ -57,6 +59,7 @@ func bounded(desc grpc.ServiceDesc, r *Registry) *grpc.ServiceDesc {
 			return m.Handler(impl, boundedStream{s, recvLimit})
 		}
 	}
+
 	return &desc
 }
 

@@ -26,8 +26,10 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 		made T
 		err  error
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	outcomes := make(chan outcome)
 	attempt := func(address string) {
 		made, err := try(ctx, address)
@@ -39,6 +41,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 			}
 		}
 	}
+
 	var none T
 	var errs failures
 	for next := 0; len(errs) < len(addresses); {
@@ -48,6 +51,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 			next++
 			stagger = time.After(dialStagger)
 		}
+
 		select {
 		case o := <-outcomes:
 			if o.err == nil {

@@ -62,6 +62,7 @@ func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.D
 			return nil, err
 		}
 	}
+
 	ctx = direct.WithDialLimit(ctx, limit)
 	if _, err := netip.ParseAddrPort(address); err == nil && !p.config.DialTimesOut {
 		var cancel context.CancelFunc
@@ -71,6 +72,7 @@ func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.D
 	if relayed {
 		ctx = direct.WithOwnPort(ctx)
 	}
+
 	began := time.Now()
 	conn, err := p.config.Dial(ctx, address)
 	if err != nil {

@@ -188,6 +188,7 @@ func (t *callStats) hangs(now time.Time, d time.Duration) bool {
 func (t *callStats) dialEnded(began time.Time, address string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.dialAt.Equal(began) { // otherwise a newer dial has started
 		t.dialAt = time.Time{}
 	}
@@ -197,10 +198,12 @@ func (t *callStats) dialEnded(began time.Time, address string, err error) {
 		t.dialLost = began
 	}
 	t.dialSlow = errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+
 	if t.dialNews != nil {
 		close(t.dialNews)
 		t.dialNews = nil
 	}
+
 	// Remember which addresses refuse connections, for refusedAll.
 	if !isRefused(err) {
 		delete(t.refusals, address)

@@ -257,9 +257,11 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	l.resolver = manual.NewBuilderWithScheme(scheme)
 	l.resolver.InitialState(l.endpoints(peer.addresses))
 	l.slowPath.Store(u == forFallback || u == forPatient)
+
 	isGossip := u == forGossip || u == forFallback
 	creds := peerCredentials{source: p.config.Source, registry: p.config.Registry, expected: id, programs: !isGossip}
 	creds.result = &l.handshake
+
 	var options []grpc.DialOption
 	switch {
 	case isGossip:
@@ -272,6 +274,7 @@ func (p *Pool) open(id pki.ID, u use, peer *pooled) (err error) {
 	default:
 		options = p.programDialOptions()
 	}
+
 	l.conn, err = grpc.NewClient(scheme+":///"+id.String(), append(options,
 		grpc.WithResolvers(l.resolver),
 		grpc.WithTransportCredentials(creds),
@@ -318,6 +321,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, 
 	if cause := l.handshake.get(); onDemand && unfinished(cause) && !l.dialWanted() {
 		return nil, cause
 	}
+
 	began := l.dialStarted()
 	conn, err := p.connect(ctx, id, address, limit)
 	l.dialEnded(began, address, err)
@@ -325,6 +329,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, 
 		l.handshake.set(nil) // this attempt failed before its handshake, so an earlier error no longer applies
 		return nil, err
 	}
+
 	tune(conn)
 	c := p.route(conn, address)
 	if c.proxied {
@@ -371,15 +376,18 @@ func (p *Pool) Reconnect(ctx context.Context, id pki.ID, since time.Time, redial
 func (p *Pool) awaitRedial(ctx context.Context, id pki.ID, u use, since time.Time, redialled bool) (context.Context, context.CancelFunc, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	peer := p.peers[id]
 	// If a dial has ended since the call began, the call's failure is current and a retry would not help.
 	if p.closed || peer == nil || peer.conns[u].conn == nil || !peer.conns[u].noDialSince(since) {
 		return nil, nil, false
 	}
+
 	l, addresses := peer.conns[u], slices.Clone(peer.addresses)
 	if !redialled && l.conn.GetState() == connectivity.TransientFailure {
 		l.update(addresses, true)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()

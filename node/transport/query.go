@@ -53,12 +53,14 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	if err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
+
 	deadline := time.Now().Add(r.Budget + queryGrace)
 	isNew := false
 	var sends interim.Queue
 	ctx := interim.With(stream.Context(), func(answers []fanout.Answer) {
 		sends.Add(func() error { return sendInterim(stream, answers) })
 	})
+
 	response, err := s.Queries.Serve(ctx, member.ID, r, func(seen bool) error {
 		isNew = !seen
 		return stream.Send(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Accepted{Accepted: &gossippb.QueryAccepted{Seen: seen}}})
@@ -71,6 +73,7 @@ func (s *GossipService) Query(pb *gossippb.QueryRequest, stream grpc.ServerStrea
 	case !isNew: // a duplicate gets only the acknowledgment
 		return nil
 	}
+
 	return within(time.Until(deadline), errUnread, func() error {
 		return sends.Finish(func() error { return sendAnswers(stream, response) })
 	})
@@ -151,17 +154,20 @@ var queryStream = &grpc.StreamDesc{StreamName: "Query", ServerStreams: true}
 func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r fanout.Request, accepted func(seen bool), options ...grpc.CallOption) (fanout.Response, error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
+
 	raw, err := conn.NewStream(ctx, queryStream, gossippb.Gossip_Query_FullMethodName,
 		append(options, ownCodec, grpc.StaticMethod(), grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(maxQuery))...)
 	if err != nil {
 		return fanout.Response{}, err
 	}
+
 	stream := &grpc.GenericClientStream[gossippb.QueryRequest, gossippb.QueryResponse]{ClientStream: raw}
 	// The remaining budget is computed only now, because NewStream may have waited for a connection. Send returns
 	// io.EOF if the stream has failed, and Recv then returns the reason.
 	if err := stream.Send(wire.EncodeQuery(r.Remaining())); err != nil && !errors.Is(err, io.EOF) {
 		return fanout.Response{}, err
 	}
+
 	first, err := stream.Recv()
 	if status.Code(err) == codes.ResourceExhausted {
 		return fanout.Response{}, fmt.Errorf("%w: %w", fanout.ErrBusy, err)
@@ -172,6 +178,7 @@ func (p *Pool) askQuery(ctx context.Context, to pki.ID, conn *grpc.ClientConn, r
 	if first.GetAccepted() == nil {
 		return fanout.Response{}, fmt.Errorf("send query: the peer did not acknowledge the query")
 	}
+
 	accepted(first.GetAccepted().GetSeen())
 	if first.GetAccepted().GetSeen() {
 		return fanout.Response{}, nil
@@ -199,6 +206,7 @@ func (p *Pool) gatherAnswers(
 		if err := wire.QueryAnswers(next.GetAnswers(), answers); err != nil {
 			return fanout.Response{}, err
 		}
+
 		if next.GetAnswers().GetInterim() && report != nil && reports < maxInterim {
 			reports++
 			soFar, err := answers.Response()
@@ -207,6 +215,7 @@ func (p *Pool) gatherAnswers(
 			}
 			report(soFar)
 		}
+
 		// A response that overflows a message needs a larger window than gossip's, so open the application
 		// connection for the next query.
 		if afterFull && !warmed {
@@ -217,6 +226,7 @@ func (p *Pool) gatherAnswers(
 		}
 		afterFull = !next.GetAnswers().GetInterim()
 	}
+
 	return fanout.Response{}, fmt.Errorf("send query: the peer sent too many response messages (limit %d)", maxParts)
 }
 

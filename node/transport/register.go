@@ -75,6 +75,7 @@ func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, 
 	if err != nil {
 		return nil, wire.Welcome{}, remote(err)
 	}
+
 	hello := &gossippb.RegisterHello{ProtocolMin: wire.ProtocolVersion, ProtocolMax: wire.ProtocolVersion}
 	// Send can fail only with io.EOF. Recv returns the reason.
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Hello{Hello: hello}})
@@ -82,10 +83,12 @@ func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, 
 	if err != nil {
 		return nil, wire.Welcome{}, remote(err)
 	}
+
 	welcome, err := wire.ParseWelcome(time.Now(), resp.GetWelcome(), network)
 	if err != nil {
 		return nil, wire.Welcome{}, fmt.Errorf("register: %w: %w", ErrRefused, err)
 	}
+
 	trust := &pki.Trust{Genesis: welcome.Genesis}
 	acceptor, err := trust.Judge(cert)
 	switch {
@@ -105,6 +108,7 @@ func sendHello(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, 
 func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j Joining) (Outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
+
 	helloTimer := time.AfterFunc(helloTimeout, cancel)
 	stream, welcome, err := sendHello(ctx, conn, cert, j.Token.Network)
 	if !helloTimer.Stop() { // the timer has fired
@@ -113,6 +117,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 	if err != nil {
 		return Outcome{}, err
 	}
+
 	admission, err := claim(stream, welcome, j)
 	if err != nil {
 		return Outcome{}, explainClock(err, welcome.Time)
@@ -121,6 +126,7 @@ func Register(ctx context.Context, conn *grpc.ClientConn, cert pki.LeafClaims, j
 	if err != nil {
 		return Outcome{}, fmt.Errorf("register: %w", err)
 	}
+
 	ready := &gossippb.RegisterReady{Contact: wire.Envelope(record.Sealed)}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{Ready: ready}})
 	out := Outcome{Admission: admission}
@@ -142,6 +148,7 @@ func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j 
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
+
 	exporter, err := Exporter(stream.Context())
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
@@ -151,12 +158,14 @@ func claim(stream gossippb.Registration_RegisterClient, welcome wire.Welcome, j 
 	if err != nil {
 		return Admission{}, fmt.Errorf("register: %w", err)
 	}
+
 	c := pki.Claim{Binding: binding, Nominator: j.Token.Nominator, TokenKey: j.Token.Key(), JoinerKey: j.Identity.Key(), TokenSeal: tokenSeal, IdentitySeal: identitySeal}
 	_ = stream.Send(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Claim{Claim: wire.EncodeRegisterClaim(c, record, j.Token)}})
 	resp, err := stream.Recv()
 	if err != nil {
 		return Admission{}, remote(err)
 	}
+
 	gate := wire.NewGate(welcome.Genesis)
 	admitted, err := gate.Admitted(time.Now(), resp.GetAdmitted(), j.Identity.Key(), j.Token.Mode, j.Token.Nominator)
 	if err != nil {

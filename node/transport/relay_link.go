@@ -91,10 +91,12 @@ type pickup struct {
 func (l *RelayLink) Run(ctx context.Context) *RelayError {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	l.gate = NewGate(GateConfig{Known: func(netip.Addr) bool { return true }})
 	l.gate.limit = maxRelayedUnproven
 	l.pickups = make(chan pickup, relay.MaxEdgeConnections)
 	go l.pickUpAll(ctx)
+
 	ticker := time.NewTicker(relayCheck)
 	defer ticker.Stop()
 	current, err := l.open(ctx)
@@ -146,30 +148,36 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	stream, err := gossippb.NewGossipClient(conn).Relay(ctx)
 	if err != nil {
 		return err
 	}
+
 	lost := l.Config.Registry.lostVia(l.Relay.Load().Addresses, true)
 	_ = stream.Send(&gossippb.RelayRequest{Contact: wire.Envelope(l.Contact().Sealed), Lost: lost}) // Recv reports a failure
 	resp, err := stream.Recv()
 	if err != nil {
 		return err
 	}
+
 	state := gossip.RelayState{Dialed: conn.dialed}
 	if port := resp.GetRegisterPort(); port <= math.MaxUint16 {
 		state.RegisterPort = uint16(port)
 	}
+
 	var throttled atomic.Bool
 	throttled.Store(resp.GetThrottled())
 	changed := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	go l.proofs.send(ctx, stream)
 	go func() { ended <- l.receive(stream, conn, &throttled, changed) }()
+
 	if err := l.test(ctx, conn.address); err != nil {
 		return err
 	}
 	close(accepted)
+
 	for {
 		state.Throttled = throttled.Load()
 		l.Up(state)
@@ -288,6 +296,7 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		return
 	}
 	relaxKeepalive(raw)
+
 	request := p.Ticket.Pickup()
 	reply := make([]byte, 1) // the caller's first byte shows that the connection has left the relay's gate
 	if l.offersTLS() && (proxied(raw) || l.useTLS.Load()) {
@@ -300,6 +309,7 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		request = p.Ticket.ObservedPickup()
 		reply = make([]byte, direct.AddressSize+1)
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	l.stuck.Store(true)
 	if _, err = raw.Write(request); err == nil {
@@ -311,17 +321,20 @@ func (l *RelayLink) pickUp(ctx context.Context, p pickup) {
 		return
 	}
 	l.stuck.Store(false)
+
 	origin := direct.Origin{Via: p.dialed, Tune: tune}
 	if len(reply) > 1 { // the reply starts with the observed address
 		origin.Caller = netip.AddrPortFrom(p.Caller, p.Port)
 		origin.Edge = direct.ParseAddress([direct.AddressSize]byte(reply))
 	}
+
 	var session *direct.Session
 	reply = reply[len(reply)-1:] // only the last byte is the caller's; the server still has to read it
 	if p.Caller.IsValid() {      // otherwise, the relay itself is calling
 		session = l.Config.Registry.Direct.Wrap(raw, origin, 1)
 		raw = session
 	}
+
 	conn := l.gate.enterFrom(relayedConn{raw, relayedAddr(p.dialed)}, p.Caller)
 	conn.session = session
 	conn.unread = reply

@@ -84,6 +84,7 @@ func (p *Port) route(conn *gated) {
 		} else if opening.Observe {
 			_, _ = conn.Write(direct.AppendAddress(nil, addrPortOf(conn.RemoteAddr()))) // after a failure, the next write fails too
 		}
+
 		conn.free.Store(true)
 		if !p.hub.Pickup(*opening.Ticket, edge) {
 			_ = conn.Close()

@@ -30,6 +30,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if !ok || s.Relaying.Hub == nil {
 		return status.Error(codes.FailedPrecondition, relay.ErrNotOffered.Error())
 	}
+
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -41,6 +42,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if record.ID != member.ID {
 		return status.Error(codes.InvalidArgument, "read relay request: the member record is not the caller's")
 	}
+
 	open := connectionFrom(stream.Context())
 	session, err := s.Relaying.Hub.Attach(relay.Credentials{ID: member.ID, Epoch: open.claims.Epoch, Member: func() bool {
 		_, err := open.verifyMember(s.Relaying.Source.Trust(), time.Now())
@@ -49,6 +51,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if err != nil {
 		return relayError(err)
 	}
+
 	session.Drop(first.GetLost())
 	if len(first.GetLost()) > 0 {
 		// The edge has lost an address, so this node's own connections to it are dead too. The hub does not track
@@ -58,6 +61,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 			return c.claims.ID == member.ID && !c.inbound && c.raw.LocalAddr().String() == localAddress
 		})
 	}
+
 	s.Relaying.Attached(record)
 	defer func() {
 		if session.Close() {

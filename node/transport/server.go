@@ -120,16 +120,19 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	c = c.withDefaults()
 	authorizer := newAuthorizer(c)
 	recoverer := recoverer{panics.New(c.Log)}
+
 	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge}
 	pingTimeout := keepaliveTimeout
 	if c.servesPrograms() {
 		creds.calls = c.Calls
 		pingTimeout = patience.ResumeLimit - keepaliveTime // Pool.Review closes most connections earlier
 	}
+
 	options := gossipOptions(c)
 	if c.Services.Stats != nil {
 		options = append(options, grpc.StatsHandler(programStats{c.Services, recoverer}))
 	}
+
 	server := grpc.NewServer(append(options,
 		grpc.Creds(creds),
 		grpc.UnknownServiceHandler(c.unknown),

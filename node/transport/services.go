@@ -57,6 +57,7 @@ func CollectServices(p Program) (Services, error) {
 	if i := slices.IndexFunc(p.Streams, func(f grpc.StreamServerInterceptor) bool { return f == nil }); i >= 0 {
 		return Services{}, fmt.Errorf("stream interceptor %d is nil", i)
 	}
+
 	c := collector{Services: Services{Program: p, methods: map[string]bool{}}, server: stoppedServer(p.Unary)}
 	if p.Server != nil {
 		p.Server(c.server)
@@ -71,6 +72,7 @@ func CollectServices(p Program) (Services, error) {
 	if p.Register != nil {
 		p.Register(&c)
 	}
+
 	c.ended = true
 	_ = c.server.Serve(new(net.TCPListener)) // fails at once, and makes gRPC refuse later registrations
 	return c.Services, errors.Join(c.errs...)

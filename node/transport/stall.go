@@ -18,6 +18,7 @@ func (p *Pool) reviewDirect(now time.Time, path func(pki.ID, string) patience.Pa
 		if c.session.Probing() { // the probe may wait behind an upload
 			signs.LastRead = c.lastProgress(now)
 		}
+
 		switch action := c.session.Review(now, signs); action {
 		case direct.Wait:
 		case direct.Probe:

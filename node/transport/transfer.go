@@ -62,8 +62,10 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if !ok {
 		return status.Error(codes.PermissionDenied, "members only")
 	}
+
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
+
 	var req *gossippb.TransferRequest
 	receive := func() (err error) {
 		if req, err = stream.Recv(); err != nil {
@@ -77,6 +79,7 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if n, limit := len(req.GetHave()), req.GetRoom(); n > MaxHave || limit > transfers.MaxBulk {
 		return status.Errorf(codes.InvalidArgument, "read transfer: %d bytes and room for %d are over the bounds of %d and %d", n, limit, MaxHave, transfers.MaxBulk)
 	}
+
 	items, done, err := s.Giver.Give(ctx, member.ID, req.GetHave(), int(req.GetRoom()))
 	if errors.Is(err, ErrBusy) {
 		return handlerError(err)
@@ -84,11 +87,14 @@ func (s *GossipService) Transfer(stream grpc.BidiStreamingServer[gossippb.Transf
 	if err != nil {
 		return status.Error(codes.Aborted, err.Error())
 	}
+
 	taken := false
 	defer func() { done(taken) }()
+
 	if firstMessage(items) < len(items) {
 		return within(TransferTime, errTransferTimeout, func() error { return sendBulk(stream, items) })
 	}
+
 	if err := stream.Send(&gossippb.TransferResponse{Items: items}); err != nil {
 		return err
 	}
@@ -127,6 +133,7 @@ func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) (err error)
 func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, limit int, take func(items [][]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	// A bulk response must arrive within TransferTime. A small one gets enough time for the slowest link.
 	timeout := TransferTime
 	if limit <= MaxRoom {
@@ -134,17 +141,20 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 	}
 	deadline := time.AfterFunc(timeout, cancel)
 	defer deadline.Stop()
+
 	stream, err := gossippb.NewGossipClient(conn).Transfer(ctx, ownCodec, grpc.MaxCallRecvMsgSize(MaxMessage))
 	if err != nil {
 		return transferError(err, deadline)
 	}
 	_ = stream.Send(&gossippb.TransferRequest{Have: have, Room: uint32(limit)}) //nolint:gosec // at most MaxBulk; Recv reports any error
+
 	var items [][]byte
 	for size, more := 0, true; more; {
 		resp, err := stream.Recv()
 		if err != nil {
 			return transferError(err, deadline)
 		}
+
 		items = append(items, resp.GetItems()...)
 		more = resp.GetMore() && limit > MaxRoom // only a bulk response may have several messages
 		if size += itemBytes(resp.GetItems()); size > limit {
@@ -155,9 +165,11 @@ func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte
 		}
 	}
 	deadline.Stop()
+
 	if err := take(items); err != nil {
 		return err
 	}
+
 	// The items have been taken, so a failure to acknowledge them is not an error.
 	deadline.Reset(TransferTime)
 	_ = stream.Send(&gossippb.TransferRequest{Accepted: true})

@@ -87,6 +87,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil || !to.IsValid() {
 		return nil, h.fail("dial", address, fmt.Errorf("no such host"))
 	}
+
 	n := h.network
 	there := func() time.Duration { return n.latency(h.address, to) }
 	back := func() time.Duration { return n.latency(to, h.address) }
@@ -98,6 +99,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if interrupted {
 		return nil, h.fail("dial", address, ctx.Err())
 	}
+
 	n.mu.Lock()
 	l := n.listeners[netip.AddrPortFrom(to, port)]
 	local := netip.AddrPortFrom(h.address, n.free(h.address))
@@ -105,6 +107,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if l == nil {
 		return nil, h.fail("dial", address, syscall.ECONNREFUSED)
 	}
+
 	ours, theirs := pair(local, l.at, there, back)
 	select {
 	case l.queue <- theirs:
