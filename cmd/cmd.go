@@ -72,12 +72,14 @@ func newApp(in io.Reader, out, err io.Writer, environ []string) *app {
 // run executes one command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string) int {
 	defer func() { a.Async.Flush() }()
+
 	root := a.rootFor(args)
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return cli.ExitDone
 	}
+
 	failure := cli.Explain(err)
 	if !failure.Mute {
 		// The operation defaults to the name of the command, such as "token revoke".
@@ -87,6 +89,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 				failure.What = "" // the node's error already names the operation
 			}
 		}
+
 		// If g2g serve failed before it opened its log, report the error in the format that the log would have had.
 		if a.Log == nil && c.Name() == serve.Name {
 			serve.QueueStderr(a.App)
@@ -94,6 +97,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 				a.Log = cli.JSONLog(a.Err)
 			}
 		}
+
 		a.Failed(failure, c.UseLine(), wantsJSON(c, args))
 	}
 	return failure.Code
@@ -191,6 +195,7 @@ the peers.`,
 		DisableFlagsInUseLine: true,
 		Version:               cli.BuildVersion().Version,
 	}
+
 	root.SetVersionTemplate("g2g {{.Version}}\n")
 	root.SetIn(a.In)
 	root.SetOut(a.Out)
@@ -198,6 +203,7 @@ the peers.`,
 	root.SetFlagErrorFunc(cli.FlagError)
 	root.SetUsageTemplate(usageTemplate(root.UsageTemplate()))
 	root.CompletionOptions.DisableDefaultCmd = true
+
 	root.PersistentFlags().StringVar(&a.DirFlag, "dir", "",
 		"data directory of the node (default: $G2G_DIR if set, otherwise ~/.g2g or the service's /var/lib/g2g)")
 	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "suppress success and progress messages on stderr")
@@ -226,6 +232,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		root.AddCommand(commands...)
 		index.WriteString(commandSection(title, commands))
 	}
+
 	help := helpCommand()
 	add("Most used commands", setup.NewInitCommand(a.App), serve.NewCommand(a.App),
 		members.NewNominateCommand(a.App), setup.NewJoinCommand(a.App),
@@ -244,6 +251,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Other commands", demo.NewCommand(a.App, connectDashboard), sim.NewCommand(a.App), bench.NewCommand(a.App),
 		a.completionCommand(), a.docsCommand(), a.versionCommand(), help)
 	root.Annotations = map[string]string{commandIndex: index.String()}
+
 	// services is the old name of seeds. It keeps working, but is not in the index.
 	root.AddCommand(settings.NewServicesCommand(a.App))
 	for _, c := range root.Commands() {
@@ -251,6 +259,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	}
 	root.AddCommand(helpTopics()...)
 	root.SetHelpCommand(help)
+
 	root.Args = func(c *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return cli.UnknownCommand(c, c.CommandPath(), args[0])

@@ -18,6 +18,7 @@ func (a *app) completionCommand() *cobra.Command {
 		{"fish", "g2g completion fish | source", func(c *cobra.Command, w io.Writer) error { return c.GenFishCompletion(w, true) }},
 		{"powershell", "g2g completion powershell | Out-String | Invoke-Expression", (*cobra.Command).GenPowerShellCompletionWithDesc},
 	}
+
 	var subs []*cobra.Command
 	for _, shell := range shells {
 		subs = append(subs, &cobra.Command{
@@ -30,6 +31,7 @@ func (a *app) completionCommand() *cobra.Command {
 			RunE:    func(c *cobra.Command, _ []string) error { return shell.write(c.Root(), a.Out) },
 		})
 	}
+
 	return cli.Group(&cobra.Command{
 		Use:   "completion",
 		Short: "Generate shell completion scripts",

@@ -38,22 +38,26 @@ For reproducible builds, set SOURCE_DATE_EPOCH to control the date printed on th
 			return nil, cobra.ShellCompDirectiveFilterDirs
 		},
 	}
+
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		dir, err := cli.ResolveDir(args[0], "DIR")
 		if err != nil {
 			return err
 		}
+
 		for _, section := range []string{commandPages, topicPages} {
 			if err := os.MkdirAll(sectionDir(dir, section), 0o755); err != nil { //nolint:gosec // pages are for every user
 				return fmt.Errorf("create directory: %w", err)
 			}
 		}
+
 		root := newApp(a.In, a.Out, a.Err, a.Environ).root() // a separate tree, because its texts are changed
 		root.DisableAutoGenTag = true
 		n, err := writePages(root, dir)
 		if err != nil {
 			return err
 		}
+
 		a.Note("wrote %s to %s", cli.Count(n, "page"), args[0])
 		return nil
 	}

@@ -284,18 +284,22 @@ func (c *Client) ReportReload(ctx context.Context, a *cli.App, changes []ChangeV
 	if len(DiffAccess(before, after)) == 0 {
 		return nil
 	}
+
 	known := c.holders(ctx, a, rolesIn(before), rolesIn(after))
 	access := diffAccess(before, after, known)
+
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	nameOf := c.namer(ctx)
 	evicted := c.EvictedMembers(ctx)
+
 	for i, change := range access {
 		// An evicted ID stays locked out, unless it has joined again and is listed as ID@TIME, or holds a listed role.
 		access[i].refused = change.Gains && slices.ContainsFunc(evicted, func(m AdmissionView) bool {
 			refusedByID := m.ID == change.Member && (m.Evicted == nil || !change.rejoined)
 			return refusedByID && known.roleIn(grantsOf(after)[change.Rule], m.ID) == ""
 		})
+
 		access[i].Name = nameOf(change.Member)
 		if requested(change) {
 			access[i].Print(a)

@@ -34,13 +34,16 @@ func (c *Client) holders(ctx context.Context, a *cli.App, oldRoles, newRoles []s
 	if len(oldRoles)+len(newRoles) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
+
 	// The result only adds detail to a report, so a call that fails counts as an empty answer.
 	p, _ := c.Picture(ctx)
 	if p.Self.RolesState == "" || p.Self.Status.Isolated { // an isolated node may lack grants
 		return nil
 	}
+
 	tokens, _ := c.Nominations(ctx)
 	list, _ := c.Admissions(ctx, "")
 	known = list.Members
@@ -49,6 +52,7 @@ func (c *Client) holders(ctx context.Context, a *cli.App, oldRoles, newRoles []s
 			known = append(known, AdmissionView{ID: peer.ID, Name: peer.Name, RolesView: RolesView{Roles: peer.Roles}})
 		}
 	}
+
 	for _, entry := range newRoles {
 		if !slices.Contains(oldRoles, entry) && len(known.of(entry)) == 0 && !slices.ContainsFunc(tokens, func(n NominationView) bool {
 			state := n.State(p.Taken)
@@ -107,6 +111,7 @@ func (h roleHolders) qualify(c AccessChange, other grant) []AccessChange {
 	roles := Matching(other.entries, IsRole)
 	matchingRole := h.roleIn(other, c.Member)
 	clause := map[bool]string{true: "; already allowed by another entry: ", false: "; still allowed by another entry: "}[c.Gains]
+
 	switch {
 	case matchingRole != "" && c.Gains:
 		return nil

@@ -148,6 +148,7 @@ func AdmissionListing(now time.Time, withAction bool) cli.Listing[AdmissionView]
 			Brief: func(m AdmissionView) string { return cli.Date(m.Ends) },
 		},
 	}
+
 	if !withAction {
 		columns = columns[1:]
 	}

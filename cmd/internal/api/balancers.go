@@ -52,6 +52,7 @@ func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 		if ms := p.GetResponseMs(); ms > 0 {
 			v.ResponseMS = &ms
 		}
+
 		if v.ID == s.GetId() {
 			v.Name = s.GetName()
 			v.Group = "local"
@@ -62,6 +63,7 @@ func balancersOf(s *adminpb.Self, peers []PeerView) []BalancerView {
 		}
 		return v
 	}
+
 	return viewsOf(s.GetBalancers(), func(b *adminpb.Balancer) BalancerView {
 		return BalancerView{
 			Service: b.GetService(), Pick: b.GetPick(), Calls: b.GetCalls(), LastCall: time.UnixMilli(b.GetLastCallMs()).UTC(), Idle: b.GetIdle(),

@@ -69,10 +69,12 @@ func ParseCondition(text string) (Condition, error) {
 	case strings.HasPrefix(text, SubjectSignatures):
 		return parseSignatures(text)
 	}
+
 	parts := comparison.FindStringSubmatch(text)
 	if parts == nil {
 		return Condition{}, unknownCondition(text)
 	}
+
 	subject, op := parts[1], parts[2]
 	if !slices.Contains(Counted, subject) {
 		return Condition{}, cli.WrongChoice("condition", subject, Counted)
@@ -81,6 +83,7 @@ func ParseCondition(text string) (Condition, error) {
 		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: unknown operator %q", text, op),
 			"valid operators: >=, <=, ==, !=, >, <")
 	}
+
 	n, err := strconv.Atoi(parts[3])
 	if err != nil || n > maxCount {
 		return Condition{}, cli.WrongUsage(
@@ -222,6 +225,7 @@ func (c Condition) evaluateSignatures(p Picture, o *outcome) {
 			o.Who = append(o.Who, peer.Name+" has no comparable data signature")
 		}
 	}
+
 	o.Met = compared > 0 && len(o.Who) == 0
 	o.Seen = "no data signatures to compare"
 	if compared > 0 {

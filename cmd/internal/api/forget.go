@@ -47,6 +47,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
+
 	if text == "" {
 		_, err := Resolve(nil, text) // returns the usage error for an empty name
 		return nil, err
@@ -54,14 +55,17 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	if text == p.Self.ID {
 		return nil, stillRunning(p.Self.Status.Name, StateAlive)
 	}
+
 	members, err := c.Members(ctx, &adminpb.MembersRequest{Peer: text})
 	if err != nil {
 		return nil, err
 	}
+
 	// Add the peers that only other members list. For the rest, the local view takes precedence.
 	peers := slices.Concat(p.Peers, Matching(members.Peers, func(m PeerView) bool {
 		return !slices.ContainsFunc(p.Peers, func(local PeerView) bool { return local.ID == m.ID })
 	}))
+
 	var ids []string
 	for _, peer := range peers {
 		if peer.Name == text && (peer.State == StateDead || peer.State == StateLeft) {
@@ -71,10 +75,12 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 	if len(ids) > 0 {
 		return ids, nil
 	}
+
 	peer, err := Resolve(peers, text)
 	if _, parseErr := pki.ParseID(text); err != nil && parseErr == nil {
 		return []string{text}, nil // an unknown full ID, which a member that did not answer may still list
 	}
+
 	failure, _ := errors.AsType[*cli.Failure](err)
 	notFound := failure != nil && failure.Code == cli.ExitNobody
 	foundByName := err == nil && peer.Name == text // a live peer may have taken the name of an absent one
@@ -83,6 +89,7 @@ func (c *Client) Forgettable(ctx context.Context, text string) ([]string, error)
 			return ids, nil
 		}
 	}
+
 	switch {
 	case err != nil && text == p.Self.Status.Name:
 		return nil, stillRunning(text, StateAlive)

@@ -32,18 +32,22 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 	if text == "" {
 		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
+
 	known, list, err := c.candidates(ctx, text, purpose)
 	if err != nil {
 		return AdmissionView{}, err
 	}
+
 	if cli.CheckID(text) == nil {
 		if i := slices.IndexFunc(known, func(m AdmissionView) bool { return m.ID == text }); i >= 0 {
 			return known[i], nil
 		}
 		return AdmissionView{ID: text, Name: text}, nil
 	}
+
 	matchesNow := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
 	found := Matching(known, func(m AdmissionView) bool { return matchesNow(m) || slices.Contains(m.FormerNames, text) })
+
 	// Prefer current members. An evicted or expired identity still counts if text is a prefix of its ID.
 	members := Matching(found, func(m AdmissionView) bool {
 		former := m.State == StateEvicted || m.State == "expired"
@@ -53,6 +57,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		members[0].NameReused = len(members) < len(found)
 		found = members
 	}
+
 	switch {
 	case len(found) > 1:
 		return AdmissionView{}, ambiguousMember(found, text)
@@ -117,6 +122,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 	if err != nil {
 		return nil, list, err
 	}
+
 	peers := append([]PeerView{{ID: p.Self.ID, Name: p.Self.Name, State: StateAlive}}, p.Peers...)
 	if purpose == ToConnect { // if either call fails, the search below reports why
 		if _, resolveErr := Resolve(peers, text); resolveErr != nil || p.Self.PartialView {
@@ -124,6 +130,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 		}
 		list, _ = c.admissions(ctx, &adminpb.AdmissionsRequest{Peer: text, Local: true})
 	}
+
 	foundLocally := len(list.Members) > 0 || slices.ContainsFunc(peers, func(p PeerView) bool { return p.ID == text })
 	if purpose == ToGrant || !foundLocally {
 		list, err = c.Admissions(ctx, text)
@@ -139,6 +146,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 		// An isolated node can ask no one, so its complete view has to do.
 		list.Gap = ""
 	}
+
 	listed := map[string]bool{}
 	add := func(m AdmissionView) {
 		m.Name = cmp.Or(m.Name, m.ID)
@@ -147,6 +155,7 @@ func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (
 			listed[m.ID] = true
 		}
 	}
+
 	// The first entry for an ID wins, so admissions override the view, which overrides revocation records.
 	for _, m := range list.Members {
 		add(m)

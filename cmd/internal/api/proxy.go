@@ -235,16 +235,19 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 	for _, peer := range p.Peers {
 		inView[peer.ID] = peer
 	}
+
 	for _, peer := range append(slices.Clone(peers), p.Self.asPeer) {
 		if peer.State == StateLeft || peer.State == StateEvicted {
 			continue
 		}
+
 		for _, o := range peer.offers {
 			v := ProviderView{
 				ID: peer.ID, Name: peer.Name, Self: peer.ID == p.Self.ID, Protocol: o.GetProtocol(),
 				Health: health.OfProvider(peer.State, peer.Unreachable, o), Tags: peer.Tags, LastError: p.lastError(o.GetService(), peer.ID),
 				Roles: inView[peer.ID].Roles, Throttled: inView[peer.ID].Throttled && peer.State != StateDead,
 			}
+
 			p.addEvidence(o.GetService(), &v)
 			v.Excluded = p.excludes(o.GetService(), v)
 			v.InUse = v.Available() && !v.Excluded && slices.ContainsFunc(p.Self.Forwards, func(f ForwardView) bool {
@@ -253,9 +256,11 @@ func (p Picture) Catalog(peers []PeerView) (entries []ServiceEntry) {
 			if peer.State != StateDead {
 				v.LatencyMS = peer.LatencyMS
 			}
+
 			byService[o.GetService()] = append(byService[o.GetService()], v)
 		}
 	}
+
 	for _, name := range cli.KeysOf(byService) {
 		slices.SortFunc(byService[name], compareProviders)
 		entries = append(entries, ServiceEntry{

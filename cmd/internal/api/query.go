@@ -104,6 +104,7 @@ const queryGrace = 5 * time.Second
 func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(q.GetTimeoutMs())*time.Millisecond+queryGrace)
 	defer cancel()
+
 	var result *adminpb.QueryResponse
 	var answers []*adminpb.QueryAnswer
 	err := each(ctx, c.RPC.StreamQuery, q, func(part *adminpb.QueryResponse) error {
@@ -117,6 +118,7 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 	if status.Code(err) == codes.Unimplemented { // an older node, which has not run the query
 		result, err = c.RPC.Query(ctx, q)
 	}
+
 	switch code := status.Code(err); {
 	case result != nil:
 		return queryViewOf(result), nil

@@ -90,11 +90,13 @@ func (c *Client) Evict(
 ) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
+
 	req.Founder = founder != nil
 	reply, err := c.RPC.Evict(ctx, req)
 	if err != nil || founder == nil {
 		return membershipChangeOf(reply), err
 	}
+
 	wanted := func(r pki.Ruling) bool {
 		// The main record must evict the requested target, and exempt members only if that was requested.
 		isPeer := req.GetToken() == "" && r.Node.String() == req.GetPeer()
@@ -106,12 +108,14 @@ func (c *Client) Evict(
 		// With --keep-others, the evictions that the target had signed are signed again, so that they stay in effect.
 		return r.Out && req.GetKeepOthers() && earlier.By == req.GetPeer()
 	}
+
 	signed := &adminpb.EvictRequest{Reinstate: req.GetReinstate()}
 	carriedGrant := carriesOver(preview)
 	signed.SignedGrants, err = signGrants(founder, reply, preview.Grants, func(g pki.Grant) bool { return req.GetKeepOthers() && carriedGrant(g) })
 	if err != nil {
 		return MembershipChangeView{}, err
 	}
+
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Evict(ctx, signed)
 	}
@@ -122,6 +126,7 @@ func (c *Client) Evict(
 func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
+
 	// The main record either reinstates the peer, or is an eviction that exempts some members.
 	wanted := func(r pki.Ruling) bool {
 		if r.Out {
@@ -130,10 +135,12 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 		return r.Node.String() == peer
 	}
 	carried := func(r pki.Ruling, _ RevocationView) bool { return r.Out || r.Node.String() == peer }
+
 	reply, err := c.RPC.Vouch(ctx, &adminpb.VouchRequest{Peer: peer, Founder: founder != nil})
 	if err != nil || founder == nil || len(reply.GetPayload()) == 0 {
 		return membershipChangeOf(reply), err
 	}
+
 	signed := &adminpb.VouchRequest{}
 	if signed.Sealed, signed.MoreSealed, err = c.sign(ctx, founder, reply, wanted, carried); err == nil {
 		_, err = c.RPC.Vouch(ctx, signed)
@@ -141,6 +148,7 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 	if err != nil {
 		return MembershipChangeView{}, err
 	}
+
 	// An older node overrides only one record at a time, so check that the peer is really reinstated.
 	p, err := c.Picture(ctx)
 	if slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
@@ -160,6 +168,7 @@ func (c *Client) sign(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	signIf := func(payload []byte, ok func(pki.Ruling) bool) ([]byte, error) {
 		r, err := pki.ParseRuling(payload)
 		if err != nil {
@@ -171,10 +180,12 @@ func (c *Client) sign(
 		e, err := founder.Seal(pki.DomainRuling, network, payload)
 		return e.AppendBinary(nil), err
 	}
+
 	listed, err := c.Revocations(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, payload := range reply.GetMorePayloads() {
 		signed, err := signIf(payload, func(r pki.Ruling) bool {
 			replacesListed := slices.ContainsFunc(listed, func(v RevocationView) bool {
@@ -191,6 +202,7 @@ func (c *Client) sign(
 		}
 		more = append(more, signed)
 	}
+
 	target, err = signIf(reply.GetPayload(), wanted)
 	return target, more, err
 }

@@ -99,6 +99,7 @@ func (c *Client) SetRoles(
 ) (MembershipChangeView, error) {
 	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
+
 	req.DryRun = false
 	req.Founder = founder != nil
 	reply, err := c.RPC.SetRoles(ctx, req)
@@ -106,20 +107,24 @@ func (c *Client) SetRoles(
 	if err != nil || founder == nil || nothingToSign {
 		return membershipChangeOf(reply), err
 	}
+
 	signed, err := signGrants(founder, reply, previewed, func(g pki.Grant) bool {
 		node, standing := g.Subject(reply.GetSubjectChain())
 		token := cmp.Or(g.Token, standing)
+
 		// A member can have several admissions. Beside the main grant, accept those that give nothing.
 		emptiesOtherAdmission := req.GetPeer() != "" && g.Token.IsZero() && g.Roles.IsZero() && g.MayGrant.IsZero()
 		if emptiesOtherAdmission && len(reply.GetGrantPayloads()) > 1 {
 			return true
 		}
+
 		isPeer := !node.IsZero() && node.String() == req.GetPeer()
 		isToken := !token.IsZero() && token.String() == req.GetToken()
 		rolesMatch := req.GetKeepRoles() || slices.Equal(g.Roles.Names(), req.GetRoles())
 		mayGrantMatches := req.GetKeepMayGrant() || slices.Equal(g.MayGrant.Names(), req.GetMayGrant())
 		return (isPeer || isToken) && rolesMatch && mayGrantMatches
 	})
+
 	if err == nil {
 		_, err = c.RPC.SetRoles(ctx, &adminpb.SetRolesRequest{SignedGrants: signed})
 	}

@@ -268,6 +268,7 @@ func PictureOf(s *adminpb.Snapshot) Picture {
 // selfOf converts the local node's part of a snapshot. It needs the peers to count them and to name providers.
 func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 	cert := certSummaryOf(s.GetLeaf())
+
 	// Only a membership from a standing token expires. The node's own link in the chain names that token.
 	standingTokenID := ""
 	for _, link := range s.GetChain() {
@@ -275,6 +276,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			standingTokenID = link.GetTokenId()
 		}
 	}
+
 	return selfView{
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),

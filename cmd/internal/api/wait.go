@@ -52,8 +52,10 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 	w.markUnreachable(errors.New("no response yet"))
 	timeoutCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	progress := w.App.Progress("waiting for " + w.describeConditions(false))
 	defer progress.End()
+
 	for {
 		err := w.watch(timeoutCtx, dir, progress)
 		switch {
@@ -64,10 +66,12 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 		case cli.CodeOf(err) == cli.ExitRefused:
 			return err // retrying cannot help
 		}
+
 		// If the timeout ended the stream, keep the last outcomes for the error message.
 		if timeoutCtx.Err() == nil {
 			w.markUnreachable(err)
 		}
+
 		progress.Step("waiting for %s", w.describeConditions(false))
 		cli.Pause(timeoutCtx, cli.RetryInterval)
 		if timeoutCtx.Err() != nil {

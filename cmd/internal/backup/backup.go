@@ -48,14 +48,17 @@ such as handler scripts; the command lists those that it leaves out.`,
   g2g backup - | gpg --encrypt --recipient ops > g2g-backup.tar.gz.gpg`,
 		Args: cli.ExactArgs(1, "FILE"),
 	}
+
 	format := cli.Output(c, cli.AsTable, cli.AsJSON)
 	force := c.Flags().Bool("force", false, "replace FILE if it exists")
 	noSamples := c.Flags().Bool("no-samples", false, "leave out samples.db")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		dir, err := a.Dir()
 		if err != nil {
 			return err
 		}
+
 		view := backupView{File: args[0]}
 		write := func(w io.Writer) error { return writeBackup(c.Context(), a, dir, w, *noSamples) }
 		if view.File == "-" {
@@ -66,6 +69,7 @@ such as handler scripts; the command lists those that it leaves out.`,
 		if err != nil {
 			return err
 		}
+
 		reportBackup(a, view, *noSamples)
 		if format.Value == cli.AsJSON {
 			return cli.WriteJSON(a.Out, view)
@@ -173,6 +177,7 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 	if cli.IsTerminal(a.Out) {
 		return cli.WrongUsage("cannot write the archive to a terminal", "name a file, or pipe stdout to another program")
 	}
+
 	// A shell creates the target of a redirection with a mode that usually lets everyone read it.
 	// Restrict the mode, and warn only if that fails.
 	if f, ok := a.Out.(*os.File); ok && runtime.GOOS != "windows" {
@@ -182,12 +187,14 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 			a.Warn("other users can access the output file, which has mode %04o", info.Mode().Perm())
 		}
 	}
+
 	archive, w := io.Pipe()
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
 		w.CloseWithError(write(w))
 	}()
+
 	var err error
 	view.BackupManifest, err = store.VerifyBackup(io.TeeReader(archive, a.Out))
 	archive.CloseWithError(err) // unblocks the writer if the verification ended early

@@ -49,21 +49,26 @@ the restored one.`,
   gpg --decrypt g2g-backup.tar.gz.gpg | g2g restore --force -`,
 		Args: cli.ExactArgs(1, "FILE"),
 	}
+
 	format := cli.Output(c, cli.AsTable, cli.AsJSON)
 	force := c.Flags().Bool("force", false, "replace the node in the data directory, keeping its files in a subdirectory")
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		dir, err := a.Dir()
 		if err != nil {
 			return err
 		}
+
 		before, hadSettings := settingsIn(dir)
 		restored, err := restore(c.Context(), a, dir, args[0], *force)
 		if err != nil {
 			return explainRestore(a, err, dir)
 		}
+
 		reportRestore(a, restored, dir)
 		reportAccess(a, dir, before, hadSettings)
 		a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
+
 		if format.Value != cli.AsJSON {
 			return nil
 		}
@@ -122,6 +127,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if r.Previous != "" {
 		a.Note("the replaced files are in %s", r.Previous)
 	}
+
 	for _, warning := range r.Warnings {
 		a.Warn("%s", warning)
 	}
@@ -131,6 +137,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if r.Has(store.FounderFile) {
 		a.Warn("the data directory contains %s; move it to secure storage, because the node does not need it", store.FounderFile)
 	}
+
 	if n := len(r.RevokedTokens); n > 0 {
 		a.Warn("revoked %s that could have been used since the backup; issue new ones with g2g nominate",
 			cli.Count(n, "outstanding token"))
@@ -139,6 +146,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 		a.Warn("standing tokens remain valid; if you revoked one of these after the backup, check g2g token list: %s",
 			cli.ListFirst(r.StandingTokens))
 	}
+
 	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
 		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
 	}

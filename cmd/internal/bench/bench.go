@@ -157,6 +157,7 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 	if err != nil {
 		return View{}, err
 	}
+
 	if err := b.sleep(ctx, time.Duration(o.seconds)*time.Second); err != nil {
 		return View{}, cli.PreferCause(ctx, err)
 	}
@@ -164,9 +165,11 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 	if err != nil {
 		return View{}, err
 	}
+
 	window := after.at.Sub(before.at).Seconds()
 	// rate converts a total to an amount per second and node.
 	rate := func(amount float64) float64 { return amount / window / float64(o.nodes) }
+
 	view.SettleS = o.settle.Seconds()
 	view.WindowS = window
 	view.SentBytesS = rate(float64(after.bytes - before.bytes))
@@ -176,6 +179,7 @@ func (b *fleet) measure(ctx context.Context, o benchOptions, view View) (View, e
 	if view.PSSKiB, view.PSSMaxKiB, err = b.memory(); err != nil {
 		return View{}, err
 	}
+
 	lastTally, err := b.tally(ctx)
 	if err != nil {
 		return View{}, cli.PreferCause(ctx, err)

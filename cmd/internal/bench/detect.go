@@ -59,6 +59,7 @@ press Ctrl-C.`,
   g2g bench detect --faults stop --rounds 1 --events /tmp/events.jsonl`,
 		Args: cli.ExactArgs(0),
 	}
+
 	o := detectOptions{faults: faultNames()}
 	c.Flags().IntVar(&o.nodes, "nodes", 32, fmt.Sprintf("number of nodes to run (3 to %d)", maxBenchNodes))
 	c.Flags().IntVar(&o.rounds, "rounds", 5,
@@ -69,10 +70,12 @@ press Ctrl-C.`,
 	c.Flags().StringVar(&o.events, "events", "", "write every peer state change to this file as JSON lines")
 	cli.MustComplete(c, "faults", cobra.FixedCompletions(faultNames(), cobra.ShellCompDirectiveNoFileComp))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := o.check(); err != nil {
 			return err
 		}
+
 		rows, err := withFleet(c.Context(), a, o.nodes, o.run)
 		if err != nil {
 			return err

@@ -134,6 +134,7 @@ func (t *trial) awaitRecovery(
 func (t *trial) awaitDetection(ctx context.Context, victims []int, faultStart time.Time, row *detectView) error {
 	limit, cancel := context.WithTimeout(ctx, detectTimeout)
 	defer cancel()
+
 	// A timeout is a result rather than an error: the missing verdicts count as missed.
 	timeoutErr := t.until(limit, func() bool {
 		return !slices.ContainsFunc(victims, func(peer int) bool { return !t.allReport(peer, api.StateDead) })
@@ -141,8 +142,10 @@ func (t *trial) awaitDetection(ctx context.Context, victims []int, faultStart ti
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	row.Victims = len(victims)
 	row.loads = append(row.loads, LoadAverage())
+
 	var delays []int64 // milliseconds until each node's first verdict on each victim
 	seen := map[[2]int]bool{}
 	for _, change := range t.since(faultStart) {
@@ -154,11 +157,13 @@ func (t *trial) awaitDetection(ctx context.Context, victims []int, faultStart ti
 		seen[key] = true
 		delays = append(delays, change.at.Sub(faultStart).Milliseconds())
 	}
+
 	// Every survivor should have a verdict on every victim.
 	row.Missed += len(victims)*(len(t.shown)-len(victims)) - len(seen)
 	if len(delays) == 0 {
 		return nil
 	}
+
 	row.firsts = append(row.firsts, slices.Min(delays))
 	if timeoutErr == nil {
 		row.alls = append(row.alls, slices.Max(delays))

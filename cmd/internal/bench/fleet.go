@@ -70,6 +70,7 @@ func (b *fleet) createNetwork(ctx context.Context, n int, p *cli.Progress) error
 	if err := b.create(ctx, 0, "", "init"); err != nil {
 		return err
 	}
+
 	founder, err := b.launch(ctx, 0)
 	if err != nil {
 		return err
@@ -78,6 +79,7 @@ func (b *fleet) createNetwork(ctx context.Context, n int, p *cli.Progress) error
 	if err := founder.awaitReady(ctx); err != nil {
 		return err
 	}
+
 	node, err := api.Dial(ctx, founder.dir)
 	if err != nil {
 		return err
@@ -87,6 +89,7 @@ func (b *fleet) createNetwork(ctx context.Context, n int, p *cli.Progress) error
 	if err != nil {
 		return err
 	}
+
 	for i := 1; i < n; i++ {
 		p.Step("adding node %d of %d", i+1, n)
 		if err := b.create(ctx, i, issued.Token, "join", "-"); err != nil { // g2g join retries at the founder's rate limit
@@ -119,12 +122,14 @@ func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*nodePro
 		return nil, err
 	}
 	c.Env = append(c.Env, settings...)
+
 	log, err := os.OpenFile(filepath.Join(dir, "serve.log"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
 	c.Stderr = log
+
 	out, err := c.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -132,6 +137,7 @@ func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*nodePro
 	if err := c.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
+
 	v := &nodeProcess{name: name, dir: dir, process: c, ready: make(chan struct{}), gone: make(chan struct{})}
 	go func() {
 		defer close(v.gone)
@@ -203,8 +209,10 @@ func (b *fleet) startAll(ctx context.Context) (half, all int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, convergeTimeout, fmt.Errorf("the network did not converge within %s", convergeTimeout))
 	defer cancel()
+
 	started := time.Now()
 	for i := range entries {
 		v, err := b.launch(ctx, i)
@@ -213,6 +221,7 @@ func (b *fleet) startAll(ctx context.Context) (half, all int64, err error) {
 		}
 		b.nodes = append(b.nodes, v)
 	}
+
 	var elapsed []int64
 	for _, v := range b.nodes {
 		at, err := v.awaitPeers(ctx, len(entries)-1)
@@ -221,6 +230,7 @@ func (b *fleet) startAll(ctx context.Context) (half, all int64, err error) {
 		}
 		elapsed = append(elapsed, at.Sub(started).Milliseconds())
 	}
+
 	slices.Sort(elapsed)
 	return elapsed[(len(elapsed)-1)/2], elapsed[len(elapsed)-1], nil
 }

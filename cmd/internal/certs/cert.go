@@ -122,12 +122,14 @@ func ChainFields(c api.ChainView, p api.Picture) []cli.Field {
 		{Label: "valid until", Value: cli.Until(c.NotAfter, p.Taken)},
 		{Label: "fingerprint", Value: c.Fingerprint},
 	}
+
 	for _, l := range c.Chain {
 		nominator := api.NameOf(p, l.Nominator)
 		// NameOf returns the ID itself if it knows no such node. In the first link, that ID is the founder key's.
 		if l.Depth == 1 && nominator == l.Nominator {
 			nominator = "the founder key"
 		}
+
 		text := fmt.Sprintf("%s admitted by %s at %s as %s", api.NameOf(p, l.Subject), nominator, cli.Moment(l.IssuedAt), l.Mode)
 		if strings.HasPrefix(l.TokenID, standingMark) {
 			text = fmt.Sprintf("standing token issued by %s; its members expire at %s", nominator, cli.Moment(l.IssuedAt))

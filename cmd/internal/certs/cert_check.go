@@ -32,15 +32,18 @@ period. To renew the membership, give the node a newer token.`,
 		Example: "  g2g cert check || echo the certificate was not renewed\n  g2g cert check --within 8h --peers -o json",
 		Args:    cli.ExactArgs(0),
 	}
+
 	var within time.Duration
 	cli.DurationFlag(c, &within, "within", 0, "minimum remaining validity (default: a quarter of the certificate lifetime)")
 	peers := c.Flags().Bool("peers", false, "also check the certificates of connected peers")
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		explicitZero := c.Flags().Changed("within") && within == 0
 		if within < 0 || explicitZero {
 			return cli.WrongUsage("--within must be greater than zero", "try --within 8h")
 		}
+
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {
 			return err
@@ -52,6 +55,7 @@ period. To renew the membership, give the node a newer token.`,
 				Code: cli.ExitFailed,
 			}
 		}
+
 		certs := api.CertsOf(p)
 		if !*peers {
 			certs = certs[:1] // the first certificate is this node's
@@ -70,15 +74,18 @@ func reportDue(a *cli.App, due []api.DueView, format string, certs []api.ChainVi
 			return err
 		}
 	}
+
 	unknown := len(api.Matching(certs, func(c api.ChainView) bool { return c.NotAfter == nil }))
 	if len(due) == 0 {
 		a.Note("checked %s, none expiring soon%s", cli.Count(len(certs)-unknown, "certificate"), skippedText(unknown))
 		return nil
 	}
+
 	dueCerts := len(due)
 	if due[dueCerts-1].What == api.DueMembership {
 		dueCerts--
 	}
+
 	var why, hints []string
 	if dueCerts > 0 {
 		why = append(why, fmt.Sprintf("expired or expiring certificates: %d of %d%s", dueCerts, len(certs)-unknown, skippedText(unknown)))

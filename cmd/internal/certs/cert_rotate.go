@@ -32,14 +32,17 @@ node from the network with "g2g evict".`,
 		Example: "  g2g cert rotate\n  g2g cert rotate --revoke -o json",
 		Args:    cli.ExactArgs(0),
 	}
+
 	revoke := c.Flags().Bool("revoke", false, "revoke this node's older certificates on all members (use after a key leak)")
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var rotated api.RotatedView
 		var noPeerReached bool
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			progress := a.Progress("rotating the certificate")
 			defer progress.End()
+
 			rotated, err = node.Rotate(c.Context(), *revoke)
 			if err == nil && rotated.Revoked && rotated.Shown == 0 {
 				// No peer saw the new certificate, which is a failure only if the node has peers.
@@ -50,11 +53,13 @@ node from the network with "g2g evict".`,
 		if err != nil {
 			return err
 		}
+
 		a.Note("rotated to epoch %d, valid until %s; %s", rotated.Epoch, cli.Moment(rotated.NotAfter), rotationSummary(rotated))
 		err = cli.WriteObject(a.Out, f.Value, rotated, fmt.Sprint(rotated.Epoch), RotatedFields(rotated, time.Now()))
 		if err != nil || !noPeerReached {
 			return err
 		}
+
 		return &cli.Failure{
 			Why:  errors.New("no peer responded, so members may still accept the older certificates"),
 			Hint: "keep the node running; it sends the revocation as soon as it reaches a peer", Code: cli.ExitUnreachable,

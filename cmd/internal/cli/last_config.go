@@ -88,12 +88,14 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	if _, err := os.Lstat(filepath.Join(dir, store.IdentityFile)); err != nil {
 		return loss, false // the copy is from an earlier node
 	}
+
 	path, lastPath := filepath.Join(dir, config.FileName), filepath.Join(dir, store.LastConfigFile)
 	data, err := readConfig(dir, config.FileName)
 	lastData, _ := readConfig(dir, store.LastConfigFile)
 	if err != nil || len(lastData) == 0 || bytes.Equal(data, lastData) {
 		return loss, false
 	}
+
 	last, err := config.LoadFile(lastPath)
 	if err != nil {
 		return loss, false
@@ -102,11 +104,13 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 	if !isPrefix {
 		return FindEmptiedFrom(last.Config, now.Config)
 	}
+
 	remaining, _ := config.LoadFile(path)
 	// Losing only comments or blank lines changes nothing.
 	if reflect.DeepEqual(last.Config, remaining.Config) {
 		return loss, false
 	}
+
 	// Find the settings whose value has changed, except those that a flag or a variable now overrides.
 	var lostKeys []string
 	current := now.Entries()
@@ -117,6 +121,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 			loss.Unsafe = loss.Unsafe || slices.Contains(restrictions, e.Key)
 		}
 	}
+
 	loss.What = fmt.Sprintf("%s is missing or empty, but it used to set %s", path, strings.Join(lostKeys, ", "))
 	cut := len(data) > 0
 	if cut {
@@ -127,6 +132,7 @@ func FindConfigLoss(dir string, now config.Loaded) (loss ConfigLoss, lost bool) 
 		}
 		loss.What, loss.Unsafe = path+" is cut off, and has lost settings", true
 	}
+
 	loss.Remedy = fmt.Sprintf("to get them back, run cp -p %s %s; to do without them, remove %s",
 		ShellWord(lastPath), ShellWord(path), store.LastConfigFile)
 	return loss, cut || len(lostKeys) > 0
@@ -143,11 +149,13 @@ func FindEmptiedFrom(last, now config.Config) (loss ConfigLoss, lost bool) {
 			return everyone != restricted && slices.Equal(other.Run, h.Run) && slices.Equal(other.Event, h.Event)
 		})
 	}
+
 	for _, h := range now.On {
 		// Consider only a handler with from = [] that was not already open.
 		if h.From == nil || len(h.From) > 0 || hasHandler(last, h, false) {
 			continue
 		}
+
 		for _, old := range last.On {
 			related := slices.Equal(old.Run, h.Run) || slices.ContainsFunc(old.Event, func(e string) bool { return slices.Contains(h.Event, e) })
 			if related && hasHandler(last, old, true) && !hasHandler(now, old, true) {

@@ -62,6 +62,7 @@ func (l Listing[T]) table(rows []T, wide bool, termWidth int) string {
 		if c.Need != nil && c.Need(rows) {
 			c.Wide, c.Spare = false, 0
 		}
+
 		cells := Map(rows, c.Cell)
 		spare := !wide && c.Spare > 0 && len(rows) > 0
 		unused := cmp.Or(cells...) == "" && (c.Optional || spare)
@@ -69,9 +70,11 @@ func (l Listing[T]) table(rows []T, wide bool, termWidth int) string {
 			columns = append(columns, filled[T]{c, append([]string{c.Title}, cells...)})
 		}
 	}
+
 	if !wide {
 		columns = fit(columns, max(termWidth, TableWidth))
 	}
+
 	grid := make([][]string, 1+len(rows))
 	skippedLines := 0
 	for i := range grid {
@@ -81,6 +84,7 @@ func (l Listing[T]) table(rows []T, wide bool, termWidth int) string {
 		grid = grid[1:]
 		skippedLines = 1
 	}
+
 	var b strings.Builder
 	for i, line := range align(grid, termWidth) {
 		b.WriteString(line)
@@ -112,6 +116,7 @@ func fit[T any](all []filled[T], width int) []filled[T] {
 			if c.Spare > 0 && !shown[c.Title] {
 				continue
 			}
+
 			if c.List {
 				c.cells = Map(c.cells, func(list string) string { return shorten(list, listWidth) })
 			}
@@ -123,12 +128,14 @@ func fit[T any](all []filled[T], width int) []filled[T] {
 		}
 		return chosen, total + gap*(len(chosen)-1)
 	}
+
 	// Try each column in order of priority. A spare one stays only if the table still fits.
 	for _, c := range slices.SortedStableFunc(slices.Values(all), func(a, b filled[T]) int { return a.Spare - b.Spare }) {
 		shown[c.Title] = true
 		_, total := layout(textWidth)
 		shown[c.Title] = total <= width
 	}
+
 	for listWidth := width; ; listWidth-- {
 		if chosen, total := layout(listWidth); total <= width || listWidth == 0 {
 			return chosen

@@ -49,6 +49,7 @@ func (a *App) GuardService(c *cobra.Command) error {
 	if !guarded || os.Geteuid() != 0 || !a.usesService() {
 		return nil
 	}
+
 	files, err := os.ReadDir(ServiceDir)
 	hint := "to confirm, add --dir " + ServiceDir
 	switch empty := err == nil && len(files) == 0; {
@@ -60,6 +61,7 @@ func (a *App) GuardService(c *cobra.Command) error {
 	case !discards:
 		hint = "start that node with " + startService + ", or as the service's user"
 	}
+
 	return &Failure{
 		Why:  fmt.Errorf("no data directory was given, and %s belongs to the g2g service", ServiceDir),
 		Hint: hint + "; for a separate node, add --dir " + ownDir, Code: ExitUsage,

@@ -51,11 +51,13 @@ func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 			names = append(names, sub.Name())
 		}
 	}
+
 	for _, name := range Nearest(typed, names) {
 		if !slices.Contains(near, name) {
 			near = append(near, name)
 		}
 	}
+
 	hint := "for a list of commands, run " + c.CommandPath() + " --help"
 	if len(near) > 0 {
 		hint = DidYouMean(WithPrefix(prefix+" ", near))

@@ -29,6 +29,7 @@ func FakePicture() *adminpb.Snapshot {
 			}},
 		}
 	}
+
 	s := &adminpb.Snapshot{
 		TimeMs: 1_700_000_002_000,
 		Self: &adminpb.Self{
@@ -42,6 +43,7 @@ func FakePicture() *adminpb.Snapshot {
 			peer(2, "node-b", "alive", "", 300), peer(3, "node-c", "dead", "silent", 40_000), peer(4, "node-d", "late", "", 12_000),
 		},
 	}
+
 	s.Peers[0].Leaf = &adminpb.Leaf{Epoch: 7, NotBefore: 1_700_000_000, NotAfter: 1_700_086_400, Fingerprint: "aabbccddeeff00112233"}
 	s.Peers[0].Services = []string{"g2g.example:7401"}
 	s.Peers[2].Unreachable, s.Peers[2].LastExchangeMs = true, 0

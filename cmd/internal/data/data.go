@@ -120,13 +120,16 @@ then holds more samples than a node can store, so some may have no replica.`,
 		Example: "  g2g data stat\n  g2g data stat -o json | jq -r .hash",
 		Args:    cli.ExactArgs(0),
 	}
+
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return withData(c.Context(), a, func(d sampleStore) error {
 			stat, err := d.Stat(c.Context())
 			if err != nil {
 				return err
 			}
+
 			fields := []cli.Field{
 				{Label: "samples", Value: strconv.Itoa(stat.Count)},
 				{Label: "received", Value: strconv.Itoa(stat.Received)},
@@ -172,19 +175,23 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 		Example: "  g2g data clear\n  g2g data clear --received",
 		Args:    cli.ExactArgs(0),
 	}
+
 	received := c.Flags().Bool("received", false, "delete only the local copies of samples received from peers")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var whyLocal []string
 		var stopped bool
 		if !*received {
 			whyLocal, _, stopped = whyDataStaysLocal(c.Context(), a)
 		}
+
 		return withData(c.Context(), a, func(d sampleStore) error {
 			removed, err := d.Clear(c.Context(), *received)
 			if err != nil {
 				return err
 			}
+
 			a.Note("%s removed", cli.Count(removed, "sample"))
 			switch {
 			case removed == 0: // there is no deletion to replicate
@@ -193,6 +200,7 @@ Peers are not affected, and the node fetches the samples again unless data.rate 
 			case stopped:
 				a.Note(`peers keep their copies until this node runs again; if it never will, use "g2g data purge" on another node`)
 			}
+
 			return cli.WriteObject(a.Out, f.Value, struct {
 				Removed int `json:"removed"`
 			}{removed}, "", nil)

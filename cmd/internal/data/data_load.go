@@ -81,6 +81,7 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
   zcat vectors.jsonl.gz | g2g data load -`,
 		Args: cli.ExactArgs(1, "FILE"),
 	}
+
 	var o loadOptions
 	c.Flags().BoolVar(&o.replace, "replace", false, "delete previously loaded samples that are not in the file")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "report what would be loaded without changing anything")
@@ -96,10 +97,12 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&o.Columns, "columns", "",
 		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if separator, ok := map[string]string{"tab": "\t", `\t`: "\t", "space": " "}[o.Separator]; ok {
 			o.Separator = separator
 		}
+
 		if c.Flags().Changed("sep") && utf8.RuneCountInString(o.Separator) != 1 {
 			return cli.WrongUsage(fmt.Sprintf("--sep must be a single character, got %q", o.Separator),
 				"try --sep ';' or --sep tab")
@@ -113,6 +116,7 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		if o.Header && o.NoHeader {
 			return cli.WrongUsage("--header and --no-header cannot be used together", "")
 		}
+
 		o.Name, o.output = args[0], f.Value
 		return loadFile(c.Context(), a, o)
 	}
@@ -185,6 +189,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if err != nil {
 		return err
 	}
+
 	appends := !o.replace && before.Received < before.Count // the node keeps samples that it loaded earlier
 	if appends {
 		o.Dimension = before.Dimension // otherwise the load replaces the stored samples
@@ -192,6 +197,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if appends || before.Received > 0 {
 		o.Order = storedColumns(ctx, d, dir, before)
 	}
+
 	load, err := d.Begin(ctx, store.LoadOptions{Replace: o.replace, DryRun: o.dryRun})
 	if err != nil {
 		return err
@@ -200,12 +206,14 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if err != nil || report.Bad > 0 {
 		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
 	}
+
 	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
 	result.Columns = cli.Map(report.Columns, func(c dataset.Column) columnView { return columnView(c) })
 	changesDimension := before.Count > 0 && before.Dimension != report.Dimension
 	if changesDimension {
 		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
 	}
+
 	names := columnNames(report.Columns)
 	joinsPeerSamples := before.Received > 0 && !changesDimension && store.ReadColumns(dir) != nil
 	// Warn if named columns join stored samples, and neither stored names nor --columns decide their order.
@@ -213,6 +221,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 		result.Warnings = append(result.Warnings,
 			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
 	}
+
 	if len(o.whyLocal) > 0 {
 		result.Warnings = append(result.Warnings,
 			"the samples stay on this node and do not replicate, because "+strings.Join(o.whyLocal, " and "))
@@ -220,23 +229,28 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	for _, warning := range result.Warnings {
 		a.Warn("%s", warning)
 	}
+
 	if changesDimension && o.replace && !o.yes && !o.dryRun {
 		if err := confirmReplace(ctx, a, o.fromStdin); err != nil {
 			return errors.Join(err, load.Abort())
 		}
 	}
+
 	if result.loadedView, err = load.Commit(); err != nil {
 		return err
 	}
+
 	warnIfDisplacing(a, &result)
 	result.Header = report.Header
 	result.Labels = report.Labels
 	result.Faults = []string{}
 	result.LeftOut = cli.NonNil(report.LeftOut)
+
 	defer noteDuration(a, result.loadedView, o)
 	if o.dryRun {
 		return printDryRun(a, result, report, o.output)
 	}
+
 	// Keep the stored column names only if the load appended to their samples under other names.
 	if !appends || o.Order == nil || slices.Equal(names, o.Order) {
 		saveColumnNames(a, dir, store.Header{Names: names, Sample: varied})
@@ -329,6 +343,7 @@ func readSamples(
 ) (report dataset.Report, first, varied []float32, err error) {
 	p := a.Progress("loading")
 	defer p.End()
+
 	n := 0
 	mostDistinct := 0
 	report, err = dataset.Read(input, o, func(sample []float32) error {
@@ -338,12 +353,14 @@ func readSamples(
 		} else if n%10_000 == 0 {
 			p.Step("loading: %d samples", n)
 		}
+
 		if n <= 100 {
 			if distinct := len(slices.Compact(slices.Sorted(slices.Values(sample)))); distinct > mostDistinct {
 				varied = slices.Clone(sample)
 				mostDistinct = distinct
 			}
 		}
+
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
@@ -444,10 +461,12 @@ func readFailure(err error, r dataset.Report, dimension int) error {
 	if err != nil {
 		return err
 	}
+
 	unit := "line"
 	if r.Faults[0].Binary {
 		unit = "row"
 	}
+
 	var lines strings.Builder
 	for _, invalid := range r.Faults {
 		lines.WriteString("\n  " + invalid.String())
@@ -455,6 +474,7 @@ func readFailure(err error, r dataset.Report, dimension int) error {
 	if more := r.Bad - len(r.Faults); more > 0 {
 		fmt.Fprintf(&lines, "\n  and %d more", more)
 	}
+
 	hint := "fix these " + unit + "s and load the file again"
 	if dimension > 0 {
 		hint += fmt.Sprintf("; the existing samples have %d values each", dimension)

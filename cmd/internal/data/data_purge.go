@@ -66,9 +66,11 @@ status 5 if the peer is not found.`,
 		Example: "  g2g data purge node-d\n  g2g data purge --unknown --yes",
 		Args:    cobra.ArbitraryArgs,
 	}
+
 	unknown := c.Flags().Bool("unknown", false, "delete the samples whose origin is unknown")
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		wantArgs := 1
 		if *unknown {
@@ -77,6 +79,7 @@ status 5 if the peer is not found.`,
 		if len(args) != wantArgs {
 			return cli.WrongUsage("expected either one PEER or --unknown", `"g2g data origins" lists the nodes that loaded samples`)
 		}
+
 		var purged purgedView
 		err := api.Call(c.Context(), a, func(node *api.Client) error {
 			list, err := origins(c.Context(), a, node)
@@ -84,6 +87,7 @@ status 5 if the peer is not found.`,
 			if err == nil && !*unknown {
 				target, err = node.PurgeTarget(c.Context(), list, args[0])
 			}
+
 			if err == nil {
 				purged, err = purge(c.Context(), a, node, target, a.CanPrompt() && !*yes)
 			}
@@ -95,6 +99,7 @@ status 5 if the peer is not found.`,
 		if err != nil {
 			return err
 		}
+
 		return cli.WriteObject(a.Out, f.Value, purged, "", nil)
 	}
 	return c
@@ -116,6 +121,7 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 		return purgedView{}, cli.WrongUsage(fmt.Sprintf("cannot purge the samples of %s: it is running", target.Label()),
 			`run "g2g data clear" there, or evict it first`)
 	}
+
 	what := "the samples whose origin is unknown"
 	if target.ID != "" {
 		what = fmt.Sprintf("the samples that %s (%s) loaded", target.Label(), cli.ShortID(target.ID))
@@ -125,10 +131,12 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 			return purgedView{}, err
 		}
 	}
+
 	reply, err := node.RPC.PurgeData(ctx, &adminpb.PurgeDataRequest{Origin: target.ID, Unknown: target.ID == ""})
 	if err != nil {
 		return purgedView{}, err
 	}
+
 	purged := purgedView{ID: target.ID, Name: target.Name, Removed: int(reply.GetRemoved()), Old: cli.NonNil(reply.GetOld())}
 	if purged.Removed > 0 {
 		a.Note("%s removed here; peers remove theirs as they replicate", cli.Count(purged.Removed, "sample"))
@@ -138,12 +146,14 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 	if p, err := node.Picture(ctx); err == nil && p.Self.Status.Isolated {
 		a.Warn("this node is not connected to any peer, so the purge spreads only once it is")
 	}
+
 	if target.ID == "" {
 		if purged.Removed > 0 {
 			a.Note("any of these samples that a running node loaded will replicate again")
 		}
 		return purged, nil
 	}
+
 	if len(purged.Old) > 0 {
 		a.Warn("these peers run an older version of g2g and delete only the samples that a newer peer also had: %s",
 			cli.ListFirst(purged.Old))

@@ -57,7 +57,9 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: complete.Peers(a),
 	}
+
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		id := "" // the empty ID selects this node
 		if len(args) == 1 {
@@ -73,6 +75,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 				id = peer.ID
 			}
 		}
+
 		s, err := node.Signature(ctx, id)
 		if err != nil {
 			return err
@@ -148,17 +151,21 @@ application hangs.`,
   jq --arg hash "$(sha256sum < items.txt)" '.hash = $hash' signature.json | g2g signature publish -`,
 		Args: cli.ExactArgs(1, "FILE"),
 	}
+
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		input, closeInput, err := open(c.Context(), a, args[0])
 		if err != nil {
 			return err
 		}
 		defer closeInput()
+
 		p, err := readPublication(input)
 		if err != nil {
 			return err
 		}
+
 		return api.Call(c.Context(), a, func(node *api.Client) error {
 			reply, err := node.RPC.PublishSignature(c.Context(), &adminpb.PublishSignatureRequest{
 				Mean: p.Mean, Histogram: p.Histogram, Count: p.Count, Hash: p.Hash,
@@ -172,6 +179,7 @@ application hangs.`,
 					Hint: `restart the node with this version of g2g, or omit "hash"`, Code: cli.ExitFailed,
 				}
 			}
+
 			a.Note("published data signature %d", reply.GetSequence())
 			return cli.WriteObject(a.Out, f.Value, struct {
 				Sequence uint64 `json:"sequence"`
@@ -209,6 +217,7 @@ func strictJSON(b []byte, p *publication) error {
 		Count     *float64   `json:"count"`
 		Hash      string     `json:"hash"`
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(b))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(&raw)
@@ -223,6 +232,7 @@ func strictJSON(b []byte, p *publication) error {
 	if decoder.More() {
 		return errors.New("input contains more than one object")
 	}
+
 	if raw.Count == nil {
 		return errors.New("count is required")
 	}
@@ -230,6 +240,7 @@ func strictJSON(b []byte, p *publication) error {
 	if float64(p.Count) != *raw.Count { // the conversion changes a negative, fractional or huge number
 		return fmt.Errorf("count must be a non-negative integer, got %v", *raw.Count)
 	}
+
 	p.Hash = contentHash(raw.Hash)
 	for _, list := range []struct {
 		from []*float64

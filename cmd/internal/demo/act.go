@@ -22,6 +22,7 @@ const (
 func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	d.acting.Lock()
 	defer d.acting.Unlock()
+
 	if d.over {
 		return errors.New("the demo has shut down")
 	}
@@ -29,6 +30,7 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, r := range regions {
 		if act.verb == "cut" || act.verb == "heal" {
 			d.net.cutRegion(r, act.verb == "cut")
@@ -38,6 +40,7 @@ func (d *demo) act(ctx context.Context, act demoAct, target string) error {
 	if act.verb == "cut" && len(regions) > 0 {
 		return nil
 	}
+
 	// With several nodes, continue after a failure, and name the node in each error.
 	var errs []error
 	for _, node := range nodes {

@@ -97,6 +97,7 @@ const (
 func actOn(ctx context.Context, path, verb, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, demoActTime)
 	defer cancel()
+
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
@@ -107,13 +108,16 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
 	if _, err := fmt.Fprintf(c, "%s %s\n", verb, name); err != nil {
 		return fmt.Errorf("cannot reach the demo: %w", err)
 	}
+
 	lines := bufio.NewReader(io.LimitReader(c, 1<<12))
 	answer, err := lines.ReadString('\n')
 	code, _ := lines.ReadString('\n') // the second line is optional
 	answer = strings.TrimSpace(answer)
+
 	switch text, failed := strings.CutPrefix(answer, "error "); {
 	case answer == "ok":
 		return nil

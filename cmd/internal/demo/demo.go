@@ -63,10 +63,12 @@ The caller needs the role frontend, and the providers the role greeter. To take 
 		Example: "  g2g demo\n  g2g demo --headless --nodes 8 --regions 3 --seed 7\n  g2g peers --dir DIR\n  g2g demo cut node-2",
 		Args:    cli.ExactArgs(0),
 	}
+
 	headless := c.Flags().Bool("headless", false, "print each node's data directory instead of opening the dashboard")
 	nodes := c.Flags().Int("nodes", 12, fmt.Sprintf("number of nodes to run (1 to %d)", maxDemoNodes))
 	regions := c.Flags().Int("regions", 4, fmt.Sprintf("number of simulated regions (1 to %d)", maxRegions))
 	seed := c.Flags().Uint64("seed", 1, "random seed for the simulated latencies, jitter and sample data")
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if !*headless && !a.Interactive() {
 			return cli.WrongUsage("the dashboard requires a terminal",
@@ -75,9 +77,11 @@ The caller needs the role frontend, and the providers the role greeter. To take 
 		if err := cmp.Or(cli.CheckRange("--nodes", *nodes, 1, maxDemoNodes), cli.CheckRange("--regions", *regions, 1, maxRegions)); err != nil {
 			return err
 		}
+
 		d := &demo{a: a, net: newDemoNet(*regions, *seed), size: *nodes, connect: connect}
 		return d.run(c.Context(), *headless)
 	}
+
 	for _, act := range demoActs {
 		c.AddCommand(demoActCommand(a, act))
 	}
@@ -110,6 +114,7 @@ type demoNode struct {
 func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // also clean up if the terminal is closed
 	defer stop()
+
 	a, n := d.a, d.size
 	if a.DirFlag != "" {
 		if d.dir, err = a.Dir(); err != nil {
@@ -123,23 +128,28 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 		// Nothing here has to survive a power failure, and each of the many syncs takes milliseconds on a Mac.
 		store.SkipSync()
 	}
+
 	defer func() { err = cli.IgnoreInterrupt(ctx, errors.Join(err, d.stop())) }()
 	if err := d.start(ctx, n, headless); err != nil {
 		return err
 	}
+
 	stopListening, err := d.listen(ctx)
 	if err != nil {
 		return fmt.Errorf("open demo control socket: %w", err)
 	}
 	defer stopListening()
+
 	var traffic sync.WaitGroup
 	calling, stopCalling := context.WithCancel(ctx)
 	defer traffic.Wait()
 	defer stopCalling()
 	traffic.Go(func() { d.generateTraffic(calling) })
+
 	if !headless {
 		return d.dashboard(ctx)
 	}
+
 	cli.IgnoreSIGPIPE()
 	for _, node := range d.nodes {
 		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // the reader may have closed the pipe
@@ -186,6 +196,7 @@ func (d *demo) add(ctx context.Context, name string) error {
 			return err
 		}
 	}
+
 	var err error
 	if d.provides(node) {
 		if node.backend, err = startBackend(); err != nil {
@@ -193,13 +204,16 @@ func (d *demo) add(ctx context.Context, name string) error {
 		}
 		d.backends = append(d.backends, node.backend)
 	}
+
 	if node.Running, err = local.StartWith(ctx, node.dir, d.configOf(node), d.options(node)); err != nil {
 		return err
 	}
 	d.nodes = append(d.nodes, node)
+
 	if err := d.loadSamples(ctx, node); err != nil {
 		return err
 	}
+
 	if node.Info().Member {
 		return nil
 	}
@@ -264,6 +278,7 @@ func (d *demo) watch(ctx context.Context) error {
 		}()
 	}
 	d.acting.Unlock()
+
 	for range d.nodes {
 		select {
 		case <-ctx.Done():
@@ -274,6 +289,7 @@ func (d *demo) watch(ctx context.Context) error {
 			}
 		}
 	}
+
 	if d.anyRunning() {
 		<-ctx.Done() // every node has stopped once, but some were restarted
 	}

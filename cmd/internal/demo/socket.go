@@ -78,6 +78,7 @@ func findSocket(ctx context.Context, a *cli.App) (string, error) {
 		}
 		candidates = []string{dir, filepath.Dir(dir)} // dir may be that of a node
 	}
+
 	var dirs, sockets []string
 	for _, dir := range candidates {
 		if path, ok := runningIn(ctx, dir); ok {
@@ -85,6 +86,7 @@ func findSocket(ctx context.Context, a *cli.App) (string, error) {
 			sockets = append(sockets, path)
 		}
 	}
+
 	switch {
 	case len(sockets) == 0:
 		return "", &cli.Failure{

@@ -24,20 +24,24 @@ func (d *doctor) files() {
 		d.warn("identity", fmt.Sprintf("create a network with g2g init%s, or join one with g2g join%[1]s", d.a.AtDir(d.dir)),
 			"%s does not exist yet: the data directory is not initialized", store.IdentityFile)
 	}
+
 	if d.checkKey(store.FounderFile) {
 		d.warn("founder", "move the founder key to secure storage off this machine; the node does not need it",
 			"%s is in the data directory: anyone who obtains it can admit or evict any node", store.FounderFile)
 	}
+
 	for _, name := range store.Files() {
 		if !slices.Contains([]string{store.IdentityFile, store.FounderFile, store.StateFile}, name) {
 			d.checkOwner(name)
 		}
 	}
+
 	for _, name := range store.FindLosses(d.dir).Tables {
 		d.problem("files", fmt.Sprintf("a running node fetches the records that its peers have; if this persists, "+
 			"stop the node, move %s and its copy out of the data directory, and repeat your evictions and revocations", name),
 			"%s is damaged and has no intact copy, so the node may accept evicted members or revoked certificates", name)
 	}
+
 	if info, err := os.Lstat(filepath.Join(d.dir, socketFile)); err == nil && info.Mode().Type() != fs.ModeSocket && info.Size() > 0 {
 		d.problem("files", "move "+socketFile+" out of the data directory", "%s is not a socket, so the node cannot start", socketFile)
 	}

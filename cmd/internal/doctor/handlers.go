@@ -44,6 +44,7 @@ func (d *doctor) checkWriters(program string) {
 	if err != nil || !hasFileModes {
 		return
 	}
+
 	nodeUser := store.NodeOwner(d.dir).User
 	// Walk from the program up to the root directory, which is its own parent.
 	for last := ""; path != last; path, last = filepath.Dir(path), path {
@@ -51,11 +52,13 @@ func (d *doctor) checkWriters(program string) {
 		if err != nil {
 			return
 		}
+
 		owner := store.OwnerOf(info).User
 		writeBits := info.Mode().Perm() & 0o022
 		if info.IsDir() {
 			writeBits &= 0o002 // system directories are often group-writable
 		}
+
 		switch {
 		case owner != 0 && owner != nodeUser:
 			d.problem("on", "chown root "+cli.ShellWord(path), "user %d can modify the handler program %s", owner, program)

@@ -37,6 +37,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 		return
 	}
 	defer node.Close()
+
 	pictureCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	p, err := node.Picture(pictureCtx)
@@ -45,20 +46,24 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 			"the node is not responding on its admin socket: %s", cli.Reason(err))
 		return
 	}
+
 	d.running(p)
 	d.diagnosis(ctx, node, p)
 	if configValid {
 		d.settings(ctx, node, c, p.Self.Status)
 	}
+
 	if p.Self.Network == "" {
 		d.lostState()
 		return
 	}
+
 	d.stateInPlace()
 	d.certificate(p)
 	d.membership(p)
 	d.rejoined(ctx, node)
 	d.limits(ctx, node)
+
 	d.checkPorts(ctx, p.Self.Status)
 	wrongAddresses := node.WrongAddresses(ctx, p.Self.Status)
 	if wrongAddresses == nil {
@@ -67,10 +72,12 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	for _, text := range wrongAddresses {
 		d.warn("addresses", api.AddressAdvice, "%s", text)
 	}
+
 	if c.Config.Outbound.Proxy != "" {
 		p.Self.Status.Observed = nil // peers see the proxy's address
 	}
 	d.addresses(ctx, p.Self.Status)
+
 	member := p.Self.Status.Evicted == ""
 	if member {
 		d.relays(p.Self.Status)
@@ -80,6 +87,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 		// Connectivity checks would fail and wrongly blame the network.
 		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
 	}
+
 	if configValid {
 		d.proxy(ctx, node, c.Config, p)
 	}
@@ -139,6 +147,7 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		d.pending(running)
 		return
 	}
+
 	// If the file has not changed since the node read it, only an override can explain a difference.
 	const overrideHint = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
 	reloadHint, restartHint := overrideHint, overrideHint
@@ -147,12 +156,14 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		d.warn("config", "send SIGHUP to the node to reload the file; the log lists any settings that require a restart",
 			"%s was modified after the node started, so some settings may not be in effect", config.FileName)
 	}
+
 	// check warns if a setting that comes from the file differs from what the node uses.
 	check := func(key, hint string, differs bool, format string, args ...any) {
 		if differs && strings.HasPrefix(c.Origin(key), "file ") {
 			d.warn("config", hint, "%s "+format, append([]any{key}, args...)...)
 		}
 	}
+
 	want := c.Config
 	check("name", reloadHint, want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
 	for _, l := range []struct{ key, wanted, bound string }{
@@ -161,10 +172,12 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 		check(l.key, restartHint, l.bound != "" && !boundAs(l.wanted, l.bound),
 			"is set to %s, but the node is listening on %s", l.wanted, l.bound)
 	}
+
 	for _, address := range want.Gossip.Advertise {
 		advertised := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
 		check("gossip.advertise", reloadHint, !advertised, "includes %s, but the node is not advertising that address", address)
 	}
+
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
 		seed, ok := api.ServiceAt(services, address)

@@ -32,6 +32,7 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	if s.Mode == api.ModeClient {
 		return
 	}
+
 	kinds := map[string]int{}
 	for _, address := range s.Advertised {
 		kind, err := kindOf(ctx, address)
@@ -41,12 +42,14 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 		}
 		kinds[kind]++
 	}
+
 	if len(s.Relay.Relays) > 0 {
 		if !d.reported("addresses") {
 			d.relayedAddresses(s)
 		}
 		return
 	}
+
 	// Compare the number of addresses with the counts by kind: none at all, only loopback, or only private and
 	// loopback.
 	switch all := cli.List(s.Advertised); len(s.Advertised) {
@@ -63,6 +66,7 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	default:
 		d.ok("addresses", "%s", all)
 	}
+
 	for _, host := range s.Observed {
 		if seenElsewhere(host, s.Advertised) {
 			d.warn("addresses", "if the gossip port is reachable at that address, add the address to gossip.advertise; "+
@@ -136,6 +140,7 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	if len(servers) == 0 && p.Self.Status.Peers.Left == 0 && !p.Self.Status.Isolated {
 		d.ok("peers", "the node has no known peers")
 	}
+
 	for _, peer := range servers[:min(len(servers), maxPinged)] {
 		hint := "check that the peer is running and that this machine can connect to " + peer.DialTargets()
 		for _, f := range peer.DialFailures {
@@ -144,10 +149,12 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 		if peer.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
+
 		if peer.State != api.StateAlive || peer.Unreachable {
 			d.warn("peers", hint, "%s is %s", peer.Name, api.Describe(peer))
 		}
 	}
+
 	d.names(p)
 	responsive := d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
 	if p.Self.Status.Mode != api.ModeClient {
@@ -185,8 +192,10 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, peers []api.P
 	if err != nil || own.Count == 0 {
 		return // other checks report a node that does not respond
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
+
 	names := map[int][]string{} // by dimension
 	for batch := range slices.Chunk(peers, maxPinged) {
 		signatures := make([]api.ShownSignature, len(batch))
@@ -195,12 +204,14 @@ func (d *doctor) dimensions(ctx context.Context, node *api.Client, peers []api.P
 			wait.Go(func() { signatures[i], _ = node.Signature(ctx, peer.ID) }) // a failure leaves Count at 0
 		}
 		wait.Wait()
+
 		for i, s := range signatures {
 			if s.Count > 0 && s.Dimension != own.Dimension {
 				names[s.Dimension] = append(names[s.Dimension], batch[i].Name)
 			}
 		}
 	}
+
 	for _, dimension := range slices.Sorted(maps.Keys(names)) {
 		d.warn("data", "on the nodes that have the wrong data, run g2g data load --replace or g2g data clear, "+
 			"or correct the signature that the application publishes",
@@ -230,6 +241,7 @@ func (d *doctor) names(p api.Picture) {
 func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.PeerView) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
+
 	errs := make([]error, len(peers))
 	notMember := make([]bool, len(peers))
 	var wait sync.WaitGroup
@@ -245,18 +257,21 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 		})
 	}
 	wait.Wait()
+
 	responsive := map[string]bool{}
 	for i, err := range errs {
 		if err == nil {
 			responsive[peers[i].ID] = true
 			continue
 		}
+
 		hint := "check that this machine can connect to " + peers[i].DialTargets()
 		if notMember[i] {
 			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
 		}
 		d.warn("peers", adviceFor(err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
 	}
+
 	if len(responsive) > 0 {
 		d.ok("peers", "%d of %s responded to a ping", len(responsive), cli.Count(len(peers), "peer"))
 	}
@@ -316,6 +331,7 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 		d.warn("events", "", "%s", cli.Reason(err))
 		return
 	}
+
 	for _, kind := range cli.KeysOf(latest) {
 		e := latest[kind]
 		what := cli.Count(counts[kind], fmt.Sprintf("%q event", kind)) + " in the last hour; most recent"
@@ -323,6 +339,7 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 			what += " (peer " + e.Name + ")"
 		}
 		what += ": " + e.Detail
+
 		if kind == "clone" && e.Severity == "error" {
 			d.problem("events",
 				"two nodes share the same identity; stop one and rejoin it with a new data directory and token", "%s", what)

@@ -20,6 +20,7 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 		p = tested
 		d.tested = true
 	}
+
 	routes := p.Self.Routes
 	forwards := p.Self.Forwards
 	caveat := ""
@@ -34,12 +35,14 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 			forwards = append(forwards, api.ForwardView{Service: f.Service})
 		}
 	}
+
 	if p.Self.Mode != api.ModeServer && len(c.Routes) > 0 {
 		d.warn("route", "remove the routes, or rejoin with a server-mode token",
 			"routes have no effect because a client-mode node cannot serve calls")
 	} else {
 		d.routes(ctx, routes, caveat)
 	}
+
 	if p.Self.Status.Evicted == "" { // no peer is available to a non-member
 		d.forwards(ctx, node, forwards, p)
 	}
@@ -50,15 +53,18 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat string) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
+
 	for _, r := range routes {
 		if r.Drain { // its backend may be stopped on purpose
 			d.ok("route", "the route for %s is draining; to accept calls, run g2g route drain %[1]s --undo", r.Service)
 			continue
 		}
+
 		advice := r.BackendAdvice()
 		if r.Health == health.Unhealthy && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
 			continue // the node has reported it
 		}
+
 		var err error
 		if !d.tested {
 			var conn net.Conn
@@ -66,6 +72,7 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 				_ = conn.Close()
 			}
 		}
+
 		switch {
 		case d.tested && r.Error != "":
 			d.problem("route", advice, "the backend for %s failed its test: %s", r.Service, r.Error)
@@ -91,18 +98,21 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 			d.reportForwardTest(f)
 			continue
 		}
+
 		// The providers may be outside the node's view, so ask the node to search for them.
 		if p.Self.PartialView && len(p.Serving(f.Service)) == 0 {
 			if found, err := node.PictureServing(ctx, f.Service); err == nil {
 				p = found
 			}
 		}
+
 		serving := len(p.Serving(f.Service))
 		usable := serving
 		// For the forwards that it reports, the node counts only the providers that it may use.
 		if i < len(p.Self.Forwards) {
 			usable = int(p.Self.Forwards[i].Providers)
 		}
+
 		switch {
 		case usable > 0:
 			d.ok("forward", "%s available for %s", cli.Count(usable, "provider"), f.Service)

@@ -75,10 +75,12 @@ func (d *doctor) state(ctx context.Context) (local.Membership, bool) {
 		}
 		return local.Membership{}, true
 	}
+
 	m, err := local.MembershipIn(d.dir)
 	if err == nil {
 		err = d.databases(ctx)
 	}
+
 	switch {
 	case errors.Is(err, store.ErrBusy):
 		d.problem("node", "stop the process that has "+store.StateFile+" open",

@@ -32,6 +32,7 @@ func NewCommand(a *cli.App, templates fs.FS) *cobra.Command {
 			RunE: func(*cobra.Command, []string) error { return g.Print(g.template(file)) },
 		}
 	}
+
 	return cli.Group(&cobra.Command{
 		Use:   "generate",
 		Short: "Generate deployment files",

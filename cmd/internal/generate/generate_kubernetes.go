@@ -40,10 +40,12 @@ Kubernetes does not allow --storage to change once the StatefulSet exists.`,
 		Example: "  g2g generate kubernetes --image registry.example/g2g:v1 --replicas 5 | kubectl apply -f -",
 		Args:    cli.ExactArgs(0),
 	}
+
 	withImage := g.imageFlag(c)
 	replicas := c.Flags().Int32("replicas", defaultReplicas, "number of pods")
 	storage := c.Flags().String("storage", defaultStorage, "size of each pod's volume")
 	cli.MustComplete(c, "storage", cobra.NoFileCompletions)
+
 	c.RunE = func(*cobra.Command, []string) error {
 		manifest, err := withImage("kubernetes.yaml")
 		switch {
@@ -55,6 +57,7 @@ Kubernetes does not allow --storage to change once the StatefulSet exists.`,
 			return cli.WrongUsage(fmt.Sprintf("invalid --storage %q: must be a whole number followed by Mi, Gi, Ti, M, G or T",
 				*storage), "try --storage 5Gi")
 		}
+
 		return g.Print(strings.NewReplacer(
 			fmt.Sprint("replicas: ", defaultReplicas), fmt.Sprint("replicas: ", *replicas),
 			"storage: "+defaultStorage, "storage: "+*storage,
@@ -91,16 +94,20 @@ it cannot tell whether the token has been revoked.`,
     g2g generate secret --name web-token | kubectl apply -f -`,
 		Args: cli.ExactArgs(0),
 	}
+
 	name := c.Flags().String("name", "g2g-token", "name of the Secret")
 	cli.MustComplete(c, "name", cobra.NoFileCompletions)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if len(*name) > maxObjectName || !objectName.MatchString(*name) {
 			return cli.WrongUsage(fmt.Sprintf("invalid --name %q: must be a lowercase DNS name", *name), "")
 		}
+
 		text, err := g.TokenText(c.Context(), "-")
 		if err != nil {
 			return err
 		}
+
 		token, err := local.ParseToken(text)
 		switch {
 		case err != nil:
@@ -110,6 +117,7 @@ it cannot tell whether the token has been revoked.`,
 		case token.Expired:
 			return cli.BadToken(errors.New("the token has expired"))
 		}
+
 		return g.Print(fmt.Sprintf(secretManifest, *name, base64.StdEncoding.EncodeToString([]byte(text))))
 	}
 	return c

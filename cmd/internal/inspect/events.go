@@ -25,15 +25,18 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
   g2g events --follow -o jsonl | jq -r 'select(.severity == "warning") | .detail'`,
 		Args: cli.ExactArgs(0),
 	}
+
 	var since time.Duration
 	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
 	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
 	cli.HideShorthand(c, "follow") // -f is --filter in other commands
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {
 			return cli.WrongUsage("--since must not be negative", "try --since 10m")
 		}
+
 		// With --follow, the flag --json means one object per line. An explicit -o json is an error.
 		if *follow && f.Value == cli.AsJSON && c.Flags().Changed("json") {
 			f.Value = cli.AsLines
@@ -41,9 +44,11 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 		if *follow && f.Value == cli.AsJSON {
 			return cli.WrongUsage("-o json cannot be used with --follow", "use -o jsonl to stream one object per line")
 		}
+
 		if *follow {
 			return followEvents(a, c, f.Value, since)
 		}
+
 		var events []api.EventView
 		err := api.Call(c.Context(), a, func(node *api.Client) error {
 			return node.Events(c.Context(), since, false, func(e api.EventView) error {

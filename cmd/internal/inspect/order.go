@@ -90,6 +90,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
   g2g order --service pkg.Search --pick near`,
 		Args: cli.ExactArgs(0),
 	}
+
 	limit := c.Flags().Int("limit", 0, "maximum number of peers to show (0 for all)")
 	service := c.Flags().String("service", "", "include only peers with this service or seed address")
 	tags := c.Flags().StringArrayP("filter", "f", nil,
@@ -100,6 +101,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	cli.MustComplete(c, "service", completeService(a))
 	cli.MustComplete(c, "filter", complete.TagFilter(a))
 	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkOrderFlags(*pick, *limit, *service); err != nil {
 			return err
@@ -108,6 +110,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		p, err := api.FetchServing(c.Context(), a, *service)
 		if err == nil {
 			err = peerfilter.Check(p, filters)
@@ -115,6 +118,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		p.Peers = peerfilter.Select(p.Peers, filters)
 		places := p.Order
 		if len(filters) > 0 {
@@ -127,6 +131,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 				}
 			}
 		}
+
 		if c.Flags().Changed("service") {
 			places = p.Serving(*service)
 			if len(places) == 0 {
@@ -137,6 +142,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 				}
 			}
 		}
+
 		if *pick == config.PickNear {
 			places = p.Nearest(places)
 		}

@@ -82,6 +82,7 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
   g2g peers --evicted`,
 		Args: cli.ExactArgs(0),
 	}
+
 	filters := c.Flags().StringArrayP("filter", "f", nil,
 		"filter by KEY:VALUE (repeatable); keys: "+strings.Join(cli.KeysOf(peerfilter.Keys), ", "))
 	sort := c.Flags().StringP("sort", "s", "name",
@@ -94,10 +95,12 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	f := cli.Output(c)
 	cli.MustComplete(c, "filter", complete.Filter(a))
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *all && (*evicted || *watch) {
 			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
 		}
+
 		if *admitted {
 			for _, flag := range []string{"all", "evicted", "filter", "sort", "watch"} {
 				if c.Flags().Changed(flag) {
@@ -106,6 +109,7 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 			}
 			return printAdmitted(c.Context(), a, f.Value)
 		}
+
 		if *evicted {
 			for _, flag := range []string{"filter", "sort", "watch"} {
 				if c.Flags().Changed(flag) {
@@ -115,17 +119,20 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 			}
 			return printEvicted(c.Context(), a, f.Value)
 		}
+
 		choice, err := parseChoice(*filters, *sort)
 		if err != nil {
 			return err
 		}
 		choice.mustMatch = len(choice.filters) > 0 && !*allowEmpty
+
 		if *all {
 			return printAllPeers(c.Context(), a, f.Value, choice)
 		}
 		if *watch {
 			return watchPeers(a, c, f.Value, choice)
 		}
+
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {
 			return err
@@ -184,14 +191,17 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	if err := peerfilter.Check(p, choice.filters); err != nil {
 		return err
 	}
+
 	peers := choice.of(p.Peers)
 	if err := choice.listing.Write(a.Out, f, peers); err != nil {
 		return err
 	}
+
 	api.WarnThrottled(a, peers...)
 	if p.Self.PartialView {
 		a.Note("this node knows only part of the network; add --all to list all members")
 	}
+
 	if len(peers) > 0 {
 		return nil
 	}
@@ -217,10 +227,12 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 	if redraw {
 		comparedAs = cli.AsWide // a terminal may fit more columns than a table that is written to a buffer
 	}
+
 	printSnapshot := func(p api.Picture) error {
 		if err := peerfilter.Check(p, choice.filters); err != nil {
 			return err
 		}
+
 		peers := choice.of(p.Peers)
 		switch format {
 		case cli.AsJSON:
@@ -228,6 +240,7 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 		case cli.AsLines:
 			return cli.WriteLines(a.Out, peers)
 		}
+
 		// In a pipe, a change in a measurement does not count. On a terminal, every change redraws the table.
 		compared := cli.Map(peers, withoutMeasurements)
 		prefix := ""
@@ -237,6 +250,7 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 			prefix = cli.ClearScreen
 			suffix = ""
 		}
+
 		// Render the listing into a buffer first, and print nothing if it has not changed.
 		var text strings.Builder
 		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == lastPrinted {
@@ -245,6 +259,7 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 		lastPrinted = text.String()
 		return cmp.Or(a.Print(prefix), choice.listing.Write(a.Out, format, peers), a.Print(suffix))
 	}
+
 	err := follow(c.Context(), a, func(node *api.Client) error { return node.Watch(c.Context(), printSnapshot) })
 	return cli.MuteInterrupt(c, err)
 }

@@ -23,6 +23,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 			req.Tags[key] = value
 		}
 	}
+
 	var members api.MembersView
 	var rolesUnknown []string
 	err := api.Call(ctx, a, func(node *api.Client) error {
@@ -38,6 +39,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 	if err != nil {
 		return api.OrTooOld(err, "--all")
 	}
+
 	peers := choice.of(members.Peers)
 	switch err := choice.listing.Write(a.Out, f, peers); {
 	case err != nil:

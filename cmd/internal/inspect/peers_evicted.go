@@ -25,12 +25,14 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	if err != nil {
 		return err
 	}
+
 	all := list.Records
 	if why := p.Self.Status.Evicted; why != "" {
 		a.Warn("the list may be out of date, because this node is no longer a member: %s", why)
 	} else if list.Gap != "" {
 		a.Warn("cannot rule out that a listed node regains access: %s", list.Gap)
 	}
+
 	if slices.ContainsFunc(all, api.RevocationView.Evicts) {
 		api.WarnOldPeers(a, list.Old)
 	}
@@ -42,6 +44,7 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 	for _, warning := range list.Warnings {
 		a.Warn("%s", warning)
 	}
+
 	return revocationListing.Write(a.Out, f, slices.DeleteFunc(all, func(r api.RevocationView) bool { return !r.Evicts() }))
 }
 

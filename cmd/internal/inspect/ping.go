@@ -33,16 +33,20 @@ or 5 if it is not found.`,
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: complete.Peers(a),
 	}
+
 	times := c.Flags().IntP("count", "c", 4, fmt.Sprintf("number of pings to send (1 to %d)", maxPings))
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := cli.CheckRange("--count", *times, 1, maxPings); err != nil {
 			return err
 		}
+
 		p, err := api.FetchWith(c.Context(), a, args[0])
 		if err != nil {
 			return err
 		}
+
 		peer, err := api.Resolve(p.Peers, args[0])
 		if cli.CodeOf(err) == cli.ExitNobody && (args[0] == p.Self.Name || args[0] == p.Self.ID) {
 			return cli.WrongUsage(fmt.Sprintf("cannot ping %q: it is the local node", args[0]),
@@ -51,6 +55,7 @@ or 5 if it is not found.`,
 		if err != nil {
 			return err
 		}
+
 		return ping(a, c, peer, *times, f.Value)
 	}
 	return c
@@ -68,6 +73,7 @@ func ping(a *cli.App, c *cobra.Command, peer api.PeerView, count int, format str
 	if err != nil && len(result.RoundTrips) == 0 {
 		return withPingHint(peer, err, admin.NotMember(err))
 	}
+
 	summarize(&result)
 	if result.Answered > 0 {
 		peer = refreshPeer(c.Context(), a, peer) // the first ping may have opened the connection
@@ -77,6 +83,7 @@ func ping(a *cli.App, c *cobra.Command, peer api.PeerView, count int, format str
 	if printErr := printPingSummary(a, result, format); printErr != nil {
 		return printErr
 	}
+
 	if err == nil && result.Answered == 0 {
 		trip := result.RoundTrips[0]
 		err = withPingHint(peer, &cli.Failure{Why: errors.New(trip.Error), Code: cli.ExitUnreachable}, trip.NotMember)

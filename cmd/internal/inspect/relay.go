@@ -83,6 +83,7 @@ func connectionOf(p api.PeerView) connectionView {
 // connectionFields returns the lines of g2g why about relays and failed addresses, if there are any.
 func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
 	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
+
 	if c.Via != "" {
 		add("via", c.Via)
 	} else if c.Direct && len(c.Relays) > 0 {
@@ -94,6 +95,7 @@ func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
 	if c.ViaReason != "" {
 		add("not direct", c.ViaReason)
 	}
+
 	for _, r := range c.Relays {
 		text := r.String()
 		if r.Throttled {
@@ -101,6 +103,7 @@ func connectionFields(c connectionView, now time.Time) (fields []cli.Field) {
 		}
 		add("relay", text)
 	}
+
 	for _, f := range c.Failures {
 		text := f.Address
 		if f.Relayed {

@@ -55,6 +55,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	for _, warning := range warnings {
 		fields = append(fields, cli.Field{Label: "warning", Value: warning})
 	}
+
 	// An idle forward produces no finding, so list the forwards that would fail unless a finding covers a forward.
 	if !slices.ContainsFunc(s.Findings, func(f api.FindingView) bool { return f.Kind == health.Forward }) {
 		for _, f := range p.Self.Forwards {
@@ -65,6 +66,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 			}
 		}
 	}
+
 	fields = append(fields, errorFields(p)...)
 	switch {
 	case !p.Self.Diagnosed:
@@ -72,6 +74,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	case len(fields) == 1: // only the "ready" row, so nothing is wrong
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
+
 	var draining []string
 	for _, r := range p.Self.Routes {
 		if r.Drain {
@@ -124,6 +127,7 @@ func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 	if s.PID != 0 {
 		pid = fmt.Sprint(s.PID)
 	}
+
 	fields := slices.Concat([]cli.Field{{Label: "name", Value: s.Name}}, healthFields(p, warnings...), []cli.Field{
 		{Label: "id", Value: s.ID},
 		{Label: "network", Value: s.Network},
@@ -151,6 +155,7 @@ func StatusFields(p api.Picture, warnings ...string) []cli.Field {
 		{Label: "converged", Value: cli.YesNo(s.Converged)},
 		{Label: "isolated", Value: cli.YesNo(s.Isolated)},
 	})
+
 	if s.HasGranted(s.Depth == 1) {
 		fields = append(fields, cli.Field{Label: "roles", Value: s.RolesText()})
 	}

@@ -58,12 +58,14 @@ func NewWaitCommand(a *cli.App) *cobra.Command {
   g2g wait --any --for peer:node-b=dead --for peer:node-b=left`,
 		Args: cli.ExactArgs(0),
 	}
+
 	texts := c.Flags().StringArray("for", nil, "condition to wait for (repeatable)")
 	anyCondition := c.Flags().Bool("any", false, "succeed as soon as any condition is true")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", 60*time.Second, "maximum time to wait")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "for", completeCondition(a))
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if len(*texts) == 0 {
 			return cli.WrongUsage("at least one --for condition is required", "try g2g wait --for joined")
@@ -71,6 +73,7 @@ func NewWaitCommand(a *cli.App) *cobra.Command {
 		if timeout <= 0 {
 			return cli.WrongUsage("--timeout must be greater than zero", "try --timeout 30s")
 		}
+
 		w := api.Waiter{App: a, Any: *anyCondition}
 		for _, text := range *texts {
 			condition, err := api.ParseCondition(text)
@@ -79,6 +82,7 @@ func NewWaitCommand(a *cli.App) *cobra.Command {
 			}
 			w.Conditions = append(w.Conditions, condition)
 		}
+
 		dir, err := a.Dir()
 		if err != nil {
 			return err

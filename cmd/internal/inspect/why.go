@@ -246,6 +246,7 @@ func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
 		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
 		return view
 	}
+
 	view.AgeView = s.Peers[i]
 	limit := cmp.Or(peer.LimitMS, s.LimitMS)
 	switch {
@@ -279,6 +280,7 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	if peer.State != api.StateAlive && peer.State != api.StateLate {
 		i = -1 // such a peer is in no group, although it keeps its letter until the groups are rebuilt
 	}
+
 	switch {
 	case i < 0 && peer.Mode == api.ModeClient:
 		view.Why = "RTT cannot be measured because client-mode peers do not accept connections"
@@ -293,6 +295,7 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	case i < 0:
 		return view
 	}
+
 	g := p.Groups[i]
 	nearest, farthest := g.Members[0].LatencyMS, g.Members[len(g.Members)-1].LatencyMS
 	view.LabelMS = &g.LabelMS
@@ -300,6 +303,7 @@ func whyGroup(p api.Picture, peer api.PeerView, floor float64) whyGroupView {
 	view.ToMS = &farthest
 	view.Why = fmt.Sprintf("%s is the mean RTT of %s, ranging from %s to %s",
 		cli.Fractional(g.LabelMS), cli.Count(len(g.Members), "member"), cli.Fractional(nearest), cli.Fractional(farthest))
+
 	// The groups are ordered from farthest to nearest.
 	if i > 0 {
 		view.FarMS = new(p.Groups[i-1].Members[0].LatencyMS)
@@ -346,6 +350,7 @@ func evidenceFields(v whyView, now time.Time) []cli.Field {
 	calls := func(failures, witnesses uint32) string {
 		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
 	}
+
 	verdict := v.Verdict
 	switch {
 	case verdict == nil && v.Age.State == api.StateDead:
@@ -355,6 +360,7 @@ func evidenceFields(v whyView, now time.Time) []cli.Field {
 			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
 		}}
 	}
+
 	age := "no heartbeat for " + cli.Milliseconds(verdict.AgeMS)
 	if verdict.LimitMS > 0 {
 		age += ", failure threshold " + cli.Milliseconds(verdict.LimitMS)
@@ -362,6 +368,7 @@ func evidenceFields(v whyView, now time.Time) []cli.Field {
 	if verdict.OwnMS > 0 {
 		age += ", heartbeat interval " + cli.Milliseconds(verdict.OwnMS)
 	}
+
 	return []cli.Field{
 		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&verdict.Time), cli.Span(max(0, now.Sub(verdict.Time))))},
 		{Label: "", Value: verdict.Why},
@@ -376,15 +383,18 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	if v.Age.OwnMS > 0 {
 		age += " (heartbeat interval " + cli.Milliseconds(v.Age.OwnMS) + ")"
 	}
+
 	estimate := "no recent RTT samples"
 	if n := len(v.Distance.Samples); n > 0 {
 		estimate = fmt.Sprintf("20th percentile of %s from the last %s",
 			cli.Count(n, "sample"), cli.Span(time.Duration(v.Distance.CountS)*time.Second))
 	}
+
 	position := "none"
 	if v.Position.Position > 0 {
 		position = fmt.Sprintf("%s of %d", countText(v.Position.Position), v.Position.Of)
 	}
+
 	fields := slices.Concat([]cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
 		{Label: "age", Value: age},
@@ -402,6 +412,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "", Value: v.Position.Why},
 		{Label: "data", Value: v.DataSync + ": " + v.whyData},
 	})
+
 	if v.MemberAddress != "" { // an older node has none
 		fields = slices.Insert(fields, 2, cli.Field{Label: "seen as", Value: v.MemberAddress + " by backends of routes with member_address"})
 	}

@@ -35,6 +35,7 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 	if b.Others > 0 {
 		title += fmt.Sprintf(" (%d of %d)", i+1, b.Others+1)
 	}
+
 	age := max(0, p.Taken.Sub(b.LastCall))
 	fields := [][]string{{"balancer", title}, {"calls", fmt.Sprintf("%d, the latest %s ago", b.Calls, cli.Span(age))}}
 	if b.Overflow > 0 {
@@ -43,6 +44,7 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 	if b.OmittedProviders > 0 {
 		fields = append(fields, []string{"omitted", cli.Count(int(b.OmittedProviders), "provider") + " with the smallest share"})
 	}
+
 	header := []string{"PROVIDER", "GROUP", "RTT", "SHARE", "RESPONSE", "FAILED", "ERRORS", "RUNNING", "CONDITION"}
 	rows := cli.Map(b.Providers, func(v api.ShareView) []string {
 		var share, failed, errors string
@@ -54,15 +56,18 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 		if !b.Idle && reported {
 			errors = percent(v.ErrorRate)
 		}
+
 		condition := v.Condition
 		if v.MostlyErrors {
 			condition = cmp.Or(condition, api.Errors)
 		}
+
 		return []string{
 			providerName(v), v.Group, latencyText(v.LatencyMS), share, latencyText(v.ResponseMS),
 			failed, errors, fmt.Sprint(v.Running), condition,
 		}
 	})
+
 	fmt.Fprintln(w)
 	return cmp.Or(cli.Table(w, nil, fields), cli.Table(w, header, rows), writeProviderErrors(w, b.Providers))
 }
@@ -152,6 +157,7 @@ func warnOfErrors(a *cli.App, p api.Picture) {
 			places = append(places, "to this node's backend")
 		}
 	}
+
 	var providers []string
 	for _, b := range p.Self.Balancers {
 		for _, v := range b.Providers {
@@ -163,11 +169,13 @@ func warnOfErrors(a *cli.App, p api.Picture) {
 	if len(providers) > 0 {
 		places = append(places, "to "+cli.ListFirst(providers))
 	}
+
 	for _, f := range p.Self.Forwards {
 		if f.MostlyErrors && len(providers) == 0 {
 			places = append(places, "through "+f.Listen)
 		}
 	}
+
 	if len(places) > 0 {
 		a.Warn("no test fails, but most recent calls %s ended with an error", strings.Join(places, " and "))
 	}

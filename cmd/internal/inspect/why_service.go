@@ -40,6 +40,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 	if _, err := pki.ParseSelector(service); err != nil && !api.IsWildcard(service) {
 		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
 	}
+
 	p, err := node.PictureServing(ctx, service)
 	hasRule := hasRuleFor(p, service)
 	if why := p.Self.Status.Evicted; err == nil && why != "" {
@@ -53,6 +54,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 			Why: fmt.Errorf("this node has no forward for %.80q", service), Hint: "run g2g forward list", Code: cli.ExitNobody,
 		}
 	}
+
 	configured := p.Self.Forwards
 	if err == nil {
 		p, err = node.CheckService(ctx, service)
@@ -60,6 +62,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 	if err != nil {
 		return cmp.Or(noPeer, err)
 	}
+
 	fields, failures := routeFields(p.Self.Routes)
 	for _, f := range p.Self.Forwards {
 		if p.Self.Status.Isolated {
@@ -67,6 +70,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		}
 		byWildcard := adviseForWildcard(f, configured)
 		adviseToUndo(p, f)
+
 		check, failed := f.Failure()
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
 		unnamed := f.Listen == "" || (byWildcard && !hasRule)
@@ -82,8 +86,10 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 				"on this node, run g2g forward add %s --protocol %s --listen 127.0.0.1:PORT --allow %s",
 				cli.ShellWord(f.Service), f.Protocol, allowEntry(p, f.Checks[0].Provider))))
 		}
+
 		fields = append(fields, pathFields(f, failed)...)
 	}
+
 	return cmp.Or(writeService(a, p, service, format, fields, len(failures) == 0), cmp.Or(failures...))
 }
 
@@ -192,6 +198,7 @@ func unhealthy(why, hint string) error {
 // the first provider, because the command's error has that advice.
 func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 	add := func(label, text string) { fields = append(fields, cli.Field{Label: label, Value: text}) }
+
 	if f.Listen == "" {
 		add("forward", "none on this node")
 	} else {
@@ -200,12 +207,14 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 	if f.Fallback != "" {
 		add("  fallback", "balances single calls instead of connections: "+f.Fallback)
 	}
+
 	for i, c := range f.Checks {
 		// A port that gets only calls to other services fails before any provider is chosen.
 		atPort := c.Cause == health.CauseProtocol && c.Provider == ""
 		if !api.IsWildcard(f.Service) && !atPort {
 			add("provider", cmp.Or(strings.TrimSpace(c.Name+" "+c.Provider), "none"))
 		}
+
 		switch {
 		case c.OpenWorks:
 			add("  limited", c.Message)

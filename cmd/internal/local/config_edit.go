@@ -56,6 +56,7 @@ func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, d
 	if !running.Reloadable {
 		return nil, errors.New("the node is embedded in a program that does not support reloading; change the program's own configuration")
 	}
+
 	switch s, known := running.Setting(key); {
 	case !known: // the node does not report the setting, so let the reload decide
 	case !s.Reloadable:
@@ -66,6 +67,7 @@ func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, d
 			Hint: "change or remove that override, and restart the node", Code: cli.ExitFailed,
 		}
 	}
+
 	if err := f.Write(data); err != nil {
 		return nil, err
 	}

@@ -33,6 +33,7 @@ func OpenConfig(ctx context.Context, dir string) (*ConfigFile, error) {
 			return nil, err // names the cause, such as a link without a target
 		}
 	}
+
 	d, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &cli.Failure{
@@ -43,10 +44,12 @@ func OpenConfig(ctx context.Context, dir string) (*ConfigFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &ConfigFile{Path: filepath.Join(dir, config.FileName), dir: d}
 	for !f.tryLock() && ctx.Err() == nil {
 		cli.Pause(ctx, cli.RetryInterval)
 	}
+
 	if err = context.Cause(ctx); err == nil {
 		err = f.read()
 	}

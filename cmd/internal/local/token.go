@@ -124,6 +124,7 @@ func JoinFailure(err error) error {
 	if f.Hint != "" {
 		return err
 	}
+
 	switch {
 	case f.Code == cli.ExitUnreachable && strings.Contains(err.Error(), "outbound.proxy"): // the admin socket keeps only the text
 		f.Hint = "check that the member is running; if this machine needs a proxy, check outbound.proxy " +

@@ -17,6 +17,7 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 	if err := normalizeRoles(&r.roles, &r.mayGrant); err != nil {
 		return tui.Plan{}, cli.WithHint(err)
 	}
+
 	plan, preview, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
 		r.changeOptions = o
 		result, err := setRoles(ctx, a, node, &r, nil)
@@ -26,6 +27,7 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 		}
 		return err
 	})
+
 	roles := cmp.Or(cli.List(r.roles), "no roles")
 	subject := r.peer
 	plan.Question = "Change the roles of " + cli.Count(preview.MemberCount, "member") + "?"
@@ -37,6 +39,7 @@ func (c Actions) SetRoles(ctx context.Context, change tui.RoleChange) (tui.Plan,
 		plan.Question = "Sign the grant?"
 		plan.Preview = "No roles change now. This node signs a grant for the member that gives it " + roles + ".\n" + plan.Preview
 	}
+
 	plan.Command = "g2g roles set " + subject + " " + cmp.Or(strings.Join(r.roles, " "), "--none") + c.DirFlag
 	return orNoPlan(plan, err)
 }

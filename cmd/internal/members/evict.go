@@ -66,6 +66,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
   g2g evict node-a --founder-key /media/key/founder.key`,
 		ValidArgsFunction: complete.Peers(a),
 	}
+
 	var e eviction
 	c.Args = func(c *cobra.Command, args []string) error {
 		wantArgs := 1
@@ -77,6 +78,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		e.peer = cli.FirstArg(args)
 		return cli.ExactArgs(0, "PEER")(c, args)
 	}
+
 	c.Flags().StringVar(&e.token, "token", "", "revoke the token with this ID and evict the nodes that joined with it")
 	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
 	e.yes.addTo(c.Flags())
@@ -88,6 +90,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	keyFile := founderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := finishKeepFlags(); err != nil {
 			return err
@@ -95,6 +98,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		if err := e.check(a.CanPrompt()); err != nil {
 			return err
 		}
+
 		var result api.MembershipChangeView
 		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = evict(c.Context(), a, node, e, founder)
@@ -103,6 +107,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		reportEvicted(a, result, e)
 		return cli.WriteObject(a.Out, e.format.Value, result, "", nil)
 	}
@@ -133,6 +138,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	req.Reason = e.reason
 	req.Reinstate = e.reinstate
 	req.Founder = founder != nil
+
 	var peer api.AdmissionView
 	var names []string // the answers that confirm the eviction
 	if e.token != "" {
@@ -146,6 +152,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	if err == nil && e.yes.confirmed {
 		err = e.checkYes(names)
 	}
+
 	// A script that is repeated after a rebuild must not evict the new member that has taken over the name.
 	confirmedByName := e.yes.confirmed && e.yes.name != peer.ID && !e.dryRun && peer.State != "absent"
 	if err == nil && peer.NameReused && (confirmedByName || e.reinstate) {
@@ -155,6 +162,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	if err != nil {
 		return result, err
 	}
+
 	result, err = applyChange(ctx, a, node, change{
 		changeOptions: &e.changeOptions, asks: !e.yes.confirmed,
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
@@ -208,6 +216,7 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		reportDryRun(a, r)
 		return
 	}
+
 	target := r.Name
 	relation := "that joined through it"
 	names := ": " + cli.ListFirst(r.Below)
@@ -216,6 +225,7 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		relation = "that joined with it"
 		names = ""
 	}
+
 	switch n := len(r.Below); {
 	case r.ID != "" && r.MemberCount == 0 && e.force: // no member knows the peer
 		a.Note("recorded the eviction of %s", target)
@@ -226,10 +236,12 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 	default:
 		a.Note("evicted %s and %s %s%s", target, cli.Count(n, "member"), relation, names)
 	}
+
 	if e.keepOthers {
 		reportNotKept(a, r)
 	}
 	reportRoleEffects(a, r)
+
 	if r.ID != "" && r.TokenID != "" {
 		a.Hint("the evicted node still has standing token %s; stop the node so that it cannot read a new token, "+
 			"then replace this one and evict it with g2g evict --token", r.TokenID)
@@ -240,6 +252,7 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		a.Hint("the members of a standing token regain access, also in allow lists, when they load a valid token; " +
 			"to keep one out, evict it by its ID")
 	}
+
 	api.WarnOldPeers(a, r.Old)
 }
 

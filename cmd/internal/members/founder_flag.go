@@ -24,15 +24,18 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 	if keyFile == "" {
 		return api.Call(ctx, a, func(node *api.Client) error { return call(node, nil) })
 	}
+
 	key, err := local.FounderKey(ctx, a, keyFile)
 	if err != nil {
 		return err
 	}
+
 	return api.Call(ctx, a, func(node *api.Client) error {
 		p, err := node.Picture(ctx)
 		if err != nil {
 			return err
 		}
+
 		for _, link := range p.Self.Chain {
 			// The founder key is the nominator of the first link in every admission chain.
 			if link.Depth == 1 && link.Nominator != key.ID().String() {
@@ -45,9 +48,11 @@ func callWithKey(ctx context.Context, a *cli.App, keyFile string, call func(*api
 				}
 			}
 		}
+
 		if err := call(node, key); err != nil {
 			return err
 		}
+
 		// An evicted node is not an error: if every member is evicted, recovery must start on one of them.
 		if p.Self.Status.Evicted != "" {
 			a.Hint("this node was evicted, so members that still reject it will not receive this change; " +

@@ -90,10 +90,12 @@ func removeFounderKey(ctx context.Context, a *cli.App, copyFile string) error {
 	if err != nil {
 		return err
 	}
+
 	if isSameFile(a, copyFile, path) {
 		return cli.WrongUsage(fmt.Sprintf("the copy is %s itself; nothing was removed", path),
 			"copy the key to secure storage first")
 	}
+
 	copied, err := local.FounderKey(ctx, a, copyFile)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was removed", err)
@@ -105,9 +107,11 @@ func removeFounderKey(ctx context.Context, a *cli.App, copyFile string) error {
 			Code: cli.ExitRefused,
 		}
 	}
+
 	if err := os.Remove(path); err != nil {
 		return fmt.Errorf("remove the founder key: %w", err)
 	}
+
 	a.Note("removed %s; keep your copy safe, because the key cannot be regenerated", path)
 	if copyFile == "-" {
 		a.Warn("cannot confirm that the key on standard input came from a stored copy; if it came straight from " +

@@ -50,6 +50,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
   g2g nominate --standing --ttl 90d --label web --role web --at mesh.example:7402 | g2g generate secret | kubectl apply -f -`,
 		Args: cli.ExactArgs(0),
 	}
+
 	var n api.Nomination
 	c.Flags().StringVar(&n.Mode, "mode", api.ModeServer, "mode of the joining node: server or client")
 	cli.DurationFlag(c, &n.TTL, "ttl", 30*time.Minute,
@@ -68,6 +69,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 	keyFile := founderFlag(c)
 	f := cli.Output(c)
 	cli.MustComplete(c, "mode", cobra.FixedCompletions([]string{api.ModeServer, api.ModeClient}, cobra.ShellCompDirectiveNoFileComp))
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkStandingFlags(&n, c.Flags().Changed, *keyFile); err != nil {
 			return err
@@ -75,6 +77,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 		if err := cmp.Or(checkRoleFlags(&n, c.Flags().Changed), checkNomination(n)); err != nil {
 			return err
 		}
+
 		var issued api.IssuedTokenView
 		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			issued, err = nominate(c.Context(), a, node, n, founder)
@@ -83,6 +86,7 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		if err := printToken(a, f.Value, issued); err != nil {
 			return err
 		}
@@ -176,11 +180,13 @@ func checkNomination(n api.Nomination) error {
 		return cli.WrongUsage(fmt.Sprintf("too many --at addresses: got %d, the maximum is %d", len(n.At),
 			pki.MaxTokenAddresses), "")
 	}
+
 	for i := range n.At {
 		if err := local.CheckAt(&n.At[i]); err != nil {
 			return err
 		}
 	}
+
 	if n.ForID == "" {
 		return nil
 	}

@@ -22,18 +22,22 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 	if n.Standing && len(n.At) > 0 {
 		return // the token does not depend on this node
 	}
+
 	p, err := api.Fetch(ctx, a)
 	if err != nil {
 		return // the token is valid regardless
 	}
+
 	r := p.Self.Status.Relay
 	if r.Needed && len(r.Relays) == 0 {
 		a.Warn("some peers cannot connect to this node and it has no relay, so joining with this token may fail; "+
 			"issue the token on another member, or run g2g doctor%s", a.AtDir(a.DirFlag))
 	}
+
 	if len(r.Relays) == 0 || len(n.At) > 0 {
 		return
 	}
+
 	// A relay that registers on its gossip port needs no probe, because the node is connected to that port.
 	sharesPort := func(relay api.RelayView) bool { return slices.Contains(relay.Addresses, relay.RegisterAddress) }
 	addresses := r.RegisterAddresses()
@@ -42,6 +46,7 @@ func checkTokenRelays(ctx context.Context, a *cli.App, n api.Nomination) {
 		a.Warn("cannot connect to the registration port of any of this node's relays (%s), so joining with this token "+
 			"may fail; open that port, or pass another member's registration address with --at", strings.Join(addresses, ", "))
 	}
+
 	if n.Standing {
 		a.Hint("the token contains the addresses of this node's current relays, which can change before it expires; " +
 			"consider --at with a stable DNS name")

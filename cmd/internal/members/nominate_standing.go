@@ -45,6 +45,7 @@ func checkStandingFlags(n *api.Nomination, given func(flag string) bool, founder
 // nominateAs signs a standing token with the founder key, and has the node publish its record and its grant.
 func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.IssuedTokenView, error) {
 	fail := func(err error) (api.IssuedTokenView, error) { return api.IssuedTokenView{}, err }
+
 	p, err := c.Picture(ctx)
 	if err != nil {
 		return fail(err)
@@ -57,10 +58,12 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 			Code: cli.ExitFailed,
 		})
 	}
+
 	mode, err := pki.ParseMode(n.Mode)
 	if err != nil {
 		return fail(err)
 	}
+
 	if len(n.At) == 0 {
 		// If the settings are unavailable, registerAddresses assumes that gossip.advertise is not set.
 		running, _ := c.Config(ctx)
@@ -70,6 +73,7 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 		return fail(cli.WrongUsage("this node has no registration address to include in the token",
 			"specify an address with --at HOST:PORT"))
 	}
+
 	token, record, err := pki.NewStanding(rand.Reader, founder, pki.Chain{}, network, mode, time.Now(), n.TTL, n.Label, n.At)
 	if err != nil {
 		return fail(err)
@@ -78,8 +82,10 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	if err != nil {
 		return fail(err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
+
 	if len(n.Roles) > 0 {
 		roles, _ := pki.NewRoles(n.Roles...) // checkRoleFlags has validated them
 		grant, err := pki.Grant{Token: token.ID(), Version: record.Version, Until: token.Ends(), Name: n.Label, Roles: roles}.Sign(founder, network)
@@ -90,11 +96,13 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 			return fail(err)
 		}
 	}
+
 	// The Evict call publishes any signed revocation record, including this one, which only announces the token.
 	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
 	}
+
 	return api.IssuedTokenView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
 		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.Mode, Label: n.Label, Users: []api.UseView{}, Standing: true,
 		NotBefore: api.AtSecond(time.Now().Unix()), NotAfter: api.AtSecond(token.NotAfter), Ends: api.AtSecond(token.Ends()),
@@ -110,6 +118,7 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	if err != nil {
 		a.Warn("cannot compare the roles with those of earlier tokens: %s", cli.Reason(err))
 	}
+
 	earlier := api.Matching(all, func(n api.NominationView) bool {
 		return n.Standing && n.Label == issued.Label && n.TokenID != issued.TokenID
 	})
@@ -117,6 +126,7 @@ func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued 
 	if len(earlier) == 0 || mayBeUnrelated {
 		return
 	}
+
 	unrevoked := slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil })
 	previous := earlier[max(0, unrevoked)] // the first one if all are revoked
 	// A token whose issuer is evicted is listed without roles, whatever it gave.

@@ -138,6 +138,7 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	if c.dryRun {
 		to = a.Out
 	}
+
 	if c.review != nil {
 		if err := c.review(preview); err != nil {
 			return err
@@ -151,6 +152,7 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 			return err
 		}
 	}
+
 	if omitted := preview.MemberCount - len(preview.Members); omitted > 0 {
 		a.Warn("the list omits %s because of its size limit", cli.Count(omitted, "member"))
 	}

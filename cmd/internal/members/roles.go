@@ -62,6 +62,7 @@ func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string,
 	if err != nil {
 		return err
 	}
+
 	list, err := node.Admissions(ctx, peer.ID)
 	switch {
 	case err != nil:
@@ -75,6 +76,7 @@ func showRoles(ctx context.Context, a *cli.App, node *api.Client, args []string,
 	if err != nil {
 		return err
 	}
+
 	if p.Self.RolesState == "synchronizing" {
 		a.Warn("this node is still fetching the grants that it missed, so the roles may be out of date")
 	}
@@ -87,19 +89,23 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 	if err != nil {
 		return err
 	}
+
 	members = api.Matching(members, func(m api.AdmissionView) bool { return m.HasGranted(false) })
 	now := time.Now()
 	byToken := map[string][]api.AdmissionView{}
 	for _, m := range members {
 		byToken[m.TokenID] = append(byToken[m.TokenID], m)
 	}
+
 	tokens = api.Matching(tokens, func(t api.NominationView) bool {
 		hasMembers := t.Standing && len(byToken[t.TokenID]) > 0
 		return t.HasGranted(false) && (t.State(now).Usable() || hasMembers)
 	})
+
 	if !cli.IsTable(format) {
 		return cli.WriteObject(a.Out, format, roleHoldersView{cli.NonNil(members), cli.NonNil(tokens)}, "", nil)
 	}
+
 	var rows []holder
 	// The members of a standing token get no rows of their own, because they share the token's row.
 	for _, m := range members {
@@ -107,6 +113,7 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 			rows = append(rows, holder{m.Name, cli.ShortID(m.ID), m.State, cli.List(m.Roles), cli.List(m.MayGrant), grantedBy(m)})
 		}
 	}
+
 	for _, t := range tokens {
 		name := strings.TrimSpace("token " + t.Label)
 		by := nominatorName(t)
@@ -116,6 +123,7 @@ func writeHolders(ctx context.Context, a *cli.App, node *api.Client, members []a
 		}
 		rows = append(rows, holder{name, t.TokenID, string(t.State(now)), cli.List(t.Roles), cli.List(t.MayGrant), by})
 	}
+
 	return holderListing.Write(a.Out, format, rows)
 }
 

@@ -55,6 +55,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
   g2g roles set node-a --may-grant '' --founder-key /media/key/founder.key`,
 		Args: cobra.ArbitraryArgs,
 	}
+
 	var r roleChange
 	c.Flags().StringVar(&r.token, "token", "", "set the roles of the members that joined with the token with this ID")
 	c.Flags().StringSliceVar(&r.mayGrant, "may-grant", nil, "replace the roles that it may grant (repeatable; '*' for all, '' for none)")
@@ -62,6 +63,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	keyFile := founderFlag(c)
 	r.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	cli.MustComplete(c, "token", completeTokens(a))
 	cli.MustComplete(c, "may-grant", complete.Roles(a))
 	c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -70,6 +72,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 		}
 		return complete.Roles(a)(c, args, typed)
 	}
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		r.roles = args
 		if !c.Flags().Changed("token") && len(args) > 0 {
@@ -81,6 +84,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 		if err := r.check(*none); err != nil {
 			return err
 		}
+
 		var result api.MembershipChangeView
 		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			result, err = setRoles(c.Context(), a, node, &r, founder)
@@ -89,6 +93,7 @@ func rolesSetCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		reportRolesSet(a, result, r)
 		return cli.WriteObject(a.Out, r.format.Value, result, "", nil)
 	}
@@ -135,10 +140,12 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	if err != nil {
 		return result, err
 	}
+
 	r.signsAgain = !api.Before(p.Self.Status.Release, "v0.5")
 	req := &adminpb.SetRolesRequest{
 		Roles: r.roles, MayGrant: r.mayGrant, KeepRoles: r.keepRoles, KeepMayGrant: r.keepMayGrant, Founder: founder != nil,
 	}
+
 	var peer api.AdmissionView
 	switch {
 	case r.token != "":
@@ -153,12 +160,14 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	if err != nil {
 		return result, err
 	}
+
 	req.Peer = peer.ID
 	changesOwnRoles := peer.ID == p.Self.ID && founder == nil
 	if changesOwnRoles && !r.keepRoles && len(r.mayGrant) == 0 {
 		// A node cannot change which roles it may grant, but --none must still remove those that it holds.
 		req.KeepMayGrant = true
 	}
+
 	preview, err := node.PreviewRoles(ctx, req)
 	if err != nil {
 		return result, err
@@ -166,6 +175,7 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	if len(r.mayGrant) > 0 && slices.Contains(preview.Old, peer.Name) {
 		preview.Warnings = append(preview.Warnings, peer.Name+" runs an older version of g2g, and cannot grant roles until it is upgraded")
 	}
+
 	question := fmt.Sprintf("Change the roles of %s?", cli.Count(preview.MemberCount, "member"))
 	result, err = applyPreviewed(a, preview, change{
 		changeOptions: &r.changeOptions, asks: r.asks, confirm: askToProceed(ctx, a, r.asks && preview.MemberCount > 1, question),
@@ -188,12 +198,14 @@ func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 		holds = "gives "
 		mayGrant = "lets its members grant "
 	}
+
 	if !r.keepRoles {
 		clauses = append(clauses, holds+cmp.Or(cli.List(r.roles), "no roles"))
 	}
 	if !r.keepMayGrant && (r.keepRoles || len(r.mayGrant) > 0) {
 		clauses = append(clauses, mayGrant+cmp.Or(cli.List(r.mayGrant), "no roles"))
 	}
+
 	switch {
 	case result.DryRun:
 		reportDryRun(a, result)

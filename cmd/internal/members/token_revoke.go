@@ -46,11 +46,13 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		Args:              cli.ExactArgs(1, "TOKEN-ID"),
 		ValidArgsFunction: completeTokens(a),
 	}
+
 	var o changeOptions
 	keyFile := founderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	finishKeepFlags := o.addKeepFlags(c, "proceed even if the members to keep cannot all be listed, or the table is nearly full")
 	o.addFlags(c)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if cli.IsToken(args[0]) {
 			return cli.WrongUsage("expected a token ID, not the token itself", "use g2g token inspect to find the token's ID")
@@ -58,6 +60,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		if err := finishKeepFlags(); err != nil {
 			return err
 		}
+
 		var revoked revokedView
 		err := callWithKey(c.Context(), a, *keyFile, func(node *api.Client, founder *pki.Identity) (err error) {
 			revoked, err = revoke(c.Context(), a, node, args[0], &o, founder, a.CanPrompt() && !*yes)
@@ -69,6 +72,7 @@ func tokenRevokeCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		return cli.WriteObject(a.Out, o.format.Value, revoked, revoked.TokenID, nil)
 	}
 	return c
@@ -88,6 +92,7 @@ func revoke(
 	if err != nil {
 		return revokedView{}, err
 	}
+
 	result := api.MembershipChangeView{EffectView: api.EffectView{Members: []api.AdmissionView{}, Warnings: []string{}, DryRun: o.dryRun}}
 	if token.Standing || founder != nil {
 		// Other nodes must learn of this revocation, so it takes the form of an eviction that keeps the members.
@@ -109,6 +114,7 @@ func revoke(
 	if err != nil {
 		return revokedView{}, err
 	}
+
 	reportRevoked(a, token, result)
 	return revokedView{token, result.EffectView}, nil
 }

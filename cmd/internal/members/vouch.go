@@ -36,10 +36,12 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: completeEvicted(a),
 	}
+
 	keyFile := founderFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	var o changeOptions
 	o.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var result api.MembershipChangeView
 		ctx := c.Context()
@@ -51,6 +53,7 @@ Exits with status 4 if this node lacks the authority, or 5 if the peer is not fo
 		if err != nil {
 			return err
 		}
+
 		reportVouched(a, result)
 		return cli.WriteObject(a.Out, o.format.Value, result, "", nil)
 	}

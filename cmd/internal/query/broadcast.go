@@ -27,15 +27,18 @@ at most 32 broadcasts in ten minutes.`,
 		Args:              cli.ExactArgs(1, "NAME", "PAYLOAD"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		payload, err := readPayload(c.Context(), a, cli.FirstArg(args[1:]), pki.MaxBroadcast)
 		if err != nil {
 			return err
 		}
+
 		b := pki.Broadcast{Name: args[0], Payload: payload}
 		if err := b.Check(); err != nil {
 			return cli.WrongUsage(err.Error(), "")
 		}
+
 		return api.Call(c.Context(), a, func(node *api.Client) error {
 			if err := node.Broadcast(c.Context(), b.Name, b.Payload); err != nil {
 				return err

@@ -72,6 +72,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
   g2g query --map -o json | jq '.components | length'`,
 		Args: cli.ExactArgs(0, "NAME"),
 	}
+
 	var q adminpb.QueryRequest
 	var o queryOptions
 	sample := c.Flags().Int("fanout", 0,
@@ -90,6 +91,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		"request answers only from nodes that match tag:KEY=VALUE (repeatable)")
 	f := cli.Output(c, cli.AsTable, asText, cli.AsJSON, cli.AsLines, cli.AsName)
 	cli.MustComplete(c, "filter", complete.TagFilter(a))
+
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		switch {
 		case (o.requireAll || o.requireAnswers) && c.Flags().Changed("fanout"):
@@ -103,12 +105,14 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		case timeout < time.Millisecond || timeout > fanout.MaxBudget:
 			return cli.WrongUsage(fmt.Sprintf("invalid --timeout %s: must be between 1ms and %s", timeout, fanout.MaxBudget), "")
 		}
+
 		if q.Tags, err = exactTags(*tags); err != nil {
 			return err
 		}
 		if q.Question, err = readPayload(c.Context(), a, *question, fanout.MaxQuestion); err != nil {
 			return err
 		}
+
 		q.Name = cli.FirstArg(args)
 		q.Fanout = uint32(*sample) //nolint:gosec // checked above
 		q.TimeoutMs = timeout.Milliseconds()
@@ -170,6 +174,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if o.requireAnswers && api.Before(p.Self.Status.Release, "v0.5") {
 		a.Warn("the running node is too old to count members that were stopped; restart it with this version of g2g")
 	}
+
 	v, err := awaitAnswers(ctx, a, node, q, o.format)
 	if v.CutOff {
 		return reportCutOff(a, v, o, err)
@@ -177,6 +182,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if err != nil {
 		return err
 	}
+
 	for _, f := range p.Self.Status.Findings {
 		switch {
 		// Warn only of a partition or an outage, because the result may then omit members.
@@ -187,6 +193,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 			a.Warn("%s", f.Message)
 		}
 	}
+
 	if o.links {
 		buildGraph(&v)
 	}
@@ -198,6 +205,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if why := whyTooLate(v); why != "" && v.Answered() > 0 {
 		a.Warn("the result is incomplete, because %s", why)
 	}
+
 	// If nodes were busy, or --require-all found the coverage incomplete, the errors below explain the lack of
 	// answers.
 	if v.Answered() == 0 && !v.Busy && (!o.requireAll || v.Coverage == api.Complete) {
@@ -207,6 +215,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		}
 		return failure
 	}
+
 	if code := unansweredCode(v); o.requireAnswers && code != cli.ExitDone {
 		failure := &cli.Failure{Why: errors.New(describeQuery(v, q)), Code: code} // --quiet does not hide an error
 		dead := slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == fanout.Dead.String() })
@@ -216,6 +225,7 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 		}
 		return failure
 	}
+
 	a.Note("%s", describeQuery(v, q))
 	return queryError(v, o.requireAll)
 }

@@ -211,6 +211,7 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	if len(q.GetTags()) > 0 {
 		tags = " with " + cli.List(pki.TagList(q.GetTags()))
 	}
+
 	cause := fmt.Sprintf(" within %dms", q.GetTimeoutMs())
 	switch {
 	case v.UnansweredCount > 0:
@@ -218,6 +219,7 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	case v.MatchingCount != nil:
 		cause = ": no server-mode member matches the filter"
 	}
+
 	anyUnanswered := func(reason fanout.Reason) bool {
 		return slices.ContainsFunc(v.Unanswered, func(m api.MemberView) bool { return m.Reason == reason.String() })
 	}
@@ -231,6 +233,7 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 	case len(otherMissed(v)) > 0 || coverageUnknown:
 		hint = describeCoverage(v, q)
 	}
+
 	return &cli.Failure{Why: fmt.Errorf("no node%s answered %s%s", tags, what, cause), Hint: hint, Code: cli.ExitNobody}
 }
 

@@ -54,19 +54,23 @@ has joined again lets it back in.
 
 --remove changes nothing and exits with status 5 if a member is not in the list, or with status 1 if
 the rule would still allow every member. It warns if a member keeps access through a role.`, kind) + ruleEditHelp
+
 	remove := c.Flags().Bool("remove", false, "remove the members from the list")
 	f := cli.Output(c)
+
 	c.Args = func(c *cobra.Command, args []string) error {
 		subject := strings.Fields(c.Use)[1] // SERVICE or EVENT
 		return cli.ExactArgs(2, subject, "MEMBER")(c, args[:min(len(args), 2)])
 	}
 	c.ValidArgsFunction = cobra.NoFileCompletions
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		members := strings.Split(strings.Join(args[1:], ","), ",") // each argument may be a list
 		change := addMembers
 		if *remove {
 			change = removeMembers
 		}
+
 		var warning string
 		access, applied, err := editRules(c.Context(), a, kind, func(file config.Config) (config.Edit, error) {
 			return editLists(file, args[0], func(lists ...*config.AllowList) (err error) {
@@ -82,6 +86,7 @@ the rule would still allow every member. It warns if a member keeps access throu
 		case len(access) == 0:
 			a.Note("no member gains or loses access")
 		}
+
 		for i := range access {
 			access[i].Status = editStatus(applied)
 		}
@@ -110,6 +115,7 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 	for _, list := range lists {
 		listed = withEntries(listed, list.Entries()...)
 	}
+
 	for _, member := range members {
 		// A prefix of one entry needs no lookup, so it also works for a member that no node remembers.
 		if found := api.Matching(listed, func(entry string) bool { return hasIDPrefix(entry, member) }); len(found) == 1 {
@@ -119,6 +125,7 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 		}
 		ids = append(ids, member)
 	}
+
 	for _, list := range lists {
 		rest := api.Matching(list.Entries(), func(entry string) bool { return indexOfMember(ids, entry) < 0 })
 		if !list.IsSet() || slices.Contains(rest, config.AnyMember) {
@@ -127,11 +134,13 @@ func removeMembers(ctx context.Context, a *cli.App, command string, lists []*con
 				Hint: "name the members that keep access with " + command + " MEMBER..., then remove '*' if it is listed", Code: cli.ExitFailed,
 			}
 		}
+
 		*list = config.Allow(rest...)
 		if len(rest) == 0 {
 			warning = "the allow list is now empty, so no member is allowed"
 		}
 	}
+
 	if i := slices.IndexFunc(ids, func(id string) bool { return indexOfMember(listed, id) < 0 }); i >= 0 {
 		hint := "nothing was changed; if you have edited the file, apply it with g2g reload"
 		if roles := api.Matching(listed, api.IsRole); len(roles) > 0 && !api.IsRole(ids[i]) {

@@ -64,12 +64,14 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 		return err
 	}
 	blameEviction(a, p)
+
 	members := api.MembersView{Peers: p.Peers, Complete: true}
 	if p.Self.PartialView {
 		if members, err = node.Members(ctx, &adminpb.MembersRequest{Tags: want.Tags}); err != nil {
 			return err
 		}
 	}
+
 	entries := selectServices(p.Catalog(members.Peers), want)
 	usesRoles := slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return slices.ContainsFunc(f.Allow, api.IsRole) })
 	for _, e := range entries {
@@ -78,11 +80,13 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	if err := writeCatalog(a, format, entries, usesRoles); err != nil {
 		return err
 	}
+
 	api.WarnThrottled(a, api.Matching(p.Peers, func(peer api.PeerView) bool {
 		return slices.ContainsFunc(entries, func(e api.ServiceEntry) bool {
 			return slices.ContainsFunc(e.Providers, func(p api.ProviderView) bool { return p.ID == peer.ID })
 		})
 	})...)
+
 	switch {
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}

@@ -69,6 +69,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	if evicted := p.Self.Status.Evicted; evicted != "" {
 		return &cli.Failure{Why: errors.New("this node is no longer a member: " + evicted), Hint: "run g2g status", Code: cli.ExitRefused}
 	}
+
 	request := &adminpb.ConnectRequest{Service: service, Allow: slices.Clone(peer)}
 	if err == nil && len(peer) > 0 {
 		request.Allow[0], err = identify(ctx, a, peer[0], api.ToConnect)
@@ -79,6 +80,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	if slices.Contains(request.GetAllow(), p.Self.ID) {
 		return cli.WrongUsage(fmt.Sprintf("cannot connect to %q: it is the local node", peer[0]), "connect to the backend in g2g route list directly")
 	}
+
 	stream, err := node.RPC.Connect(ctx)
 	if err != nil {
 		return err
@@ -88,6 +90,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	if err != nil {
 		return api.OrTooOld(err, "g2g connect")
 	}
+
 	// The first reply says which provider the node has reached, or why it reached none.
 	check := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
 	// If this node is isolated, that is the real reason why it finds or reaches no provider.
@@ -100,6 +103,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	if check.Cause != "" {
 		return connectFailure(p, check, service, peer)
 	}
+
 	if len(peer) == 0 {
 		a.Note("connected to %s (%s)", check.Name, check.Provider)
 	}
@@ -181,6 +185,7 @@ func offersApplication(p api.Picture, id, service string) bool {
 func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectClient) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
+
 	input, feed := io.Pipe() // unlike standard input, it can be ended during a read
 	go func() {
 		if _, err := io.Copy(feed, a.In); err != nil {
@@ -189,6 +194,7 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			_ = feed.Close()
 		}
 	}()
+
 	// Send the input to the service, and half-close the connection at its end.
 	go func() {
 		buffer := make([]byte, 32<<10)
@@ -198,6 +204,7 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 		}
 		_ = stream.CloseSend() // Recv reports why a send has failed
 	}()
+
 	// Copy what the service sends to standard output.
 	go func() {
 		for ctx.Err() == nil {
@@ -207,6 +214,7 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			if r.GetEof() && cli.IsTerminal(a.In) {
 				_ = feed.Close()
 			}
+
 			// Close standard output too, because the program that reads it may wait for that before it ends the input.
 			if out, ok := a.Out.(io.Closer); ok && r.GetEof() {
 				err = out.Close()
@@ -218,6 +226,7 @@ func copyStreams(ctx context.Context, a *cli.App, stream adminpb.Admin_ConnectCl
 			}
 		}
 	}()
+
 	// The receiver ends ctx with io.EOF when the stream ends normally.
 	<-ctx.Done()
 	if errors.Is(context.Cause(ctx), io.EOF) {

@@ -19,6 +19,7 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 		return err
 	}
 	routes := routesIn(p, cli.Map(before, func(p config.Passage) string { return p.Service }))
+
 	// The last regular check may be from before the backend was stopped or started.
 	errs := make([]error, len(routes))
 	var tests sync.WaitGroup
@@ -29,6 +30,7 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	for i, r := range routes {
 		wasDraining := slices.ContainsFunc(before, func(p config.Passage) bool { return p.Service == r.Service && p.Drain })
 		switch {
@@ -43,6 +45,7 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 			a.Note("%s was not draining", r.Service)
 		}
 	}
+
 	return routeListing(ctx, node).Write(a.Out, format, routes)
 }
 

@@ -75,6 +75,7 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 	deadline := time.Now().Add(w.timeout)
 	progress := a.Progress("waiting for calls to end")
 	defer progress.End()
+
 	announced := time.Now().Add(announceTime)
 	for {
 		announcing := time.Now().Before(announced) // read first, so that it holds for the snapshot
@@ -88,6 +89,7 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 		if err != nil {
 			return p, err
 		}
+
 		accepting := api.Matching(routesIn(p, w.services), func(r api.RouteView) bool { return !r.Drain })
 		if len(accepting) > 0 {
 			return p, &cli.Failure{
@@ -96,12 +98,14 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 				Hint: "find out whether someone else changed the route, then repeat the command", Code: cli.ExitFailed,
 			}
 		}
+
 		left := w.callsLeft(p)
 		mayRise := announcing && w.timeout > 0 && slices.ContainsFunc(routesIn(p, w.services), carriesGRPC)
 		done := left == "" || !time.Now().Before(deadline)
 		if done && !mayRise {
 			return p, nil
 		}
+
 		progress.Step("waiting for calls to end: %s", cmp.Or(left, "none so far"))
 		cli.Pause(ctx, cli.RetryInterval)
 	}

@@ -86,6 +86,7 @@ func checkNewPorts(existing, added []config.Passage, sharesPort func(address str
 func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []config.Passage, format string) error {
 	checkCtx, cancel := context.WithTimeout(ctx, api.CallTimeout)
 	defer cancel()
+
 	for _, rule := range added {
 		if _, err := node.PictureServing(ctx, rule.Service); err != nil { // the forward is in effect regardless
 			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
@@ -95,6 +96,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		// network cannot test, which is not worth an error.
 		_, _ = node.CheckService(checkCtx, rule.Service)
 	}
+
 	p, err := node.Picture(ctx)
 	if err != nil {
 		return err
@@ -105,6 +107,7 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 			return rule.Service == f.Service && (rule.Address == f.Listen || strings.HasSuffix(rule.Address, ":0"))
 		})
 	})
+
 	for _, f := range forwards {
 		if c, failed := f.Failure(); failed {
 			a.Warn("the forward for %s does not work yet: %s", f.Service, c)
@@ -114,11 +117,13 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		} else if f.Fallback != "" {
 			a.Warn("the forward for %s balances single calls for now: %s", f.Service, f.Fallback)
 		}
+
 		// If a member provides the service, the name is right, or the advice above names the protocol.
 		if c, _ := f.Failure(); f.Providers == 0 && c.Provider == "" {
 			suggestApplication(a, config.Passage{Service: f.Service, Protocol: f.Protocol})
 		}
 	}
+
 	return forwardListing(ctx, node).Write(a.Out, format, forwards)
 }
 

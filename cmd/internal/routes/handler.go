@@ -46,6 +46,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 		Example: `  g2g handler add broadcast:deploy --allow role:ops --timeout 5m -- /usr/local/bin/deploy
   g2g handler add alive dead left -- /bin/sh /etc/g2g/balancer.sh`,
 	}
+
 	var given config.Handler
 	cli.DurationFlag(c, &given.Timeout, "timeout", 30*time.Second, "time limit for each run; a query has its own deadline instead")
 	c.Flags().BoolVar(&given.FailureOutput, "failure-output", false, "if the program fails on a query, return the end of its output to the sender")
@@ -53,21 +54,25 @@ Without --allow, those of every member do. --replace changes the handler that ha
 	replace := c.Flags().Bool("replace", false, "change the existing handler for these events")
 	choose := handlerChooser(c)
 	f := cli.Output(c)
+
 	c.Args = func(c *cobra.Command, args []string) (err error) {
 		given.Event, given.Run, err = eventsAndProgram(c, args)
 		return err
 	}
+
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		if c.Flags().Changed("allow") {
 			if given.Allow, err = resolveAllow(c.Context(), a, *allow, false); err != nil {
 				return err
 			}
 		}
+
 		h := given
 		_, applied, err := editRules(c.Context(), a, handlerKind, func(file config.Config) (edit config.Edit, err error) {
 			sameEvents := func(old config.Handler) bool {
 				return slices.Equal(slices.Sorted(slices.Values(old.Event)), slices.Sorted(slices.Values(given.Event)))
 			}
+
 			// i is the index of the handler to change, or -1 to append one. Repeating the command finds its own
 			// handler.
 			i := slices.IndexFunc(file.On, func(old config.Handler) bool { return sameEvents(old) && isRepeat(old, given) })
@@ -84,6 +89,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 					Hint: "pass --replace to change it, or add a member with g2g handler allow", Code: cli.ExitFailed,
 				}
 			}
+
 			if i >= 0 {
 				h = mergeHandler(file.On[i], given, c.Flags().Changed)
 			}
@@ -95,6 +101,7 @@ Without --allow, those of every member do. --replace changes the handler that ha
 		if err != nil {
 			return err
 		}
+
 		return reportHandler(c.Context(), a, h, applied, f)
 	}
 	return c
@@ -178,6 +185,7 @@ func handlerChooser(c *cobra.Command) func(handlers []config.Handler, event stri
 				choices += fmt.Sprintf("\n%d: %s (%s)", len(found), cli.List(h.Event), api.CommandLine(h.Run))
 			}
 		}
+
 		switch {
 		case len(found) == 0:
 			return 0, &cli.Failure{
@@ -231,8 +239,10 @@ the running node. Exits with status 5 if the file has no such handler.`,
 		Args:              cli.ExactArgs(1, "EVENT"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	choose := handlerChooser(c)
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var removed handlerView
 		_, applied, err := editRules(c.Context(), a, handlerKind, func(file config.Config) (config.Edit, error) {
@@ -246,6 +256,7 @@ the running node. Exits with status 5 if the file has no such handler.`,
 		if err != nil {
 			return err
 		}
+
 		a.Note("removed the handler for %s", cli.List(removed.Event))
 		removed.Status = editStatus(applied)
 		return writeForScripts(a, f, []handlerView{removed}, handlerView.events)

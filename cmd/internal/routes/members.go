@@ -28,6 +28,7 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoine
 	if len(entries) == 0 {
 		a.Warn("--allow is empty, so no member is allowed")
 	}
+
 	var evicted []api.AdmissionView
 	var tooOld error
 	// An error is safe to ignore: no entry then gets an @TIME suffix, so evicted members stay refused.
@@ -39,6 +40,7 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoine
 	if tooOld != nil && slices.ContainsFunc(entries, api.IsRole) {
 		return config.AllowList{}, tooOld
 	}
+
 	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
 		case i < 0:
@@ -52,6 +54,7 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoine
 				"g2g route allow, g2g forward allow and g2g handler allow write", m.Label(), cli.Moment(m.Evicted))
 		}
 	}
+
 	list := config.Allow(entries...)
 	// Refuse an @TIME suffix in the future. Config.Warnings finds those, so wrap the list in a configuration.
 	if warnings := (config.Config{Routes: []config.Passage{{Allow: list}}}).Warnings(); len(warnings) > 0 {

@@ -69,6 +69,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 		if err != nil {
 			return err
 		}
+
 		routes = api.Matching(p.Self.Routes, func(r api.RouteView) bool {
 			return slices.ContainsFunc(added, func(rule config.Passage) bool { return rule.Service == r.Service })
 		})
@@ -77,9 +78,11 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			break
 		}
 	}
+
 	if len(routes) == 0 {
 		a.Warn("the route takes effect when this node has joined a network in server mode")
 	}
+
 	for i, r := range routes {
 		if r.Health == health.Unchecked {
 			if p, err := node.CheckService(ctx, r.Service); err != nil {
@@ -89,10 +92,12 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 				routes[i] = r
 			}
 		}
+
 		var listed []string
 		if r.Health == health.Healthy && r.Protocol == config.ProtocolGRPC {
 			listed = reflectedServices(ctx, r.Backend)
 		}
+
 		isListed := slices.Contains(listed, r.Service)
 		notGRPC := strings.Contains(r.Error, "server preface")
 		switch {
@@ -107,6 +112,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 			suggestApplication(a, config.Passage{Service: r.Service, Protocol: r.Protocol})
 		}
 	}
+
 	return routeListing(ctx, node).Write(a.Out, format, routes)
 }
 

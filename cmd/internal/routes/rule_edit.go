@@ -48,6 +48,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 	f := cli.Output(c)
 	c.Args = atLeastOneService
 	c.ValidArgsFunction = cobra.NoFileCompletions
+
 	c.RunE = func(c *cobra.Command, services []string) error {
 		ctx := c.Context()
 		r := ruleRequest{kind: kind, isGiven: c.Flags().Changed, replace: *replace, globalFlags: globalFlags(c)}
@@ -55,6 +56,7 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 		for _, o := range optionsOf(kind) {
 			o.read(c, &r.given)
 		}
+
 		if r.isGiven("balance") && r.given.Balance == "" {
 			return cli.WrongUsage("--balance must be call or connection", "")
 		}
@@ -62,17 +64,20 @@ func ruleAddCommand(a *cli.App, c *cobra.Command, kind config.RuleKind, report r
 		if err != nil && !r.replace { // with --replace, the existing rule may supply what is missing
 			return err
 		}
+
 		if r.isGiven("allow") {
 			members, _ := c.Flags().GetStringSlice("allow")
 			if r.given.Allow, err = resolveAllow(ctx, a, members, false); err != nil {
 				return err
 			}
 		}
+
 		if kind == config.Route && inClientMode(ctx, a) {
 			return &cli.Failure{
 				Why: errors.New("a client-mode node cannot provide services"), Hint: "rejoin with a server-mode token", Code: cli.ExitFailed,
 			}
 		}
+
 		added, applied, err := r.apply(ctx, a, services)
 		switch {
 		case err != nil:
@@ -97,6 +102,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 			p, _ := api.Fetch(ctx, a) // a node that is not running has no bound addresses
 			r.given.Address = configuredAddress(r.given.Address, services, existing, p.Self.Forwards)
 		}
+
 		if added, err = r.rules(existing, services); err != nil {
 			return config.Edit{}, err
 		}
@@ -110,15 +116,18 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 	if err != nil {
 		return nil, false, err
 	}
+
 	existing := before.Rules(r.kind)
 	for _, old := range r.deletedForwards(existing, added) {
 		a.Warn("--replace deleted the forward for %s at %s", old.Service, old.Address)
 	}
+
 	for _, p := range added {
 		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(p, old) })
 		if r.replace && !p.Allow.IsSet() && len(replaced) == 0 {
 			a.Warn("there is no %s for %s to replace, so this adds one that allows every member", r.kind, p.Name())
 		}
+
 		if r.kind == config.Route && p.Protocol == config.ProtocolGRPCApp && slices.ContainsFunc(replaced, isSingleService) {
 			a.Warn("the route for %s now gives access to every gRPC service at %s, not just to one", p.Service, p.Address)
 		}
@@ -126,6 +135,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 			a.Warn("on a Unix socket, the backend of %s sees every caller as the node's user; "+
 				"if it logs that user in without a password, as databases often do, use its TCP port", p.Service)
 		}
+
 		if p.Drain {
 			a.Warn("the route for %s is still draining; to accept calls, run g2g route drain %[1]s --undo", p.Service)
 		}
@@ -133,6 +143,7 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 			suggestApplication(a, p)
 		}
 	}
+
 	if r.kind == config.Forward && slices.ContainsFunc(added, func(p config.Passage) bool { return !p.Allow.IsSet() }) {
 		a.Warn("without --allow, any member can provide the service and receive its calls")
 	}
@@ -180,8 +191,10 @@ no %[1]s in the file.`, kind),
 	if kind == config.Forward {
 		c.Long += "\n\nThe service '*' selects only an HTTP proxy's rule of that name, not every forward."
 	}
+
 	selectRules := ruleSelector(a, c, kind)
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, services []string) error {
 		var rules []config.Passage
 		var removed []removedView
@@ -190,6 +203,7 @@ no %[1]s in the file.`, kind),
 			if err != nil {
 				return config.Edit{}, err
 			}
+
 			for _, p := range rules {
 				removed = append(removed, removedView{Service: p.Service, Address: p.Address})
 			}
@@ -198,6 +212,7 @@ no %[1]s in the file.`, kind),
 		if err != nil {
 			return err
 		}
+
 		for i, r := range removed {
 			a.Note("removed the %s for %s at %s", kind, r.Service, r.Address)
 			removed[i].Status = editStatus(applied)
@@ -243,15 +258,18 @@ func ruleSelector(
 	if kind == config.Forward {
 		c.Flags().StringVar(&listen, "listen", "", "select only the forwards with this listen address")
 	}
+
 	return func(file config.Config, services ...string) ([]config.Passage, error) {
 		at, err := cleanAddress(kind, listen)
 		if err != nil && listen != "" {
 			return nil, cli.WrongUsage("invalid --listen: "+err.Error(), "")
 		}
+
 		if listen != "" {
 			p, _ := api.Fetch(c.Context(), a) // a node that is not running has no bound addresses
 			at.Address = configuredAddress(at.Address, services, file.Forwards, p.Self.Forwards)
 		}
+
 		rules, err := rulesFor(kind, file.Rules(kind), services, at.Address)
 		for _, service := range services {
 			if found, _ := rulesFor(kind, rules, []string{service}, ""); len(found) > 1 {
@@ -297,6 +315,7 @@ func editRules(
 		return nil, false, err
 	}
 	defer file.Close()
+
 	// Parse the current file by applying an edit that changes nothing. Creating such an edit cannot fail.
 	noEdit, _ := config.EditRules(kind, func(config.Passage) bool { return false })
 	if kind == handlerKind {
@@ -306,10 +325,12 @@ func editRules(
 	if err != nil {
 		return nil, false, local.Unchanged(err)
 	}
+
 	edit, err := plan(before.Config)
 	if err != nil {
 		return nil, false, err
 	}
+
 	data, after, err := edit.Apply(file.Original, file.Path)
 	if err != nil {
 		// The edit conflicts with another rule. Keep only the reason, because the position in the error refers to
@@ -323,11 +344,13 @@ func editRules(
 	if err := file.CheckEdit(ctx, a, after.Config); err != nil {
 		return nil, false, err
 	}
+
 	defer func() {
 		if err == nil {
 			api.WarnOfWildcards(a, before.Config, after.Config)
 		}
 	}()
+
 	intended := api.DiffAccess(before.Config, after.Config)
 	err = api.Call(ctx, a, func(node *api.Client) error {
 		if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {

@@ -73,12 +73,14 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 		return nil, cli.WrongUsage(fmt.Sprintf("invalid address %.80q: %v", r.given.Address, err), "")
 	}
 	r.given.Address = cmp.Or(at.Address, r.given.Address)
+
 	for _, r.given.Service = range services {
 		replaced := api.Matching(existing, func(old config.Passage) bool { return r.replaces(r.given, old) })
 		sameAddress := api.Matching(replaced, func(old config.Passage) bool { return old.Address == r.given.Address })
 		if len(sameAddress) > 0 {
 			replaced = sameAddress
 		}
+
 		rule := r.given
 		// Several forwards can be replaced at once only if all of them lead to the same new rule.
 		for i, old := range replaced {
@@ -88,6 +90,7 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 			}
 			rule = r.merge(old)
 		}
+
 		if rule.Address == "" {
 			return nil, cli.WrongUsage("missing --"+addressFlag(r.kind), "")
 		}
@@ -96,6 +99,7 @@ func (r ruleRequest) rules(existing []config.Passage, services []string) (rules 
 			return nil, cli.WrongUsage(fmt.Sprintf("--local does not apply to %s, whose forwards always include this node's own route",
 				rule.Protocol), "omit --local; to keep calls away from this node, leave it out of --allow")
 		}
+
 		checked, err := r.kind.Check(rule)
 		if err != nil {
 			return nil, cli.WrongUsage(fmt.Sprintf("invalid %s for %.80q at %.80q: %v", r.kind, rule.Service, rule.Address, err),

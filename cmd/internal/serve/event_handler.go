@@ -101,6 +101,7 @@ func (h *handlers) start() {
 		return // the node has already stopped, and the state files may belong to its successor
 	}
 	h.loadState()
+
 	// Events are read until the node's last one, even during shutdown, because the node delivers a
 	// broadcast only once.
 	events := make(chan node.Event)
@@ -110,11 +111,13 @@ func (h *handlers) start() {
 			events <- e
 		}
 	})
+
 	h.tasks.Go(func() {
 		defer releaseDir()
 		h.dispatch(events)
 		h.closeState()
 	})
+
 	h.tasks.Go(h.restoreBroadcasts)
 	h.tasks.Go(h.saveInBackground)
 	h.tasks.Go(func() {
@@ -142,6 +145,7 @@ func (h *handlers) stop() {
 func (h *handlers) dispatch(events <-chan node.Event) {
 	poll := time.NewTimer(0)
 	defer poll.Stop()
+
 	membersStale := false // there has been a member event since the peers were read
 	reconcile := func() {
 		membersStale = false
@@ -150,6 +154,7 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 			poll.Reset(pollInterval)
 		}
 	}
+
 	for {
 		select {
 		case <-poll.C:
@@ -167,6 +172,7 @@ func (h *handlers) dispatch(events <-chan node.Event) {
 				if e.Broadcast == "" && e.Roles.IsZero() && slices.ContainsFunc(entries, (*handler).namesRoles) {
 					e.Roles = h.subject(e).Roles // events from outside the gossip protocol carry no roles
 				}
+
 				entries = entriesFor(entries, e)
 				if membersStale && len(entries) > 0 {
 					reconcile() // queues the earlier member event before e
@@ -207,6 +213,7 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 		h.log.Info("not running handlers for a broadcast from before this node joined", broadcastAttrs(e)...)
 		return
 	}
+
 	for _, entry := range entries {
 		var err error
 		if e.Broadcast != "" {
@@ -219,10 +226,12 @@ func (h *handlers) enqueueEvent(e node.Event, entries []*handler) {
 			h.cancel()
 			err = nil
 		}
+
 		if err == nil {
 			h.push(&job{entry: entry, event: e, senderChain: e.SenderChain(), subject: subject})
 		}
 	}
+
 	if e.Broadcast != "" {
 		h.saveSoon()
 	}

@@ -103,16 +103,19 @@ func (h *handlers) Reload(ctx context.Context, cfg config.Config) error {
 func (h *handlers) configure(on []config.Handler) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	old := h.entries
 	h.entries = nextEntries(old, on)
 	for _, entry := range old {
 		h.dropUnwanted(entry)
 	}
+
 	if !anyWatchesMembers(h.entries) {
 		// Drop the queued member changes. An entry that is added later continues from the journal.
 		h.tracker = nil
 		h.memberQueue.jobs = slices.DeleteFunc(h.memberQueue.jobs, func(j *job) bool { return j.entry == nil })
 	}
+
 	queries := map[string]config.AllowList{}
 	for _, entry := range h.entries {
 		for _, name := range entry.Queries() {
@@ -123,6 +126,7 @@ func (h *handlers) configure(on []config.Handler) {
 	if err := h.node.SetQueryHandlers(queries, answer); err != nil {
 		h.node.HandlerFailed(err.Error()) // cannot happen with a valid configuration
 	}
+
 	notify(h.reloaded)
 	h.saveSoon()
 }
@@ -137,6 +141,7 @@ func nextEntries(old []*handler, tables []config.Handler) []*handler {
 	for _, entry := range old {
 		entry.current = nil
 	}
+
 	// Pair new entries with old ones in three passes, from the strictest match to the loosest.
 	for _, similar := range []func(a, b config.Handler) bool{
 		func(a, b config.Handler) bool { return reflect.DeepEqual(a, b) },
@@ -152,6 +157,7 @@ func nextEntries(old []*handler, tables []config.Handler) []*handler {
 			}
 		}
 	}
+
 	for _, entry := range entries {
 		if entry.backlog == nil {
 			entry.backlog = &backlog{current: entry, queue: &queue{}}

@@ -53,6 +53,7 @@ func (h *handlers) awaitsRoles() bool {
 func (h *handlers) queueChanges(current []roster.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if !anyWatchesMembers(h.entries) {
 		return // a reload has just removed the last entry for member events
 	}
@@ -61,6 +62,7 @@ func (h *handlers) queueChanges(current []roster.Member) {
 			return slices.ContainsFunc(h.entries, func(entry *handler) bool { return entry.receives(kind) })
 		})
 	}
+
 	q := h.memberQueue
 	add := func(changes []roster.Change, only *backlog) {
 		for _, c := range changes {
@@ -68,6 +70,7 @@ func (h *handlers) queueChanges(current []roster.Member) {
 			h.wake(q)
 		}
 	}
+
 	for _, entry := range h.entries {
 		if !entry.announced && entry.watchesMembers() {
 			entry.announced = true
@@ -177,6 +180,7 @@ func (h *handlers) runForMembers(
 		if err := ctx.Err(); err != nil || h.latest(entry) == nil {
 			return err // nil if a reload has removed the entry
 		}
+
 		p := h.memberProgram(entry, string(kind), members)
 		if kind == roster.Evicted {
 			p.environ = append(p.environ, "SERF_EVENT="+serfEvents[node.EventLeft])
@@ -186,10 +190,12 @@ func (h *handlers) runForMembers(
 		}
 		return h.run(ctx, entry, string(kind), p)
 	}
+
 	err := run(members...)
 	if len(members) == 1 || !errors.Is(err, errTimedOut) {
 		return err
 	}
+
 	for _, m := range members {
 		if err = run(m); errors.Is(err, errTimedOut) {
 			break

@@ -51,13 +51,16 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 	if h.ctx.Err() != nil {
 		return nil, errors.New("the node is shutting down")
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
+
 	entry, err := h.authorizedEntry(ctx, name)
 	if err != nil {
 		return nil, fanout.Refusal(err)
 	}
+
 	p := h.newProgram(entry, "query", withNewline(payload), "G2G_EVENT_NAME="+name, "SERF_QUERY_NAME="+name,
 		fmt.Sprintf("SERF_QUERY_LTIME=%d", time.Now().UnixMilli()))
 	p.answer = &headBuffer{limit: fanout.MaxAnswer + 1} // the extra byte lets fanout detect an answer that is too long
@@ -65,11 +68,13 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 	if sender, ok := node.SenderFrom(ctx); ok {
 		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String(), "G2G_EVENT_ROLES="+sender.Roles.String())
 	}
+
 	err = h.execute(ctx, p)
 	h.logResult(p, "query:"+name, err)
 	if err == nil {
 		return p.answer.data, nil
 	}
+
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		text := "the handler failed: " + exit.String()
 		if entry.FailureOutput {

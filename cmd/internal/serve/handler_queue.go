@@ -66,6 +66,7 @@ func (j *job) batchesWith(next *job) bool {
 func (h *handlers) push(j *job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	entry := j.entry.current
 	queued := false // the entry has a job in its queue, waiting or running
 	waiting := 0
@@ -78,6 +79,7 @@ func (h *handlers) push(j *job) {
 			waiting++
 		}
 	}
+
 	dropReason := errEntryChanged.Error()
 	switch {
 	case !entry.wants(j.event):
@@ -96,11 +98,13 @@ func (h *handlers) push(j *job) {
 				entry.queue = new(queue)
 			}
 		}
+
 		entry.full = false
 		entry.queue.jobs = append(entry.queue.jobs, j)
 		h.wake(entry.queue)
 		return
 	}
+
 	if j.isBroadcast() {
 		h.logLost(j.entry.Run, j.event, dropReason)
 	}
@@ -189,11 +193,13 @@ func (h *handlers) runBroadcast(q *queue, j *job) {
 	}
 	defer h.saveSoon()
 	defer h.remove(q, j)
+
 	e, entry := j.event, h.latest(j.entry)
 	if !entry.wants(e) {
 		h.logLost(j.entry.Run, e, errEntryChanged.Error())
 		return
 	}
+
 	// The sender may have lost its authorization while the job was waiting.
 	if err == nil {
 		err = h.node.AuthorizeBroadcast(e, entry.AllowList())
@@ -203,6 +209,7 @@ func (h *handlers) runBroadcast(q *queue, j *job) {
 			j.entry.Run[0], e.Broadcast, e.Peer.Short(), err))
 		return
 	}
+
 	err = h.run(h.ctx, entry, e.Kind+":"+e.Broadcast, h.broadcastProgram(entry, e))
 	if err != nil && h.ctx.Err() != nil {
 		h.logInterrupted(j.entry.Run, e)

@@ -45,12 +45,14 @@ func (s *serfMode) members(ctx context.Context, peers []node.Peer) ([]node.Peer,
 	if err != nil || snapshot.Gossip == nil {
 		return nil, err
 	}
+
 	self := snapshot.Gossip.Contact
 	peers = append(peers, node.Peer{
 		ID: self.ID, Name: self.Name, Mode: self.Mode, State: node.StateAlive, Addresses: self.Addresses, Tags: pki.TagMap(self.Tags),
 		Roles: snapshot.Gossip.Roles,
 	})
 	peers = slices.DeleteFunc(peers, func(p node.Peer) bool { return p.Mode == pki.Client })
+
 	var names []string
 	nameOf := map[int]string{} // the DNS name of each peer that has no IP address, by index in peers
 	for i, p := range peers {
@@ -61,6 +63,7 @@ func (s *serfMode) members(ctx context.Context, peers []node.Peer) ([]node.Peer,
 			names = append(names, nameOf[i])
 		}
 	}
+
 	s.resolve(ctx, names)
 	for i, name := range nameOf {
 		if ip := s.hosts[name].ip; ip.IsValid() {
@@ -80,20 +83,24 @@ func isIPAddress(address string) bool {
 func (s *serfMode) resolve(ctx context.Context, names []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+
 	var lookups sync.WaitGroup
 	defer lookups.Wait()
 	slots := make(chan struct{}, maxLookups)
+
 	previous := s.hosts
 	s.hosts = make(map[string]*resolvedHost, len(names))
 	for _, name := range names {
 		if s.hosts[name] != nil {
 			continue
 		}
+
 		host := cmp.Or(previous[name], new(resolvedHost))
 		s.hosts[name] = host
 		if time.Now().Before(host.expires) || ctx.Err() != nil {
 			continue // after a timeout, the next call continues with the remaining names
 		}
+
 		// A failed lookup counts too, so that it is not repeated on every call.
 		host.expires = time.Now().Add(resolveInterval)
 		slots <- struct{}{}

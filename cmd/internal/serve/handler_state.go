@@ -219,11 +219,13 @@ func (h *handlers) restoreBroadcasts() {
 	h.mu.Lock()
 	jobs := slices.DeleteFunc(h.broadcastJobs(), func(j *job) bool { return !j.restored })
 	h.mu.Unlock()
+
 	for _, j := range jobs {
 		e, err := h.node.RestoreEvent(h.ctx, j.event, j.senderChain)
 		if h.ctx.Err() != nil || errors.Is(err, node.ErrStopped) || h.node.AwaitRoles(h.ctx) != nil {
 			return
 		}
+
 		h.mu.Lock()
 		if q := j.entry.queue; err != nil {
 			h.logLost(j.entry.Run, j.event, err.Error())
@@ -234,6 +236,7 @@ func (h *handlers) restoreBroadcasts() {
 		}
 		h.mu.Unlock()
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.restoring = false

@@ -23,10 +23,12 @@ func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logge
 	if !o.join && a.Getenv("G2G_TOKEN") == "" {
 		return "", nil
 	}
+
 	membership, err := local.MembershipIn(o.dir)
 	if err != nil {
 		return "", local.BusyHint(err)
 	}
+
 	text, err := local.JoinToken(ctx, a, o.given)
 	switch {
 	case membership.ID == "" && errors.Is(err, fs.ErrNotExist):
@@ -38,6 +40,7 @@ func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logge
 		log.Info("ignoring unreadable token because the node is already a member", "token", cli.Reason(err))
 		return "", nil
 	}
+
 	if token, err := local.ParseToken(text); err == nil && !token.Fits(membership.ID) {
 		if o.join {
 			return "", local.OtherNetwork(membership)

@@ -34,6 +34,7 @@ func executeProgram(ctx context.Context, p *program) error {
 	c := exec.CommandContext(ctx, p.run[0], p.run[1:]...) //nolint:gosec // configured by the operator
 	c.Env = p.environ
 	c.Stdin = strings.NewReader(p.input)
+
 	c.Stdout = &p.output
 	c.Stderr = &p.output
 	switch {
@@ -43,6 +44,7 @@ func executeProgram(ctx context.Context, p *program) error {
 	case p.answer != nil:
 		c.Stdout = io.MultiWriter(p.answer, &p.stdout)
 	}
+
 	var terminatedAt time.Time
 	c.WaitDelay = programGrace
 	c.Cancel = func() error {
@@ -52,11 +54,13 @@ func executeProgram(ctx context.Context, p *program) error {
 		}
 		return err
 	}
+
 	finish, err := isolate(c)
 	if err != nil {
 		return err
 	}
 	defer finish()
+
 	err = runChild(c)
 	if !terminatedAt.IsZero() {
 		killGroup(c.Process, terminatedAt.Add(programGrace))

@@ -103,13 +103,16 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 		a.Warn("cannot disable core dumps, so systemd may not restart this node after a crash: %v", err)
 	}
 	defer startReaper()()
+
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // SIGHUP now requests a reload instead of killing the process
 	defer signal.Stop(hangups)
+
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
 		return preventRestart(a, o.dir, err)
 	}
+
 	log, err := cli.NewNodeLog(a.Err, loaded.Config.Log)
 	if err != nil {
 		return err
@@ -117,6 +120,7 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	a.Async.Log.Store(log.To(a.Async.To))
 	a.Log = &log
 	log.TakeAll(a.Getenv)
+
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
 	}
@@ -136,21 +140,25 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	if lost {
 		log.Warn("check the configuration", "detail", loss.What+"; "+loss.Remedy)
 	}
+
 	var monitoring monitored
 	endMonitor, err := monitoring.open(loaded.Config.Monitor.Listen, log.Logger)
 	if err != nil {
 		return err
 	}
 	defer endMonitor()
+
 	token, err := startToken(ctx, a, o, log.Logger)
 	awaitsTokenFile := errors.Is(err, errNoTokenYet)
 	if err != nil && !awaitsTokenFile {
 		return cli.IgnoreInterrupt(ctx, err)
 	}
+
 	reload := newReloader(a, o, log, loaded)
 	limitHeap()
 	reload.gc = tuneGC(loaded.Config)
 	defer reload.gc.stop()
+
 	var eventHandlers *handlers
 	endStandBy := func() {}
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
@@ -178,8 +186,10 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	if err != nil {
 		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
 	}
+
 	eventHandlers.start()
 	defer context.AfterFunc(ctx, eventHandlers.cancel)()
+
 	var joinFailed <-chan error
 	if awaitsTokenFile {
 		joinFailed = joinLater(ctx, a, r, o, loaded.Config)
@@ -198,6 +208,7 @@ func supervise(
 			"g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
 		notifyReady(a, "waiting for g2g join or g2g init in "+reload.dir)
 	}
+
 	entered := r.Node.Entered()
 	for {
 		select {

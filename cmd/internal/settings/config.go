@@ -52,10 +52,12 @@ node.`,
 		Example: "  g2g config view --origin\n  g2g config view -o json | jq -r '.[] | select(.origin != \"default\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}
+
 	origin := c.Flags().Bool("origin", false, "show where each value comes from")
 	offline := c.Flags().Bool("offline", false, "do not ask the running node")
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		var running api.ConfigView
 		if !*offline && len(flags.Values()) == 0 {
@@ -63,6 +65,7 @@ node.`,
 				return err
 			}
 		}
+
 		// The file is loaded even if the node is running, so that an invalid file fails the command after the
 		// listing.
 		settings, loadErr := startupSettings(a, flags.Values())
@@ -74,6 +77,7 @@ node.`,
 		if running.Error != "" && loadErr == nil {
 			a.Warn("the node cannot reload or restart until this is fixed: %s", running.Error)
 		}
+
 		if err := settingListing(*origin).Write(a.Out, f.Value, settings); err != nil {
 			return err
 		}
@@ -178,11 +182,13 @@ programs use. "g2g doctor" checks those.`,
 		Example: "  g2g config check ./g2g.toml",
 		Args:    cli.ExactArgs(0, "FILE"),
 	}
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		file, err := configFile(a, args)
 		if err != nil {
 			return err
 		}
+
 		loaded, err := cli.Await(c.Context(), func() (config.Loaded, error) { return config.LoadFile(file) })
 		if errors.Is(err, cli.ErrInterrupted) {
 			return err
@@ -190,20 +196,24 @@ programs use. "g2g doctor" checks those.`,
 		if err != nil {
 			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
 		}
+
 		// Check the file for the node in the data directory if --dir names that node or the file is its own.
 		var member local.Membership
 		if dir, err := a.Dir(); err == nil && (a.DirFlag != "" || sameFile(file, filepath.Join(dir, config.FileName))) {
 			member = local.StartingMembership(c.Context(), dir)
 		}
+
 		if dir, err := a.Dir(); err == nil && sameFile(file, filepath.Join(dir, config.FileName)) {
 			if err := a.CheckConfigLoss(dir); err != nil {
 				return err
 			}
 		}
+
 		memberWarning, err := member.CheckConfig(loaded.Config)
 		if err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
+
 		a.Note("%s is valid", file)
 		for _, warning := range append(loaded.Config.Warnings(), memberWarning) {
 			if warning != "" {

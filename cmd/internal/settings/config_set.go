@@ -89,6 +89,7 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 		return editView{}, err
 	}
 	defer file.Close()
+
 	data, loaded, err := file.Apply(ctx, a, edit)
 	if err == nil && !bytes.Equal(data, file.Original) {
 		err = file.Write(data)
@@ -96,12 +97,15 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	if err != nil {
 		return editView{}, err
 	}
+
 	for _, warning := range loaded.Config.Warnings() {
 		a.Warn("%s", warning)
 	}
+
 	entries := loaded.Entries()
 	entry := entries[slices.IndexFunc(entries, func(e config.Entry) bool { return e.Key == key })]
 	v := editView{Key: key, Value: entry.Value, Status: api.ChangeSaved, File: file.Path}
+
 	if reload {
 		err = api.Call(ctx, a, func(node *api.Client) error { return applyEdit(ctx, a, node, file, &v) })
 	} else {
@@ -123,6 +127,7 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	case err != nil:
 		return v, file.NotInEffect(err)
 	}
+
 	if before, _ := file.Settings(); len(loaded.Config.Tags) > 0 { // with an empty list, the user wants no tags
 		warnOfDroppedTags(a, before.Tags, loaded.Config.Tags)
 	}
@@ -149,6 +154,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 		a.Warn("the running node is embedded in a program that does not support reloading and may not read the file")
 		return nil
 	}
+
 	changes, err := file.Reload(ctx, a, node, v.Key)
 	if err == nil {
 		// The user asked for no change of access, so any that the reload applied is a warning.
@@ -158,6 +164,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 	if err != nil {
 		return err
 	}
+
 	switch s, known := running.Setting(v.Key); {
 	case !known:
 		return api.TooOld("the setting " + v.Key)
@@ -170,6 +177,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 	default:
 		v.Status = api.ChangeApplied
 	}
+
 	switch v.Key {
 	case tagsKey:
 		tags, _ := node.ChangeTags(ctx, nil, nil) // only lists the tags, and an error only costs the hints

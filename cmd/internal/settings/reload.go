@@ -30,7 +30,9 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		Example: "  g2g reload\n  g2g reload -o json | jq -r '.[] | select(.status == \"restart\") | .key'",
 		Args:    cli.ExactArgs(0),
 	}
+
 	f := cli.Output(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var changes []api.ChangeView
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
@@ -42,10 +44,12 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 		if err != nil {
 			return err
 		}
+
 		a.Note("configuration reloaded; %s changed", cli.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
 		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
 			warnRestart(a, keys...)
 		}
+
 		if len(changes) == 0 && cli.IsTable(f.Value) {
 			return nil
 		}

@@ -83,13 +83,16 @@ have up to 64 seed addresses.`,
 		Args:              seedArgument,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
+
 	f := cli.Output(c)
+
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		address := pki.CleanAddress(args[0])
 		services, err := node.AddService(ctx, address)
 		if err != nil {
 			return err
 		}
+
 		s, ok := api.ServiceAt(services, address)
 		if !ok || s.Origin == api.OriginPeers {
 			return &cli.Failure{
@@ -97,6 +100,7 @@ have up to 64 seed addresses.`,
 				Hint: "remove an address first with g2g seeds remove ADDRESS", Code: cli.ExitFailed,
 			}
 		}
+
 		a.Note("using seed address %s (origin: %s)", s.Address, s.Origin)
 		return cli.WriteObject(a.Out, f.Value, s, s.Address, nil)
 	})
@@ -114,7 +118,9 @@ Exits with status 5 if the address is not found.`,
 		Args:              seedArgument,
 		ValidArgsFunction: completeAdded(a),
 	}
+
 	f := cli.Output(c)
+
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		address := pki.CleanAddress(args[0])
 		before, err := node.Services(ctx)
@@ -125,6 +131,7 @@ Exits with status 5 if the address is not found.`,
 		if err != nil {
 			return err
 		}
+
 		if _, err := node.RemoveService(ctx, address); err != nil {
 			return err
 		}

@@ -227,6 +227,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 			tags = append(tags, edit)
 		}
 	}
+
 	set, err := parseTags(tags)
 	if err == nil {
 		err = checkTagKeys(remove)
@@ -234,6 +235,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 	if err != nil {
 		return tui.Plan{}, cli.WithHint(err)
 	}
+
 	for _, key := range remove {
 		if _, both := set[key]; both {
 			return tui.Plan{}, fmt.Errorf("cannot both set and remove the tag %s", key)
@@ -242,11 +244,13 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 	if len(set)+len(remove) == 0 {
 		return tui.Plan{Preview: "no changes were entered"}, nil
 	}
+
 	var preview, commands []string
 	describe := func(verb string, items []string) {
 		if len(items) == 0 {
 			return
 		}
+
 		command := "g2g tags " + verb
 		for _, item := range items {
 			preview = append(preview, verb+" "+item)
@@ -256,6 +260,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 	}
 	describe("set", pki.TagList(set))
 	describe("remove", remove)
+
 	return tui.Plan{
 		Command: strings.Join(commands, " && "), Question: "Change the tags?",
 		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",

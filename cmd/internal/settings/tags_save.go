@@ -31,21 +31,25 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 		return nil, err
 	}
 	defer file.Close()
+
 	current, err := changeTags(ctx, a, nil, nil) // only lists the tags
 	running := !errors.Is(err, api.ErrNoNode)
 	if err != nil && running {
 		return nil, err
 	}
+
 	var replaced []string // the temporary tags that would hide the change
 	for _, t := range current {
 		if _, changed := set[t.Key]; t.Origin == originSet && (changed || slices.Contains(remove, t.Key)) {
 			replaced = append(replaced, t.Key)
 		}
 	}
+
 	data, saved, err := withTags(ctx, a, file, set, remove, replaced)
 	if err != nil {
 		return nil, err
 	}
+
 	if !running {
 		if err := file.Write(data); err != nil {
 			return nil, err
@@ -53,11 +57,13 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 		a.Warn("the node is not running; the change takes effect when it starts")
 		return cli.Map(cli.KeysOf(saved), func(key string) api.TagView { return api.TagView{Key: key, Value: saved[key], Origin: "config"} }), nil
 	}
+
 	err = api.Call(ctx, a, func(node *api.Client) error {
 		changes, err := file.Commit(ctx, a, node, data, tagsKey, "tags")
 		if err != nil {
 			return err
 		}
+
 		// The user asked for no change of access, so any that the reload applied is a warning.
 		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
 		if tags, err = node.ChangeTags(ctx, nil, replaced); err != nil {
@@ -78,6 +84,7 @@ func withTags(
 	if err != nil {
 		return nil, nil, local.Unchanged(err)
 	}
+
 	tags = map[string]string{}
 	maps.Copy(tags, pki.TagMap(before.Tags))
 	for _, key := range remove {
@@ -88,12 +95,14 @@ func withTags(
 			}
 		}
 	}
+
 	maps.DeleteFunc(tags, func(key, _ string) bool { return slices.Contains(remove, key) })
 	maps.Copy(tags, set)
 	list := pki.TagList(tags)
 	if i := slices.IndexFunc(list, func(tag string) bool { return tag != strings.TrimSpace(tag) }); i >= 0 { // config.Set would trim it
 		return nil, nil, local.Unchanged(fmt.Errorf("cannot save the tag %q because it ends with a space", list[i]))
 	}
+
 	edit, err := config.Set(tagsKey, list...)
 	if err != nil {
 		return nil, nil, local.Unchanged(err)

@@ -50,6 +50,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
   g2g init --dry-run`,
 		Args: cli.ExactArgs(0),
 	}
+
 	var o local.FoundOptions
 	c.Flags().StringVar(&o.Network, "network", "", "display name of the network")
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be created without changing anything")
@@ -60,11 +61,13 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "network", cobra.NoFileCompletions)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if o.Force && !*yes && !o.DryRun {
 			return cli.WrongUsage("--force abandons the node's current network, including its founder key and tokens",
 				"to confirm, add --yes")
 		}
+
 		dir, err := a.Dir()
 		if err != nil {
 			return err
@@ -73,12 +76,14 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		_, statErr := os.Lstat(filepath.Join(dir, config.FileName))
 		writesConfig := statErr != nil || o.Force
 		const rootDepth = 1
 		if err := local.CheckNew(loaded.Config, api.ModeServer, rootDepth, writesConfig); err != nil {
 			return err
 		}
+
 		finishKeyOut, err := prepareKeyOut(a, o)
 		if err != nil {
 			return err
@@ -87,6 +92,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if err = finishKeyOut(&founded, err); err != nil {
 			return foundFailure(err, dir)
 		}
+
 		warnOfFileSystem(a, dir)
 		founded.Dir, founded.DryRun = dir, o.DryRun
 		if !o.DryRun && writesConfig {
@@ -168,6 +174,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 	for _, file := range founded.Files {
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
+
 	withTokens := format != cli.AsTable || a.Quiet || !cli.IsTerminal(a.Out) // keep secrets off a screen, but not from a script
 	if founded.ServerToken != "" && withTokens {
 		fields = append(fields,
@@ -176,6 +183,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 	if founded.DryRun {
 		fields = fields[4:] // keys are random, so a dry run omits the four fields that identify node and network
 	}
+
 	out := a.Out
 	if founded.KeyOut == "-" {
 		out = a.Err
@@ -183,10 +191,12 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 	if err := cli.WriteObject(out, format, founded, founded.Name, fields); err != nil {
 		return err
 	}
+
 	if founded.DryRun {
 		a.Note("dry run: nothing was created")
 		return nil
 	}
+
 	if founded.ServerToken == "" {
 		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
 			"start the node, then run g2g nominate%s",
@@ -195,6 +205,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 		a.Note("each token admits one node, expires in %s and will not be shown again",
 			cli.Span(time.Duration(founded.TokenTTLS)*time.Second))
 	}
+
 	next := cli.ServeCommand(founded.Dir, a.AtDir(founded.Dir))
 	if founded.Running {
 		next = "g2g nominate" + a.AtDir(founded.Dir)

@@ -21,6 +21,7 @@ func prepareKeyOut(a *cli.App, o local.FoundOptions) (finish func(made *api.Foun
 	if o.KeyOut == "" || o.DryRun {
 		return func(_ *api.FoundedView, err error) error { return err }, nil
 	}
+
 	to := a.Out
 	flush := func() error { return nil }
 	discard := func() error { return nil }
@@ -34,10 +35,12 @@ func prepareKeyOut(a *cli.App, o local.FoundOptions) (finish func(made *api.Foun
 		if err != nil {
 			return nil, fmt.Errorf("create the founder key file: %w", err)
 		}
+
 		to = file
 		flush = func() error { return errors.Join(file.Sync(), file.Close()) }
 		discard = func() error { return errors.Join(file.Close(), os.Remove(o.KeyOut)) }
 	}
+
 	return func(made *api.FoundedView, err error) error {
 		if err != nil {
 			return errors.Join(err, discard())

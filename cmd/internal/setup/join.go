@@ -61,6 +61,7 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
   g2g join --founder-key founder.key --at 192.0.2.7:7402`,
 		Args: cli.ExactArgs(0, "TOKEN"),
 	}
+
 	var o joinOptions
 	c.Flags().StringVar(&o.at, "at", "", "registration address (HOST:PORT) to use instead of the addresses in the token")
 	c.Flags().BoolVar(&o.leaveNetwork, "leave-network", false, "abandon the node's current network before joining")
@@ -68,11 +69,13 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 	f := cli.Output(c)
 	flags := cli.WithNodeFlags(c, "log-format")
 	cli.MustComplete(c, "at", cobra.NoFileCompletions)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var err error
 		if o.dir, err = a.Dir(); err != nil {
 			return err
 		}
+
 		if c.Flags().Changed("founder-key") {
 			if *keyFile == "" || o.at == "" || len(args) > 0 || o.leaveNetwork {
 				return cli.WrongUsage("--founder-key requires a file and --at, and cannot be combined with a token or --leave-network",
@@ -87,14 +90,17 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 			}
 			return err
 		}
+
 		if err := local.CheckAt(&o.at); err != nil {
 			return err
 		}
+
 		o.flags = flags.Values()
 		joined, err := join(c.Context(), a, o)
 		if err != nil {
 			return local.JoinFailure(err)
 		}
+
 		hintDialBack(c.Context(), a, joined, o)
 		return reportJoined(a, joined, o, f.Value)
 	}
@@ -137,9 +143,11 @@ func joinWith(
 func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error) {
 	progress := a.Progress("joining")
 	defer progress.End()
+
 	if done, err := joinedBefore(ctx, a, o); done.Already || err != nil {
 		return done, err
 	}
+
 	running, err := api.Dial(ctx, o.dir)
 	switch {
 	case err == nil:
@@ -148,10 +156,12 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 	case !errors.Is(err, api.ErrNoNode):
 		return api.JoinedView{}, err
 	}
+
 	loaded, err := local.LoadForJoin(a, o.dir, o.flags, o.token)
 	if err != nil {
 		return api.JoinedView{}, err
 	}
+
 	if o.leaveNetwork {
 		progress.Step("leaving the old network")
 		if err := local.GiveUpNetwork(o.dir); err != nil {
@@ -176,14 +186,17 @@ func joinedBefore(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedVie
 		}
 		return api.JoinedView{}, local.BusyHint(err)
 	}
+
 	token, err := local.ParseToken(o.token)
 	if err != nil {
 		return api.JoinedView{}, err
 	}
+
 	membership, running, err := local.CurrentMembership(ctx, o.dir)
 	if err != nil || !membership.Holds(token) {
 		return api.JoinedView{}, local.BusyHint(err)
 	}
+
 	joined := membership.Joined()
 	joined.Running = running
 	if membership.Ignores(token) {
@@ -241,6 +254,7 @@ func watchJoin(
 			return nil
 		})
 	})
+
 	joined, err := join()
 	stop()
 	wg.Wait()
@@ -248,6 +262,7 @@ func watchJoin(
 	if err != nil {
 		return joined, err
 	}
+
 	p, _ := api.Fetch(ctx, a) // only for the warning
 	name := p.Self.Status.Name
 	namesake := func(peer api.PeerView) bool { return peer.Name == name && peer.State == api.StateAlive }
@@ -273,16 +288,19 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 		_, err := os.Lstat(filepath.Join(o.dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	})
+
 	r, err := local.StartForJoin(ctx, o.dir, loaded.Config)
 	if err != nil {
 		return api.JoinedView{}, err
 	}
+
 	warnOfFileSystem(a, o.dir)
 	progress.Step("joining")
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) {
 		return saveAndJoin(ctx, a, r, o, loaded)
 	})
 	err = local.PortHint(err, o.dir, loaded.Config)
+
 	// After a failed join with a token, the files stay: a member may have admitted the identity, which a retry needs.
 	if o.founder != nil && !r.Entered() {
 		for _, name := range created {
@@ -292,6 +310,7 @@ func joinWithTempNode(ctx context.Context, a *cli.App, o joinOptions, loaded con
 			defer func() { _ = os.Remove(o.dir) }() // it is empty only once the socket is closed
 		}
 	}
+
 	if stopErr := r.Stop(); err == nil {
 		err = stopErr
 	}

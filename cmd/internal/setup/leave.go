@@ -115,11 +115,13 @@ new token. To revoke the credentials, for example when you decommission the mach
 		Example: "  g2g leave",
 		Args:    cli.ExactArgs(0),
 	}
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		dir, err := a.Dir()
 		if err != nil {
 			return err
 		}
+
 		restartHint := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
 		err = api.Call(c.Context(), a, func(node *api.Client) error {
 			if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
@@ -130,6 +132,7 @@ new token. To revoke the credentials, for example when you decommission the mach
 		if err != nil {
 			return err
 		}
+
 		a.Note("the node in %s has left; %s", dir, restartHint)
 		return nil
 	}

@@ -33,6 +33,7 @@ func NewCommand(a *cli.App) *cobra.Command {
   g2g sim --scenario my.txt`,
 		Args: cli.ExactArgs(0),
 	}
+
 	var o simOptions
 	c.Flags().StringVar(&o.scenario, "scenario", "quiet", "name of a built-in scenario, or path to a scenario file")
 	c.Flags().IntVar(&o.nodes, "nodes", 0, fmt.Sprintf("number of nodes (1 to %d); 0 uses the scenario's value", sim.MaxNodes))
@@ -42,6 +43,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		return builtinNames(), cobra.ShellCompDirectiveDefault
 	})
 	f := cli.Output(c, cli.AsTable, cli.AsJSON)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		plans, err := cli.Await(c.Context(), o.plans)
 		if err != nil {
@@ -83,6 +85,7 @@ func (o simOptions) plans() ([]sim.Plan, error) {
 	case o.minutes < 0 || o.minutes > longest:
 		return nil, cli.WrongUsage(fmt.Sprintf("invalid --minutes %g: must be between 0 and %g", o.minutes, longest), "")
 	}
+
 	file, text, err := o.read()
 	if err != nil {
 		return nil, err
@@ -91,6 +94,7 @@ func (o simOptions) plans() ([]sim.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range plans {
 		if o.nodes > 0 {
 			plans[i].Nodes = o.nodes
@@ -163,13 +167,16 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 		nodes = max(nodes, plan.Nodes)
 	}
 	fullHeap := min(int64(nodes)*heapPerNode, memory()/3)
+
 	// Tune the collector for the simulation, and restore its settings on return.
 	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	collectFrom(fullHeap)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(max(minMemoryLimit, memory()/4*3)))
+
 	view := simView{Scenario: o.scenario, Seed: o.seed}
 	p := a.Progress("simulating")
 	defer p.End()
+
 	failed := 0
 	for i, plan := range plans {
 		report, err := sim.Run(ctx, plan, o.seed, func(at time.Duration, running int) {
@@ -182,10 +189,12 @@ func simulate(ctx context.Context, a *cli.App, o simOptions, plans []sim.Plan, f
 		if err != nil {
 			return cli.PreferCause(ctx, err)
 		}
+
 		view.Runs = append(view.Runs, report)
 		failed += report.Checks.Failed
 	}
 	p.End()
+
 	if err := writeSim(a, format, view); err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ func simSections(v simView) []section {
 			"LARGEST ACTIVE/VIEW", "ACTIVE MEAN/MIN", "ONE-SIDED", "IN-DEGREE MEAN/P99/MAX"}},
 		{header: []string{"CHECKS", "FAILED"}},
 	}
+
 	for _, r := range v.Runs {
 		for i, rows := range [][][]string{settledRows(r), detectionRows(r), falseRows(r), costRows(r), overlayRows(r), checkRows(r)} {
 			for _, row := range rows {
@@ -39,6 +40,7 @@ func simSections(v simView) []section {
 			}
 		}
 	}
+
 	if v.labeled() {
 		for i := range sections {
 			sections[i].header = append([]string{"RUN"}, sections[i].header...)

@@ -66,6 +66,7 @@ Without a terminal, the command exits with status 2 unless you pass --once or --
   g2g top --replay trouble.jsonl`,
 		Args: cli.ExactArgs(0),
 	}
+
 	f := &topFlags{}
 	c.Flags().BoolVar(&f.once, "once", false, "print one screen as text and exit")
 	c.Flags().BoolVar(&f.batch, "batch", false, "print one screen as text per interval")
@@ -84,6 +85,7 @@ Without a terminal, the command exits with status 2 unless you pass --once or --
 	c.Flags().StringVarP(&f.filter, "filter", "f", "", "initial filter, as typed after /")
 	cli.MustComplete(c, "view", cobra.FixedCompletions(tui.Views, cobra.ShellCompDirectiveNoFileComp))
 	cli.MustComplete(c, "filter", complete.Filter(a))
+
 	c.RunE = func(c *cobra.Command, _ []string) error { return top(c.Context(), a, f, connect) }
 	return c
 }
@@ -119,6 +121,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		return cli.WrongUsage("the dashboard needs a terminal",
 			"use g2g top --once for text output; in scripts, use g2g peers -o json or g2g status -o json")
 	}
+
 	opt := tui.Options{
 		In: a.In, Out: a.Out, Interval: f.interval, Theme: f.theme, ASCII: f.ascii || a.ASCII(), Mouse: f.mouse, AllowActions: f.actions,
 		View: f.view, Filter: f.filter, ParseFilter: peerfilter.ForDashboard,
@@ -126,6 +129,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 	if err := topSource(ctx, a, &opt, f, connect); err != nil {
 		return err
 	}
+
 	if f.record != "" {
 		file, err := os.OpenFile(f.record, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
@@ -134,9 +138,11 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 		defer file.Close() // each write was checked
 		opt.Record = file
 	}
+
 	if !textOutput {
 		return tui.Run(ctx, opt)
 	}
+
 	size, err := textSize(a, f.size)
 	if err != nil {
 		return err
@@ -144,6 +150,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 	if !a.Screen && f.theme == "auto" {
 		opt.Theme = "none"
 	}
+
 	err = tui.Batch(ctx, opt, size, f.n)
 	// If ctx is not done, the deadline was that of a call to the node.
 	if ctx.Err() == nil && (status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)) {

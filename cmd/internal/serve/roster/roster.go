@@ -152,6 +152,7 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 		r.State = "" // nothing was reported yet, so any state is a change
 		t.reported[m.ID] = r
 	}
+
 	old, restored := r.Member, r.restored
 	r.restored, r.keepUntil = false, time.Time{}
 	if !m.State.live() {
@@ -161,6 +162,7 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 		}
 		return changes
 	}
+
 	r.Member = m
 	reportedState := old.State // what the handlers know after the changes so far
 	switch {
@@ -181,9 +183,11 @@ func (t *Tracker) update(now time.Time, m Member) (changes []Change) {
 			changes = append(changes, Change{Late, Roles, m, old.Roles})
 		}
 	}
+
 	if !slices.Equal(old.Tags, m.Tags) {
 		changes = append(changes, Change{Kind: Tags, Member: m})
 	}
+
 	switch {
 	case reportedState == m.State:
 	case m.State == Late:
@@ -218,6 +222,7 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 		id   pki.ID
 		kind Kind
 	}
+
 	removedByName := map[string][]pki.ID{}
 	lateNames := map[string]bool{}
 	sent := map[event]Reason{}
@@ -233,6 +238,7 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 			removedByName[c.Member.Name] = append(removedByName[c.Member.Name], c.Member.ID)
 		}
 	}
+
 	knownLive := func(r *record) bool { return r.State.live() && !r.restored }
 	for _, r := range t.reported {
 		namesakeRemoved := slices.ContainsFunc(removedByName[r.Name], func(id pki.ID) bool { return id != r.ID })
@@ -241,12 +247,14 @@ func (t *Tracker) protectNamesakes(changes []Change) []Change {
 		if !knownLive(r) || !namesakeRemoved || alreadyAnnounced {
 			continue
 		}
+
 		changes = append(changes, Change{Kind: Alive, Reason: Namesake, Member: r.Member})
 		if _, ok := sent[event{r.ID, Late}]; !ok && r.State == Late {
 			changes = append(changes, Change{Kind: Late, Member: r.Member})
 			lateNames[r.Name] = true
 		}
 	}
+
 	// A handler that tracks members by name would also mark the namesakes of a late member as late.
 	for _, r := range t.reported {
 		if knownLive(r) && r.State == Alive && lateNames[r.Name] && sent[event{r.ID, Alive}] != Recovered {
