@@ -155,6 +155,7 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 	case keys.disabled(k):
 		m.fail("read-only; run g2g top --allow-actions to use this key")
 	}
+
 	for i, b := range keys.Controls {
 		if key.Matches(k, b) {
 			return m.control(m.opt.Controls[i])

@@ -24,11 +24,13 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 	if opt.Replay != nil {
 		return m.batchReplay(n)
 	}
+
 	conn, err := opt.Dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	var seen SeenEvents
 	for i := range n {
 		if i > 0 {
@@ -38,10 +40,12 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 				return context.Cause(ctx)
 			}
 		}
+
 		s, events, err := fetch(ctx, conn)
 		if err != nil {
 			return err
 		}
+
 		messages := []any{eventsMsg{seen.fresh(events)}}
 		// A failure to list the tokens is fatal only if they are the page to print.
 		if tokens := fetchTokens(ctx, conn); tokens.err != nil && m.ui.page == tokensPage {
@@ -49,12 +53,14 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		} else if !tokens.same(m.tokens) {
 			messages = append(messages, tokens)
 		}
+
 		for _, msg := range append(messages, snapshotMsg{s}) {
 			if err := recordTo(opt.Record, msg); err != nil {
 				return fmt.Errorf("write recording: %w", err)
 			}
 			m.Update(msg)
 		}
+
 		if err := m.print(i); err != nil {
 			return err
 		}
@@ -99,6 +105,7 @@ func (m *model) print(i int) error {
 func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
 	defer cancel()
+
 	stream, err := conn.Watch(ctx, &adminpb.WatchRequest{HistoryMs: time.Minute.Milliseconds()})
 	if err != nil {
 		return nil, nil, err
@@ -107,10 +114,12 @@ func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event,
 	if err != nil {
 		return nil, nil, err
 	}
+
 	eventStream, err := conn.Events(ctx, &adminpb.EventsRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var events []*adminpb.Event
 	for {
 		e, err := eventStream.Recv()

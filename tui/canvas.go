@@ -172,12 +172,14 @@ func (c *canvas) line(b *strings.Builder, row []cell, r *renderer) {
 	for len(row) > 0 && row[len(row)-1].r == ' ' && (row[len(row)-1].style&reverse == 0 || !r.colored()) {
 		row = row[:len(row)-1]
 	}
+
 	current := plain
 	for i, cell := range row {
 		if cell.r == 0 && i > 0 {
 			// This is the second cell of a wide rune.
 			continue
 		}
+
 		s := cell.style
 		if cell.r == ' ' && s&reverse == 0 {
 			s = current // a space is the same in every color
@@ -189,11 +191,13 @@ func (c *canvas) line(b *strings.Builder, row []cell, r *renderer) {
 			b.WriteString(r.change(current, s))
 			current = s
 		}
+
 		b.WriteRune(r.rune(cell.r))
 		if r.ascii && i+1 < len(row) && row[i+1].r == 0 {
 			b.WriteByte('?') // the second half of a wide rune
 		}
 	}
+
 	if current != plain {
 		b.WriteString(r.change(current, plain))
 	}

@@ -31,25 +31,30 @@ func drawCerts(a area, s *scene) {
 		in.put(0, 0, dim, "no expiry times known")
 		return
 	}
+
 	next := expiries[0]
 	x := in.put(0, 0, plain, "next ")
 	x = in.put(x, 0, bold|next.style, fit(next.name, 20)+" "+next.text())
 	in.put(x, 0, dim, fit(fmt.Sprintf("  %d more", len(expiries)-1), in.w-x))
+
 	// The timeline covers the longest remaining time, rounded up to six hours, or to one hour if it is below six.
 	longest := max(time.Hour, expiries[len(expiries)-1].left)
 	timeline := time.Duration(math.Ceil(longest.Hours()/6)) * 6 * time.Hour
 	if longest < 6*time.Hour {
 		timeline = time.Duration(math.Ceil(longest.Hours())) * time.Hour
 	}
+
 	label := " " + span(timeline)
 	from := in.put(0, 1, dim, "now ")
 	cols := in.w - 4 - width(label)
 	if cols < 4 {
 		return
 	}
+
 	in.put(from, 1, faint, "├")
 	in.fill(from+1, 1, cols-2, faint, '─')
 	in.put(from+cols-1, 1, faint, "┤"+label)
+
 	column := func(expiry certExpiry) int {
 		return from + min(int(float64(max(expiry.left, 0))/float64(timeline)*float64(cols-1)), cols-1)
 	}

@@ -94,9 +94,11 @@ func (m *model) confirm(msg planMsg) {
 		d.finish(plan.Preview, msg.err)
 		return
 	}
+
 	d.phase = confirming
 	d.text = plan.Preview
 	d.command = plan.Command
+
 	p := newPrompt(plan.Question, "")
 	p.yesNo = plan.Answer == ""
 	p.cancel = (*model).cancelDialog
@@ -106,6 +108,7 @@ func (m *model) confirm(msg planMsg) {
 			m.fail("nothing was changed: the confirmation does not match " + plan.Answer)
 			return nil
 		}
+
 		d.phase = applying
 		return inBackground(m.ctx, consoleTime, func(ctx context.Context) tea.Msg {
 			text, err := plan.Apply(ctx)

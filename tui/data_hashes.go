@@ -114,6 +114,7 @@ func (p *snapshot) hashDetails(peer *adminpb.Peer) word {
 	if !math.IsNaN(d) {
 		suffix = ", divergence " + divergence(details, d)
 	}
+
 	switch details {
 	case inSyncLevel:
 		details.text += ", same hash"

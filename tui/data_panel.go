@@ -37,6 +37,7 @@ func drawData(a area, s *scene) {
 		drawPhrases(in.at(0, 0, in.w, 1), overCapacityVerdict())
 		y++
 	}
+
 	progress := progressText(self)
 	bands := s.snap.bands()
 	// Leave one line for the replication rates and one for any progress, but not at the cost of the first band.
@@ -51,10 +52,12 @@ func drawData(a area, s *scene) {
 		in.put(0, y, dim, "no data to compare")
 		y++
 	}
+
 	if progress != "" {
 		in.put(0, y, plain, fit(progress, in.w))
 		y++
 	}
+
 	replication := []string{replicationText(self)}
 	if s.snap.byHash && self.GetDataSync() == syncOff {
 		replication = []string{"replication is off on this node"}

@@ -29,6 +29,7 @@ func hashVerdict(s *scene) phrase {
 	same := s.snap.peersWithSync(syncSame)
 	off := s.snap.peersWithSync(syncOff)
 	peers := s.snap.dataPeers()
+
 	switch {
 	case sync != syncSame && percentReceived(self) != "":
 		return receivingVerdict(self)
@@ -43,11 +44,13 @@ func hashVerdict(s *scene) phrase {
 	case sync == syncOff:
 		return offVerdict(s, "on this node")
 	}
+
 	// An active peer without a verdict may replicate, so "no peer" would be wrong.
 	pending := peersWhere(s.snap.peersWithSync(syncUnknown), func(p *adminpb.Peer) bool { return running(p) && p.GetActive() })
 	if len(off) > 0 && len(same)+len(pending) == 0 {
 		return offVerdict(s, "on "+somePeers(off, 1))
 	}
+
 	unknown := phrase{say(3, word{dim, "data sync unknown"}), say(0, word{dim, "data ?"})}
 	if len(pending) == 0 {
 		return unknown

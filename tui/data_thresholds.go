@@ -87,11 +87,13 @@ func thresholdVerdict(s *scene) phrase {
 	case len(s.snap.outliers) > 0:
 		return outlierVerdict(s.snap.outliers, distance(distanceOf(s.snap.outliers[0])))
 	}
+
 	level := thresholdLevel(mean)
 	direction := s.thresholdTrend(mean)
 	value := distance(mean)
 	st := bold | level.style
 	brief := phrase{say(0, word{st, level.text + " " + value + direction.arrow}), say(0, word{st, "data " + value + direction.arrow})}
+
 	lost := s.snap.lost
 	// The current data of the lost peers and of the inactive ones are unknown.
 	inactive := peersWhere(s.snap.dataPeers(), func(p *adminpb.Peer) bool {
@@ -105,6 +107,7 @@ func thresholdVerdict(s *scene) phrase {
 		value += fmt.Sprintf(" (%d of %d)", compared, lost.Known)
 		brief = phrase{say(0, word{st, fmt.Sprintf("%s (%d/%d)", level.text, compared, lost.Known)})}
 	}
+
 	return append(phrase{
 		say(12, word{plain, "data "}, word{st, level.text + " " + value + ", " + direction.word}),
 		say(4, word{plain, "data "}, word{st, level.text + " " + value + " " + direction.arrow}),

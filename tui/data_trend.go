@@ -37,6 +37,7 @@ func (s *scene) trendOf(peers []*adminpb.Peer, slots int, smallestChange float64
 		if p.Distance == nil || p.GetMode() == "client" || !running(p) {
 			continue
 		}
+
 		samples := s.past.window(p.GetId(), distances, s.slot(), slots)
 		early, late := meanOf(samples[:slots/3]), meanOf(samples[slots-slots/3:])
 		if !math.IsNaN(early + late) { // the sum is NaN if either mean is
@@ -45,6 +46,7 @@ func (s *scene) trendOf(peers []*adminpb.Peer, slots int, smallestChange float64
 			n++
 		}
 	}
+
 	before, after = before/float64(n), after/float64(n)
 	// Without any peers, both means are NaN, and the trend is steady.
 	// A change counts if it exceeds both 5% and smallestChange.

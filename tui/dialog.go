@@ -49,6 +49,7 @@ func (d *dialog) lines(w int) (lines []word) {
 		if len(lines) > 0 {
 			lines = append(lines, word{})
 		}
+
 		for line := range strings.Lines(text) {
 			st := s
 			if strings.HasPrefix(line, "warning: ") {
@@ -59,6 +60,7 @@ func (d *dialog) lines(w int) (lines []word) {
 			}
 		}
 	}
+
 	add(bold|bad, d.failure)
 	add(plain, d.text)
 	add(bold, d.secret)

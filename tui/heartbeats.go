@@ -14,6 +14,7 @@ func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
 	cells := []rune(strings.Repeat(" ", n))
 	stripMs := float64(minute) * float64(step.Milliseconds())
 	limitMs := float64(max(p.GetLimitMs(), s.snap.GetSelf().GetLimitMs(), 2*step.Milliseconds()))
+
 	// fill writes r to the cells between two times, in ms since the start of the strip. It never overwrites a block.
 	fill := func(from, to float64, r rune) {
 		first, last := int(math.Floor(from/stripMs*float64(n))), int(math.Ceil(to/stripMs*float64(n)))
@@ -23,11 +24,13 @@ func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
 			}
 		}
 	}
+
 	previous := math.NaN() // time of the previous heartbeat, in ms since the start of the strip
 	for i, age := range samples {
 		if math.IsNaN(float64(age)) {
 			continue
 		}
+
 		heartbeat := float64(i+1)*float64(step.Milliseconds()) - float64(age)
 		switch {
 		case math.IsNaN(previous):
@@ -42,6 +45,7 @@ func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
 		}
 		previous = heartbeat
 	}
+
 	// Fill the time since the last heartbeat, if there was one.
 	switch {
 	case math.IsNaN(previous):

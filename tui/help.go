@@ -19,6 +19,7 @@ func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 	columns := []helpColumn{nil}
 	columnHeight := max(2, a.h-2)
 	last := 0
+
 	// add appends a line, in a new column if fewer than the needed lines are free. No column starts with a gap.
 	add := func(needed int, line ...word) {
 		if len(columns[last])+needed > columnHeight {
@@ -30,6 +31,7 @@ func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 			columnWidth = max(columnWidth, wordsWidth(line)+1)
 		}
 	}
+
 	for _, g := range s.ui.keys.groups() {
 		// The gap and the title of a group stay in one column with its first key.
 		add(3)
@@ -38,12 +40,14 @@ func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 			add(1, helpLine(b)...)
 		}
 	}
+
 	if s.ui.page == servicesPage {
 		add(len(servicesLegend) + 1)
 		for _, line := range servicesLegend {
 			add(1, line...)
 		}
 	}
+
 	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/columnWidth))), columnWidth
 }
 

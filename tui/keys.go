@@ -140,6 +140,7 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	}
 	roles := relabel(k.Roles, "roles")
 	onPeer := []key.Binding{relabel(k.Ping, "ping"), relabel(k.Evict, "evict"), roles, relabel(k.Vouch, "vouch"), relabel(k.Forget, "forget")}
+
 	var out []key.Binding
 	switch {
 	case s.ui.helpPage > 0, s.ui.choosing:
@@ -163,6 +164,7 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	default:
 		out = slices.Concat([]key.Binding{detail, k.Filter}, onPeer, []key.Binding{relabel(k.Tags, "tags"), k.Sort, relabel(k.Columns, "columns")})
 	}
+
 	if s.ui.pausedAt.IsZero() {
 		out = append(out, k.Pause)
 	} else {

@@ -38,12 +38,14 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, laneOf
 	for _, g := range groups {
 		lanes = append(lanes, lane{letter: g.GetLetter(), ms: g.GetLabelMs()})
 	}
+
 	peers := slices.DeleteFunc(slices.Clone(s.GetPeers()), func(p *adminpb.Peer) bool {
 		unplaced := p.GetPosition() == 0 && p.LatencyMs == nil
 		return p.GetMode() == "client" || unplaced
 	})
 	// Within a lane, the peers that need attention come first.
 	slices.SortStableFunc(peers, func(a, b *adminpb.Peer) int { return cmp.Compare(stateRank(a), stateRank(b)) })
+
 	for _, p := range peers {
 		i := slices.IndexFunc(lanes, func(l lane) bool { return l.letter != "" && l.letter == p.GetGroup() })
 		if i < 0 {
@@ -53,12 +55,14 @@ func lanesOf(s *adminpb.Snapshot, groups []*adminpb.Group) (lanes []lane, laneOf
 			i = len(lanes)
 			lanes = append(lanes, lane{ms: latencyOf(p)})
 		}
+
 		if p.GetPosition() > 0 {
 			lanes[i].queried = append(lanes[i].queried, p)
 		} else {
 			lanes[i].skipped = append(lanes[i].skipped, p)
 		}
 	}
+
 	slices.SortStableFunc(lanes, func(a, b lane) int { return cmp.Compare(b.ms, a.ms) }) // unmeasured ones come last
 	laneOf = map[string]int{}
 	for i, l := range lanes {

@@ -62,12 +62,14 @@ func drawList(a area, header []string, rows []listRow, cursor int) {
 		}
 	}
 	drawLine(0, func(i int) word { return word{dim, header[i]} })
+
 	visible := max(0, a.h-1)
 	// A list without a cursor cannot scroll, so its last line counts the rows that do not fit.
 	if cursor == noCursor && len(rows) > visible && visible > 0 {
 		visible--
 		a.put(margin, visible+1, dim, fmt.Sprintf("and %d more", len(rows)-visible))
 	}
+
 	top := scroll(0, cursor, visible, len(rows))
 	for y, r := range rows[top:min(top+visible, len(rows))] {
 		drawLine(y+1, func(i int) word {

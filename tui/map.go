@@ -150,19 +150,23 @@ func (c *chart) drawLabels(lanes []lane) {
 			c.a.put(c.left-1, y, faint, "│")
 			continue
 		}
+
 		text := laneWord(lanes, i)
 		x := max(2, c.a.put(0, y, bold, fit(l.letter, 2))+1)
 		if text == "down" {
 			c.a.put(0, y, bold|bad, "✗")
 		}
+
 		if c.left < wideLabels {
 			text = strings.NewReplacer("farthest", "far", "nearest", "near").Replace(text)
 		}
+
 		st := plain
 		if text == "down" {
 			st = bad
 		}
 		c.a.put(x, y, st, text)
+
 		if l.ms > 0 {
 			c.a.right(c.left-2, y, plain, latency(l.ms))
 		}
@@ -246,6 +250,7 @@ func (c *chart) drawSkipped(lanes []lane) {
 			if rest > 1 {
 				reserved = restWidth
 			}
+
 			if x+width(label)+1 > c.a.w-reserved {
 				c.a.put(x, y, dim, fmt.Sprintf("+%d", rest))
 				break
@@ -254,6 +259,7 @@ func (c *chart) drawSkipped(lanes []lane) {
 		}
 		nextFreeX[y] = x
 	}
+
 	if anySkipped {
 		c.a.put(c.skipped, c.footerRow(), dim, fit("skipped", c.a.w-c.skipped))
 	}

@@ -37,9 +37,11 @@ func newModel(opt Options, renderer *renderer) *model {
 	if opt.Zone != nil {
 		m.clockOf = func() time.Time { return time.Now().In(opt.Zone) }
 	}
+
 	m.renderer = renderer
 	m.fullHistory = newHistory()
 	m.past = m.fullHistory
+
 	m.ui.hidden = hiddenByDefault
 	m.ui.interval = opt.Interval
 	m.ui.actions = opt.AllowActions
@@ -48,11 +50,13 @@ func newModel(opt Options, renderer *renderer) *model {
 	for _, c := range opt.Controls {
 		m.ui.briefs = append(m.ui.briefs, c.Brief)
 	}
+
 	m.link = link{name: opt.Name, replay: opt.Replay != nil, attempt: 1}
 	m.reconnect = func() {}
 	m.skip = func(time.Duration) {}
 	m.call = func(call) tea.Cmd { return nil }
 	m.archive.all = m.link.replay
+
 	m.now = m.clockOf()
 	m.ui.page = viewPages[opt.View]
 	m.setFilter(opt.Filter)
@@ -79,6 +83,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	if !m.link.replay {
 		m.now = m.clockOf()
 	}
+
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
 		m.w, m.h = msg.Width, msg.Height

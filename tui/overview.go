@@ -13,23 +13,27 @@ func view(s *scene) string {
 	if s.w <= 0 || s.h <= 0 {
 		return ""
 	}
+
 	c := newCanvas(s.w, s.h)
 	a := c.area()
 	if s.w < minWidth || s.h < minHeight {
 		drawSmall(a, s)
 		return c.text(s.renderer)
 	}
+
 	drawTitle(a.at(0, 0, a.w, 1), s)
 	top := 1 + s.bannerHeight()
 	drawBanner(a.at(0, 1, a.w, 1), s)
 	drawSummary(a.at(0, top, a.w, 1), s)
 	drawTabs(a.at(0, top+1, a.w, 1), s)
+
 	body := s.body()
 	body.c = c
 	drawBody(body, s)
 	if s.stale() {
 		a.at(0, 1, a.w, a.h-2).mute()
 	}
+
 	drawFooter(a.at(0, a.h-1, a.w, 1), s)
 	switch {
 	case s.ui.dialog != nil:
@@ -88,15 +92,18 @@ func overview(s *scene, a area) (out []placedPanel) {
 	if s.ui.zoom != noPanel {
 		return []placedPanel{{s.ui.zoom, a}}
 	}
+
 	// take gives the top h lines of an area to a panel, and removes them from the area.
 	take := func(from *area, h int, kind panelKind) {
 		out = append(out, placedPanel{kind, from.at(0, 0, from.w, h)})
 		*from = from.at(0, h, from.w, from.h)
 	}
+
 	framed := s.framed()
 	border := tableBorder(framed)
 	laneLines := min(max(1, len(s.snap.lanes)), max(2, a.h/3))
 	take(&a, laneLines+1+border, mapPanel)
+
 	pending := []panelKind{certsPanel} // the optional panels that have no place yet
 	eventsHeight := 0
 	if s.snap.hasData {
@@ -105,6 +112,7 @@ func overview(s *scene, a area) (out []placedPanel) {
 	if framed {
 		eventsHeight = minEventsHeight
 	}
+
 	// A wide screen has a right column with the optional panels and the details of the selected peer.
 	if framed && a.w >= 150 {
 		right := a.at(a.w-a.w*2/5, 0, a.w, a.h)
@@ -115,12 +123,14 @@ func overview(s *scene, a area) (out []placedPanel) {
 		a.w -= right.w
 		pending = nil
 	}
+
 	peersHeight := border + tableHead + max(1, len(s.snap.GetPeers()))
 	// The middle row, below the peers, gets the spare lines. It may also take up to a third of the height
 	// from the peer table, which keeps minPeerRows.
 	spare := a.h - eventsHeight - peersHeight
 	guaranteed := min(a.h/3, a.h-border-tableHead-minPeerRows)
 	middleHeight := min(usageHeight(s, a.w), max(spare, guaranteed))
+
 	var middleRow []panelKind
 	if middleHeight > border {
 		// The usage panel takes the place of the certificates.
@@ -133,11 +143,13 @@ func overview(s *scene, a area) (out []placedPanel) {
 		middleRow = append(middleRow, pending...)
 		middleHeight = max(middleHeight, dataHeight)
 	}
+
 	// The events need a title and one line. If those do not fit, the peers get the space.
 	if !framed && a.h-middleHeight-peersHeight < 2 {
 		peersHeight = a.h
 	}
 	take(&a, min(peersHeight, a.h-middleHeight-eventsHeight), peersPanel)
+
 	if len(middleRow) == 2 {
 		right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, middleHeight)
 		out = append(out, placedPanel{middleRow[0], a.at(0, 0, a.w-right.w, middleHeight)}, placedPanel{middleRow[1], right})
@@ -145,6 +157,7 @@ func overview(s *scene, a area) (out []placedPanel) {
 	} else if len(middleRow) == 1 {
 		take(&a, middleHeight, middleRow[0])
 	}
+
 	take(&a, a.h, eventsPanel)
 	return out
 }
@@ -204,6 +217,7 @@ func drawSmall(a area, s *scene) {
 		title = "STALE (" + seconds(s.now.Sub(s.link.updatedAt)) + ") " + title
 	}
 	a.put(0, 0, plain, fit(title, a.w))
+
 	switch {
 	case s.snap == nil:
 		a.put(0, 1, plain, fit(orDash(s.link.down), a.w))
@@ -215,12 +229,14 @@ func drawSmall(a area, s *scene) {
 		drawPhrases(a.at(0, 3, a.w, 1), stalestVerdict(s))
 		drawPhrases(a.at(0, 4, a.w, 1), dataVerdict(s), expiryVerdict(s))
 	}
+
 	drawBanner(a.at(0, 5, a.w, 1), s)
 	footer := "press q to quit"
 	if s.ui.dialog != nil {
 		footer = "enlarge the terminal to continue, or press esc"
 	}
 	a.put(0, 5+s.bannerHeight(), plain, footer)
+
 	if s.stale() {
 		a.mute()
 	}

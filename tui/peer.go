@@ -20,19 +20,23 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 		drawPeerStacked(a, s, p, title, right)
 		return
 	}
+
 	const idWidth, chartWidth, border = labelWidth + 64 + 4, 36, 2
 	leftWidth := max(a.w/2, min(idWidth, a.w-chartWidth))
 	fields := peerFields(s, p, leftWidth-4)
 	fieldsHeight := min(len(wrapFields(fields, leftWidth-4))+border, a.h-10)
+
 	// The top row holds the peer's details and its RTT chart.
 	drawFields(panel(a.at(0, 0, leftWidth, fieldsHeight), true, title, right), fields)
 	drawChart(panel(a.at(leftWidth, 0, a.w-leftWidth, fieldsHeight), true, "Round-trip time", spanWords(s)), s, p, latencies)
 	y := fieldsHeight
+
 	if why := s.whyLines(p.GetId(), a.w-4); why != nil {
 		h := min(len(why)+border, 7)
 		drawWhy(a.at(0, y, a.w, h), why, true)
 		y += h
 	}
+
 	// The middle row holds the staleness and, if there are data, the divergence chart.
 	middleHeight := min(9, max(3, a.h-y-4))
 	if s.snap.hasData {
@@ -42,6 +46,7 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 	}
 	drawStaleness(a.at(0, y, leftWidth, middleHeight), s, p, true)
 	y += middleHeight
+
 	if a.h-y > border {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, true, "Events for "+name(p), p.GetId())
 	}
@@ -56,21 +61,25 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 	if why != nil {
 		whyHeight = min(len(why)+1, a.h/4+1)
 	}
+
 	y := min(len(wrapFields(fields, a.w-1))+1, a.h-stalenessHeight-whyHeight)
 	drawFields(panel(a.at(0, 0, a.w, y), false, title, right), fields)
 	drawStaleness(a.at(0, y, a.w, stalenessHeight), s, p, false)
 	y += stalenessHeight
+
 	if why != nil {
 		// The explanation may also use the lines that the details have left.
 		whyHeight = min(len(why)+1, a.h-y)
 		drawWhy(a.at(0, y, a.w, whyHeight), why, false)
 		y += whyHeight
 	}
+
 	if rest := a.h - y; rest >= 7 {
 		chartHeight := min(rest-3, 6)
 		drawChart(panel(a.at(0, y, a.w, chartHeight), false, "Round-trip time", spanWords(s)), s, p, latencies)
 		y += chartHeight
 	}
+
 	if a.h-y > 1 {
 		drawEvents(a.at(0, y, a.w, a.h-y), s, false, "Events for "+name(p), p.GetId())
 	}

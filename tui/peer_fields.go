@@ -15,32 +15,38 @@ import (
 func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	add := func(label string, words ...word) { fields = append(fields, field{label, words}) }
 	text := func(label, text string) { add(label, word{plain, text}) }
+
 	text("ID", p.GetId())
 	text("address", commaList(p.GetAddresses()))
 	add("link", linkOf(p))
 	if reason := p.GetViaReason(); reason != "" {
 		text("", "not direct: "+reason)
 	}
+
 	if s.snap.hasRoles {
 		text("roles", commaList(p.GetRoles()))
 	}
 	text("tags", orDash(tagList(p)))
 	text("services", s.snap.offerList(p))
+
 	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
 	text("order", positionOf(s, p))
 	if s.snap.hasData && s.snap.byHash && p.GetMode() != "client" {
 		add("data", s.snap.hashDetails(p))
 	}
+
 	add("cert", certificateWords(s, p.GetLeaf(), w)...)
 	const minutes = "2006-01-02 15:04"
 	text("member", fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), minutes)))
 	text("chain", chainOf(s, p))
 	text("seen", fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), minutes), s.ago(p.GetLastExchangeMs())))
+
 	signature := fmt.Sprint("sequence ", p.GetSequence())
 	if s.snap.hasData && !s.snap.byHash {
 		signature += ", data divergence " + distance(s.snap.currentDistance(p))
 	}
 	text("signature", signature)
+
 	if len(p.GetServices()) > 0 {
 		text("seeds", commaList(p.GetServices()))
 	}

@@ -24,8 +24,10 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 		a.put(0, 0, dim, "no samples yet")
 		return
 	}
+
 	// Leave space above the samples and the limit. The minimum keeps noise around 0 from filling the chart.
 	top = max(top*1.5, limit*1.1, minTop)
+
 	if rows > 1 {
 		a.right(axisWidth-2, rows-1, dim, "0")
 	}
@@ -33,6 +35,7 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 	for y := range rows {
 		a.put(axisWidth-1, y, faint, "│")
 	}
+
 	// eighths returns the height of a value in eighths of a cell.
 	eighths := func(v float64) int { return max(1, int(math.Round(v/top*float64(8*rows)))) }
 	if limit > 0 {
@@ -41,12 +44,14 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 		a.put(axisWidth, y, dim, "threshold ")
 		a.put(0, y, dim, fmt.Sprintf("%*s", axisWidth-2, format(limit)))
 	}
+
 	for x := range cols {
 		from := x * len(samples) / cols
 		_, highest := bounds(samples[from:max(from+1, (x+1)*len(samples)/cols)])
 		if math.IsNaN(highest) {
 			continue
 		}
+
 		st := good
 		if limit > 0 && highest > limit {
 			st = warn
@@ -55,6 +60,7 @@ func plot(a area, samples []float32, limit float64, format func(float64) string)
 			a.put(axisWidth+x, y, st, string(blocks[min(remaining, 8)]))
 		}
 	}
+
 	a.put(axisWidth-1, rows, faint, "└"+strings.Repeat("─", cols))
 	a.put(axisWidth, rows, dim, "-"+span(time.Duration(len(samples))*step)+" ")
 	a.right(axisWidth+cols, rows, dim, " now")

@@ -29,6 +29,7 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		m.ui.helpPage = (m.ui.helpPage + 1) % (len(pages) + 1)
 		return nil
 	}
+
 	m.ui.helpPage, m.ui.note = 0, ""
 	if m.pressMove(k) || m.pressView(k) {
 		return nil
@@ -127,6 +128,7 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	default:
 		return false
 	}
+
 	m.scrollToCursor()
 	return true
 }

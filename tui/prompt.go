@@ -52,6 +52,7 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 	if k.String() == "ctrl+c" {
 		return tea.Quit
 	}
+
 	if p.yesNo {
 		m.ui.prompt = nil
 		if k.String() == "y" {
@@ -61,6 +62,7 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 		p.cancel(m)
 		return nil
 	}
+
 	switch k.Type {
 	case tea.KeyEsc:
 		m.ui.prompt = nil
@@ -79,6 +81,7 @@ func (p *prompt) press(m *model, k tea.KeyMsg) tea.Cmd {
 	default:
 		return nil
 	}
+
 	p.change(m, string(p.text))
 	return nil
 }

@@ -52,6 +52,7 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 		if malformed != nil {
 			return malformed
 		}
+
 		// Parse only up to the first snapshot, and then only the lines that do not look like a complete record.
 		isSnapshot := bytes.HasPrefix(line, []byte(`{"snapshot":{`))
 		isEvent := bytes.HasPrefix(line, []byte(`{"event":{`))
@@ -64,6 +65,7 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 			}
 			_, isSnapshot = msg.(snapshotMsg)
 		}
+
 		rec.last = n
 		if isSnapshot {
 			tailLines = append(tailLines[max(0, len(tailLines)+1-tailSnapshots):], n)
@@ -78,6 +80,7 @@ func ReadRecording(name string, open func() (io.ReadCloser, error)) (*Recording,
 	case len(tailLines) == 0:
 		return nil, fmt.Errorf("%s: not a g2g top recording: no snapshots found", name)
 	}
+
 	rec.Cut = malformed != nil
 	rec.tail = tailLines[0]
 	return rec, nil

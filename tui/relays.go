@@ -25,6 +25,7 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 		}
 		return byName[name]
 	}
+
 	add := func(member string, memberRelays []*adminpb.Relay) {
 		for _, r := range memberRelays {
 			use := get(health.RelayName(r))
@@ -34,12 +35,14 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 			}
 		}
 	}
+
 	add(thisNode, self.GetRelay().GetRelays())
 	for _, p := range s.GetPeers() {
 		if running(p) {
 			add(name(p), p.GetRelays())
 		}
 	}
+
 	// If this node is a relay, its own list of members replaces the one derived from its peers.
 	if own := self.GetRelay().GetRelaying(); len(own.GetMembers()) > 0 {
 		use := get(self.GetName())
@@ -47,6 +50,7 @@ func relaysOf(s *adminpb.Snapshot) (relays []*relayUse) {
 		use.members = own.GetMembers()
 		use.own = own
 	}
+
 	slices.SortStableFunc(relays, func(a, b *relayUse) int { return len(b.throttled) - len(a.throttled) })
 	return relays
 }

@@ -113,6 +113,7 @@ func (s *scene) rows() []*adminpb.Peer {
 	if s.snap == nil {
 		return nil
 	}
+
 	sorted := make([]row, 0, len(s.snap.GetPeers()))
 	for _, p := range s.snap.GetPeers() {
 		if s.ui.filter.matches(p) {
@@ -124,9 +125,11 @@ func (s *scene) rows() []*adminpb.Peer {
 			sorted = append(sorted, r)
 		}
 	}
+
 	slices.SortFunc(sorted, func(a, b row) int {
 		return cmp.Or(a.compare(b, s.ui.backward), strings.Compare(a.peer.GetId(), b.peer.GetId()))
 	})
+
 	rows := make([]*adminpb.Peer, len(sorted))
 	for i, r := range sorted {
 		rows[i] = r.peer

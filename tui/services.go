@@ -62,12 +62,14 @@ func servicesOf(s *snapshot) []*service {
 		}
 		return byName[name]
 	}
+
 	// The forwards come first, because addProvider needs them.
 	for _, f := range self.GetForwards() {
 		svc := findOrAdd(f.GetService(), f.GetProtocol())
 		svc.forwards = append(svc.forwards, f)
 		svc.checks = append(svc.checks, health.ChecksOf(self.GetId(), f)...)
 	}
+
 	for _, r := range self.GetRoutes() {
 		svc := findOrAdd(r.GetService(), r.GetProtocol())
 		svc.route = r
@@ -75,6 +77,7 @@ func servicesOf(s *snapshot) []*service {
 			svc.denied = append(svc.denied, s.named(id))
 		}
 	}
+
 	throttled := slices.ContainsFunc(self.GetRelay().GetRelays(), (*adminpb.Relay).GetThrottled)
 	for _, o := range health.OwnOffers(self) {
 		findOrAdd(o.GetService(), o.GetProtocol()).addSelf(self, o, throttled)
@@ -84,6 +87,7 @@ func servicesOf(s *snapshot) []*service {
 			findOrAdd(o.GetService(), o.GetProtocol()).addProvider(p, o)
 		}
 	}
+
 	for _, p := range s.GetPeers() {
 		for _, o := range health.Offers(p) {
 			if svc := byName[o.GetService()]; svc != nil {
@@ -91,6 +95,7 @@ func servicesOf(s *snapshot) []*service {
 			}
 		}
 	}
+
 	for _, b := range self.GetBalancers() {
 		if svc := byName[serviceName(b.GetService())]; svc != nil && svc.prefers(b) {
 			svc.balancer = b
@@ -99,6 +104,7 @@ func servicesOf(s *snapshot) []*service {
 	for _, svc := range byName {
 		svc.attachLoads()
 	}
+
 	return slices.SortedFunc(maps.Values(byName), func(a, b *service) int { return strings.Compare(a.name, b.name) })
 }
 
@@ -176,6 +182,7 @@ func (svc *service) obstacleTo(peer *adminpb.Peer) string {
 	for _, f := range svc.forwards {
 		allowList = append(allowList, f.GetAllow()...)
 	}
+
 	isAllowed := len(svc.forwards) == 0
 	for _, entry := range allowList {
 		role, isRole := strings.CutPrefix(entry, "role:")
@@ -187,6 +194,7 @@ func (svc *service) obstacleTo(peer *adminpb.Peer) string {
 			isAllowed = true
 		}
 	}
+
 	switch failedCheck := slices.IndexFunc(svc.checks, func(c health.Check) bool { return c.Provider == peer.GetId() }); {
 	case !isAllowed && len(allowedRoles) > 0:
 		return "lacks the role " + strings.Join(allowedRoles, " or ")
@@ -293,10 +301,12 @@ func (svc *service) problem(partialView bool) string {
 	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
 		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.id)
 	})
+
 	unusable := failure.Cause != ""
 	if !unusable && !partialView && !svc.isWildcard() {
 		unusable = svc.stranded() || svc.down()
 	}
+
 	switch {
 	case failure.Cause == health.CauseSocket:
 		return "its socket was deleted"

@@ -132,6 +132,7 @@ func drawUsage(a area, s *scene) {
 func drawServices(a area, s *scene) {
 	rows := s.serviceRows()
 	cursor := rowIndex(rows, s.ui.service)
+
 	// Methods need more space below the list. The selection has no say, or the list would change height as it moves.
 	listHeight := a.h * 3 / 5
 	if slices.ContainsFunc(s.snap.services, func(svc *service) bool { return len(svc.methods) > 0 }) {
@@ -139,6 +140,7 @@ func drawServices(a area, s *scene) {
 	}
 	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor, listHeight)
 	drawServiceList(list, rows, cursor)
+
 	// caveat shows a warning on the last free line.
 	caveat := func(text string) {
 		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
@@ -150,6 +152,7 @@ func drawServices(a area, s *scene) {
 	if !s.snap.GetSelf().GetHasRules() {
 		caveat("This node is too old to report its own services and calls.")
 	}
+
 	switch {
 	case len(rows) > 0:
 		i := slices.IndexFunc(s.snap.services, func(svc *service) bool { return svc.name == rows[cursor].id })
@@ -195,20 +198,24 @@ func drawProviders(a area, s *scene, svc *service) {
 		return cmp.Or(compareBool(b.hasErrors(), a.hasErrors()), compareLoad(a, b), compareBool(b.inUse, a.inUse),
 			compareBool(a.usable(), b.usable()), compareNames(a.name, b.name))
 	})
+
 	rows := make([]listRow, len(providers))
 	for i, p := range providers {
 		rows[i] = providerRow(p)
 	}
+
 	header := []string{"PROVIDER", "HEALTH", "CALLS", "RTT", "GROUP", "TAGS"}
 	if s.snap.hasRoles {
 		header = addRolesColumn(header, rows)
 	}
+
 	if svc.balancer != nil {
 		// The balancer's figures replace the CALLS column.
 		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED", "ERRORS")
 		for i, p := range providers {
 			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2], s.snap.countsErrors)...)
 		}
+
 		// Drop the tags, roles, group and RTT rather than cut the names or the health.
 		fullWidths := listWidths(header[:2], rows, a.w-margin)
 		for slices.Contains(header, "RTT") && !slices.Equal(listWidths(header, rows, a.w-margin)[:2], fullWidths) {
@@ -268,6 +275,7 @@ func providerRow(p provider) listRow {
 	state := word{good, "● " + p.health}
 	calls := word{dim, "-"}
 	rttText := "-"
+
 	// These conditions explain a provider's errors, so they say more than "errors" does.
 	explained := slices.Contains([]string{"failing", "unreachable", "unhealthy"}, p.load.GetCondition())
 	switch {
@@ -284,6 +292,7 @@ func providerRow(p provider) listRow {
 	case p.load.GetCondition() != "":
 		state = word{warn, "▲ " + p.load.GetCondition()}
 	}
+
 	if p.inUse {
 		calls = word{bold, "◀ in use"}
 	}
@@ -293,10 +302,12 @@ func providerRow(p provider) listRow {
 	case p.health != "dead":
 		rttText = rtt(p.peer)
 	}
+
 	group := p.peer.GetGroup()
 	if p.peer == nil && p.load != nil {
 		group = "local"
 	}
+
 	return listRow{roles: p.roles, cells: []word{
 		{plain, p.name}, state, calls, {plain, rttText}, {plain, orDash(group)}, {plain, orDash(tagList(p.peer))},
 	}}

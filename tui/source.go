@@ -157,8 +157,10 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 	defer quiet.Stop()
 	due := time.NewTimer(0)
 	defer due.Stop()
+
 	tokens := make(chan tokensMsg)
 	go pollTokens(ctx, conn, tokens)
+
 	var pending *adminpb.Snapshot // received, but not sent yet
 	intervalOver := false
 	show := func() {
@@ -168,6 +170,7 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 		reached = true
 		due.Reset(l.every * 9 / 10) // limits only older nodes; newer ones keep to the interval themselves
 	}
+
 	for {
 		select {
 		case s := <-snapshots:

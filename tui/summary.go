@@ -103,6 +103,7 @@ func (s *scene) nonMemberReason() string {
 // ones by rank as long as all fit. It skips nil phrases.
 func drawPhrases(a area, phrases ...phrase) {
 	phrases = slices.DeleteFunc(phrases, func(p phrase) bool { return p == nil })
+
 	// line joins the current variant of each phrase, which is the last of those that remain.
 	line := func() (words []word) {
 		for _, p := range phrases {
@@ -114,6 +115,7 @@ func drawPhrases(a area, phrases ...phrase) {
 		}
 		return words
 	}
+
 	for {
 		// Among the phrases whose next longer variant fits, find the one where that variant has the lowest rank.
 		next, rank := -1, math.MaxInt
@@ -127,6 +129,7 @@ func drawPhrases(a area, phrases ...phrase) {
 			}
 			phrases[i] = p
 		}
+
 		if next < 0 {
 			a.words(0, 0, line())
 			return
@@ -144,15 +147,18 @@ func peersVerdict(s *scene) phrase {
 			say(0, word{bold | bad, "◐ isolated"}),
 		}
 	}
+
 	problems := s.snap.problems()
 	if len(problems) == 0 {
 		return nil
 	}
+
 	var out phrase
 	ranks := [wordings]int{8, 2, 1, 0}
 	if hasSingleCause(s.snap.lost) { // its shortest texts are clear enough
 		ranks = [wordings]int{8, 5, 4, 0}
 	}
+
 	for i, rank := range ranks {
 		var words []word
 		for k, t := range problems[:min(len(problems), 3)] {
@@ -161,6 +167,7 @@ func peersVerdict(s *scene) phrase {
 			}
 			words = append(words, word{bold | t.style, t.texts[i]})
 		}
+
 		// The two longest wordings also have a variant that counts the alive peers, unless a majority is lost.
 		if countedRank := [wordings]int{9, 6}[i]; countedRank > 0 && !s.snap.lost.Majority {
 			out = append(out, say(countedRank, append(words[:len(words):len(words)], word{plain, fmt.Sprintf(", %d alive", alive)})...))

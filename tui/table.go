@@ -194,6 +194,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 		rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
 		tagsColumn: !slices.ContainsFunc(s.snap.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetTags()) > 0 }),
 	}
+
 	total := margin
 	for _, k := range priority {
 		shown[k] = !s.ui.hidden[k] && !unused[k] && total+widths[k]+gap <= w
@@ -201,6 +202,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 			total += widths[k] + gap
 		}
 	}
+
 	// Widen the heartbeat strip as long as the bar can still grow to wideBar.
 	for _, wider := range strips {
 		if grow := wider - widths[heartbeatColumn]; shown[heartbeatColumn] && grow > 0 && total+grow+wideBar-minBar <= w {
@@ -211,6 +213,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	if shown[barColumn] && total < w {
 		widths[barColumn] += min(w-total, 60)
 	}
+
 	var slots []placedColumn
 	x := margin
 	for k := range shown {
@@ -228,19 +231,23 @@ func drawPeers(a area, s *scene) {
 	visible := max(0, a.h-tableBorder(s.framed())-tableHead)
 	cursor := peerIndex(rows, s.ui.cursor)
 	top := scroll(s.ui.top, cursor, visible, len(rows))
+
 	title := tableTitle(s)
 	right := tableRight(s, top, min(top+visible, len(rows)), len(rows))
 	if width(title)+wordsWidth(right)+titlePadding > a.w {
 		right = right[:1] // the row count matters more than the sort order
 	}
+
 	in := panel(a, s.framed(), title, right)
 	if in.w == 0 || in.h == 0 {
 		return
 	}
+
 	drawPhrases(in.at(0, 0, in.w, 1), stalestVerdict(s))
 	in = withCursorColumn(in.at(0, 1, in.w, in.h))
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)
+
 	switch {
 	case s.ui.filter.err != nil:
 		for y, line := range wrap(strings.ReplaceAll(s.ui.filter.err.Error(), "\n", "; "), in.w-margin) {
@@ -253,6 +260,7 @@ func drawPeers(a area, s *scene) {
 	case len(rows) == 0:
 		in.put(margin, 1, dim, "no peers yet")
 	}
+
 	for y, p := range rows[top:min(top+visible, len(rows))] {
 		drawRow(in, y+1, s, p, slots, top+y == cursor && s.ui.cursor != "")
 	}
@@ -320,6 +328,7 @@ func drawRow(a area, y int, s *scene, p *adminpb.Peer, slots []placedColumn, sel
 	if selected {
 		a.put(0, y, bold, "▸")
 	}
+
 	m := markOf(p)
 	for _, slot := range slots {
 		switch slot.kind {

@@ -154,11 +154,13 @@ func drawTokens(a area, s *scene) {
 	rows := s.tokenRows()
 	cursor := rowIndex(rows, s.ui.token)
 	list, rest := listPanels(a, s, "Tokens", len(rows), cursor, a.h*3/5)
+
 	header := tokenHeader
 	if slices.ContainsFunc(s.shownTokens().GetNominations(), func(t *adminpb.Nomination) bool { return len(t.GetRoles()) > 0 }) {
 		header = addRolesColumn(header, rows)
 	}
 	drawList(list, header, rows, cursor)
+
 	switch t := s.selectedToken(); {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
@@ -182,17 +184,20 @@ func drawTokens(a area, s *scene) {
 func (s *scene) tokenFields(t *adminpb.Nomination) (fields []field) {
 	add := func(label string, st style, text string) { fields = append(fields, textField(label, st, text)) }
 	formatTime := func(unix int64) string { return s.clock(secondsToMillis(unix), "2006-01-02 15:04") }
+
 	if slices.Contains(s.expiringTokens(), t) {
 		add("warning", bold|warn, "replace this token: run g2g nominate --standing with the same label, and give the new token to its members")
 	}
 	if t.GetRevokedAt() != 0 {
 		add("revoked", plain, formatTime(t.GetRevokedAt()))
 	}
+
 	expiry := formatTime(t.GetNotAfter())
 	if t.GetEnds() != 0 {
 		expiry += "; memberships last until " + formatTime(t.GetEnds())
 	}
 	add("expiry", plain, expiry)
+
 	if t.GetFor() != "" {
 		add("only for", plain, t.GetFor())
 	}

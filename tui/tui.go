@@ -85,6 +85,7 @@ func (m *model) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	m.ctx = ctx
+
 	options := []tea.ProgramOption{
 		tea.WithContext(ctx), tea.WithInput(input(opt.In)), tea.WithOutput(opt.Out), tea.WithAltScreen(), tea.WithFPS(framesPerSecond),
 		tea.WithoutSignalHandler(), // cmd has one for all commands
@@ -92,8 +93,10 @@ func (m *model) run(ctx context.Context) error {
 	if opt.Mouse {
 		options = append(options, tea.WithMouseCellMotion())
 	}
+
 	source := m.source(ctx)
 	p := tea.NewProgram(m, options...)
+
 	sourceDone := make(chan struct{})
 	var recordErr error
 	go func() {
@@ -105,10 +108,12 @@ func (m *model) run(ctx context.Context) error {
 			p.Send(msg)
 		})
 	}()
+
 	_, err := p.Run()
 	canceled := ctx.Err() != nil // by the caller; this must be read before cancel
 	cancel()
 	<-sourceDone
+
 	switch {
 	case err != nil && canceled:
 		return errors.Join(context.Cause(ctx), recordErr)

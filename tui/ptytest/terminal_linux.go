@@ -31,11 +31,13 @@ type Terminal struct {
 // Open creates a pseudo-terminal that is closed when the test finishes.
 func Open(t testing.TB, columns, rows uint16) *Terminal {
 	t.Helper()
+
 	outer, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		testenv.Missing(t, "cannot open a pseudo-terminal: %v", err)
 	}
 	term := &Terminal{t: t, outer: outer, more: make(chan struct{})}
+
 	// Get the number of the inner end, unlock it, set the size and open it.
 	fd := int(outer.Fd())
 	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
@@ -51,6 +53,7 @@ func Open(t testing.TB, columns, rows uint16) *Terminal {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
