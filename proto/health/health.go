@@ -133,6 +133,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 	if local.Stopping {
 		d.add(Stopping, "", "")
 	}
+
 	switch {
 	case d.self.GetEvicted() != "":
 		d.evicted() // peers reject the node, so the network checks would blame the wrong cause
@@ -150,10 +151,12 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.forwards()
 		d.throttling()
 	}
+
 	d.disk()
 	if local.GRPCError != "" {
 		d.add(GRPCVersion, local.GRPCError, "upgrade g2g, or build the program with the version of grpc-go in g2g's go.mod")
 	}
+
 	slices.SortFunc(d.findings, func(a, b *adminpb.Finding) int { return rank(Kind(a.GetKind())) - rank(Kind(b.GetKind())) })
 	return d.findings
 }
@@ -240,6 +243,7 @@ func (d *diagnosis) peers() {
 			known++
 		}
 	}
+
 	const advice = "if those peers are running, check the network in between; if they are gone, run g2g forget PEER for each"
 	switch loss := d.loss(); {
 	case known == 0 && left > 0 && d.local.Missing == nil:

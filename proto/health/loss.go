@@ -41,6 +41,7 @@ func LossOf(s *adminpb.Snapshot) Loss {
 			responding = append(responding, p)
 		}
 	}
+
 	l := Loss{Known: len(silent) + len(responding), RegionMS: math.NaN()}
 	slices.SortStableFunc(silent, func(a, b *adminpb.Peer) int { return cmp.Compare(silence(a), silence(b)) })
 	// Slide a window over the sorted peers, to find the most that fell silent within lossWindow of each other.
@@ -52,6 +53,7 @@ func LossOf(s *adminpb.Snapshot) Loss {
 			l.Peers = silent[from : to+1]
 		}
 	}
+
 	if len(l.Peers) < 2 {
 		return l
 	}

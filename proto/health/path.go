@@ -121,6 +121,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	if forward.GetProtocol() == "grpc" {
 		goServiceHint = " (for a Go service, change Options.Allow)"
 	}
+
 	switch {
 	case service == "*" && c.Cause == "": // the message says that services are tested one by one
 		return ""
@@ -137,6 +138,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	case c.RolesCommand != "":
 		return "if this node should have all access that the role gives, run on " + granter(c.RolesCommand) + ": " + c.RolesCommand
 	}
+
 	switch c.Cause {
 	case CauseSocket:
 		return "run g2g reload to create it again"
@@ -169,6 +171,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		// Other members cannot tell a draining route from a backend that is down.
 		return fmt.Sprintf("on %s, run g2g why --service %s; the backend may be stopped, hung or drained", name, service)
 	}
+
 	// A check with a message but no cause could not test the path.
 	if c.Message != "" {
 		return "make a real call, or upgrade " + name

@@ -75,6 +75,7 @@ func (d *diagnosis) inbound() {
 	if r.GetPending() || len(r.GetRelays()) > 0 {
 		return
 	}
+
 	relaysEnabled, auto := len(r.GetUse()) > 0, slices.Contains(r.GetUse(), "auto")
 	directAdvice := "check that " + cmp.Or(strings.Join(d.self.GetAdvertised(), " or "), "an advertised address") +
 		" leads to this node (gossip.advertise), and that no firewall blocks it"
@@ -86,6 +87,7 @@ func (d *diagnosis) inbound() {
 	case !auto:
 		relayAdvice = "check that the members in relay.use are running and reachable, with relay.offer enabled"
 	}
+
 	switch {
 	case d.local.InboundError != "":
 		detail := d.local.InboundError
@@ -123,6 +125,7 @@ func (d *diagnosis) throttling() {
 			otherRelays = append(otherRelays, name)
 		}
 	}
+
 	for _, r := range d.self.GetRelay().GetRelays() {
 		addIfThrottled(r)
 	}
@@ -131,6 +134,7 @@ func (d *diagnosis) throttling() {
 			addIfThrottled(p.GetVia())
 		}
 	}
+
 	var names, advice []string
 	if selfThrottles {
 		names = append(names, thisNode)
@@ -141,6 +145,7 @@ func (d *diagnosis) throttling() {
 		names = append(names, otherRelays...)
 		advice = append(advice, RateAdvice(otherRelays...))
 	}
+
 	if len(names) > 0 {
 		d.add(RelayThrottled, "raise relay.rate on "+listRelays(names), strings.Join(advice, "; "))
 	}
