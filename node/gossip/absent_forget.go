@@ -30,11 +30,13 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 		}
 		return false, errors.New("only server-mode members can make other nodes forget a peer")
 	}
+
 	am.cache.drop(id)
 	am.host.saveCache(now)
 	am.table.SetAbsence(id, admissions.Absence{Since: max(now.UnixMilli(), absence.Since+1)})
 	am.table.Expect(id, admissions.Record{})
 	am.saveAdmissions(now, true)
+
 	formerState := "missing"
 	unlisted := false
 	if inView {
@@ -45,6 +47,7 @@ func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode)
 	} else if !missing {
 		return false, nil
 	}
+
 	am.emit(KindForgotten, Info, id, "removed with g2g forget (was %s) at the request of %s", formerState, sender.Short())
 	return true, nil
 }

@@ -225,6 +225,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 	if len(absent) == 0 {
 		return
 	}
+
 	departed := am.departed(now, absent...)
 	// The other side of a partition keeps dialing a permanent server. If this side has no such server, it keeps
 	// the addresses, because otherwise both sides could stop dialing.
@@ -232,6 +233,7 @@ func (am *absentMembers) pruneCache(now time.Time, missing []Missing) {
 	hasPermanentServer := permanent(am.host.Contact()) || slices.ContainsFunc(am.view.Entries(), func(e *view.Entry) bool {
 		return running(e) && !e.Unreachable && permanent(e.Contact)
 	})
+
 	for _, r := range absent {
 		id := r.Chain.Subject().ID()
 		replaced := informed && r.Standing() && now.Sub(time.UnixMilli(r.Seen)) > admissions.StandingPatience &&

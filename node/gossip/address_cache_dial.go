@@ -23,14 +23,17 @@ func (m *Machine) dialCache(now time.Time) {
 		m.cache.nextDial = now.Add(cacheDialInterval)
 		return
 	}
+
 	if now.Before(m.cache.nextDial) {
 		return
 	}
+
 	candidates, recent, anyDead := m.lostMembers(now, 1)
 	m.cache.nextDial = now.Add(cacheDialInterval)
 	if len(candidates) == 0 {
 		return
 	}
+
 	switch {
 	case recent:
 	case m.calm(now) && !anyDead:
@@ -38,6 +41,7 @@ func (m *Machine) dialCache(now time.Time) {
 	default:
 		m.cache.nextDial = now.Add(cacheDialLater)
 	}
+
 	for _, id := range candidates {
 		m.join(now, id)
 	}
@@ -77,6 +81,7 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 		for k < len(viewIDs) && viewIDs[k].Compare(a.ID) < 0 {
 			k++
 		}
+
 		inView := k < len(viewIDs) && viewIDs[k] == a.ID
 		if inView {
 			switch e := entries[k]; {
@@ -86,6 +91,7 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 				continue // the member is running, has left or is evicted
 			}
 		}
+
 		c := candidate{id: a.ID, outsideView: viewFull && !inView, draw: m.cfg.Random.Uint64()}
 		if state := m.peerStates[a.ID]; state != nil {
 			c.tried = state.tried
@@ -97,9 +103,11 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 				continue
 			}
 		}
+
 		if !c.outsideView && now.Unix()-a.Heard < int64(recentlyLost/time.Second) {
 			recent = true
 		}
+
 		// Keep only the best candidates, in order.
 		at, _ := slices.BinarySearchFunc(best, c, candidate.compare)
 		if at < limit {
@@ -107,5 +115,6 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 			best = best[:min(limit, len(best))]
 		}
 	}
+
 	return lists.Map(best, func(c candidate) pki.ID { return c.id }), recent, anyDead
 }

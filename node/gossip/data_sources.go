@@ -63,6 +63,7 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	if own == nil || e.Summary == nil {
 		return c, false
 	}
+
 	peerHash := m.peerState(e.ID).data.hash
 	c = transfers.Candidate{
 		ID: e.ID, Distance: 1, Hash: peerHash,
@@ -72,6 +73,7 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	if own.Count == 0 || own.Dimension == e.Summary.Dimension {
 		c.Count = e.Summary.Count
 	}
+
 	switch {
 	case own.Count == 0 && e.Summary.Count == 0: // the peer may still know of deletions
 		c.Distance = 0
@@ -82,6 +84,7 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 		c.Distance = 0.25 // below a half, so that the peer's rest ends when one of the two sets becomes empty
 		return c, true
 	}
+
 	c.Distance, ok = m.ownSummary.Distance(e)
 	hashesDiffer := peerHash != 0 && m.dataHash != 0 && peerHash != m.dataHash
 	c.Same = own.Count == e.Summary.Count && slices.Equal(own.Histogram, e.Summary.Histogram) && !hashesDiffer

@@ -19,9 +19,11 @@ func (s *Save) Merge(later Save) bool {
 	if len(s.DropNominations) > 0 && len(later.Nominations)+len(later.Claims) > 0 {
 		return false // the store applies drops last, so they would undo a later put of the same token
 	}
+
 	s.Nominations = append(s.Nominations, later.Nominations...)
 	s.DropNominations = append(s.DropNominations, later.DropNominations...)
 	s.Claims = append(s.Claims, later.Claims...)
+
 	if later.Own != nil {
 		s.Own = later.Own
 	}
@@ -31,6 +33,7 @@ func (s *Save) Merge(later Save) bool {
 	if later.ServicesChanged {
 		s.Services, s.ServicesChanged = later.Services, true
 	}
+
 	s.Update(later)
 	s.HeardChanged = s.HeardChanged || later.HeardChanged
 	for kind, changed := range later.Changed {
@@ -41,6 +44,7 @@ func (s *Save) Merge(later Save) bool {
 	} else {
 		s.Admissions.Records = append(s.Admissions.Records, later.Admissions.Records...)
 	}
+
 	return len(s.Nominations)+len(s.DropNominations)+len(s.Claims) <= MaxTokenChanges
 }
 

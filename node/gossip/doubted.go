@@ -16,11 +16,13 @@ func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bo
 	if e == nil || !e.Server() {
 		return d, false
 	}
+
 	d.Dead = e.State == view.Dead
 	unreachable := e.Unreachable && liveness.Monitored(e)
 	if !d.Dead && !unreachable {
 		return d, false
 	}
+
 	state, since := m.peerState(e.ID), e.Since
 	if e.Unreachable {
 		since = e.UnreachedAt
@@ -28,12 +30,14 @@ func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bo
 	if d.Dead {
 		since = latest(since, state.working)
 	}
+
 	d.Alive = !d.Dead && liveness.OneWay(e)
 	d.Recent = now.Sub(since) < patience.Limit
 	d.Closed = state.lastFailure == Absent
 	if state.lastFailure == Declined && !d.Dead {
 		return d, false
 	}
+
 	verdict := m.detector.Verdict(e)
 	if d.Dead {
 		silent := verdict != nil && verdict.Cause != liveness.CauseExited && verdict.Cause != liveness.CauseStalled

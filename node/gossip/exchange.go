@@ -20,6 +20,7 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 		}
 	}
 	m.scratch.free, m.scratch.warm = free, warm
+
 	// A busy node prefers the peers that need no new handshake.
 	if m.busy(now) && len(warm) > 0 {
 		free = warm
@@ -27,6 +28,7 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	if len(free) == 0 {
 		return pki.ID{}, false
 	}
+
 	m.active.inTurn = !m.active.inTurn
 	if m.active.inTurn {
 		var oldest time.Time
@@ -66,9 +68,11 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	if state.exchanging {
 		return
 	}
+
 	state.exchanging = true
 	state.exchanged = now
 	state.givingChanged = false
+
 	salt := m.cfg.Random.Uint64()
 	maxEntries := view.MaxDigest
 	if e := m.view.Get(to); e != nil && e.Features&view.FeatureDigests != 0 {
@@ -76,6 +80,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	}
 	digest, held, whole := m.view.Digest(salt, m.ownRecord, m.heartbeat.Sequence, maxEntries,
 		takeBuffer(&m.spare.digests), takeBuffer(&m.spare.held))
+
 	c := m.send(now, to, ExchangeRequest{
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
 		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
@@ -98,6 +103,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 	if m.mode() == pki.Client {
 		held = nil // a client gossips only about itself
 	}
+
 	// Index 0 is this node. A random start gives every peer the same chance if not all heartbeats fit.
 	start := 1
 	if len(held) > 1 {
@@ -114,6 +120,7 @@ func (m *Machine) freshHeartbeats(now time.Time, held []*view.Entry, since time.
 			}
 		}
 	}
+
 	m.scratch.fresh = heartbeats
 	return append(m.cfg.Spare.heartbeats(len(heartbeats)), heartbeats...)
 }
@@ -126,6 +133,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	if len(req.Hints) > 0 && m.mode() == pki.Server {
 		m.receiveHint(now, from, req.Hints, true) // the response refutes them, since the digest lacks newer heartbeats
 	}
+
 	reader := m.view.Read(req.Salt, req.Digest)
 	held := reader.Entries()
 	queuedBefore := len(m.outbox.pending)
@@ -135,6 +143,7 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 	if reader.Lacks() {
 		m.scheduleExchange(now, from)
 	}
+
 	if req.Full {
 		m.crowded = now
 		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know. A
@@ -142,12 +151,14 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 		// halve the traffic of a rolling update, but in simulation it makes the last nodes slower to detect a failure.
 		reader.LimitUnknown(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
 	}
+
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
 	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
 		resp.Hashes[Grants] = 0 // like an equal hash, 0 means that there is nothing to pull, but it is not sent
 	}
+
 	resp.Passive = req.Active && m.linkClaimed(now, from)
 	// The report is stored after the claim, because activating a peer outdates its earlier report.
 	m.takeDataReport(from, req.Gives, req.DataHash)
@@ -181,11 +192,13 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 	if m.left {
 		return
 	}
+
 	state := m.peerState(c.to)
 	state.lastPulled = now
 	if resp.Idle {
 		m.detector.Relax(now, max(m.cfg.Interval, calmAtMost))
 	}
+
 	m.linkConfirmed(now, c.to, resp)
 	m.records.noteReturning(c.begun, c.to, resp.Returning)
 	m.compareState(now, c.begun, c.to, resp.AliveHash, resp.Hashes)
@@ -194,16 +207,19 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		m.queueExchange(now, c.to)
 	}
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
+
 	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)
 	m.applyHeartbeats(now, c.to, true, resp.Beats, c.held, resp.Contacts)
 	m.cancelForwarding(now, queuedBefore)
+
 	if !m.detector.Outdated(now, c.begun) {
 		m.metIn(now, c.to, resp.Beats, c.held)
 	}
 	if m.mode() == pki.Server {
 		m.answeredHints(now, c.to, resp.Hints, true)
 	}
+
 	if newer == 0 {
 		state.broughtNothing()
 		return

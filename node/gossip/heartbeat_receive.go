@@ -44,15 +44,18 @@ func (m *Machine) applyHeartbeat(now time.Time, from pki.ID, isResponse bool, e 
 	if !e.Server() && e.ID != from {
 		return view.Unheld // no peer passes on a client's heartbeat
 	}
+
 	previouslySeen := e.Seen
 	var age time.Duration
 	if e.BeatSequence < b.Sequence {
 		age = e.Completed(now) // before the update
 	}
+
 	verdict := e.Advance(now, b.Contact, b.Beat)
 	if isResponse && m.detector.Slack() == 0 && (verdict == view.Advanced || verdict == view.Revived) {
 		e.Relied()
 	}
+
 	switch verdict {
 	case view.Advanced:
 		m.detector.Progressed(now, e, age, previouslySeen)
@@ -76,16 +79,19 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 	if !ok {
 		return
 	}
+
 	m.aliveChanged(now)
 	m.absent.noteReturn(now, e)
 	if state := m.peerStates[e.ID]; state != nil {
 		state.resetBackoff()
 	}
+
 	detail := "heartbeat received (was " + formerState.String() + ")"
 	if formerState == view.Unheard {
 		detail = "first heartbeat received"
 	}
 	m.emit(KindAlive, Info, e.ID, "%s", detail)
+
 	if formerState == view.Unheard {
 		m.detector.Came(now)
 		m.distances.Came(e)

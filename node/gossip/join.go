@@ -13,6 +13,7 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	if req.Contact.ID != from {
 		return resp // already checked; a join introduces only the caller
 	}
+
 	// A member's first join is urgent, so this is where the node records its admission.
 	if req.Urgent {
 		m.absent.recordMember(now, req.Contact, true)
@@ -20,21 +21,25 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 			return resp // it is withdrawn and about to exit
 		}
 	}
+
 	verdict := m.learn(now, from, req.Contact)
 	fillsFreeSlot := req.Active && len(m.active.ids) < MaxActive
 	if verdict == view.Full && (req.Urgent || fillsFreeSlot) {
 		m.admitToFullView(now, from, req.Contact)
 	}
+
 	if req.Beat.Sequence > 0 {
 		m.applyHeartbeat(now, from, false, m.view.Get(from), indexed(0, req.Contact, req.Beat))
 		m.met(now, from, req.Beat)
 	}
+
 	if e := m.view.Get(from); e != nil {
 		e.LastExchange = now
 		if req.Active && e.Mode == pki.Server && !e.State.Fallen() {
 			resp.Active = m.admitActive(now, from, req.Urgent)
 		}
 	}
+
 	if req.Urgent {
 		resp.Contacts = m.introduce(from) // a caller with enough active peers learns of others by exchanges
 	}
@@ -75,6 +80,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	if m.left || resp.Contact.ID != c.to {
 		return
 	}
+
 	m.reach.observe(c.to, resp.Observed)
 	m.learn(now, c.to, resp.Contact)
 	if resp.Beat.Sequence > 0 {
@@ -83,9 +89,11 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 			m.met(now, c.to, resp.Beat)
 		}
 	}
+
 	queuedBefore := len(m.outbox.pending)
 	m.learnAll(now, c.to, resp.Contacts)
 	m.cancelForwarding(now, queuedBefore)
+
 	e := m.view.Get(c.to)
 	if e == nil {
 		if resp.Active {
@@ -93,8 +101,10 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 		}
 		return
 	}
+
 	e.LastExchange = now
 	m.reached(now, c.to)
+
 	state := m.peerState(c.to)
 	accepted := resp.Active && !e.State.Fallen()
 	switch {
@@ -110,6 +120,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	default:
 		state.next = now.Add(jittered(m.cfg.Random, lastRetry)) // the peer has enough active peers; ask again later
 	}
+
 	m.scheduleExchange(now, c.to)
 	if len(m.active.ids) < soonActive {
 		m.seekActive(now) // without waiting for the next check

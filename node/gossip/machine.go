@@ -192,27 +192,33 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 		aliveSet:   aliveSet{at: now},
 		pace:       pace{wokenAt: now},
 	}
+
 	m.detector = liveness.New(liveness.Config{
 		Self: m.id, View: m.view, Node: detectorHost{m}, Random: cfg.Random, Period: cfg.Period, Strict: cfg.Strict, Silent: m.mode() == pki.Client,
 	}, now)
 	m.detector.Recipients = m.successorFirst
 	m.detector.Backlogged = m.backlogged
+
 	revocationRecords := rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)
 	m.records = newSignedRecords(newPart[recordsHost](m, partHost{m}), revocationRecords, m.absent, now, saved)
+
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
+
 	m.rebuildTrust()
 	m.aliveChanged(now)
 	m.aliveHash() // computes the initial hash
+
 	m.own.Epoch = nextCounter(m.own.Epoch, now)
 	if err := m.newIncarnation(now); err != nil {
 		return nil, err
 	}
 	m.records.takeRevocations(now, m.id, m.ownRecord) // may come from a version that had no table
+
 	m.nextCheck = now
 	m.nextPrune = now
 	m.cache.nextDial = now
@@ -273,6 +279,7 @@ func (m *Machine) Advance(now time.Time) {
 		m.detector.Stop()
 		return
 	}
+
 	if !now.Before(m.nextCheck) {
 		m.check(now)
 	}
@@ -282,12 +289,14 @@ func (m *Machine) Advance(now time.Time) {
 			m.emit(KindRegrouped, Info, pki.ID{}, "%s", change)
 		}
 	}
+
 	if !m.outbox.next.IsZero() && !now.Before(m.outbox.next) {
 		m.push(now)
 	}
 	if !m.early.next.IsZero() && !now.Before(m.early.next) {
 		m.runEarlyExchanges(now)
 	}
+
 	if !m.ring.control.IsZero() && !now.Before(m.ring.control) {
 		// The ring probe is overdue. An exchange with another peer shows whether the fault is this node's own.
 		m.ring.control = time.Time{}

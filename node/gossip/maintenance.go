@@ -28,11 +28,13 @@ func (m *Machine) maintain(now time.Time) {
 	if m.view.Full() {
 		m.crowded = now
 	}
+
 	m.reportForgotten(now)
 	m.pinRelays(now)
 	m.tendPins(now)
 	m.pruneLinks()
 	m.sweep()
+
 	if m.mayDial(now) {
 		m.seekActive(now)
 		m.keepCarrier(now)
@@ -47,10 +49,12 @@ func (m *Machine) maintain(now time.Time) {
 			m.measure(now)
 		}
 	}
+
 	m.records.crossCheck(now)
 	m.checkPace(now)
 	m.reach.tendRelays(now)
 	m.reportOrder()
+
 	if !now.Before(m.nextPrune) {
 		m.nextPrune = now.Add(time.Minute)
 		m.cache.refresh(now, m.view)
@@ -58,6 +62,7 @@ func (m *Machine) maintain(now time.Time) {
 		m.records.prune(now)
 		m.absent.refreshAdmissions(now)
 	}
+
 	m.records.settleOverdue(now)
 	m.absent.reportMissing(now)
 	m.absent.saveAdmissions(now, false)

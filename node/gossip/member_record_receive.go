@@ -28,6 +28,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	if c.ID != m.ID() && m.records.checkChain(now, c.Chain) != nil {
 		return view.Old // the sender does not know of the eviction
 	}
+
 	m.records.takeRevocations(now, from, c) // even if the view is full
 	verdict := m.view.Judge(now, c)
 	switch verdict {
@@ -47,6 +48,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 		return m.readmit(now, c)
 	case view.Same, view.Old, view.Hasty: // all routine
 	}
+
 	if verdict == view.Newer || verdict == view.Same {
 		m.noteSender(from, c.ID)
 	}
@@ -97,6 +99,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		m.detector.Repaced(c.ID)
 	}
 	m.watchDuplicate(now, before, c)
+
 	hadLeft := before != nil && before.State == view.Left
 	moved := before != nil && !slices.Equal(before.Addresses, c.Addresses)
 	if before == nil || moved || !slices.Equal(before.Serves, c.Serves) || !slices.Equal(before.Offers, c.Offers) {
@@ -105,12 +108,14 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if before != nil && before.Chain.Hash() != c.Chain.Hash() && !m.records.grants.Set().IsEmpty() {
 		m.effects.Roles = true // its streams may depend on the roles of its previous token
 	}
+
 	modeChanged := before != nil && before.Mode != c.Mode
 	if before != nil && !slices.Equal(before.Tags, c.Tags) {
 		m.distances.ContactsChanged()
 		// Deferred, so that the event has the name and roles from the new record.
 		defer m.emit(KindTags, Info, c.ID, "%s", strings.Join(c.Tags, " "))
 	}
+
 	var oldRelays []view.Relay
 	if before != nil {
 		oldRelays = before.Relays
@@ -119,10 +124,12 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	if running(before) && (!slices.Equal(before.Tags, c.Tags) || before.Chain.Hash() != c.Chain.Hash()) {
 		m.absent.expect(now, c)
 	}
+
 	e, dropped := m.view.Put(now, c)
 	if !dropped.IsZero() {
 		m.forget(now, dropped)
 	}
+
 	if c.Left && !hadLeft {
 		m.markChanged(now)
 		m.deactivate(c.ID)
@@ -134,12 +141,14 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 		m.deactivate(c.ID) // a server is joined again
 		m.aliveChanged(now)
 	}
+
 	if moved {
 		m.peerState(c.ID).allowDial() // the backoff was for the old addresses
 		if len(oldRelays) > 0 {
 			m.effects.Rerouted = append(m.effects.Rerouted, c.ID)
 		}
 	}
+
 	if e.Mode == pki.Server {
 		m.reroute(now, e, oldRelays)
 		firstSeen := !m.cache.has(c.ID)
@@ -148,6 +157,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 			m.saveCache(now) // so that the node can rejoin after a crash
 		}
 	}
+
 	m.enforceMinEpoch(now, c)
 	return e
 }

@@ -117,6 +117,7 @@ func (m *Machine) checkPace(now time.Time) {
 	if m.features(now) != m.pace.features {
 		_ = m.publish(now) // the next round tries again
 	}
+
 	needsAges := func(e *view.Entry) bool {
 		if !liveness.Monitored(e) {
 			return false
@@ -130,12 +131,14 @@ func (m *Machine) checkPace(now time.Time) {
 		unprobed := e.Unreachable || m.backlogged(now, e.ID)
 		return unprobed && liveness.Monitored(e) && e.QuietPace() == 0
 	}
+
 	if slices.ContainsFunc(m.view.Entries(), skippedByRing) {
 		m.noteDoubt(now)
 	}
 	if m.quiet() || m.ownRecord.Features&view.FeatureIdle == 0 || slices.ContainsFunc(m.view.Entries(), needsAges) {
 		m.wake(now)
 	}
+
 	if m.idle(now) && now.Sub(m.pace.calledAt) > max(m.cfg.Interval, checkInterval)+roundSlack {
 		m.nextExchange = now // a ring probe is missing, so peers may suspect this node
 	}

@@ -54,6 +54,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.records.checkChain(now, c.Chain) != nil {
 		return
 	}
+
 	m.records.takeRevocations(now, c.ID, c)
 	verdict := m.view.Judge(now, c)
 	store := verdict == view.Newer
@@ -63,10 +64,12 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 	if store {
 		m.storeRecord(now, c).Instead = true // it is no news to the rest of the network
 	}
+
 	e := m.view.Get(c.ID)
 	if e == nil {
 		return
 	}
+
 	p := pin{id: c.ID}
 	if i := slices.IndexFunc(m.pins, func(p pin) bool { return p.id == c.ID }); i >= 0 {
 		p = m.pins[i]
@@ -77,6 +80,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 	}
 	e.Pinned = true
 	p.until = now.Add(PinLife)
+
 	// A lookup can find an outdated record first, and the current one a moment later.
 	paths := e.Paths()
 	justProbed := now.Sub(p.probed) < probeSpacing && slices.Equal(paths, p.paths)

@@ -57,6 +57,7 @@ type pushItem struct {
 func (m *Machine) push(now time.Time) {
 	m.outbox.next = time.Time{}
 	m.outbox.last = now
+
 	var items []pushItem
 	handled := 0                 // pending records that this push sends or discards
 	spaceLeft := MaxContactBytes // in bytes
@@ -69,6 +70,7 @@ func (m *Machine) push(now time.Time) {
 			handled++
 			continue
 		}
+
 		spaceLeft -= e.Size()
 		if spaceLeft < 0 || len(items) == MaxPushed {
 			break
@@ -76,10 +78,12 @@ func (m *Machine) push(now time.Time) {
 		handled++
 		items = append(items, pushItem{p, e})
 	}
+
 	m.outbox.pending = m.outbox.pending[handled:]
 	if len(m.outbox.pending) > 0 {
 		m.outbox.next = now.Add(pushDelay)
 	}
+
 	if len(items) == 0 {
 		return
 	}

@@ -55,11 +55,13 @@ func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reaso
 	if address != check.pending {
 		return
 	}
+
 	check.pending = ""
 	if reason == "" {
 		*check = inboundCheck{since: now, next: now.Add(inboundRetest)}
 		return
 	}
+
 	if check.address == 0 {
 		check.reason = reason
 	}
@@ -67,6 +69,7 @@ func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reaso
 	if check.address < len(rc.host.Contact().Addresses) {
 		return
 	}
+
 	// The peer has failed at every address.
 	check.nextPeer()
 	rc.doubtReach(peer)

@@ -164,9 +164,11 @@ func (rc *reachability) observedTested(now time.Time, address, reason string) {
 				o.host, address, reason)
 		}
 	}
+
 	if reason != "" || rc.host.hasLeft() || slices.Contains(rc.cfg.Addresses, address) {
 		return
 	}
+
 	old := rc.cfg.Addresses
 	rc.cfg.Addresses = append(slices.Clone(old), address)
 	if err := rc.host.publish(now); err != nil {

@@ -148,16 +148,19 @@ func (rc *reachability) relayTested(now time.Time, t *trial, address string, res
 	if !t.reached {
 		rc.continueTrial(now, t, 1) // in order, so that the best address wins
 	}
+
 	test := &rc.test
 	c := lists.Find(test.callers, func(c *caller) bool { return c.id == t.peer })
 	if c == nil || !t.over() {
 		return
 	}
+
 	maps.DeleteFunc(c.verdicts, func(id pki.ID, _ verdict) bool { return rc.view.Get(id) == nil })
 	if t.reached {
 		c.verdicts[t.relay.ID] = verdict{address: address}
 		return
 	}
+
 	// A failure is retested sooner if it may be due to load, or if the caller has no other relay.
 	validFor := reachEvery
 	if t.slow {

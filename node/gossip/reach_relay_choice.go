@@ -23,6 +23,7 @@ func (rc *reachability) chooseRelay(now time.Time) *view.Entry {
 	if e := rc.otherFamilyPeer(); e != nil {
 		need = familiesOf(e.Addresses)
 	}
+
 	unserved := rc.unserved(now)
 	for _, e := range rc.view.Entries() {
 		if !rc.mayRelay(now, e) {
@@ -37,6 +38,7 @@ func (rc *reachability) chooseRelay(now time.Time) *view.Entry {
 	if len(best) == 0 {
 		return nil
 	}
+
 	// Drawing from the near ones spreads a site's members over several relays.
 	latency := func(e *view.Entry) time.Duration {
 		return cmp.Or(rc.distances.Estimate(now, e).Distance, time.Hour)
@@ -136,6 +138,7 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 			reasons = append(reasons, e.Name+" can connect neither to this node nor to the relays that it has tried")
 		}
 	}
+
 	for _, e := range rc.view.Entries() {
 		state := rc.peers[e.ID]
 		if state != nil && rc.failedAsRelay(now, e.ID, state) && !e.State.Fallen() && rc.cfg.Relay.allows(e.Contact) {
@@ -144,6 +147,7 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 			reasons = append(reasons, "relay "+e.Name+" is down")
 		}
 	}
+
 	if !rc.cfg.Relay.auto() {
 		for _, use := range rc.cfg.Relay.Use {
 			if reason := rc.whyNotNamed(use); reason != "" {
@@ -151,6 +155,7 @@ func (rc *reachability) whyNoRelay(now time.Time) string {
 			}
 		}
 	}
+
 	if len(reasons) == 0 {
 		return "no other reachable member offers to relay"
 	}

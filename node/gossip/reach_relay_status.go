@@ -57,6 +57,7 @@ func (rc *reachability) relayStatus(now time.Time) RelayStatus {
 	if s.Error != "" {
 		return s
 	}
+
 	for _, l := range rc.relays.working() {
 		if e := rc.view.Get(l.record.ID); e != nil && e.State == view.Dead {
 			continue
@@ -66,6 +67,7 @@ func (rc *reachability) relayStatus(now time.Time) RelayStatus {
 			Register: rc.registerAddress(l), Throttled: l.throttled(now), Since: l.since,
 		})
 	}
+
 	if len(s.Relays) < rc.wantRelays() {
 		s.Error = rc.whyNoRelay(now)
 	}

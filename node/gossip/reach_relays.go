@@ -198,6 +198,7 @@ func (rc *reachability) tendRelays(now time.Time) {
 	if rc.host.hasLeft() {
 		return
 	}
+
 	for _, l := range slices.Clone(rc.relays.links) {
 		if reason, drop := rc.reviewRelay(now, l); drop {
 			rc.dropRelay(now, l, reason)
@@ -208,6 +209,7 @@ func (rc *reachability) tendRelays(now time.Time) {
 		spare := slices.MaxFunc(working, func(a, b *relayLink) int { return rc.coverage(rc.served(now, a)) - rc.coverage(rc.served(now, b)) })
 		rc.dropRelay(now, spare, "more peers can connect to another relay")
 	}
+
 	for len(rc.relays.links) < rc.wantRelays() || rc.seeksReplacement(now) {
 		e := rc.chooseRelay(now)
 		if e == nil {
@@ -215,6 +217,7 @@ func (rc *reachability) tendRelays(now time.Time) {
 		}
 		rc.relays.links = append(rc.relays.links, &relayLink{record: e.Contact, asked: now})
 	}
+
 	for _, l := range rc.relays.links {
 		reaching, _ := rc.reachers(now, l.record)
 		if !l.chosen && (!rc.cfg.Relay.auto() || rc.improves(now, reaching)) {
@@ -224,6 +227,7 @@ func (rc *reachability) tendRelays(now time.Time) {
 		}
 		rc.testRelay(now, l)
 	}
+
 	rc.announceRelays(now)
 	rc.warnLacking(now)
 	rc.test.settled = rc.test.settled || !rc.relaysPending(now)
@@ -324,6 +328,7 @@ func (rc *reachability) announceRelays(now time.Time) {
 	if rc.delaysAnnouncement(now, list) {
 		return
 	}
+
 	// publish reads these two fields, so they change first and are restored if it fails.
 	oldList, oldOffer := r.announced, r.offered
 	r.announced = list
@@ -331,6 +336,7 @@ func (rc *reachability) announceRelays(now time.Time) {
 	if slices.Equal(list, oldList) && r.offered == oldOffer {
 		return
 	}
+
 	if err := rc.host.publish(now); err != nil {
 		r.announced, r.offered = oldList, oldOffer
 		if r.tooLarge == "" {
@@ -339,6 +345,7 @@ func (rc *reachability) announceRelays(now time.Time) {
 		r.tooLarge = err.Error()
 		return
 	}
+
 	r.tooLarge = ""
 	rc.host.announceToActive(now)
 	for _, l := range r.working() {

@@ -98,6 +98,7 @@ func (rc *reachability) testReach(now time.Time) {
 		*test = reachTest{}
 		return
 	}
+
 	for _, id := range rc.host.ActivePeers() {
 		if p := rc.peers.of(id); p.linked.IsZero() {
 			p.linked = now
@@ -106,11 +107,13 @@ func (rc *reachability) testReach(now time.Time) {
 	if len(rc.host.ActivePeers()) == 0 || len(test.trials) > 0 || rc.verifyingObserved() {
 		return
 	}
+
 	unasked := test.failed != nil && rc.callersThat(askable) == 0
 	if unasked && !test.unasked { // a new relay needs a caller to test it
 		test.next = now
 	}
 	test.unasked = unasked
+
 	switch {
 	case test.next.IsZero():
 		test.next = now.Add(reachFirst - 2*roundSlack) // the next round
@@ -122,6 +125,7 @@ func (rc *reachability) testReach(now time.Time) {
 	case now.Before(test.next):
 		return
 	}
+
 	test.addresses = rc.host.Contact().Addresses
 	for _, e := range rc.chooseTesters(now) {
 		test.trials = append(test.trials, rc.beginTrial(now, e))
@@ -195,6 +199,7 @@ func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
 			peers = append(peers, e)
 		}
 	}
+
 	// Quiet peers come last. Otherwise, the peer that has not called for longest comes first.
 	slices.SortStableFunc(peers, func(a, b *view.Entry) int {
 		return cmp.Or(cmp.Compare(a.QuietPace(), b.QuietPace()), rc.peers.of(a.ID).called.Compare(rc.peers.of(b.ID).called))
@@ -202,6 +207,7 @@ func (rc *reachability) chooseTesters(now time.Time) []*view.Entry {
 	if e := rc.likelyFailure(); e != nil {
 		peers = lists.ToFront(peers, e)
 	}
+
 	if len(peers) == 0 {
 		return nil
 	}
@@ -331,6 +337,7 @@ func (rc *reachability) concludeReach(now time.Time) {
 	if slices.ContainsFunc(test.trials, func(t *trial) bool { return !t.over() }) {
 		return
 	}
+
 	trials := test.trials
 	test.trials = nil
 	test.next = now.Add(reachEvery)
@@ -339,6 +346,7 @@ func (rc *reachability) concludeReach(now time.Time) {
 	} else {
 		test.slow = 0
 	}
+
 	reached := slices.ContainsFunc(trials, func(t *trial) bool { return t.reached })
 	fails := func(t *trial) bool {
 		mayBeOverload := t.slow && test.slow < reachGood
@@ -348,6 +356,7 @@ func (rc *reachability) concludeReach(now time.Time) {
 	for _, t := range trials {
 		rc.noteCaller(t, fails(t))
 	}
+
 	switch {
 	case !slices.Equal(test.addresses, rc.host.Contact().Addresses): // the next round tests the new ones
 	case test.routine && !reached: // one peer is not enough, so a full test follows at once

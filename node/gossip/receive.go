@@ -15,6 +15,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 	m.NoteContact(now)
 	m.detector.Heard(now, from)
 	m.calledBy(now, from, req)
+
 	switch req := req.(type) {
 	case JoinRequest:
 		return m.receiveJoin(now, from, req)
@@ -63,10 +64,12 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 		return
 	}
 	delete(m.calls, id)
+
 	m.NoteContact(now)
 	m.renewal.accepted = true
 	m.records.clearRejection(now, c.to)
 	m.detector.HeardAnswer(now, c.to, c.begun)
+
 	state := m.peerState(c.to)
 	state.known = !m.reach.relayed(now, c.to)
 	m.recordRoundTrip(now, c)
@@ -76,6 +79,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	state.backlog = backlog{}
 	state.warm = true
 	m.reached(now, c.to)
+
 	switch resp := resp.(type) {
 	case JoinResponse:
 		state.joining = false
@@ -95,6 +99,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	case ReachResponse:
 		m.reach.dialedBack(now, c, resp)
 	}
+
 	m.detector.Decide(now)
 }
 
@@ -106,10 +111,12 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		return
 	}
 	delete(m.calls, id)
+
 	if how == Backlogged {
 		m.noteBacklog(now, c.to)
 		how = Unanswered
 	}
+
 	state := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:
@@ -127,6 +134,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	case PullRequest:
 		defer m.records.pullFailed(now, c)
 	}
+
 	if m.timeoutWasTooShort(now, c, how) {
 		m.reportFailure(now, c, Congested)
 		if !m.Probing(c.to) {
@@ -134,6 +142,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		}
 		return
 	}
+
 	state.warm = false
 	mayBeRelaysFault := how == Absent && m.reach.relayed(now, c.to)
 	if how == Congested || mayBeRelaysFault {
@@ -144,6 +153,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 		m.reportFailure(now, c, how)
 		return // this node may have been paused meanwhile
 	}
+
 	if how == Absent {
 		m.records.noteStopped(now, c.to)
 	}
@@ -152,6 +162,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	state.delay = min(max(m.firstRetry(how), 2*state.delay), lastRetry)
 	state.next = now.Add(jittered(m.cfg.Random, state.delay))
 	m.reportFailure(now, c, how)
+
 	if state.failures >= failuresAllowed || how != Unanswered {
 		m.unreached(now, c.to)
 	}

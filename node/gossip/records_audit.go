@@ -67,6 +67,7 @@ func (sr *signedRecords) reportRoles(old *roles.Set) {
 	if sr.cfg.Terse || !sr.rolesSynchronized() || noGrants {
 		return
 	}
+
 	report := func(peer pki.ID, subject string, c pki.Chain) {
 		before, _ := old.Explain(c)
 		if after := sr.rolesOf(c); after != before {
@@ -74,6 +75,7 @@ func (sr *signedRecords) reportRoles(old *roles.Set) {
 			if after.MayGrant != before.MayGrant {
 				detail += " and may grant " + cmp.Or(after.MayGrant.String(), "none")
 			}
+
 			// Name the signers of the new grants that are in effect.
 			_, verdicts := sr.grants.Set().Explain(c)
 			for _, v := range verdicts {
@@ -84,6 +86,7 @@ func (sr *signedRecords) reportRoles(old *roles.Set) {
 			sr.emit(KindRoles, Info, peer, "%s", detail)
 		}
 	}
+
 	report(pki.ID{}, "this node ", sr.cfg.Chain)
 	for _, e := range sr.view.Entries() {
 		if e.Listed() && e.State != view.Evicted {

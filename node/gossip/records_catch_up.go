@@ -269,11 +269,13 @@ func (sr *signedRecords) countSynced(now time.Time, id pki.ID, kind RecordKind) 
 	peer.confirmed[kind] = peer.witness && sr.pullsFrom(id, kind).lacking == 0
 	peer.stopped = false
 	c.pending[id] = peer
+
 	newlyHeard := peer.synced.complete() && !heardBefore
 	if newlyHeard {
 		c.heard++
 		c.anyPeer = false
 	}
+
 	confirms := peer.confirmed.complete()
 	if confirms {
 		delete(c.pending, id)
@@ -285,6 +287,7 @@ func (sr *signedRecords) countSynced(now time.Time, id pki.ID, kind RecordKind) 
 			c.withGrants++
 		}
 	}
+
 	if newlyHeard || confirms {
 		sr.continueSurvey(now)
 	}

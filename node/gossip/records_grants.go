@@ -209,6 +209,7 @@ func (sr *signedRecords) grant(now time.Time, signed ...pki.Envelope) error {
 		} else if e.Key != sr.cfg.Genesis.Founder {
 			return errors.New("the grant was not signed by the founder key, or by this node with the right to nominate")
 		}
+
 		g, err := roles.Open(e, chain, sr.cfg.Genesis.Network())
 		switch {
 		case err != nil:
@@ -222,6 +223,7 @@ func (sr *signedRecords) grant(now time.Time, signed ...pki.Envelope) error {
 		}
 		list = append(list, g)
 	}
+
 	if !sr.grants.Fits(now, list) {
 		return errGrantsFull
 	}

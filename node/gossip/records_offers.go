@@ -108,12 +108,14 @@ func (sr *signedRecords) receiveOffer(now time.Time, from pki.ID, req PullReques
 	if req.Offered.counts()[req.Kind] == req.Total {
 		return sr.tables[req.Kind].take(now, from, req.Offered)
 	}
+
 	offer := sr.staged.find(awaitingOffer, from)
 	tooManyOffers := offer == nil && len(sr.staged.in(awaitingOffer)) >= maxOffers
 	otherKindUnfinished := offer != nil && offer.kind != req.Kind
 	if tooManyOffers || otherKindUnfinished || req.Total > maxOffered {
 		return false
 	}
+
 	if offer == nil {
 		offer = &stagedBatch{stage: awaitingOffer, from: from, since: now, kind: req.Kind}
 	} else {
@@ -122,6 +124,7 @@ func (sr *signedRecords) receiveOffer(now time.Time, from pki.ID, req PullReques
 	if offer.counts()[req.Kind] != req.Offset {
 		return false // a batch was lost or repeated, so the peer has to start over
 	}
+
 	offer.Rulings = append(offer.Rulings, req.Offered.Rulings...)
 	offer.Revocations = append(offer.Revocations, req.Offered.Revocations...)
 	offer.Grants = append(offer.Grants, req.Offered.Grants...)

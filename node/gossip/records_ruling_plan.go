@@ -58,6 +58,7 @@ func (sr *signedRecords) plan(now time.Time, req RuleRequest, reported []admissi
 		return access.Plan{}, access.Refusal(
 			"this node cannot evict or vouch for others because it is no longer a member: " + why)
 	}
+
 	plan, err := access.New(sr.facts(now, reported)).Plan(signer, req)
 	if why := sr.lostMembership(now); err == nil && len(plan.Rulings) == 0 && why != "" {
 		return plan, access.Refusal("this node is no longer a member and has not received the later evictions; " +
@@ -66,6 +67,7 @@ func (sr *signedRecords) plan(now time.Time, req RuleRequest, reported []admissi
 	if err != nil || len(plan.Rulings) == 0 {
 		return plan, err
 	}
+
 	keepsExpiry := slices.ContainsFunc(plan.Rulings, func(r pki.Ruling) bool { return r.KeepsExpiry })
 	if olderPeers := sr.host.PeersWithout(view.FeatureAdmissions); keepsExpiry && len(olderPeers) > 0 {
 		plan.Warnings = append(plan.Warnings, "these peers run an older version of g2g and will accept the kept members "+
@@ -88,12 +90,14 @@ func (sr *signedRecords) rule(now time.Time, signed ...pki.Envelope) error {
 	if sr.mode() == pki.Client {
 		return errClientRules
 	}
+
 	var list []rulings.Sealed
 	for _, e := range signed {
 		r, err := pki.OpenRuling(e, sr.cfg.Genesis.Network())
 		if err != nil {
 			return err
 		}
+
 		s := rulings.Sealed{Ruling: r, Statement: e}
 		switch r.Sealer {
 		case sr.cfg.Genesis.Founder:
@@ -102,11 +106,13 @@ func (sr *signedRecords) rule(now time.Time, signed ...pki.Envelope) error {
 		default:
 			return errors.New("the revocation record was not signed by the founder key or by this node")
 		}
+
 		if held, _ := sr.rulings.Held(r.Sealer, r); held.Version >= r.Version {
 			return errors.New("a newer revocation record already exists for this member or token")
 		}
 		list = append(list, s)
 	}
+
 	if _, err := sr.rulings.Displaces(now, list); err != nil {
 		return err
 	}

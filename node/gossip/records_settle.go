@@ -54,6 +54,7 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 				sr.pullRest(now, from, nil)
 			}
 		}
+
 		if len(list) == 0 {
 			return false, false
 		}
@@ -76,6 +77,7 @@ func (sr *signedRecords) settleRulings(now time.Time, from pki.ID, list []ruling
 		return len(taken) > 0, true
 	case onOfferEnd, onGrantsEnd, onTimeout: // the records wait no longer
 	}
+
 	mayPullGrants := why == onPush || why == onPullEnd
 	if mayPullGrants && sr.needsGrants(now, from, list) {
 		sr.pullGrantsFirst(now, from, list)

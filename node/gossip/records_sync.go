@@ -70,6 +70,7 @@ func (sr *signedRecords) compareTable(now, asOf time.Time, peer *view.Entry, kin
 		}
 		return
 	}
+
 	ours := table.hash()
 	if slices.Contains(accessKinds, kind) {
 		if theirs == ours || theirs == 0 {
@@ -84,6 +85,7 @@ func (sr *signedRecords) compareTable(now, asOf time.Time, peer *view.Entry, kin
 	if theirs == ours {
 		return
 	}
+
 	offered, ok := Records{}, theirs != 0
 	if table.shouldPull != nil {
 		offered, ok = table.shouldPull(now, peer, theirs)
@@ -151,6 +153,7 @@ func (sr *signedRecords) pulled(now time.Time, c *call, resp PullResponse) {
 		sr.offered(now, from, req, rest, len(resp.Wanted) > 0)
 		return
 	}
+
 	table, state := &sr.tables[resp.Kind], sr.pullsFrom(from, resp.Kind)
 	var changed bool
 	done := true
@@ -162,6 +165,7 @@ func (sr *signedRecords) pulled(now time.Time, c *call, resp PullResponse) {
 	if !done {
 		return
 	}
+
 	isLatestPull := !c.begun.Before(state.at) // otherwise, the response says nothing about state.hash
 	if changed {
 		// An offer follows only a pull that brings nothing, so a peer that wants one is asked again too.
@@ -176,6 +180,7 @@ func (sr *signedRecords) pulled(now time.Time, c *call, resp PullResponse) {
 			state.empty = [2]uint64{state.hash, table.hash()}
 		}
 	}
+
 	if state.lacking == state.hash && isLatestPull {
 		state.lacking = 0
 	}

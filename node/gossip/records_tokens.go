@@ -71,6 +71,7 @@ func (sr *signedRecords) nominate(now time.Time, req NominateRequest) (pki.Token
 	if why := sr.lostMembership(now); why != "" {
 		return pki.Token{}, pki.Nomination{}, access.Refusal("nominate: this node is no longer a member: " + why)
 	}
+
 	granted := req.Roles.Union(req.MayGrant)
 	if req.Standing || !granted.IsZero() {
 		network := access.New(sr.facts(now, nil))
@@ -79,14 +80,17 @@ func (sr *signedRecords) nominate(now time.Time, req NominateRequest) (pki.Token
 			return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w%s", err, sr.issuerAdvice())
 		}
 	}
+
 	if granted.IsZero() {
 		return sr.issueToken(now, req)
 	}
+
 	req.NoNominate = req.MayGrant.IsZero()
 	token, n, err := sr.issueToken(now, req)
 	if err != nil {
 		return token, n, err
 	}
+
 	g := pki.Grant{
 		Token: token.ID(), Version: pki.Ruling{}.Next(now), Name: req.Label, Roles: req.Roles, MayGrant: req.MayGrant,
 		Until: cmp.Or(token.Ends(), n.NotAfter), // see keepGrant

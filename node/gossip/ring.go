@@ -27,11 +27,13 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	if now.Before(m.ring.next) || m.mode() != pki.Server || m.busy(now) {
 		return
 	}
+
 	previous := m.ring
 	m.ring = ring{next: now.Add(m.cfg.Interval - 2*roundSlack)} // rounds may come this early
 	if !m.Whole(now) {
 		return
 	}
+
 	e, quiet := m.successor()
 	for _, q := range quiet {
 		m.ring.quiet = append(m.ring.quiet, q.ID)
@@ -40,6 +42,7 @@ func (m *Machine) probeSuccessor(now time.Time) {
 			m.exchange(now, q.ID)
 		}
 	}
+
 	if e != nil {
 		m.ring.successor = e.ID
 		m.ring.answered = previous.answered && previous.successor == e.ID

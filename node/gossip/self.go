@@ -40,6 +40,7 @@ func (m *Machine) publish(now time.Time) error {
 	if m.ownRecord != nil && m.ownRecord.Epoch == m.own.Epoch {
 		certExpiry = m.ownRecord.LeafEnds
 	}
+
 	c, err := m.cfg.Seal(view.Contact{
 		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.LeafLife).Unix(),
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
@@ -50,6 +51,7 @@ func (m *Machine) publish(now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)
 	}
+
 	m.own.Sequence = sequence
 	m.ownRecord = c
 	m.pace.features = m.features(now)
@@ -57,6 +59,7 @@ func (m *Machine) publish(now time.Time) error {
 	m.distances.Quiet = m.quiet()
 	own := m.own
 	m.effects.Save.Own = &own
+
 	m.queue(now, m.ID())
 	if m.mode() == pki.Client && !m.left {
 		for _, id := range m.active.ids { // peers do not forward a client's member record

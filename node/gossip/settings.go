@@ -34,6 +34,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 	if err != nil {
 		return fmt.Errorf("configure: %w", err)
 	}
+
 	m.services = configured
 	m.cfg.Settings = s
 	m.reach.configure(oldConfig.Settings)
@@ -45,12 +46,14 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 			return fmt.Errorf("configure: %w", err)
 		}
 	}
+
 	m.view.Keep(s.DeadKeep)
 	m.view.Size(s.ViewSize)
 	m.reach.tendRelays(now)
 	if s.Gives != oldConfig.Gives {
 		m.announceGiving(now)
 	}
+
 	m.wake(now)
 	m.nextCheck = now
 	if soon := now.Add(m.jitteredInterval(now)); soon.Before(m.nextExchange) {

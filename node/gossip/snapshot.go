@@ -95,18 +95,21 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		At: now, Contact: m.ownRecord, Sequence: m.heartbeat.Sequence, Active: slices.Clone(m.active.ids), Observed: m.reach.observedHosts(),
 		Nominations: m.records.tokens.Nominations(), Rulings: m.records.rulings.All(),
 	}
+
 	s.MemberFrom, s.MemberUntil = m.Membership()
 	own := m.records.grants.Set().Of(m.cfg.Chain)
 	s.Roles, s.MayGrant = own.Roles, own.MayGrant
 	s.RolesSynchronized = m.RolesSynchronized()
 	s.Evicted = m.Evicted(now)
 	s.Missing = m.absent.missing(now)
+
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true
 	}
 	s.DataHash = m.dataHash
 	s.DataSync = m.overallDataSync()
 	s.Age = m.Beat(now).Age
+
 	evaluated := map[pki.ID]stale.Age{}
 	bound, ages := m.detector.Judgement()
 	s.Bound = bound
@@ -117,15 +120,18 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	for _, a := range ages {
 		evaluated[a.ID] = a
 	}
+
 	s.Groups = m.distances.Groups()
 	s.Floor = m.distances.Floor()
 	s.Order = m.Order(now)
+
 	paths := m.distances.Paths(now)
 	departed := m.absent.departed(now)
 	positions := map[pki.ID]int{}
 	for i, p := range s.Order {
 		positions[p.ID] = i + 1
 	}
+
 	for _, e := range m.view.Entries() {
 		if !e.Listed() {
 			continue
@@ -136,6 +142,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 		p.ShortLived = departed[e.Key]
 		s.Peers = append(s.Peers, p)
 	}
+
 	alive := m.aliveHash()
 	s.Disagree = lists.Filter(m.active.ids, func(id pki.ID) bool {
 		e := m.view.Get(id)
