@@ -59,10 +59,12 @@ func parseCachedAddress(key string, b []byte) (gossip.Address, error) {
 	if len(b) < 17 { // the timestamp, the minimum epoch and the number of addresses
 		return a, errTruncated
 	}
+
 	a.Heard = int64(binary.BigEndian.Uint64(b)) //nolint:gosec // checked below
 	a.MinEpoch = binary.BigEndian.Uint64(b[8:])
 	addressCount := int(b[16])
 	b = b[17:]
+
 	for range addressCount {
 		if len(b) < 2 {
 			return a, errTruncated
@@ -77,6 +79,7 @@ func parseCachedAddress(key string, b []byte) (gossip.Address, error) {
 	if err := checkCachedAddress(a); err != nil {
 		return a, damaged(bucketAddressCache, key, "%w", err)
 	}
+
 	switch len(b) {
 	case len(a.Chain):
 		copy(a.Chain[:], b)

@@ -54,11 +54,13 @@ func (d *Dir) Admissions(genesis pki.Genesis) (l admissions.Log, err error) {
 		if !ok || badTimestamp {
 			return errors.New("invalid checksum")
 		}
+
 		if first {
 			l.Since = int64(binary.BigEndian.Uint64(content)) //nolint:gosec // as saved
 			l.Rewrite = false
 			return nil
 		}
+
 		a, err := wire.ParseStoredAdmission(content, genesis)
 		if err == nil {
 			l.Records = append(l.Records, a.Record)

@@ -39,6 +39,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 	if has, err := d.hasNetwork(); err != nil || !has {
 		return nil, errors.Join(err, ErrNoNetwork)
 	}
+
 	for d.contains(fmt.Sprintf("archive-%d.db", unix)) { // from a network that was left in the same second
 		unix++
 	}
@@ -47,6 +48,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 		return nil, fmt.Errorf("copy %s to %s: %w", StateFile, stateCopy, err)
 	}
 	created := []string{filepath.Join(d.path, stateCopy)}
+
 	key, err := d.root.ReadFile(FounderFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -60,9 +62,11 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 		clear(key)
 		created = append(created, filepath.Join(d.path, founderCopy))
 	}
+
 	if err := d.update("archive", func(tx *bbolt.Tx) error { return dropNetwork(tx, founderCopy) }); err != nil {
 		return nil, err
 	}
+
 	for _, name := range networkFiles {
 		if slices.Contains(replayFiles, name) {
 			continue
@@ -72,6 +76,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 			created = append(created, filepath.Join(d.path, aside))
 		}
 	}
+
 	// Without an empty AdmissionsFile, the next start would report the record of admissions as incomplete.
 	return created, errors.Join(d.saveAdmissions(admissions.Log{Rewrite: true}), d.finishArchive())
 }
@@ -132,6 +137,7 @@ func (d *Dir) finishArchive() error {
 	if err != nil || founderCopy == "" {
 		return err
 	}
+
 	same, err := d.sameFiles(FounderFile, founderCopy)
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // already removed, or kept because there is no copy
@@ -148,6 +154,7 @@ func (d *Dir) finishArchive() error {
 			return err
 		}
 	}
+
 	return d.update("end of archive", func(tx *bbolt.Tx) error {
 		return tx.Bucket([]byte(bucketMeta)).Delete([]byte(keyArchived))
 	})

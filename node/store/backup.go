@@ -42,14 +42,17 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	if !member {
 		return ErrNoNetwork
 	}
+
 	m.ID = chain.Subject().ID().String()
 	m.Network = genesis.Network().String()
 	m.NetworkName = genesis.Name
+
 	if !opt.SkipSamples {
 		if err := d.samples.Verify(ctx); err != nil {
 			return err
 		}
 	}
+
 	files, err := d.readSmallFiles(genesis)
 	if err != nil {
 		return err
@@ -57,11 +60,13 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	if opt.SkipGrants {
 		delete(files, GrantsFile)
 	}
+
 	sources := map[string]io.Reader{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		m.Files = append(m.Files, BackupFile{name, int64(len(files[name]))})
 		sources[name] = bytes.NewReader(files[name])
 	}
+
 	if !opt.SkipSamples {
 		samples, err := d.samples.snapshot()
 		if err != nil {
@@ -73,6 +78,7 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 			sources[SamplesFile] = samples
 		}
 	}
+
 	if !m.Has(GrantsFile) {
 		m.Format = 1 // which earlier versions can restore
 	}
@@ -82,6 +88,7 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	if err := d.listLeftOut(&m); err != nil {
 		return err
 	}
+
 	return writeBackup(contextWriter{ctx, w}, m, sources)
 }
 
@@ -108,6 +115,7 @@ func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", StateFile, err)
 	}
+
 	// Load and Founder are called only to validate the files.
 	if _, err := d.Load(); err != nil {
 		return nil, err
@@ -115,6 +123,7 @@ func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 	if _, err := d.Founder(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+
 	files := map[string][]byte{StateFile: state.Bytes()}
 	for name := range backupLimits {
 		if name == StateFile || name == SamplesFile {
@@ -131,6 +140,7 @@ func (d *Dir) readSmallFiles(genesis pki.Genesis) (map[string][]byte, error) {
 			files[name] = data
 		}
 	}
+
 	// If a table had to be loaded from its second copy, back up that copy in its place. A table without an intact copy
 	// is backed up as it is.
 	for _, f := range tableFiles {

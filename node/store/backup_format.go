@@ -98,12 +98,14 @@ func writeBackup(w io.Writer, m BackupManifest, sources map[string]io.Reader) er
 	if err != nil {
 		return err
 	}
+
 	buffered := bufio.NewWriterSize(w, backupBuffer)
 	compressed, err := gzip.NewWriterLevel(buffered, gzip.BestSpeed)
 	if err != nil {
 		return err
 	}
 	archive := tar.NewWriter(compressed)
+
 	var sums []byte
 	add := func(name string, size int64, r io.Reader) error {
 		header := &tar.Header{Typeflag: tar.TypeReg, Name: backupPrefix + name, Size: size, Mode: 0o600, ModTime: m.Created}
@@ -117,6 +119,7 @@ func writeBackup(w io.Writer, m BackupManifest, sources map[string]io.Reader) er
 		sums = appendChecksum(sums, name, sum.Sum(nil))
 		return nil
 	}
+
 	manifest = append(manifest, '\n')
 	if err := add(backupManifest, int64(len(manifest)), bytes.NewReader(manifest)); err != nil {
 		return err
@@ -129,6 +132,7 @@ func writeBackup(w io.Writer, m BackupManifest, sources map[string]io.Reader) er
 	if err := add(backupChecksums, int64(len(sums)), bytes.NewReader(sums)); err != nil {
 		return err
 	}
+
 	if err := archive.Close(); err != nil {
 		return err
 	}
@@ -201,14 +205,17 @@ func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) 
 	if err != nil {
 		return m, err
 	}
+
 	b.archive = tar.NewReader(decompressed)
 	if m, err = b.manifest(); err != nil {
 		return m, err
 	}
+
 	for _, f := range m.Files {
 		if err := b.next(f.Name, f.Bytes); err != nil {
 			return m, err
 		}
+
 		sum := sha256.New()
 		contents := &watchedReader{Reader: io.TeeReader(b.archive, sum)}
 		if err := extract(f.Name, contents); err != nil {
@@ -218,6 +225,7 @@ func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) 
 		}
 		b.sums = appendChecksum(b.sums, f.Name, sum.Sum(nil))
 	}
+
 	if err := b.checksums(); err != nil {
 		return m, err
 	}
@@ -243,12 +251,14 @@ func (b *backupReader) manifest() (m BackupManifest, err error) {
 	case header.Typeflag != tar.TypeReg || header.Size > maxManifestFile:
 		return m, errors.New(backupManifest + " is too large or not a regular file")
 	}
+
 	text, err := io.ReadAll(b.archive)
 	if err != nil {
 		return m, err
 	}
 	sum := sha256.Sum256(text)
 	b.sums = appendChecksum(b.sums, backupManifest, sum[:])
+
 	// Unmarshal continues after a field of another type, which a later format may have.
 	err = json.Unmarshal(text, &m)
 	switch {

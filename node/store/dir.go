@@ -167,12 +167,14 @@ func (d *Dir) open() error {
 	case info.Size() == 0: // bbolt would treat it as a new database
 		return fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
+
 	if err := d.lockState(); err != nil {
 		return err
 	}
 	if err := d.checkSchema(); err != nil {
 		return err
 	}
+
 	if err := d.finishArchive(); err != nil {
 		return err
 	}

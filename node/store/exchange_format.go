@@ -225,11 +225,13 @@ func (a *answer) parse(item []byte) error {
 	if len(item) < 3 {
 		return errors.New("truncated record")
 	}
+
 	uint64Field := func(i int) uint64 { return binary.BigEndian.Uint64(item[1+8*i:]) }
 	kind := item[0]
 	// Only samples and tombstones have a version and a body. The other kinds ignore both variables.
 	e := entry{version: binary.BigEndian.Uint16(item[1:])}
 	body := item[3:]
+
 	switch {
 	case kind == itemLegacyEnd && len(item) == 1+8:
 		a.Cursor = uint64Field(0)

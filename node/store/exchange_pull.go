@@ -62,6 +62,7 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 		r.names = append(r.names, r.name(prefix, variant))
 		return true
 	}
+
 	err := s.inspect("build data request", now, func(t *sampleTx) (err error) {
 		switch {
 		case s.loading:
@@ -78,6 +79,7 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	encoded := r.encode()
 	p.last = *r
 	p.last.names = nil

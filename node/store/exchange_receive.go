@@ -34,6 +34,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	if len(a.groups) > 0 && p.last.kind != requestCompare {
 		return Accepted{}, fmt.Errorf("bucket hashes were not requested: %w", ErrItems)
 	}
+
 	const what = "store received data"
 	// apply runs f in a transaction, and then sweeps the samples that new manifests delete. The changes that f makes
 	// to the result count only if the transaction commits.
@@ -49,9 +50,11 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		took.Fresh += swept + delta
 		return err
 	}
+
 	if len(a.manifests)+len(a.entries) > 0 {
 		err = apply(func(t *sampleTx, took *Accepted) error { return t.accept(now, p.Peer, a, took) })
 	}
+
 	// EvictedAt may block, so each dispute is resolved in a transaction of its own after the call.
 	for _, m := range took.disputed[:min(len(took.disputed), maxDisputes)] {
 		var evicted time.Time
@@ -62,6 +65,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 			err = apply(func(t *sampleTx, took *Accepted) error { return t.resolve(now, m, evicted, took) })
 		}
 	}
+
 	var own holdings
 	if err == nil {
 		err = s.inspect(what, now, func(t *sampleTx) error {
@@ -73,6 +77,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	if err != nil {
 		return Accepted{Merged: took.Merged, Dropped: took.Dropped}, err // these changes take effect despite the error
 	}
+
 	// The answer holds only its ending, and the peer's cursor has not moved.
 	took.Stuck = len(items) == 1 && a.Cursor != 0 && a.Cursor == p.last.from
 	if !p.Legacy {
@@ -89,11 +94,13 @@ func (t *sampleTx) accept(now time.Time, from pki.ID, a answer, took *Accepted) 
 		return fmt.Errorf("received sample has %d values, but local samples have %d: %w",
 			a.dimension, t.stat.Dimension, ErrItems)
 	}
+
 	for _, m := range a.manifests {
 		if err := t.acceptManifest(now, m, took); err != nil {
 			return err
 		}
 	}
+
 	for _, e := range a.entries {
 		var changed bool
 		var err error
@@ -122,6 +129,7 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 	} else if e.version <= t.version(e.key) {
 		return false, nil
 	}
+
 	// The values change something if the sample is new, or if it is unlabeled and thus has a higher version.
 	changed = e.values != nil && (!t.holds(e.key) || !e.labeled)
 	if changed {
@@ -135,6 +143,7 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 			return false, err
 		}
 	}
+
 	// The label is stored only if the entry has one, and the sample is here and has none yet.
 	if _, labeled := t.label(e.key); labeled || !e.labeled || !t.holds(e.key) {
 		return changed, nil

@@ -28,12 +28,14 @@ func (t *sampleTx) walk(from uint64, only *rangeSet, f func(entry) bool) (cursor
 		versionKey, versionValue = versions.Seek(start)
 	}
 	seek(from)
+
 	// Merge the two sorted buckets. A key that is in both yields one entry.
 	for seen := 0; sampleKey != nil || versionKey != nil; seen++ {
 		order := cmp.Compare(len(versionKey), len(sampleKey)) // a cursor that has ended comes last
 		if sampleKey != nil && versionKey != nil {
 			order = bytes.Compare(sampleKey, versionKey)
 		}
+
 		e := entry{key: sampleKey}
 		if order >= 0 {
 			e.key = versionKey
@@ -48,6 +50,7 @@ func (t *sampleTx) walk(from uint64, only *rangeSet, f func(entry) bool) (cursor
 			}
 			sampleKey, sampleValue = samples.Next()
 		}
+
 		if seen == maxWalk {
 			return e.prefix()
 		}
@@ -59,6 +62,7 @@ func (t *sampleTx) walk(from uint64, only *rangeSet, f func(entry) bool) (cursor
 			seek(wanted)
 			continue
 		}
+
 		if e.values == nil && !isTombstone(e.version) {
 			continue
 		}
@@ -108,6 +112,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 	if err != nil {
 		return nil, err
 	}
+
 	limit -= len(ending{}.encode(r.kind)) + ItemFrame // reserved for the ending, which is always sent
 	// add appends an item to the answer, unless it is nil, and reports whether the walk should continue. The walk ends
 	// at the end of the requested range or at the size limit.
@@ -118,6 +123,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		if item == nil {
 			return true
 		}
+
 		limit -= len(item) + ItemFrame
 		if limit < 0 {
 			return false
@@ -125,6 +131,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		items = append(items, item)
 		return true
 	}
+
 	var end ending
 	var confirms bool // the request names this node's manifest
 	read := func(t *sampleTx) (err error) {
@@ -145,6 +152,7 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		}
 		return err
 	}
+
 	err = s.use("read data for peer", func(*Dir) error {
 		err := s.prepare(now)
 		if err == nil {
@@ -171,6 +179,7 @@ func (r *request) missing(e entry) []byte {
 			return nil
 		}
 	}
+
 	if r.kind == requestLegacy {
 		// The requester needs nothing if it has this version of the entry or the next one.
 		if r.has(prefix, e.version) || r.has(prefix, e.version+1) {
@@ -179,6 +188,7 @@ func (r *request) missing(e entry) []byte {
 		e.labeled = false
 		return e.encode()
 	}
+
 	// A tombstone matters only to a requester that has the sample without a label. A sample matters only to one that
 	// lacks the sample, or lacks the label that this node has.
 	switch hasUnlabeled := r.has(prefix, variantUnlabeled); {

@@ -84,6 +84,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 	if err := t.eachHeader(func(h manifest.Header, size int) { t.countManifest(h, size, +1) }); err != nil {
 		return err
 	}
+
 	ownManifest, err := t.manifest(t.index.Owner)
 	if err != nil {
 		return err
@@ -93,6 +94,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 		return err
 	}
 	live := ownManifest.Live.Minus(deleted)
+
 	firstSerial := nextVersion(ownManifest.Version, now)
 	nextSerial := firstSerial
 	c := t.bucket(bucketSamples).Cursor()
@@ -110,6 +112,7 @@ func (t *sampleTx) reindex(now time.Time) error {
 			nextSerial++
 		}
 	}
+
 	// The manifest is still right if no sample was labeled or deleted.
 	if nextSerial == firstSerial && len(deleted) == 0 {
 		return nil

@@ -36,6 +36,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 	if has, err := d.hasNetwork(); err != nil || has {
 		return cmp.Or(err, ErrHasNetwork)
 	}
+
 	identity, err := d.EnsureIdentity(random)
 	if err != nil {
 		return err
@@ -44,6 +45,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 	if err != nil {
 		return err
 	}
+
 	if _, err := d.root.Lstat(ConfigFile); errors.Is(err, fs.ErrNotExist) {
 		if err := d.writeAtomic(ConfigFile, false, contents(config)); err != nil {
 			return fmt.Errorf("write %s: %w", ConfigFile, err)
@@ -51,6 +53,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 	} else if err != nil {
 		return err
 	}
+
 	f, err := found(identity, founder)
 	if err != nil {
 		return err
@@ -58,6 +61,7 @@ func (d *Dir) found(random io.Reader, config []byte, found func(identity, founde
 	if err := d.checkMembership(f.Genesis, f.Chain); err != nil {
 		return err
 	}
+
 	return d.update("founding", func(tx *bbolt.Tx) error {
 		if err := putMembership(tx, f.Genesis, f.Chain); err != nil {
 			return err

@@ -103,6 +103,7 @@ func (l *Load) Add(sample []float32) error {
 		return l.err
 	}
 	l.dimension = len(sample)
+
 	// A stored sample consists of the load's number (8 bytes) and the values. Its key is the hash of the values.
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+valueSize*len(sample)), l.number)
 	for _, x := range sample {
@@ -111,11 +112,13 @@ func (l *Load) Add(sample []float32) error {
 		}
 		b = binary.BigEndian.AppendUint32(b, math.Float32bits(x))
 	}
+
 	key := sha256.Sum256(b[8:])
 	if _, repeated := l.seen[key]; repeated {
 		l.Duplicate++
 		return nil
 	}
+
 	l.seen[key] = struct{}{}
 	l.batch = append(l.batch, stagedSample{key, b})
 	if len(l.batch) >= l.s.batchSize(l.dimension) {
@@ -135,8 +138,10 @@ func (l *Load) flush() (err error) {
 		}
 		return nil
 	}
+
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
+
 	switch {
 	case l.s.inner == nil: // a dry run without a database
 		l.Added += len(l.batch)
@@ -149,6 +154,7 @@ func (l *Load) flush() (err error) {
 	if err != nil {
 		return inFile(err)
 	}
+
 	if l.own() > l.s.limits.samples {
 		return ErrFull
 	}
@@ -177,10 +183,12 @@ func (l *Load) stage(t *sampleTx, s stagedSample) error {
 		l.kept = append(l.kept, own.serial)
 		return nil
 	}
+
 	l.Added++
 	if l.opt.DryRun {
 		return nil
 	}
+
 	sample, err := sampleOf(key, s.value)
 	if err != nil {
 		return err
@@ -191,6 +199,7 @@ func (l *Load) stage(t *sampleTx, s stagedSample) error {
 	if err := l.s.scan.stage(key, sample); err != nil {
 		return err
 	}
+
 	l.stagedHash ^= hashOf(key)
 	l.prefixes = append(l.prefixes, binary.BigEndian.Uint64(key))
 	if err := l.label(t, key); err != nil {
@@ -214,20 +223,24 @@ func (l *Load) Commit() (Stat, error) {
 	if l.err != nil {
 		return Stat{}, errors.Join(fmt.Errorf("load data: %w", l.err), l.Abort())
 	}
+
 	l.ended = true
 	l.err = errors.New("the data load has already finished")
 	l.seen = nil
 	if l.opt.Replace {
 		l.Removed = max(0, l.before.Count-l.before.Received-len(l.kept))
 	}
+
 	predicted, displaced := l.predict()
 	if l.opt.DryRun {
 		l.Displaced = displaced
 		return predicted, nil
 	}
+
 	l.s.mu.Lock()
 	defer l.s.mu.Unlock()
 	l.s.loading = false
+
 	var stat Stat
 	err := l.s.write("load", l.now, l.decide)
 	if err != nil {
@@ -239,6 +252,7 @@ func (l *Load) Commit() (Stat, error) {
 	if err != nil {
 		return Stat{}, fmt.Errorf("load data: %w", inFile(err))
 	}
+
 	l.Displaced = displaced
 	return stat, nil
 }
@@ -259,6 +273,7 @@ func (l *Load) decide(t *sampleTx) error {
 			return err
 		}
 	}
+
 	own, err := t.manifest(t.index.Owner)
 	if err != nil {
 		return err
@@ -269,12 +284,14 @@ func (l *Load) decide(t *sampleTx) error {
 	if l.opt.Replace {
 		live = manifest.SetOf(l.kept).With(manifest.Run{From: l.first, To: l.next})
 	}
+
 	// A load that adds nothing signs too, because peers may hold a deletion that the file has missed.
 	if l.opt.Replace || l.Added+l.Duplicate > 0 {
 		if err := t.signChange(l.next, live, l.opt.Replace); err != nil {
 			return err
 		}
 	}
+
 	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
 }
 

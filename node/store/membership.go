@@ -51,6 +51,7 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	case chainBytes == nil:
 		return pki.Genesis{}, pki.Chain{}, fmt.Errorf("%w: the admission chain is missing", ErrDamaged)
 	}
+
 	// Copy the input, because pki retains it beyond the transaction.
 	genesis, err := pki.ParseGenesis(bytes.Clone(genesisBytes))
 	if err != nil {
@@ -59,6 +60,7 @@ func membership(tx *bbolt.Tx) (pki.Genesis, pki.Chain, error) {
 	if id := genesis.Network(); !bytes.Equal(networkID, id[:]) {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketMeta, keyMember, "stored network ID does not match %s", id)
 	}
+
 	chain, err := pki.VerifyChain(bytes.Clone(chainBytes), genesis)
 	if err != nil {
 		return pki.Genesis{}, pki.Chain{}, damaged(bucketNetwork, keyChain, "%w", err)

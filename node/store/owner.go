@@ -85,6 +85,7 @@ func CheckReadable(path string, names ...string) error {
 	if len(denied) == 0 {
 		return nil
 	}
+
 	files := strings.Join(paths, " ")
 	remedy := fmt.Sprintf("as root, run chown %d %s && chmod 600 %[2]s", os.Geteuid(), files)
 	owner := NodeOwner(path).User

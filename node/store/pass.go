@@ -37,6 +37,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		time.Sleep(lockPoll)
 	}
 	defer s.mu.Unlock()
+
 	err = s.locked("scan data", func(*Dir) error {
 		// A full disk must not stop the heartbeats of a node whose samples are readable.
 		if err := s.prepare(time.Now()); err != nil && !errors.Is(err, ErrNoRoom) {
@@ -54,6 +55,7 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		s.suspect.Store(true)
 		return signature.Sum{}, err
 	}
+
 	s.last.Store(&passResult{s.steps.Load(), sum})
 	return sum, nil
 }

@@ -120,6 +120,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.lockTarget(); err != nil {
 		return Restored{}, err
 	}
+
 	protected := !opt.Replace && !r.interrupted
 	for _, name := range []string{IdentityFile, SamplesFile} {
 		if protected && r.target.has(name) {
@@ -129,6 +130,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.target.sweep(); err != nil {
 		return Restored{}, err
 	}
+
 	// The backup is extracted and validated in a subdirectory, so a bad one replaces none of the target's files.
 	staging := temporaryName("restore")
 	defer func() { _ = root.RemoveAll(staging) }()
@@ -139,11 +141,13 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err := r.stage(ctx, archive); err != nil {
 		return Restored{}, err
 	}
+
 	// This check needs the backup's network, which is known only after staging.
 	if protected && r.target.has(FounderFile) && !r.isFounder(r.target) {
 		return Restored{}, fmt.Errorf("%w: %s is not the founder key of the backup's network",
 			ErrOccupied, filepath.Join(path, FounderFile))
 	}
+
 	if err := context.Cause(ctx); err != nil {
 		return Restored{}, err
 	}
@@ -222,10 +226,12 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+
 	saved, err := r.validate(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot use the backup: %w", err)
 	}
+
 	// Errors mean that the target is empty or damaged, which is what a restore is for.
 	var newer gossip.Saved
 	if identity, err := r.target.Identity(); err == nil && identity.Key() == r.identity.Key() {
@@ -236,12 +242,14 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 			newer, _ = r.target.Load()
 		}
 	}
+
 	if err := r.revokeTokens(saved.Nominations, newer.Nominations); err != nil {
 		return err
 	}
 	if err := errors.Join(r.mergeTables(), r.mergeAdmissions(), r.markRestored()); err != nil {
 		return err
 	}
+
 	r.compareConfig()
 	return errors.Join(r.staging.samples.close(), r.staging.closeState())
 }

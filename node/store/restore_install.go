@@ -41,6 +41,7 @@ func (r *restore) install(staging string) error {
 			return fmt.Errorf("cannot replace %s because it is mounted as a single file; restore without that mount", path)
 		}
 	}
+
 	// The marker database takes the place of state.db while the files are replaced, so that no node can start.
 	marker := newDir(r.staging.path, r.staging.root)
 	defer func() { _ = marker.closeState() }()
@@ -50,9 +51,11 @@ func (r *restore) install(staging string) error {
 	if err := marker.openState(markerFile); err != nil { // its lock takes over from that of the target
 		return err
 	}
+
 	if err := r.protectTarget(); err != nil {
 		return err
 	}
+
 	err := r.keepPrevious(slices.Concat(added, removed))
 	if err == nil {
 		if runtime.GOOS == "windows" { // Windows cannot rename a mapped file, which also protects a running node
@@ -66,6 +69,7 @@ func (r *restore) install(staging string) error {
 		}
 		return err
 	}
+
 	if err := r.replaceFiles(staging, added, removed); err != nil {
 		return fmt.Errorf("%w; the node cannot start until a restore has succeeded", err)
 	}
@@ -131,6 +135,7 @@ func (r *restore) keepPrevious(names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
+
 	base := "before-restore-" + r.now.UTC().Format("20060102T150405Z")
 	dir := base
 	for i := 2; r.target.has(dir); i++ {
@@ -142,6 +147,7 @@ func (r *restore) keepPrevious(names []string) error {
 	}
 	defer previous.Close()
 	r.Previous = previous.path
+
 	for _, name := range names {
 		if r.target.step("link %s", name) == nil && r.target.root.Link(name, filepath.Join(dir, name)) == nil {
 			continue
@@ -150,6 +156,7 @@ func (r *restore) keepPrevious(names []string) error {
 			return fmt.Errorf("keep the previous %s: %w", name, err)
 		}
 	}
+
 	return errors.Join(previous.syncDir(dir), r.target.syncDir(dir))
 }
 
@@ -185,6 +192,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 	if err := d.syncDir(markerFile); err != nil {
 		return err
 	}
+
 	for _, name := range removed { // first, while identity.key still shows whose they are
 		if err := d.step("remove %s", name); err != nil {
 			return err
@@ -193,6 +201,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 			return err
 		}
 	}
+
 	// state.db comes last, after a sync, because it makes the directory usable again.
 	for _, names := range [][]string{added, {StateFile}} {
 		for _, name := range names {

@@ -51,6 +51,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 	scanBefore := s.scan.clone()
 	committed := false
 	defer s.syncing.Store(nil)
+
 	err := s.inner.update(what, func(tx *bbolt.Tx) error {
 		tx.OnCommit(func() { committed = true })
 		t := &sampleTx{Tx: tx, s: s, day: dayOf(now)}
@@ -60,6 +61,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 		if err := t.createBuckets(); err != nil {
 			return err
 		}
+
 		if err := f(t); err != nil {
 			return err
 		}
@@ -222,10 +224,12 @@ func (t *sampleTx) remove(key []byte) error {
 	if err := t.unmarkReceived(key); err != nil {
 		return err
 	}
+
 	v := t.bucket(bucketSamples).Get(key)
 	if !committed(v, t.load) {
 		return nil
 	}
+
 	sample, err := sampleOf(key, v)
 	if err != nil {
 		return err
@@ -233,6 +237,7 @@ func (t *sampleTx) remove(key []byte) error {
 	if err := t.count(key, sample, (*signature.Sum).Remove); err != nil {
 		return err
 	}
+
 	if _, labeled := t.label(key); !labeled {
 		t.index.Unlabeled--
 	}

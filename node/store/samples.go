@@ -156,6 +156,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	if s.absent && !create {
 		return nil, nil
 	}
+
 	s.absent = false
 	d := &Dir{path: s.dir.path, root: s.dir.root}
 	info, err := d.root.Stat(SamplesFile)
@@ -164,6 +165,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 			s.absent = true
 			return nil, nil
 		}
+
 		s.syncing.Store(new(time.Now()))
 		err = d.createState(SamplesFile, samplesSchema, []string{bucketMeta, bucketSamples})
 		s.syncing.Store(nil)
@@ -178,6 +180,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	case info.Size() == 0: // bbolt would treat it as a new database
 		return nil, fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
+
 	if err := CheckReadable(d.path, SamplesFile); err != nil {
 		return nil, err
 	}
@@ -188,6 +191,7 @@ func (s *Samples) database(create bool) (*Dir, error) {
 	if err != nil {
 		return nil, errors.Join(err, d.closeState())
 	}
+
 	s.inner = d
 	// On a full disk the samples stay readable, and the next change tries again.
 	if err := s.settle(time.Now()); err != nil && !errors.Is(err, ErrNoRoom) {

@@ -26,6 +26,7 @@ func (d *Dir) Save(s gossip.Save) error {
 	if s.IsZero() {
 		return nil
 	}
+
 	for _, f := range tableFiles {
 		if !s.Changed[f.kind] {
 			continue
@@ -34,6 +35,7 @@ func (d *Dir) Save(s gossip.Save) error {
 			return err
 		}
 	}
+
 	if err := d.saveAdmissions(s.Admissions); err != nil {
 		return err
 	}
@@ -42,6 +44,7 @@ func (d *Dir) Save(s gossip.Save) error {
 			return fmt.Errorf("save state: %w", err)
 		}
 	}
+
 	// These come last, because a crash between either write and the delivery loses a broadcast.
 	if s.Changed[gossip.Broadcasts] {
 		if err := d.saveBroadcasts(s.Tables); err != nil {
@@ -90,6 +93,7 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 			return err
 		}
 	}
+
 	for _, n := range s.Nominations {
 		id := n.TokenID()
 		if err := put(tx, bucketNominations, string(id[:]), n.Sealed.AppendBinary(nil)); err != nil {
@@ -106,6 +110,7 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 			return err
 		}
 	}
+
 	if s.ReserveChanged {
 		if err := saveAddressCache(tx, s.Reserve); err != nil {
 			return err
@@ -116,6 +121,7 @@ func save(tx *bbolt.Tx, s gossip.Save) error {
 			return err
 		}
 	}
+
 	return checkCounts(tx, s)
 }
 
@@ -163,6 +169,7 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	if s.Services, err = loadServices(tx); err != nil {
 		return s, err
 	}
+
 	err = each(tx, bucketNominations, tokenKeySize, MaxNominations, func(key string, b []byte) error {
 		n, err := parseNomination(key, b, genesis)
 		s.Nominations = append(s.Nominations, n)
@@ -171,6 +178,7 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	err = each(tx, bucketClaims, claimKeySize, MaxClaims, func(key string, b []byte) error {
 		c, err := parseClaim(key, b)
 		s.Claims = append(s.Claims, c)
@@ -179,6 +187,7 @@ func load(tx *bbolt.Tx) (s gossip.Saved, err error) {
 	if err != nil {
 		return s, err
 	}
+
 	return s, each(tx, bucketAddressCache, len(pki.ID{}), MaxReserve, func(key string, b []byte) error {
 		a, err := parseCachedAddress(key, b)
 		s.Reserve = append(s.Reserve, a)

@@ -112,6 +112,7 @@ func (s *Samples) Verify(ctx context.Context) error {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
+
 		from := next
 		next = nil
 		err := s.use("verify samples", func(*Dir) error {

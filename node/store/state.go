@@ -65,10 +65,12 @@ func (d *Dir) createState(file string, schemaVersion uint32, buckets []string) e
 	if err := d.step("make %s", file); err != nil {
 		return err
 	}
+
 	db, err := openBolt(temporary, func(int) (*os.File, error) { return d.create(temporary) })
 	if err != nil {
 		return err
 	}
+
 	err = db.Update(func(tx *bbolt.Tx) error {
 		for _, name := range buckets {
 			if _, err := tx.CreateBucket([]byte(name)); err != nil {
@@ -80,6 +82,7 @@ func (d *Dir) createState(file string, schemaVersion uint32, buckets []string) e
 	if err := errors.Join(err, db.Close()); err != nil {
 		return err
 	}
+
 	if err := d.moveIntoPlace(temporary, file, false); err != nil {
 		// The other process may also have swept away the temporary file.
 		if _, statErr := d.root.Stat(file); statErr != nil {
@@ -114,6 +117,7 @@ func (d *Dir) openDatabase(file *os.File) error {
 		}
 		return file, err
 	}
+
 	err := guard(func() (err error) {
 		d.db, err = openBolt(filepath.Join(d.path, d.database), open)
 		return err
@@ -313,6 +317,7 @@ func checkNames(tx *bbolt.Tx) error {
 	if err != nil {
 		return err
 	}
+
 	for name := range keys {
 		if tx.Bucket([]byte(name)) == nil {
 			return fmt.Errorf("%w: bucket %s is missing", ErrDamaged, name)

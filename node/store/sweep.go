@@ -86,6 +86,7 @@ func (s *Samples) inBatches(
 				}
 			}
 			from = bytes.Clone(k)
+
 			for _, k := range keys {
 				if err := apply(t, k); err != nil {
 					return err
@@ -174,6 +175,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err != nil {
 		return false, damaged(bucketMeta, keyCommit, "%w", err)
 	}
+
 	excess := t.stat.Count + int(staged.Count()) - t.s.limits.samples //nolint:gosec // at most MaxSamples
 	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
@@ -182,6 +184,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if excess > 0 {
 		return false, t.evict(min(excess, t.s.batchSize(t.stat.Dimension)))
 	}
+
 	t.index.SampleHash ^= binary.BigEndian.Uint64(b)
 	if err := t.stat.Sum.Merge(staged); err != nil {
 		return false, err
@@ -189,6 +192,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err := t.s.scan.sum.Merge(t.s.scan.staged); err != nil {
 		return false, err
 	}
+
 	if err := t.setNumber(keyLoad, t.load+1); err != nil {
 		return false, err
 	}

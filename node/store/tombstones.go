@@ -94,6 +94,7 @@ func (t *sampleTx) trimTombstones() error {
 	if !t.indexed {
 		return nil
 	}
+
 	var entries [][2][]byte // key and value, collected first because deleting would disturb the cursor
 	c := t.bucket(bucketQueue).Cursor()
 	for k, v := c.First(); k != nil && t.index.Queued > int64(t.s.limits.tombstones); k, v = c.Next() {
@@ -103,10 +104,12 @@ func (t *sampleTx) trimTombstones() error {
 		entries = append(entries, [2][]byte{bytes.Clone(k), bytes.Clone(v)})
 		t.index.Queued--
 	}
+
 	for _, e := range entries {
 		if err := t.bucket(bucketQueue).Delete(e[0]); err != nil {
 			return err
 		}
+
 		key, queued := e[1][2:], binary.BigEndian.Uint16(e[1])
 		// The queue entry is obsolete if the sample has had another version since.
 		if stored, _ := parseVersion(t.bucket(bucketVersions).Get(key)); stored != queued {
