@@ -22,6 +22,7 @@ func (l *layout) warnOfHeader(first, body []record) {
 	if len(body) == 0 {
 		return
 	}
+
 	// A header such as 0,1,2 is clear if it has an empty cell, or if no row looks like it.
 	header := first[0]
 	isIntegers := func(r record) bool { return l.integers(r) != nil }
@@ -30,6 +31,7 @@ func (l *layout) warnOfHeader(first, body []record) {
 		l.warnings = append(l.warnings,
 			fmt.Sprintf("line %d is skipped as a header; to load it as a sample, use --no-header", header.line))
 	}
+
 	top, rest := body[0], body[1:]
 	if l.names != nil || l.counted || len(rest) == 0 {
 		return
@@ -38,6 +40,7 @@ func (l *layout) warnOfHeader(first, body []record) {
 	if !mayBeHeader {
 		return
 	}
+
 	advice := "use --header"
 	if l.skip > 0 {
 		advice = "remove the lines above it and use --header"
@@ -165,6 +168,7 @@ func (l *layout) warnOfGroups(body []record, separator rune) {
 			pointMayGroup = true
 		}
 	}
+
 	const format = "the %[1]s in %[2]s is read as a decimal separator; if it separates thousands, use --decimal %[3]s"
 	if strings.Contains(example, ",") {
 		l.warnings = append(l.warnings, fmt.Sprintf(format, DecimalComma, example, DecimalPoint))

@@ -124,6 +124,7 @@ func parseNumber(cell string, decimalCommas bool) (float32, error) {
 		}
 		x, err = strconv.ParseFloat(plain, 32)
 	}
+
 	switch {
 	case cell == "":
 		return 0, errors.New("missing value")

@@ -24,6 +24,7 @@ func (l *layout) checkErrorResponse(body []record) error {
 	if !l.json || l.names == nil || len(body) == 0 || l.vectors {
 		return nil
 	}
+
 	statusColumns := lists.Count(l.columns, func(c int) bool { return statusKey.MatchString(snakeCase(l.name(c))) })
 	oneRecord := len(body) == 1
 	onlyStatus := statusColumns > 0 && statusColumns == len(l.columns)
@@ -32,6 +33,7 @@ func (l *layout) checkErrorResponse(body []record) error {
 		if kindOf(cell) != words || slices.Contains([]string{"false", "[]", "{}"}, cell) {
 			continue
 		}
+
 		name := snakeCase(l.name(c))
 		isError := errorKey.MatchString(name) && (oneRecord || onlyStatus)
 		// Data can have a message column too, so that name needs more evidence.
@@ -42,6 +44,7 @@ func (l *layout) checkErrorResponse(body []record) error {
 			return &Refusal{why, downloadHint}
 		}
 	}
+
 	if oneRecord && onlyStatus {
 		return &Refusal{"the input is a status response, not data", downloadHint}
 	}
@@ -132,10 +135,12 @@ func splitVector(records []record, decimalCommas bool) int {
 			_, err := parseNumber(r.cells[c], decimalCommas)
 			return err == nil
 		}
+
 		for c, cell := range r.cells {
 			if kindOf(cell) != words || isWholeList(strings.TrimSpace(cell)) {
 				continue
 			}
+
 			cell = scalarCall.ReplaceAllString(strings.TrimSpace(cell), "$1")
 			nextEndsVector := c+1 < len(r.cells) && vectorEnd.MatchString(strings.TrimSpace(r.cells[c+1]))
 			startsVector := vectorStart.MatchString(cell) && (isNumber(c+1) || nextEndsVector)
@@ -147,6 +152,7 @@ func splitVector(records []record, decimalCommas bool) int {
 			}
 		}
 	}
+
 	if 2*found < len(records) {
 		return -1
 	}

@@ -170,6 +170,7 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 	if err != nil {
 		return Report{}, err
 	}
+
 	raw := bufio.NewReaderSize(in, 64<<10)
 	head, err := raw.Peek(fvecsPeek)
 	if errors.Is(err, io.EOF) {
@@ -178,6 +179,7 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 	} else if err != nil {
 		return Report{}, fmt.Errorf("read data: %w", err)
 	}
+
 	var m matrix
 	extension := strings.ToLower(filepath.Ext(o.Name))
 	refusal := checkMagic(head)
@@ -199,6 +201,7 @@ func readFormat(in *gapReader, o Options, yield func([]float32) error) (Report, 
 	if err != nil {
 		return Report{}, err
 	}
+
 	return m.read(o, yield)
 }
 
@@ -209,6 +212,7 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	if err != nil {
 		return Report{}, err
 	}
+
 	first, err := firstRecords(records)
 	if err != nil {
 		return Report{}, err
@@ -217,6 +221,7 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	if err != nil {
 		return Report{}, err
 	}
+
 	p := &reader{layout: l, yield: yield, commas: o.Decimal == DecimalComma}
 	p.Dimension = o.Dimension
 	p.Header = l.skip > 0
@@ -228,6 +233,7 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	if l.json {
 		p.Format = FormatJSON
 	}
+
 	err = p.all(first[l.skip:], records)
 	p.Warnings = append(p.Warnings, p.totals.warnings()...)
 	if warning != "" {
@@ -239,6 +245,7 @@ func readText(raw io.Reader, o Options, yield func([]float32) error) (Report, er
 	if p.comments > 0 {
 		p.LeftOut = append(p.LeftOut, fmt.Sprintf("comment lines (%d)", p.comments))
 	}
+
 	if err == nil {
 		err = p.checkCount(o)
 	}
@@ -399,6 +406,7 @@ func (p *reader) row(cells []string) ([]float32, *Fault) {
 			return nil, p.errorAt(c, fmt.Errorf("unexpected value %s in a column that is empty in earlier rows", quoted(cells[c])))
 		}
 	}
+
 	sample := make([]float32, len(p.columns))
 	for i, c := range p.columns {
 		x, err := parseNumber(cells[c], p.decimalCommas)

@@ -57,6 +57,7 @@ func openFvecs(in *bufio.Reader, head []byte) (matrix, error) {
 	case holdsIntegers(head[4:min(len(head), 4+4*int(dimension))]):
 		return matrix{}, errIntegerVecs
 	}
+
 	buf := make([]byte, 4+4*dimension)
 	rowNumber := 0
 	next := func(row []float64) error {
@@ -71,10 +72,12 @@ func openFvecs(in *bufio.Reader, head []byte) (matrix, error) {
 		case err != nil:
 			return truncated(err, "row %d has %d of %d bytes", rowNumber, got, len(buf))
 		}
+
 		for i := range row {
 			row[i] = float64(math.Float32frombits(binary.LittleEndian.Uint32(buf[4+4*i:])))
 		}
 		return nil
 	}
+
 	return matrix{format: FormatFvecs, width: int(dimension), next: next}, nil
 }

@@ -73,6 +73,7 @@ func (l *layout) warnOfKeys(values [][]float64) {
 			others = append(others, c)
 		}
 	}
+
 	advice := "select the columns with --columns"
 	if len(others) > 0 {
 		advice = "to load only the other columns, use --columns " + ranges(others)

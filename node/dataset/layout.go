@@ -43,18 +43,21 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 		l.names = v.names
 		l.width = max(l.width, len(v.names))
 	}
+
 	// An early JSON object has no cells for the keys that only later objects introduced, so pad it.
 	for i, r := range first {
 		if n := len(l.names) - len(r.cells); n > 0 && r.problem == "" {
 			first[i].cells = slices.Concat(r.cells, make([]string, n))
 		}
 	}
+
 	l.fractions = slices.ContainsFunc(first, func(r record) bool {
 		return slices.ContainsFunc(r.cells, func(cell string) bool { return !isWhole(cell) && kindOf(cell) == number })
 	})
 	if separator != 0 && !o.NoHeader {
 		l.header(first, o.Header)
 	}
+
 	// The columns are judged only by the rows that have the usual width.
 	body := slices.DeleteFunc(slices.Clone(first[l.skip:]), func(r record) bool { return len(r.cells) != l.width || isComment(r, l.width) })
 	candidates, err := l.choose(body, separator, o)
@@ -64,6 +67,7 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 	if err != nil {
 		return l, err
 	}
+
 	switch {
 	case len(l.columns) == 0:
 		return l, noNumbers(first)
@@ -84,12 +88,14 @@ func detectLayout(first []record, from source, separator rune, o Options) (layou
 		l.warnOfWidth(first[:l.skip], body)
 		l.reorder(o.Order)
 	}
+
 	if separator != 0 && !o.Header && !o.NoHeader {
 		l.warnOfHeader(first, body)
 	}
 	if o.Decimal == "" {
 		l.warnOfGroups(body, separator)
 	}
+
 	err = l.checkDimension(o.Dimension)
 	return l, err
 }
@@ -146,6 +152,7 @@ func (l *layout) header(first []record, forced bool) {
 	if forced {
 		l.skip = max(l.skip, min(1, len(first)))
 	}
+
 	// Of the header rows that have the table's width, the one with the most names supplies them.
 	mostNamed := 0
 	for _, r := range first[:l.skip] {
@@ -159,6 +166,7 @@ func (l *layout) header(first []record, forced bool) {
 			l.names, mostNamed = names, named
 		}
 	}
+
 	if l.skip > 0 {
 		l.leftOut = append(l.leftOut, "header in "+lines(first[0].line, first[l.skip-1].line))
 	}
@@ -184,6 +192,7 @@ func (l *layout) isHeaderRow(r record, index int) bool {
 	if index == 0 && l.isCounts(r) {
 		return true
 	}
+
 	var numbers []string
 	for _, cell := range r.cells {
 		switch kindOf(cell) {
@@ -201,6 +210,7 @@ func (l *layout) isHeaderRow(r record, index int) bool {
 			}
 		}
 	}
+
 	if numbers == nil {
 		return true
 	}
@@ -274,6 +284,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 	if err != nil {
 		return nil, err
 	}
+
 	for _, c := range l.orAll(chosen) {
 		switch cellKind := columnKind(body, c); {
 		case cellKind == vector:
@@ -307,6 +318,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 			numeric = append(numeric, c)
 		}
 	}
+
 	// Several lists may be the parts of one wrapping JSON object, for which there is a more helpful
 	// error.
 	if len(vectors) > 1 && chosen == nil && axisName.MatchString(snakeCase(l.name(vectors[0]))) {
@@ -318,6 +330,7 @@ func (l *layout) choose(body []record, separator rune, o Options) (candidates []
 	if len(vectors) > 1 || choseVectorAndNumbers {
 		return nil, &Refusal{fmt.Sprintf("columns %s and %s both contain vectors", l.title(vectors[0]), l.title(append(vectors, numeric...)[1])), "choose one with --columns"}
 	}
+
 	l.columns = numeric
 	if len(vectors) == 1 {
 		l.selectVector(vectors[0], numeric)
@@ -410,11 +423,13 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 	if text == "" {
 		return nil, nil
 	}
+
 	choose := func(c int) {
 		if !slices.Contains(chosen, c) {
 			chosen = append(chosen, c)
 		}
 	}
+
 	for _, part := range strings.Split(text, ",") {
 		part = strings.TrimSpace(part)
 		from, to, isRange := strings.Cut(part, "-")
@@ -423,6 +438,7 @@ func (l *layout) parseColumns(text string) (chosen []int, err error) {
 		}
 		low, lowErr := strconv.Atoi(from)
 		high, highErr := strconv.Atoi(to)
+
 		switch namedColumn := slices.Index(l.names, part); {
 		case lowErr == nil && highErr == nil && 1 <= low && low <= high && high <= l.width:
 			for c := low - 1; c < high; c++ {

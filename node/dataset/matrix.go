@@ -26,6 +26,7 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 		return p.Report, err
 	}
 	p.Columns = p.used()
+
 	row := make([]float64, m.width)
 	firstValues := make([][]float64, m.width) // by column, for the warnings about IDs and timestamps
 	for rowNumber := 1; ; rowNumber++ {
@@ -34,11 +35,13 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 		} else if err != nil {
 			return p.Report, err
 		}
+
 		if rowNumber <= sniffRecords {
 			for c, x := range row {
 				firstValues[c] = append(firstValues[c], x)
 			}
 		}
+
 		sample, bad := narrow(row, p.columns)
 		if bad != nil {
 			bad.Line, bad.Binary = rowNumber, true
@@ -47,6 +50,7 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 			return p.Report, err
 		}
 	}
+
 	if o.Columns == "" {
 		p.warnOfKeys(firstValues)
 	}

@@ -75,6 +75,7 @@ func readNpyHeader(in io.Reader) (header string, offset int64, err error) {
 	if _, err := io.ReadFull(in, prefix[:8]); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
 	}
+
 	var prefixSize int64
 	switch prefix[6] { // the major version decides the size of the length field
 	case 1:
@@ -84,6 +85,7 @@ func readNpyHeader(in io.Reader) (header string, offset int64, err error) {
 	default:
 		return "", 0, &Refusal{fmt.Sprintf(".npy version %d.%d is not supported", prefix[6], prefix[7]), astypeHint}
 	}
+
 	if _, err := io.ReadFull(in, prefix[8:prefixSize]); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
 	}
@@ -91,6 +93,7 @@ func readNpyHeader(in io.Reader) (header string, offset int64, err error) {
 	if length > maxNpyHeader {
 		return "", 0, errNpyHeader
 	}
+
 	text := make([]byte, length)
 	if _, err := io.ReadFull(in, text); err != nil {
 		return "", 0, truncated(err, "the .npy header is incomplete")
@@ -232,14 +235,17 @@ func (a npyArray) columnMajor(in *bufio.Reader, file *io.SectionReader) (func([]
 	if err != nil {
 		return nil, err
 	}
+
 	size := int64(a.size)
 	blockRows := min(a.rows, maxTransposed/8/(int64(a.width)*size))
 	block := make([]byte, blockRows*int64(a.width)*size)
 	rowsRead := int64(0)
+
 	return func(row []float64) error {
 		if rowsRead == a.rows {
 			return io.EOF
 		}
+
 		rowInBlock := rowsRead % blockRows
 		for c := range row {
 			column := block[int64(c)*blockRows*size:]
@@ -276,6 +282,7 @@ func (a npyArray) randomAccess(in io.Reader, file *io.SectionReader) (io.ReaderA
 		}
 		values = io.NewSectionReader(bytes.NewReader(all), 0, int64(len(all)))
 	}
+
 	switch got := values.Size(); {
 	case got < want:
 		return nil, truncated(io.EOF, "its header declares %d bytes of values, but it has %d", want, got)

@@ -55,6 +55,7 @@ func inspect(cell string) packing {
 	if cell == "" || interval.MatchString(cell) {
 		return packing{}
 	}
+
 	if texts, bracketed := splitList(cell); len(texts) > 1 && isNumbers(texts) {
 		p := packing{length: len(texts), fractions: slices.ContainsFunc(texts, isFraction), readable: true}
 		if bracketed || p.fractions || p.length >= minBareIntegers {
@@ -62,10 +63,12 @@ func inspect(cell string) packing {
 		}
 		return packing{}
 	}
+
 	var value any
 	if (cell[0] == '{' || cell[0] == '[') && json.Unmarshal([]byte(cell), &value) == nil {
 		return inspectJSON(value)
 	}
+
 	var p packing
 	switch {
 	case strings.IndexByte("[({<", cell[0]) >= 0 || callPrefix.MatchString(cell) || strings.HasPrefix(cell, "list"):
@@ -176,6 +179,7 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 	if depth > maxNesting {
 		return
 	}
+
 	// add counts an element toward the vector at this path, if it is a number or a string that holds
 	// one.
 	add := func(element any, readable bool) {
@@ -193,6 +197,7 @@ func findVectors(value any, at packing, depth int, found map[string]packing) {
 			found[at.filter] = p
 		}
 	}
+
 	switch value := value.(type) {
 	case string:
 		named := len(at.keys) > 0 && vectorName.MatchString(snakeCase(at.keys[len(at.keys)-1]))
@@ -262,17 +267,20 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 	filled := 0
 	packed := 0
 	certain := false
+
 	for _, r := range body {
 		cell := strings.TrimSpace(r.cells[c])
 		if isMissing(cell) {
 			continue
 		}
 		filled++
+
 		p := inspectNamed(cell, namedLikeVector)
 		if p.length == 0 {
 			continue
 		}
 		packed++
+
 		// Fractions under a name like "embedding", in JSON or in a plain list are certainly a vector, even if
 		// most records have an error message or nothing instead.
 		if p.fractions && !certain {
@@ -285,6 +293,7 @@ func (l *layout) candidateIn(body []record, c int) (candidate, bool) {
 			found.packing = p
 		}
 	}
+
 	return found, certain || 2*packed > filled
 }
 
@@ -307,6 +316,7 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 	if l.vectors {
 		return l.checkRivals(body, candidates)
 	}
+
 	candidates = slices.DeleteFunc(candidates, func(c candidate) bool {
 		minor := c.isMinor(len(l.columns))
 		if minor {
@@ -317,12 +327,14 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 	if len(candidates) == 0 {
 		return nil
 	}
+
 	best := candidates[0]
 	for _, c := range candidates {
 		if c.outranks(best.packing) {
 			best = c
 		}
 	}
+
 	outweighsColumns := best.fractions && best.length > len(l.columns)
 	obvious := len(l.columns) == 0 || outweighsColumns
 	if l.json && len(body) == 1 && len(candidates) > 1 && !strings.Contains(best.filter, "[]") {
@@ -334,6 +346,7 @@ func (l *layout) resolve(body []record, candidates []candidate) error {
 	if len(candidates) > 1 || !best.readable || !obvious {
 		return l.refuseCandidate(best)
 	}
+
 	// The best candidate is the data, so its column no longer counts as skipped text.
 	l.leftOut = slices.DeleteFunc(l.leftOut, func(text string) bool { return text == "text in column "+l.title(best.column) })
 	l.labels = slices.ContainsFunc(l.leftOut, func(text string) bool { return strings.HasPrefix(text, "text in") })

@@ -24,6 +24,7 @@ func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
 		text := bufio.NewReaderSize(bytes.NewReader(head), len(head)+1)
 		tables[separator], _ = firstRecords(&table{text: text, separator: separator, quoting: quoting})
 	}
+
 	isBracketed := func(cell string) bool {
 		texts, bracketed := splitList(strings.TrimSpace(cell))
 		isList := bracketed && len(texts) > 2 && isNumbers(texts)
@@ -33,11 +34,13 @@ func findSeparator(head []byte, quoting Quoting) (found, rival rune) {
 	if separator, ok := keepingWhole(tables, 1, isBracketed); ok {
 		return separator, 0
 	}
+
 	// Next comes the one that makes the best table of numbers, unless it cuts through a vector.
 	best, rival := bestShape(tables)
 	if best.numbers > 0 && splitVector(tables[best.separator], best.separator != ',') < 0 {
 		return best.separator, rival
 	}
+
 	// Last, look for one that leaves vectors in other notations intact.
 	isPacked := func(cell string) bool {
 		p := inspect(cell)
@@ -86,6 +89,7 @@ func shapeOf(records []record, separator rune) shape {
 				s.quoted += string(other)
 			}
 		}
+
 		numbers, fractions := 0, 0
 		for _, cell := range r.cells {
 			if _, err := parseNumber(cell, separator != ','); err == nil || isVector(cell) || isGrouped(cell) {
@@ -95,6 +99,7 @@ func shapeOf(records []record, separator rune) shape {
 				}
 			}
 		}
+
 		switch {
 		case isComment(r, s.width):
 		case numbers > 0 && len(r.cells) == s.width && s.width > 1: // a regular row

@@ -75,6 +75,7 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 		}
 		return record{cells: strings.Split(text, string(t.separator))}, 1
 	}
+
 	text = t.trim(text)
 	lines = 1
 	for more := true; more; {
@@ -91,6 +92,7 @@ func (t *table) split(text string, quotes bool) (r record, lines int) {
 				return record{problem: "unterminated quoted field; if quotes are ordinary characters, use --quoting none"}, lines
 			}
 		}
+
 		unquoted, text, more = t.cutCell(text)
 		r.cells = append(r.cells, cell+strings.TrimSpace(unquoted))
 	}

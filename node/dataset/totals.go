@@ -85,6 +85,7 @@ func (t *totals) warnings() []string {
 			t.sum(row)
 		}
 	}
+
 	// The first row may be a summary too, so take it out of the sums and compare it with the rest.
 	for i, x := range t.first.sample {
 		t.columns[i].sum -= float64(x)
@@ -93,9 +94,11 @@ func (t *totals) warnings() []string {
 	if t.summarizes(t.first, false) {
 		found = append(found, t.first.line)
 	}
+
 	if len(found) == 0 {
 		return nil
 	}
+
 	slices.Sort(found)
 	others := ""
 	if len(found) > 1 {
@@ -112,6 +115,7 @@ func (t *totals) summarizes(row tableRow, isLast bool) bool {
 	if t.n < minSummed {
 		return false
 	}
+
 	// maxRounding limits the unit to which a summary may be rounded. Without a label it is below 1, because
 	// in a column of small integers an ordinary value often equals the rounded mean.
 	maxChance, maxRounding := 1e-5, 0.1
@@ -120,6 +124,7 @@ func (t *totals) summarizes(row tableRow, isLast bool) bool {
 	} else if isLast {
 		maxChance = 1e-3
 	}
+
 	n := float64(t.n)
 	chance := 1.0 // estimated probability that an ordinary row comes as close in all columns so far
 	for i, c := range t.columns {
@@ -128,6 +133,7 @@ func (t *totals) summarizes(row tableRow, isLast bool) bool {
 		step := min(shown, lastPlace(t.first.sample[i]), lastPlace(float32(c.low)), lastPlace(float32(c.high)))
 		noise := 1e-6 * max(math.Abs(x), -c.low, c.high) // of float32
 		offSum, offMean := math.Abs(x-c.sum), math.Abs(x-c.sum/n)
+
 		switch {
 		case x != 0 && offSum <= (min(shown, maxRounding)+step*math.Sqrt(n))/2+noise:
 			// The value is the sum, allowing for the rounding of each term too.
@@ -140,6 +146,7 @@ func (t *totals) summarizes(row tableRow, isLast bool) bool {
 			chance *= min(1, 3*max(2*offMean, step)/(c.high-c.low))
 		}
 	}
+
 	return chance < maxChance
 }
 

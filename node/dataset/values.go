@@ -34,16 +34,19 @@ func (v *values) next() (record, error) {
 	if err != nil {
 		return record{}, err
 	}
+
 	r := record{line: v.line}
 	if c != '[' && c != '{' {
 		r.problem = fmt.Sprintf("expected a JSON array or object, found %q", c)
 		return r, v.skipLine()
 	}
+
 	text, problem, err := v.value(c)
 	if err != nil || problem != "" {
 		r.problem = problem
 		return r, err
 	}
+
 	if c == '[' {
 		r.cells, r.problem = array(text)
 	} else {
@@ -129,6 +132,7 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		if err != nil {
 			return "", "", err
 		}
+
 		switch {
 		case escaped:
 			escaped = false
@@ -142,6 +146,7 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		case c == ']' || c == '}':
 			depth--
 		}
+
 		all = append(all, c)
 		if len(all) > MaxRecord {
 			return "", "", recordTooLong(startLine,
@@ -170,6 +175,7 @@ func (v *values) object(text string) (cells []string, problem string) {
 	if _, err := d.Token(); err != nil {
 		return nil, notJSON(err)
 	}
+
 	cells = make([]string, len(v.names))
 	for d.More() {
 		key, err := d.Token()
@@ -180,6 +186,7 @@ func (v *values) object(text string) (cells []string, problem string) {
 		if err != nil {
 			return nil, notJSON(err)
 		}
+
 		name, _ := key.(string)
 		i, known := v.column[name]
 		switch {
