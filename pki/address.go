@@ -64,6 +64,7 @@ func splitAddress(s string) (host string, port uint16, err error) {
 	if err != nil || number == 0 || strconv.FormatUint(number, 10) != s[colon+1:] {
 		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", s[colon+1:])
 	}
+
 	host = s[:colon]
 	if inner, ok := strings.CutPrefix(host, "["); ok {
 		ip, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
@@ -73,6 +74,7 @@ func splitAddress(s string) (host string, port uint16, err error) {
 		}
 		return ip.String(), uint16(number), checkIP(ip)
 	}
+
 	if ip, err := netip.ParseAddr(host); err == nil {
 		if !ip.Is4() {
 			return "", 0, fmt.Errorf("an IPv6 address must be enclosed in brackets")
@@ -165,6 +167,7 @@ func (r *reader) address() string {
 	if r.err != nil {
 		return ""
 	}
+
 	// Encode the address again and compare that with the bytes that were read. For an invalid
 	// address, canonical stays empty and therefore differs.
 	var canonical writer

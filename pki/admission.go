@@ -171,6 +171,7 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 	if err != nil {
 		return Chain{}, fmt.Errorf("parse chain: %w", err)
 	}
+
 	network := genesis.Network()
 	var prefix [sha256.Size]byte
 	for i, a := range links {
@@ -187,6 +188,7 @@ func VerifyChainKnowing(b []byte, genesis Genesis, known Links) (Chain, error) {
 			known.Verified(prefix)
 		}
 	}
+
 	if links[len(links)-1].standing() {
 		return Chain{}, beyondToken("verify chain: the last link admits a standing token, not a node")
 	}
@@ -245,6 +247,7 @@ func checkLink(a Admission, ancestors []Admission, network NetworkID, founder Ke
 			}
 		}
 	}
+
 	switch {
 	case a.Network != network:
 		return fmt.Errorf("belongs to network %s, expected %s", a.Network, network)
@@ -253,6 +256,7 @@ func checkLink(a Admission, ancestors []Admission, network NetworkID, founder Ke
 	case a.Nominator != nominator:
 		return fmt.Errorf("signed by %s, not by the founder key or the previous link's subject", a.Nominator.ID().Short())
 	}
+
 	for _, ancestor := range ancestors {
 		if ancestor.Subject == a.Subject {
 			return fmt.Errorf("%s appears twice in the chain", a.Subject.ID().Short())

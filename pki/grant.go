@@ -100,6 +100,7 @@ func ParseGrant(payload []byte) (g Grant, err error) {
 	if v := r.u8(); r.err == nil && v != grantVersion {
 		return Grant{}, fmt.Errorf("parse grant: %w %d", ErrGrantVersion, v)
 	}
+
 	g.Version = r.u64()
 	// The length of the subject shows whether it is a chain hash or a token ID.
 	switch subject := r.short(); len(subject) {
@@ -110,10 +111,12 @@ func ParseGrant(payload []byte) (g Grant, err error) {
 	default:
 		r.fail(fmt.Errorf("subject is not a chain hash or token ID (%d bytes)", len(subject)))
 	}
+
 	g.Until = r.time()
 	g.Name = string(r.short())
 	g.Roles = r.roles()
 	g.MayGrant = r.roles()
+
 	if err = r.done(); err == nil {
 		err = g.Check()
 	}

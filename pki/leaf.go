@@ -186,6 +186,7 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if err := cert.CheckSignature(cert.SignatureAlgorithm, cert.RawTBSCertificate, cert.Signature); err != nil {
 		return LeafClaims{}, errors.New("the certificate is not signed by its own key")
 	}
+
 	endorsement, err := extension(cert, oidIdentity, "identity")
 	if err != nil {
 		return LeafClaims{}, err
@@ -194,6 +195,7 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if err != nil {
 		return LeafClaims{}, err
 	}
+
 	r := reader{b: endorsement}
 	r.version(leafVersion)
 	c := LeafClaims{
@@ -205,6 +207,7 @@ func openLeaf(cert *x509.Certificate) (LeafClaims, error) {
 	if err := r.done(); err != nil {
 		return LeafClaims{}, fmt.Errorf("identity extension: %w", err)
 	}
+
 	payload := leafPayload(cert.RawSubjectPublicKeyInfo, cert.NotBefore, cert.NotAfter, c.Epoch, chain)
 	if verifySignature(c.Key, DomainLeaf, c.Network, payload, signature) != nil {
 		return LeafClaims{}, fmt.Errorf("identity extension: %w: key, validity period, "+

@@ -185,6 +185,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	r := reader{b: b}
 	r.version(rulingVersion)
 	out.Version = r.u64()
+
 	// The length of the subject shows whether it is a node ID or a token ID.
 	switch subject := r.short(); len(subject) {
 	case len(out.Node):
@@ -194,6 +195,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	default:
 		r.fail(fmt.Errorf("subject is not a node ID or token ID (%d bytes)", len(subject)))
 	}
+
 	out.Out = r.flag()
 	out.Until = r.time()
 	out.Mode = Mode(r.u8())
@@ -203,6 +205,7 @@ func parseRuling(b []byte) (out Ruling, err error) {
 	for range r.u8() {
 		out.Kept = append(out.Kept, ChainPin(r.raw(len(ChainPin{}))))
 	}
+
 	// KeepsExpiry has no field of its own; see expiryMarker.
 	if last := len(out.Kept) - 1; last >= 0 && out.Kept[last] == expiryMarker {
 		out.Kept = out.Kept[:last]

@@ -123,6 +123,7 @@ func (r *Rulings) JudgeSender(own, sender Chain) error {
 	if r == nil || own.IsZero() {
 		return nil
 	}
+
 	records := r.about[subject{node: sender.Subject().ID()}]
 	// Try each signer along the chain own, starting with the founder key at index -1.
 	for i := -1; i < own.Depth() && len(records) > 0; i++ {
@@ -130,11 +131,13 @@ func (r *Rulings) JudgeSender(own, sender Chain) error {
 		if i >= 0 {
 			signer = own.links[i].Subject
 		}
+
 		record, ok := records[signer]
 		// Skip a signer that has no record about the sender, or that is itself evicted.
 		if _, err := r.Judge(own.Until(i)); !ok || err != nil {
 			continue
 		}
+
 		// Judge already applies the records of the founder key and of the sender's own ancestors.
 		// Any other signer's record counts unless it exempts the sender's chain.
 		_, isAncestor := sender.Place(signer.ID())
@@ -156,11 +159,13 @@ func (r *Rulings) judgeLink(authorities []Key, c Chain, i int) (exemptLink int, 
 	if r.IsEmpty() { // the usual case, which needs no hashes
 		return 0, false, nil
 	}
+
 	aboutNode := r.about[subject{node: c.links[i].Subject.ID()}]
 	aboutToken := r.about[subject{token: c.links[i].token()}]
 	none := len(c.links)
 	vouchedLink := none // the first link for which a higher signer has vouched
 	var highest Key     // the first signer that has a record
+
 	for _, signer := range authorities {
 		ownVouch := none // a signer's vouch does not override its other record
 		for _, bySigner := range []map[Key]Ruling{aboutNode, aboutToken} {
@@ -168,11 +173,13 @@ func (r *Rulings) judgeLink(authorities []Key, c Chain, i int) (exemptLink int, 
 			if !ok {
 				continue
 			}
+
 			// A vouch counts as an entry in the kept lists of all lower signers.
 			first := min(c.firstListed(record.Kept, i), vouchedLink)
 			if first == none {
 				return 0, false, c.eviction(record, i)
 			}
+
 			exemptLink = max(exemptLink, first)
 			ownVouch = min(ownVouch, c.firstListed(record.overriding(), i))
 			highest = cmp.Or(highest, signer)

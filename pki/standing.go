@@ -85,6 +85,7 @@ func NewStanding(
 	fail := func(err error) (Token, Ruling, error) {
 		return Token{}, Ruling{}, fmt.Errorf("create standing token: %w", err)
 	}
+
 	if life < time.Minute || life > MaxStandingLife {
 		return fail(fmt.Errorf("invalid TTL %s: must be between 1 minute and %d days",
 			life, MaxStandingLife/(24*time.Hour)))
@@ -101,10 +102,12 @@ func NewStanding(
 				"use a member with a shorter chain, or add one with g2g join --founder-key", above.Depth()))
 		}
 	}
+
 	t, err := NewToken(random, mode, now.Add(life), network, maker.ID(), addresses)
 	if err != nil {
 		return Token{}, Ruling{}, err
 	}
+
 	ends := now.Add(life + life/3).Unix()
 	// The token's key must be a server that may nominate, or it could not sign the next link. The
 	// mode that the token grants follows standingMark in the Token field.
@@ -117,6 +120,7 @@ func NewStanding(
 	if t.chain, err = above.extend(maker, link); err != nil {
 		return fail(err)
 	}
+
 	announcement := Ruling{
 		Sealer: maker.Key(), Token: t.ID(), Version: rulingTime(now), Until: ends, Mode: mode, Joins: t.NotAfter, Name: label,
 	}

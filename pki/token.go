@@ -154,6 +154,7 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	t.Network = Pin(r.raw(PinSize))
 	t.Nominator = Pin(r.raw(PinSize))
 	t.seed = newSecret(bytes.Clone(r.raw(seedSize)))
+
 	addressCount := int(r.u8())
 	if addressCount > MaxTokenAddresses {
 		return fmt.Errorf("too many addresses: %d (maximum %d)", addressCount, MaxTokenAddresses)
@@ -161,12 +162,14 @@ func (t *Token) parseBody(b []byte, standing bool) error {
 	for range addressCount {
 		t.Addresses = append(t.Addresses, r.address())
 	}
+
 	if !standing {
 		return r.done()
 	}
 	if r.err != nil {
 		return r.err
 	}
+
 	links, err := parseLinks(r.b)
 	if err != nil {
 		return err
