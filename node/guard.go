@@ -17,6 +17,7 @@ import (
 func (o Options) guarded() (Options, *panics.Recoverer) {
 	caught := panics.New(o.Log)
 	o.Log = caught.Log
+
 	if listen := o.Listen; listen != nil {
 		o.Listen = func(network, address string) (l net.Listener, err error) {
 			defer caught.Catch("Options.Listen", &err)
@@ -29,6 +30,7 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 			return listener{l, caught}, nil
 		}
 	}
+
 	if dial := o.Dial; dial != nil {
 		o.Dial = func(ctx context.Context, address string) (c net.Conn, err error) {
 			defer caught.Catch("Options.Dial", &err)
@@ -36,12 +38,14 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 			return guardConn(c, err, caught)
 		}
 	}
+
 	if resolve := o.Resolve; resolve != nil {
 		o.Resolve = func(ctx context.Context, host string) (found []netip.Addr, err error) {
 			defer caught.Catch("Options.Resolve", &err)
 			return resolve(ctx, host)
 		}
 	}
+
 	if o.Random != nil {
 		o.Random = random{o.Random, caught}
 	}
@@ -52,12 +56,14 @@ func (o Options) guarded() (Options, *panics.Recoverer) {
 			return stalled()
 		}
 	}
+
 	if renew := o.Renew; renew != nil {
 		o.Renew = func() (text string, err error) {
 			defer caught.Catch("Options.Renew", &err)
 			return renew()
 		}
 	}
+
 	if o.Items != nil {
 		o.Items = items{o.Items, caught}
 	}

@@ -37,10 +37,12 @@ func (n *Node) Run(ctx context.Context) error {
 			return fmt.Errorf("run node: %w", ErrRunning)
 		}
 	}
+
 	err := n.serveUntil(ctx)
 	if err != nil {
 		err = fmt.Errorf("run node: %w", err)
 	}
+
 	closeDir := func() error {
 		n.loop.Wait()
 		return n.dir.Close()
@@ -51,6 +53,7 @@ func (n *Node) Run(ctx context.Context) error {
 	} else {
 		err = errors.Join(err, closeDir())
 	}
+
 	n.life.Finish(err)
 	return err
 }

@@ -84,6 +84,7 @@ func (n *Node) startMember(
 	now := time.Now()
 	m.Registry.RolesOf = n.self.CurrentRoles
 	m.Registry.Direct = &n.relays.Direct
+
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err
@@ -91,11 +92,13 @@ func (n *Node) startMember(
 	if n.opt.JoinOnly {
 		machine.Withdraw()
 	}
+
 	issueCertificate := func() error { return n.certs.Issue(now, genesis, chain, machine.Epoch()) }
 	err = n.loop.Attach(machine, genesis.Network(), issueCertificate)
 	if err != nil {
 		return nil, err
 	}
+
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
 		Watch: proxy.Reach(), Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
@@ -105,9 +108,11 @@ func (n *Node) startMember(
 			n.loop.Offer(func(now time.Time, machine *gossip.Machine) { machine.Broken(now, id) })
 		},
 	})
+
 	n.self.SetMember(m)
 	n.serve(m, listeners)
 	n.life.MarkEntered()
+
 	n.loop.Go(n.evictor.WatchListed)
 	if chain.Mode() == pki.Server {
 		n.loop.Go(n.replicator.Fetch)
@@ -152,6 +157,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 		n.services.FailListeners()
 		return
 	}
+
 	handler := gossipHandler{n.loop, n.self, n.dialer, n.enroller}
 	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost})
 	registerConfig := transport.ServerConfig{
@@ -159,6 +165,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 		Evicted: handler.evicted, Accepted: handler.accepted,
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
+
 	port := transport.NewPort(listeners.Gossip, gate, &n.relays.Hub)
 	gossipConfig := registerConfig // a copy, because only the gossip port serves routes
 	n.relays.Port = port
@@ -168,10 +175,12 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	if listeners.Shared {
 		registerListener = port.Share()
 	}
+
 	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
 	if len(cfg.Routes) > 0 || n.services.HasListeners() {
 		gossipConfig.Routes = n.services.Routes
 	}
+
 	n.ports.ServeGossip(port, gossipConfig, transport.GossipService{
 		ID: n.ID(), Gate: m.Gate, Registry: m.Registry,
 		Handler: handler, Queries: n.queries.Engine, Giver: n.replicator, Relaying: n.relays.Service(),

@@ -51,10 +51,12 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 	if running && n.life.StopRequested.Reached() {
 		return ErrStopped
 	}
+
 	var forwards []config.Passage // Run opens the ports of a node that is not running yet
 	if running {
 		forwards = next.Forwards
 	}
+
 	// The two steps that can fail come before the configuration is swapped. Prepare is first, because Cancel can undo it.
 	forwardChange, err := n.services.Forwards.Prepare(forwards)
 	if err != nil {
@@ -64,6 +66,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		forwardChange.Cancel()
 		return err
 	}
+
 	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
 	old := n.cfg.Swap(&next)
@@ -72,10 +75,12 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		// Reconnect, so that the change takes effect and a wrong proxy is reported now, not at the next restart.
 		n.dialer.RedialAll()
 	}
+
 	n.relays.Reload(now)
 	n.evictor.ListsChanged()
 	n.services.SetMemory(next.Proxy)
 	forwardChange.Commit(next.Stop.Timeout)
+
 	if m := n.self.Member(); m != nil && m.Listening() {
 		n.services.ApplyRoutes(next.Routes, next.Stop.Timeout)
 		if len(next.Routes) > 0 {

@@ -28,19 +28,23 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 	if opt.Log == nil {
 		opt.alerts = slog.Default()
 	}
+
 	if opt.Found != "" {
 		if _, err := Found(dir, cfg, opt.Found); err != nil && !errors.Is(err, ErrHasNetwork) {
 			return nil, fmt.Errorf("start node: %w", err)
 		}
 	}
+
 	n, err := OpenWith(dir, cfg, opt)
 	if err != nil {
 		return nil, err
 	}
 	n.warnIgnoredFile(cfg)
+
 	if err := n.setUp(); err != nil {
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
 	}
+
 	go func() { _ = n.Run(context.WithoutCancel(ctx)) }() // Close returns its error
 	if err := n.enter(ctx); err != nil {
 		if closeErr := n.Close(); closeErr != nil {

@@ -20,6 +20,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Release: Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
 		Leaving: n.life.StopRequested.Reached(), Tags: n.tags.List(),
 	}
+
 	n.replicator.Describe(&p)
 	n.heartbeat.Describe(&p)
 	n.services.Describe(&p)
@@ -27,6 +28,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	if err := n.loop.DiskErr(); err != nil {
 		p.DiskError = err.Error()
 	}
+
 	m, err := n.self.Require()
 	if errors.Is(err, ErrNoNetwork) {
 		return p, nil // a node that has not joined has no gossip state to add
@@ -34,14 +36,17 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	if err != nil {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
+
 	p.Genesis = m.Genesis
 	p.Chain = m.Chain()
 	p.GossipAddress = m.GossipAddress
 	p.RegisterAddress = m.RegisterAddress
+
 	s, err := n.self.Snapshot(ctx)
 	if err != nil {
 		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
 	}
+
 	p.Gossip = &s
 	p.Leaf = n.self.Leaf().Claims
 	p.Leaves = map[pki.ID]pki.LeafClaims{}
@@ -51,6 +56,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 			p.Leaves[peer.ID] = leaf
 		}
 	}
+
 	// Package monitor sets this value to have the backends of the routes tested now.
 	if ctx.Value(linked.ConfirmBackends{}) != nil {
 		p.Routes = n.services.ConfirmBackends(ctx)
@@ -70,10 +76,12 @@ func (n *Node) Counters() []admin.Counter {
 	for _, kind := range gossip.Kinds() {
 		out = append(out, admin.Counter{Name: admin.EventCounter + string(kind), Value: n.events.Count(kind)})
 	}
+
 	m := n.self.Member()
 	if m == nil {
 		return out
 	}
+
 	verified := m.Gate.Counts()
 	traffic := m.Registry.Traffic()
 	out = append(out,
@@ -84,6 +92,7 @@ func (n *Node) Counters() []admin.Counter {
 		admin.Counter{Name: "handshakes_accepted", Value: traffic.Accepted},
 		admin.Counter{Name: "handshakes_failed", Value: traffic.Failed},
 	)
+
 	out = append(out, flowCounters("handshake", traffic.Handshake)...)
 	out = append(out, flowCounters("socket", traffic.Socket)...)
 	for _, method := range traffic.Methods {

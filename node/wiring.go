@@ -35,11 +35,13 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Identity: identity, Loop: n.loop, Life: n.life, Events: n.events,
 		RecheckAccess: func() { n.services.Recheck() },
 	})
+
 	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen})
 	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})
 	n.certs = certs.New(certs.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Random: opt.Random,
 	})
+
 	n.dialer = dialer.New(dialer.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
 		Connect: opt.Dial, Resolve: opt.Resolve, HasRoute: opt.hasRoute, Hosts: opt.hosts, Advertise: n.advertise, Alerts: opt.alerts,
@@ -48,6 +50,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
 		Stalled: opt.Stalled,
 	})
+
 	n.queries, err = queries.New(queries.Config{
 		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,
 		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
@@ -55,10 +58,12 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	if err != nil {
 		return err
 	}
+
 	n.relays = relaying.New(relaying.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Settings: settings,
 		Dial: n.dialer.Dial, DialFrom: n.dialer.TranslateFrom(opt.dialFrom), Relocate: n.queries.Relocate,
 	})
+
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
@@ -66,6 +71,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
 		AddressesOf: n.queries.AddressesOf,
 	})
+
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,
 		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions,
@@ -75,6 +81,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Settings: settings, NewRand: opt.newRand, Items: opt.Items, AddressesOf: n.queries.AddressesOf,
 		EvictedAt: n.evictor.EvictedAt,
 	})
+
 	n.enroller = enroll.New(enroll.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings,
 		Random: opt.Random, Dialer: n.dialer, Renew: opt.Renew, Listen: n.ports.Bind, BecomeMember: n.becomeMember,
@@ -82,6 +89,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 			return n.relays.TokenAddresses(ctx, n.dialer.TokenAddresses())
 		},
 	})
+
 	n.loop.Wire(driver.Network{
 		Call: n.self.Call, Explain: n.self.Explain, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
 	}, n.hooks()...)

@@ -23,6 +23,7 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 	if err != nil {
 		return err
 	}
+
 	part, size := &adminpb.AdmissionsResponse{}, 0
 	for i, m := range list.Members {
 		member := admissionOf(m)
@@ -32,11 +33,13 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 		if size < MaxMessage/2 && i < len(list.Members)-1 {
 			continue
 		}
+
 		if err := stream.Send(part); err != nil {
 			return err
 		}
 		part, size = &adminpb.AdmissionsResponse{}, 0
 	}
+
 	return stream.Send(&adminpb.AdmissionsResponse{Gap: utf8Of(list.Gap), Incomplete: list.Incomplete})
 }
 

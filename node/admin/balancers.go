@@ -29,6 +29,7 @@ func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balance
 	if !ok {
 		return nil
 	}
+
 	var all []*adminpb.Balancer
 	active, listed := map[string]uint32{}, map[string]int{} // numbers of balancers, by service name without tags
 	node.EachBalancer(func(service, pick string, r balance.Report) {
@@ -40,6 +41,7 @@ func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balance
 			active[name]++
 		}
 	})
+
 	// Sort first, so that the limits below drop the least important balancers.
 	slices.SortFunc(all, func(a, b *adminpb.Balancer) int {
 		return cmp.Or(cmp.Compare(priority(b), priority(a)), cmp.Compare(b.Calls, a.Calls), cmp.Compare(b.LastCallMs, a.LastCallMs))
@@ -74,6 +76,7 @@ func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Bala
 		b.Overflow = r.Overflow
 		b.OverflowCause = string(r.Cause)
 	}
+
 	for _, p := range r.Providers {
 		out := &adminpb.Balancer_Provider{Id: p.ID.String(), Running: count(p.Running), Calls: p.Calls, Failures: p.Failures}
 		if !idle {
@@ -82,15 +85,18 @@ func balancerOf(service, pick string, r balance.Report, idle bool) *adminpb.Bala
 			out.FailureRate = p.FailureRate
 			out.ResponseMs = floatMillis(p.ResponseTime)
 		}
+
 		// These expire by themselves, and a stream can fail long after the last call began.
 		out.ErrorRate = p.Errors.Rate
 		out.MostlyErrors = p.Errors.Mostly
 		for _, e := range p.Errors.Commonest {
 			out.Errors = append(out.Errors, &adminpb.MethodCalls{Method: e.Method, Code: e.Code, Calls: e.Calls})
 		}
+
 		b.Providers = append(b.Providers, out)
 		b.Calls += p.Calls
 	}
+
 	if extra := len(b.Providers) - maxBalancedProviders; extra > 0 {
 		leastUsed := slices.SortedStableFunc(slices.Values(b.Providers), func(p, q *adminpb.Balancer_Provider) int {
 			return cmp.Or(cmp.Compare(q.Share, p.Share), cmp.Compare(q.Running, p.Running))

@@ -34,6 +34,7 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 	if !ok {
 		return s.UnimplementedAdminServer.Connect(stream)
 	}
+
 	first, err := stream.Recv() // err is reported below, together with the errors of validation
 	var list config.AllowList
 	if len(first.GetAllow()) > 0 {
@@ -43,10 +44,12 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 	if err := cmp.Or(selectorErr, list.Validate(), err); err != nil {
 		return invalidf("connect: %w", err)
 	}
+
 	tunnel, check, err := node.DialService(stream.Context(), first.GetService(), list)
 	if check != (health.Check{}) {
 		_ = stream.Send(&adminpb.ConnectResponse{Path: checkOf(check)}) // a failure ends the stream's context
 	}
+
 	if err == nil {
 		defer tunnel.Close()
 		err = carry(stream, first, tunnel)

@@ -86,11 +86,13 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 	if err != nil {
 		return loadStreamError(err)
 	}
+
 	committed := false
 	loaded, err := load(stream.Context(), first.GetReplace(), func() (samples [][]float32, more bool, err error) {
 		if committed {
 			return nil, false, nil
 		}
+
 		// The first message has been received already, and is also the first batch.
 		pb := first
 		first = nil
@@ -99,6 +101,7 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 				return nil, false, loadStreamError(err)
 			}
 		}
+
 		committed = pb.GetCommit()
 		for _, sample := range pb.GetSamples() {
 			samples = append(samples, sample.GetValues())
@@ -108,6 +111,7 @@ func receiveSamples(stream loadStream, load func(ctx context.Context, replace bo
 	if err != nil {
 		return err
 	}
+
 	stat := statOf(loaded.Stat)
 	stat.OverCapacity = loaded.Displaced > 0
 	return stream.SendAndClose(&adminpb.LoadDataResponse{

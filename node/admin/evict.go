@@ -62,6 +62,7 @@ func evictRequest(pb *adminpb.EvictRequest) (req RuleRequest, err error) {
 	if pb != nil && pb.SeenWithinMs != nil {
 		req.SeenWithin = new(time.Duration(min(pb.GetSeenWithinMs(), maxSince)) * time.Millisecond)
 	}
+
 	switch {
 	case len(req.Sealed) > 0:
 		return req, nil
@@ -135,6 +136,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 	for _, warning := range r.Warnings {
 		out.Warnings = append(out.Warnings, utf8Of(warning))
 	}
+
 	out.TokenId = textOf(r.Token)
 	out.Grants = grantsOf(r.Grants)
 	for _, g := range r.Grants {
@@ -143,6 +145,7 @@ func withPlan(out *adminpb.EvictResponse, r Ruled, toSign bool) *adminpb.EvictRe
 			out.SubjectChain = r.Subject.Bytes()
 		}
 	}
+
 	remaining := MaxMessage - proto.Size(out)
 	for _, m := range r.Members {
 		const frame = 8 // bytes allowed for the protobuf tag and length of a member
@@ -165,14 +168,17 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 	if p.Gossip == nil {
 		return nil, ErrNoNetwork
 	}
+
 	audit, err := s.node.Audit(ctx, req.GetVerify())
 	if err != nil {
 		return nil, err
 	}
+
 	out := &adminpb.RulingsResponse{Old: oldPeers(p.Gossip.Peers), Gap: utf8Of(audit.Gap), LimitsChecked: true}
 	for _, w := range audit.Limits {
 		out.LimitWarnings = append(out.LimitWarnings, &adminpb.LimitWarning{Check: w.Check, Message: w.Message, Advice: w.Advice})
 	}
+
 	for _, r := range audit.Verdicts {
 		pb := &adminpb.Ruling{
 			Name: r.Name, Reason: r.Reason, Out: r.Out, Kept: count(len(r.Kept)), Status: string(r.Status), WhyVoid: r.WhyVoid,
@@ -184,6 +190,7 @@ func (s *service) Rulings(ctx context.Context, req *adminpb.RulingsRequest) (*ad
 		} else {
 			pb.Peer = r.Node.String()
 		}
+
 		// An empty By field stands for the founder key.
 		if r.Sealer != p.Genesis.Founder {
 			pb.By, pb.ByName = r.Sealer.ID().String(), audit.Names[r.Sealer.ID()]
@@ -200,6 +207,7 @@ func standingTokensOf(p Picture, known names, audit access.Audit) (out []*adminp
 		if r.Mode == 0 { // only a record about a standing token has a mode
 			continue
 		}
+
 		n := listed[r.Token]
 		if n == nil {
 			status := audit.Tokens[r.Token]
@@ -211,6 +219,7 @@ func standingTokensOf(p Picture, known names, audit access.Audit) (out []*adminp
 			listed[r.Token] = n
 			out = append(out, n)
 		}
+
 		// A record that does not evict announces the token, so it shows who issued the token and when.
 		// Without such a record, the signer of the first eviction is shown as the nominator.
 		if !r.Out || n.Nominator == "" {

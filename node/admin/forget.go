@@ -34,6 +34,7 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 	if n := len(pb.GetPeers()); n == 0 || n > MaxForget {
 		return nil, invalidf("forget: got %d peers, expected 1 to %d", n, MaxForget)
 	}
+
 	var peers []pki.ID
 	for _, text := range pb.GetPeers() {
 		id, err := pki.ParseID(text)
@@ -42,14 +43,17 @@ func (s *service) Forget(ctx context.Context, pb *adminpb.ForgetRequest) (*admin
 		}
 		peers = append(peers, id)
 	}
+
 	f, err := s.node.Forget(ctx, peers)
 	if err != nil {
 		return nil, err
 	}
+
 	resp := &adminpb.ForgetResponse{
 		Forgot: count(f.Forgot), Unlisted: count(f.Unlisted), FailedCount: count(len(f.Failed)),
 		Coverage: f.Coverage.String(), Clients: f.Clients,
 	}
+
 	// List as many of the failed members as fit. FailedCount has the full number.
 	remaining := MaxMessage / 2
 	for _, h := range f.Failed {

@@ -69,8 +69,10 @@ func slotOf(now time.Time) int64 { return now.UnixMilli() / historyStep.Millisec
 func (h *History) Add(now time.Time, readings []gossip.Reading) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	index := h.advance(slotOf(now))
 	h.mean[index] = meanOf(readings)
+
 	known := h.peers
 	peers := h.spare[:0]
 	for _, r := range readings {
@@ -78,12 +80,14 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 		for len(known) > 0 && known[0].id.Compare(r.ID) < 0 {
 			known = known[1:]
 		}
+
 		p := peerHistory{id: r.ID}
 		if len(known) > 0 && known[0].id == r.ID {
 			p.of = known[0].of
 		} else {
 			p.of = newPeerSeries()
 		}
+
 		p.of[ages][index] = float32(millis(r.Age))
 		p.of[latencies][index] = missing
 		p.of[distances][index] = missing
@@ -95,6 +99,7 @@ func (h *History) Add(now time.Time, readings []gossip.Reading) {
 		}
 		peers = append(peers, p)
 	}
+
 	// The old slice becomes the next spare. Clearing it releases the series of peers that are gone.
 	clear(h.peers)
 	h.peers, h.spare = peers, h.peers

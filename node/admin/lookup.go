@@ -64,10 +64,12 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 	if err != nil {
 		return err
 	}
+
 	listed, relays := map[pki.ID]*adminpb.Peer{}, newRelayIndex(p)
 	for _, peer := range p.Gossip.Peers {
 		listed[peer.ID] = peerOf(p, peer, relays)
 	}
+
 	for records := range slices.Chunk(members.Records, peersPerMessage) {
 		part := &adminpb.MembersResponse{}
 		for _, r := range records {
@@ -77,6 +79,7 @@ func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamin
 			return err
 		}
 	}
+
 	remaining := MaxMessage / 2
 	return stream.Send(&adminpb.MembersResponse{
 		Coverage: members.Coverage.String(), Exhaustive: members.Exhaustive,

@@ -88,10 +88,12 @@ func RegisterAddresses(advertised []string, configured bool, gossip, register st
 	if gossip == register {
 		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
 	}
+
 	registerHost, port, err := net.SplitHostPort(register)
 	if err != nil {
 		return nil
 	}
+
 	gossipHost, _, _ := net.SplitHostPort(gossip)
 	hasOwnHost := registerHost != gossipHost && registerHost != "" && !net.ParseIP(registerHost).IsUnspecified()
 	if hasOwnHost {
@@ -100,6 +102,7 @@ func RegisterAddresses(advertised []string, configured bool, gossip, register st
 		}
 		advertised = append(slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses-1)]), register)
 	}
+
 	for _, a := range advertised {
 		host, _, err := net.SplitHostPort(a)
 		host, _, _ = strings.Cut(host, "%") // a zone means nothing on another machine

@@ -147,6 +147,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if !ok {
 		return s.UnimplementedAdminServer.CheckService(ctx, pb)
 	}
+
 	selector, err := parseRuleSelector(pb.GetService())
 	if err != nil && pb.GetService() != "" { // an empty name selects all services
 		return nil, invalidf("check service: %w", err)
@@ -154,16 +155,19 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	if pb.GetPeer() != "" {
 		return nil, invalidf("check service: a peer cannot be specified")
 	}
+
 	// The node tests a temporary forward for a service without a rule, which only a real name can have.
 	if selector.Service == anyService {
 		if err := s.requireForward(ctx, pb.GetService()); err != nil {
 			return nil, err
 		}
 	}
+
 	routes, forwards, err := node.CheckService(ctx, pb.GetService())
 	if err != nil {
 		return nil, err
 	}
+
 	snapshot, err := s.Show(ctx, nil)
 	if err != nil {
 		return nil, err

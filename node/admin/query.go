@@ -45,6 +45,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	if pb.GetTimeoutMs() < 0 || pb.GetTimeoutMs() > maxMs {
 		return nil, invalidf("query: timeout of %d ms is out of range (0 to %d ms)", pb.GetTimeoutMs(), maxMs)
 	}
+
 	// On an overloaded machine, the query may start so late that its timeout would outlast the caller's.
 	if deadline, ok := ctx.Deadline(); ok {
 		margin := min(time.Until(deadline)/replyMarginShare, maxReplyMargin)
@@ -52,6 +53,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-margin))
 		defer cancel()
 	}
+
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
 		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(), RequireAnswers: pb.GetMatching(),
@@ -62,6 +64,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 	if err != nil && !busy && !expired && !errors.Is(err, fanout.ErrIncomplete) {
 		return nil, err
 	}
+
 	out := resultOf(r)
 	out.Busy = busy
 	if !pb.GetMatching() {
@@ -77,11 +80,13 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
 		Instead: count(r.Instead), Short: count(r.Short), Coverage: r.Coverage.String(),
 	}
+
 	const header, frame = 128, 8 // bytes allowed for the fixed fields, and for the tag and length of an answer
 	remaining := MaxMessage - header
 	dropped := map[pki.ID]bool{}
 	var reached []fanout.Member
 	missed, unanswered := slices.Clone(r.Missed), slices.Clone(r.Unanswered)
+
 	for _, a := range r.Answers {
 		answer := answerOf(a)
 		if size := frame + proto.Size(answer); size <= remaining {
@@ -96,6 +101,7 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 			}
 		}
 	}
+
 	// A member whose answer was dropped counts as missed.
 	for _, m := range r.Reached {
 		if dropped[m.ID] {
@@ -105,6 +111,7 @@ func resultOf(r fanout.Result) *adminpb.QueryResponse {
 			reached = append(reached, m)
 		}
 	}
+
 	out.Matching = &adminpb.QueryMatching{
 		Unanswered: membersOf(unanswered, &remaining), UnansweredCount: count(len(unanswered)), Exhaustive: r.Exhaustive,
 	}

@@ -25,6 +25,7 @@ func relayStatusOf(p Picture) *adminpb.RelayStatus {
 	if r.Witness != (pki.ID{}) {
 		out.Witness, out.WitnessName = r.Witness.String(), r.WitnessName
 	}
+
 	for _, f := range r.Failures {
 		out.Failures = append(out.Failures, dialFailureOf(DialFailure{Address: f.Address, Error: f.Error}))
 	}
@@ -34,6 +35,7 @@ func relayStatusOf(p Picture) *adminpb.RelayStatus {
 			RegisterAddress: relay.Register, SinceMs: unixMillis(relay.Since),
 		})
 	}
+
 	// Peers without support for relays matter only while this node uses one.
 	if len(r.Relays) == 0 {
 		return out

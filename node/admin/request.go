@@ -21,6 +21,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	fail := func(err error) (gossip.NominateRequest, error) {
 		return gossip.NominateRequest{}, invalidf("nominate: %w", err)
 	}
+
 	n := pki.Nomination{Mode: defaultMode, NotAfter: int64(defaultLife / time.Second), Uses: defaultUses, Label: pb.GetLabel()}
 	var err error
 	if pb.GetMode() != "" {
@@ -39,6 +40,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 			return fail(err)
 		}
 	}
+
 	if pb.GetStanding() {
 		if pb.GetUses() != 0 || pb.GetFor() != "" || pb.GetNoNominate() {
 			return fail(errors.New("the uses, for and no-nominate options do not apply to a standing token: " +
@@ -47,6 +49,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	} else if err := n.Check(); err != nil {
 		return fail(err)
 	}
+
 	if err := checkAddresses(pb.GetAt()); err != nil {
 		return fail(err)
 	}
@@ -54,6 +57,7 @@ func nominateRequest(pb *adminpb.NominateRequest) (gossip.NominateRequest, error
 	if err != nil {
 		return fail(err)
 	}
+
 	return gossip.NominateRequest{
 		Roles: roles, MayGrant: mayGrant,
 		Mode: n.Mode, Life: time.Duration(n.NotAfter) * time.Second, Uses: n.Uses, For: n.For, Label: n.Label,

@@ -128,18 +128,21 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 				seq += dropped
 				events = append([]Event{gap(seq, dropped)}, events...)
 			}
+
 			for _, e := range events {
 				seq = e.Seq
 				if !yield(e) {
 					return
 				}
 			}
+
 			switch {
 			case len(events) > 0:
 				continue
 			case closing:
 				return
 			}
+
 			select {
 			case <-more:
 			case <-r.done:

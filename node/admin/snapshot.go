@@ -23,10 +23,12 @@ import (
 func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	s.Self.Balancers = balancers
+
 	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, AwaitsRoles: p.AwaitsRoles}
 	if err := flowctl.Check(); err != nil {
 		local.GRPCError = err.Error()
 	}
+
 	if g := p.Gossip; g != nil {
 		relays := newRelayIndex(p)
 		for _, peer := range byName(g.Peers) {
@@ -34,6 +36,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 		}
 		s.Self.Groups = groupsOf(g.Groups)
 		s.Self.Order = orderOf(g.Order)
+
 		local.StallLimit = g.StallLimit
 		local.InboundError = g.InboundError
 		local.Connecting = g.Relay.Starting
@@ -42,6 +45,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}
 	}
+
 	s.Self.Findings = health.Diagnose(s, local)
 	s.Self.Diagnosed = true
 	return fit(s)
@@ -107,10 +111,12 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Routes = rulesOf(p.Routes)
 	self.Forwards = forwardsOf(p.Forwards)
 	self.ServiceStats = statsOf(p.ServiceStats)
+
 	g := p.Gossip
 	if g == nil {
 		return self
 	}
+
 	self.Network = p.Genesis.Network().String()
 	self.NetworkName = p.Genesis.Name
 	self.Mode = modeOf(p.Chain)
@@ -121,6 +127,7 @@ func selfOf(p Picture) *adminpb.Self {
 		self.Advertised = g.Contact.Addresses
 		self.Offers = offersOf(g.Contact.AllOffers())
 	}
+
 	self.AllowanceMs = millis(g.Bound.Slack)
 	self.LimitMs = millis(g.Bound.Limit)
 	self.LimitN = count(g.Bound.N)
@@ -128,6 +135,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Stretch = g.Bound.Stretch
 	self.MeanMs = floatMillis(g.Bound.Mean)
 	self.SdMs = floatMillis(g.Bound.StdDev)
+
 	self.Leaf = certificateOf(p.Leaf)
 	self.Signature = &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 { // the node has published a heartbeat
@@ -136,24 +144,28 @@ func selfOf(p Picture) *adminpb.Self {
 	if mean, ok := meanDistance(g.Peers); ok {
 		self.Signature.MeanDistance = &mean
 	}
+
 	self.DataHash = hashText(g.DataHash)
 	self.DataSync = string(g.DataSync)
 	self.Depth = count(p.Chain.Depth())
 	self.Chain = chainOf(p.Chain)
 	self.Clients = clientsOf(g.Peers)
 	self.Active = count(len(g.Active))
+
 	self.MemberFrom = g.MemberFrom
 	self.MemberUntil = g.MemberUntil
 	self.Evicted = utf8Of(g.Evicted)
 	self.Converged = g.Converged
 	self.Isolated = g.Isolated
 	self.Disagree = namesOf(p).all(g.Disagree)
+
 	self.Roles = g.Roles.Names()
 	self.MayGrant = g.MayGrant.Names()
 	self.RolesState = "synchronizing"
 	if g.RolesSynchronized {
 		self.RolesState = "synchronized"
 	}
+
 	self.PartialView = g.PartialView
 	self.Relay = relayStatusOf(p)
 	return self
@@ -192,6 +204,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	if shown, ok := p.Leaves[peer.ID]; ok && shown.Epoch >= peer.Epoch {
 		cert = certificateOf(shown)
 	}
+
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
 		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)), DelayMs: millis(peer.Delay),
@@ -201,12 +214,14 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Depth: count(peer.Chain.Depth()), FirstSeenMs: unixMillis(peer.FirstSeen), LastExchangeMs: unixMillis(peer.LastExchange),
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
+
 	out.Offers = offersOf(peer.Offers)
 	out.DirectLimitMs = millis(peer.DirectLimit)
 	out.Roles = peer.Roles.Names()
 	out.MemberAddress = memberaddr.Of(peer.ID).String()
 	out.Relays = relays.of(peer.Contact)
 	out.OffersRelay = peer.OffersRelay
+
 	dials := p.Dials[peer.ID]
 	out.Via = relays.via(peer.ID, dials.Via, out.Relays)
 	if out.GetVia().GetId() == p.ID.String() {
@@ -214,10 +229,12 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	}
 	out.DialFailures = dialFailuresOf(dials.Failures)
 	out.ViaReason = dials.Reason
+
 	out.Group = peer.Path.Group
 	out.Position = count(peer.Position)
 	out.ShortLived = peer.ShortLived
 	out.DataSync = string(peer.DataSync)
+
 	if path := peer.Path; path.N > 0 { // the RTT has been measured
 		out.LatencyMs = proto.Float64(floatMillis(path.Distance))
 		out.MedianMs = proto.Float64(floatMillis(path.Median))

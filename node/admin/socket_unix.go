@@ -20,9 +20,11 @@ func listenAt(path string) (net.Listener, error) {
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	syscall.CloseOnExec(fd)
 	syscall.ForkLock.RUnlock()
+
 	file := os.NewFile(uintptr(fd), path)
 	l := &unixListener{path: path}
 	defer file.Close() // FileListener duplicates the descriptor
+
 	if err == nil {
 		err = syscall.Bind(fd, &syscall.SockaddrUnix{Name: path})
 	}

@@ -23,6 +23,7 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 	if err != nil {
 		return err
 	}
+
 	ctx := stream.Context()
 	for {
 		turn := s.node.Turn() // read first, so that the snapshot is at least this new
@@ -30,12 +31,14 @@ func (s *service) Watch(pb *adminpb.WatchRequest, stream grpc.ServerStreamingSer
 		if err != nil {
 			return err
 		}
+
 		snapshot := snapshotOf(p, s.balancers(p.Now, "")...)
 		if historySamples > 0 && p.Gossip != nil {
 			snapshot.History = s.past.recent(historySamples)
 			fit(snapshot)
 			historySamples = 0 // the history is sent only once
 		}
+
 		if err := stream.Send(snapshot); err != nil {
 			return err
 		}

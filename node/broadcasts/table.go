@@ -102,6 +102,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 			idsPerSender[id.Sender]++
 		}
 	}
+
 	for _, s := range list {
 		id := s.ID()
 		if _, held := t.live[id]; held || !isLive(id, now) {
@@ -112,6 +113,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 		if full || tooManyIDs {
 			continue
 		}
+
 		s.hash = s.Hash()
 		t.live[id] = s
 		t.of[s.Sender]++
@@ -122,6 +124,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (news []Sealed, changed bool)
 			news = append(news, s)
 		}
 	}
+
 	if changed {
 		t.hash = records.Hash(t.Held())
 	}

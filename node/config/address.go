@@ -37,6 +37,7 @@ func checkAddress(text string) string {
 	case host == "":
 		return "missing host"
 	}
+
 	if ip, err := netip.ParseAddr(host); err == nil {
 		switch {
 		case ip.Zone() != "":
@@ -45,6 +46,7 @@ func checkAddress(text string) string {
 			return "cannot dial a wildcard or multicast address"
 		}
 	}
+
 	if reason := checkHost(host); reason != "" {
 		return reason
 	}

@@ -69,10 +69,12 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 	if len(data) > MaxFileSize {
 		return nil, Loaded{}, errTooLarge(file)
 	}
+
 	edited := text.Plain(data)
 	if len(edited) > 0 && !bytes.HasSuffix(edited, []byte("\n")) {
 		edited = append(edited, '\n')
 	}
+
 	change := e.editSetting
 	if e.tables != nil {
 		change = e.editTables
@@ -84,6 +86,7 @@ func (e Edit) Apply(data []byte, file string) ([]byte, Loaded, error) {
 	if bytes.Contains(data, []byte("\r\n")) {
 		edited = bytes.ReplaceAll(edited, []byte("\n"), []byte("\r\n"))
 	}
+
 	layer, errs := parse(edited, file)
 	loaded, err := applyLayers(errs, layer)
 	if err != nil {
@@ -164,6 +167,7 @@ func (e Edit) insert(data []byte, o outline) []byte {
 	if next, ok := o.find(func(s statement) bool { return s.header && s.start >= from }); ok {
 		to = lineStart(data, next.start)
 	}
+
 	at := from // after the last statement, so that it does not separate a comment from the next table
 	var inside outline
 	for _, s := range o {
@@ -171,6 +175,7 @@ func (e Edit) insert(data []byte, o outline) []byte {
 			at, inside = nextLine(data, s.end), append(inside, s)
 		}
 	}
+
 	// Prefer the line after the setting's own commented-out default, and otherwise go below those of other settings.
 	// Comments within a value of several lines, and those that name no setting, do not count.
 	for _, m := range commentedSetting.FindAllSubmatchIndex(data[from:to], -1) {
@@ -179,6 +184,7 @@ func (e Edit) insert(data []byte, o outline) []byte {
 		if _, insideValue := inside.find(func(s statement) bool { return s.start < commentEnd && commentEnd < s.end }); insideValue || id == "" {
 			continue
 		}
+
 		if id == e.key.id() {
 			at = commentEnd
 			if prefix+name == id {
@@ -188,5 +194,6 @@ func (e Edit) insert(data []byte, o outline) []byte {
 		}
 		at = max(at, commentEnd)
 	}
+
 	return slices.Concat(data[:at], []byte(e.assignment(key)+"\n"), data[at:])
 }

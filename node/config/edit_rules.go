@@ -52,6 +52,7 @@ func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, 
 	if k.Type != Passages || remove == nil {
 		return Edit{}, errors.New("edit rules: invalid kind or missing remove function")
 	}
+
 	return Edit{key: k, tables: func(c Config) (before, after [][]tableKey) {
 		replaced, appended := successors(c.Rules(kind), remove, add)
 		for i, old := range c.Rules(kind) {
@@ -62,6 +63,7 @@ func EditRules(kind RuleKind, remove func(Passage) bool, add ...Passage) (Edit, 
 				after[i] = before[i]
 			}
 		}
+
 		for _, p := range appended {
 			after = append(after, p.keys(k))
 		}
@@ -103,6 +105,7 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 		return nil, fmt.Errorf("%s:%d: %s is an inline list, not [[%[3]s]] tables; change it with an editor",
 			file, lineAt(data, s.start), e.key.Path)
 	}
+
 	before, after := e.tables(layer.Apply(Config{}))
 	tableIndex := len(before)
 	nextHeader := len(o) // the index in o of the following table's header
@@ -121,6 +124,7 @@ func (e Edit) editTables(data []byte, file string) ([]byte, error) {
 		}
 		nextHeader = i
 	}
+
 	for _, keys := range after[len(before):] {
 		data = append(slices.Clip(data), "\n"+e.key.table(keys)...)
 	}
@@ -159,6 +163,7 @@ func rewriteTable(data []byte, statements outline, before, after []tableKey) []b
 		}
 		return s.key
 	}
+
 	last := statements[len(statements)-1]
 	indent := string(data[lineStart(data, last.start):last.start])
 	// Each new key goes directly below the last statement, so adding them in reverse keeps their order.
@@ -168,6 +173,7 @@ func rewriteTable(data []byte, statements outline, before, after []tableKey) []b
 			data = slices.Concat(data[:end], []byte(indent+assignment(after, k.name)+"\n"), data[end:])
 		}
 	}
+
 	// Edit from the end, so that the offsets of the earlier statements stay valid.
 	for _, s := range slices.Backward(statements) {
 		switch old, wanted := string(data[s.start:s.end]), assignment(after, newKey(s)); {
@@ -189,10 +195,12 @@ func rewriteAllow(old, wanted string) string {
 		return strings.FieldsFunc(code[strings.Index(code, "[")+1:], func(r rune) bool { return strings.ContainsRune(" \t,]\"'", r) })
 	}
 	indentOf := func(line string) string { return line[:len(line)-len(strings.TrimLeft(line, " \t"))] }
+
 	unplaced := entries(wanted)
 	lines := strings.Split(old, "\n")
 	indent := "  "
 	var b strings.Builder
+
 	for n, line := range lines {
 		code, _, _ := strings.Cut(line, "#")
 		var kept []string
@@ -203,6 +211,7 @@ func rewriteAllow(old, wanted string) string {
 				unplaced = slices.Delete(unplaced, i, i+1)
 			}
 		}
+
 		linePrefix := indentOf(line)
 		comment := line[len(strings.TrimRight(code, " \t")):]
 		switch {
@@ -217,6 +226,7 @@ func rewriteAllow(old, wanted string) string {
 		}
 		b.WriteString(linePrefix + strings.Join(kept, " ") + comment + "\n")
 	}
+
 	for _, entry := range unplaced {
 		b.WriteString(indent + tomlString(entry) + ",\n")
 	}

@@ -141,6 +141,7 @@ func parseHandler(text string) (Handler, error) {
 		h.Event, h.Run = []string{event}, []string{path}
 		return h, nil
 	}
+
 	var long handlerText
 	err := json.Unmarshal([]byte(text), &long)
 	if err == nil && long.Timeout != "" {
@@ -149,6 +150,7 @@ func parseHandler(text string) (Handler, error) {
 	if err != nil {
 		return h, fmt.Errorf("on = %s: %w", quoted(text), err)
 	}
+
 	h.Event = long.Event
 	h.Run = long.Run
 	h.From = long.From
@@ -165,6 +167,7 @@ func checkHandler(text string) string {
 	if err != nil {
 		return err.Error() // cannot happen: texts come from a Handler
 	}
+
 	if len(h.Event) == 0 {
 		return "the event list is empty"
 	}
@@ -176,12 +179,14 @@ func checkHandler(text string) string {
 			return reason
 		}
 	}
+
 	if len(h.Run) == 0 || !filepath.IsAbs(h.Run[0]) {
 		return "run must start with an absolute path"
 	}
 	if slices.ContainsFunc(h.Run, func(word string) bool { return strings.Contains(word, "\x00") }) {
 		return "run must not contain a NUL byte"
 	}
+
 	if h.Timeout < time.Second || h.Timeout > time.Hour {
 		return "timeout must be between 1s and 1h"
 	}
@@ -261,22 +266,26 @@ func (c Config) Warnings() (warnings []string) {
 			warnings = append(warnings, "the allow entry "+entry+" has a time in the future, so it also disregards evictions that have not happened yet")
 		}
 	}
+
 	for _, rule := range slices.Concat(c.Routes, c.Forwards) {
 		checkDates(rule.Allow)
 		if strings.Contains(rule.Sources+" ", "/0 ") {
 			warnings = append(warnings, "every host that can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because sources has a /0 network")
 		}
+
 		changedLimit := c.Proxy.WithDefaults().MaxMessage != (Proxy{}).WithDefaults().MaxMessage
 		if changedLimit && rule.Protocol == ProtocolGRPCApp {
 			warnings = append(warnings, "proxy.max_message does not limit the messages of the grpc-app rule for "+rule.Name()+"; set the limit in its clients and backend")
 		} else if changedLimit && rule.Balance == BalanceConnection {
 			warnings = append(warnings, "proxy.max_message does not apply to whole connections of "+rule.Name()+"; set the limit in its clients and backend")
 		}
+
 		// The last octal digit applies to other users, and these digits include the write permission.
 		if strings.ContainsAny(rule.SocketMode[max(0, len(rule.SocketMode)-1):], "2367") {
 			warnings = append(warnings, "every user who can reach "+rule.Address+" can call "+rule.Name()+" with this node's identity, because of socket_mode")
 		}
 	}
+
 	for _, h := range c.On {
 		checkDates(h.Allow)
 		if h.From != nil && len(h.From) == 0 {

@@ -65,6 +65,7 @@ func (k Key) assign(c *Config, texts []string) error {
 		*list = handlers
 		return nil
 	}
+
 	if len(texts) != 1 {
 		return fmt.Errorf("%s: given %d times; expected one value", k.Path, len(texts))
 	}

@@ -72,6 +72,7 @@ func misplaced(data []byte, file string) error {
 		if !known || k.isTables() || inUnknownTable {
 			continue
 		}
+
 		table, key := splitPath(k.Path)
 		ownHeader, hasHeader := o.header(table)
 		var fix string
@@ -84,6 +85,7 @@ func misplaced(data []byte, file string) error {
 		default:
 			continue
 		}
+
 		return fmt.Errorf("%s:%d:%d: %s cannot be set here; %s, or delete this line and run g2g config set %s VALUE",
 			file, lineAt(data, s.start), s.start-lineStart(data, s.start)+1, k.Path, fix, k.Path)
 	}

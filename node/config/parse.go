@@ -284,6 +284,7 @@ func (w *walk) stringsOf(k Key, value *unstable.Node) (list, origins []string, t
 	if value.Kind != unstable.Array || k.isTables() {
 		return nil, nil, false
 	}
+
 	for entries := value.Children(); entries.Next(); {
 		if entries.Node().Kind == unstable.Comment {
 			continue

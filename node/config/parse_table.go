@@ -51,6 +51,7 @@ func (w *walk) entryKey(node *unstable.Node) {
 		e.wrong = true
 		return
 	}
+
 	// stringsOf takes the expected type from a Key. Tags stands for any list of strings.
 	valueType, expected := Key{Type: Text}, "a string"
 	if slices.Contains(listKeys, name) {
@@ -59,6 +60,7 @@ func (w *walk) entryKey(node *unstable.Node) {
 	if slices.Contains(switchKeys, name) {
 		valueType, expected = Key{Type: Switch}, "true or false, without quotes"
 	}
+
 	texts, _, typed := w.stringsOf(valueType, value)
 	if !typed {
 		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), expected))
@@ -106,6 +108,7 @@ func (e *entry) text() (string, error) {
 		}
 		return p.text(), nil
 	}
+
 	h := Handler{Event: e.values[eventKey], Run: e.values[runKey], From: e.values[fromKey], Timeout: handlerTimeout}
 	h.FailureOutput = e.first(failureOutputKey) == "true"
 	// An empty list must stay distinct from an absent one, because it gets a warning.
@@ -115,6 +118,7 @@ func (e *entry) text() (string, error) {
 	if entries, ok := e.values[allowKey]; ok {
 		h.Allow = Allow(entries...)
 	}
+
 	if text, ok := e.values[timeoutKey]; ok {
 		var err error
 		if h.Timeout, err = time.ParseDuration(text[0]); err != nil {

@@ -77,6 +77,7 @@ func (p Passage) checkProtocol() error {
 	default:
 		return errors.New("unsupported protocol " + quoted(protocol) + ", expected grpc, grpc-app, tcp or http-proxy")
 	}
+
 	tunnels := protocol == ProtocolTCP || protocol == ProtocolHTTPProxy
 	switch {
 	case p.Balance != "" && p.Balance != "call" && p.Balance != BalanceConnection:

@@ -50,6 +50,7 @@ func Template(c Config) []byte {
 	// the first table, and no release sees a table that it does not know.
 	var b strings.Builder
 	b.WriteString(templateHead + "\nname = " + tomlString(c.Name) + "\n")
+
 	defaults, written := Default(), []string{"name"}
 	for _, group := range commonSettings {
 		b.WriteString("\n# " + group.comment + "\n")
@@ -63,6 +64,7 @@ func Template(c Config) []byte {
 		}
 		written = append(written, group.paths...)
 	}
+
 	tables := templateTables
 	for _, k := range table {
 		switch {

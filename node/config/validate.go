@@ -61,6 +61,7 @@ func (k Key) violations(c Config) []violation {
 		}
 		return []violation{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
 	}
+
 	var violations []violation
 	for i, text := range texts {
 		reason := k.check(text)

@@ -85,12 +85,14 @@ func (t *Tracker) regroup(now time.Time) (change string) {
 		}
 	}
 	t.cfg.Scratch.peers = peers
+
 	groupsBefore := len(t.groups)
 	groups, result := t.grouping.Update(peers)
 	t.groups = groups
 	if !result.Regrouped {
 		return ""
 	}
+
 	change = fmt.Sprintf("latency groups: %d (was %d): %s", len(groups), groupsBefore, labels(groups))
 	if len(result.Moved) > 0 {
 		change += "; moved: " + t.names(result.Moved)

@@ -35,12 +35,14 @@ func (t *Tracker) Order(now time.Time) []Place {
 	if t.stale {
 		t.arrange()
 	}
+
 	places := make([]Place, 0, len(t.places))
 	for _, p := range t.places {
 		e := t.cfg.View.Get(p.Peer)
 		if e == nil {
 			continue // cannot happen: PeersChanged was called for a peer that left the view
 		}
+
 		place := Place{
 			ID:        e.ID,
 			Rank:      p.Group,
@@ -135,12 +137,14 @@ func (t *Tracker) arrange() {
 			}
 		}
 	}
+
 	ungrouped := len(t.groups)
 	for _, e := range t.cfg.View.Entries() {
 		if !grouped[e.ID] && eligible(e) {
 			stacks[ungrouped] = append(stacks[ungrouped], e.ID)
 		}
 	}
+
 	switch {
 	case t.cfg.Stacks:
 		t.sortByArrival(stacks)
@@ -151,6 +155,7 @@ func (t *Tracker) arrange() {
 		slices.Reverse(stacks[ungrouped]) // the ungrouped peers are not a stack
 	}
 	t.shuffle = false
+
 	t.places = order.Append(order.Of(stacks[:ungrouped]), stacks[ungrouped])
 }
 

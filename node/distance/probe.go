@@ -108,12 +108,14 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 		if !eligible(e) {
 			continue
 		}
+
 		p := t.path(id)
 		oldest := now.Add(-t.sampleLife(e))
 		measured := p.samples.Count(oldest) >= latency.Enough
 		if measured && !p.grouped {
 			t.regroupProviders(now)
 		}
+
 		switch {
 		case p.probing, now.Sub(p.dialed) < providerSpacing: // a probe is in flight or too recent
 		case !measured:
@@ -123,12 +125,14 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 			renewals = append(renewals, id)
 		}
 	}
+
 	// Unmeasured providers go first, because the limit may cut the list short.
 	for _, id := range append(unmeasured, renewals...) {
 		throttled := overloaded && len(t.urgent) >= overloadedAtOnce
 		if len(t.urgent) >= providersAtOnce || throttled {
 			break
 		}
+
 		p := t.path(id)
 		p.probed = now
 		p.dialed = now

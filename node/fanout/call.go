@@ -104,6 +104,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 	sent := time.Now()
 	carrier := w.engine.cfg.Carrier
 	out := outcome{peer: p, sent: sent.Sub(w.began)}
+
 	var hedge *time.Timer
 	if w.sampling {
 		hedge = time.AfterFunc(p.ackTimeout(carrier.Warm(p.ID)), func() {
@@ -114,6 +115,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 		})
 		defer hedge.Stop()
 	}
+
 	seen := false
 	ctx := w.ctx
 	if !isLookup(r.Name) {
@@ -125,6 +127,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 			out.taken = len(soFar.Answers)
 		})
 	}
+
 	response, err := carrier.Ask(ctx, p.ID, r, func(duplicate bool) {
 		if hedge != nil {
 			hedge.Stop()
@@ -132,6 +135,7 @@ func (w *work) callOnce(p Peer, r Request) outcome {
 		out.took = time.Since(sent)
 		seen = duplicate
 	})
+
 	switch {
 	case errors.Is(err, ErrBusy):
 		out.missed = Busy

@@ -146,6 +146,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 			return Result{}, context.DeadlineExceeded
 		}
 	}
+
 	if _, err := io.ReadFull(e.cfg.IDs, r.ID[:]); err != nil {
 		return Result{}, fmt.Errorf("generate query ID: %w", err)
 	}
@@ -153,6 +154,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	// begin fails only with ErrBusy. Retry for as long as the budget outlasts the next pause.
 	w, err := e.begin(ctx, e.cfg.ID, r, began)
 	waited := err != nil
@@ -167,6 +169,7 @@ func (e *Engine) start(ctx context.Context, r Request) (Result, error) {
 	}
 	defer w.end()
 	defer w.free()
+
 	w.answers = answerSet{maxCount: MaxMembers, maxBytes: maxResultBytes}
 	w.run()
 	result := w.result()

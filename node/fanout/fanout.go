@@ -158,6 +158,7 @@ func (q Query) normalize() (Query, error) {
 	case isLookup(q.Name) || q.Name == signed:
 		return q, fmt.Errorf("%w: the name %q is reserved", ErrQuery, q.Name)
 	}
+
 	q.Name = cmp.Or(q.Name, Who)
 	q.Fanout = cmp.Or(q.Fanout, DefaultFanout)
 	q.Budget = cmp.Or(q.Budget, DefaultBudget)
@@ -166,10 +167,12 @@ func (q Query) normalize() (Query, error) {
 		return q, fmt.Errorf("%w: query %w", ErrQuery, err)
 	}
 	q.Name = name
+
 	r := Request{Query: q, Hops: 1}
 	if err := r.Check(); err != nil {
 		return q, fmt.Errorf("%w: %w", ErrQuery, err)
 	}
+
 	if len(q.Tags) == 0 {
 		return q, nil
 	}
@@ -335,11 +338,13 @@ func (r Response) Check(req Request) error {
 		}
 		total += a.size()
 	}
+
 	for _, m := range r.Members {
 		if err := m.check(); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case len(r.Answers) > req.maxAnswers():
 		return fmt.Errorf("too many answers: %d (limit %d)", len(r.Answers), req.maxAnswers())

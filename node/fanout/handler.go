@@ -37,13 +37,16 @@ func (w *work) answer() <-chan handled {
 		a.Links = carrier.Links()
 		a.Links = a.Links[:min(len(a.Links), MaxLinks)]
 	}
+
 	if w.handler == nil {
 		answered <- a
 		return answered
 	}
+
 	a.Error = panicText // remains if the handler calls runtime.Goexit
 	// Read the limit before the goroutine starts, because routing changes w.req concurrently.
 	maxAnswerBytes, _ := w.req.bounds()
+
 	w.parts.Add(1)
 	go func() {
 		defer func() {

@@ -21,10 +21,13 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	if e.hasSeen(r.ID) {
 		return nil, nil
 	}
+
 	ctx, report := interim.Take[[]Answer](ctx)
 	ctx, t := e.admit(ctx, from, r)
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	// admit ran without the lock, so another copy of the request may have begun since the first check.
 	if e.seen.knows(r.ID) || e.seen.knows(t.seenAs(r.ID)) {
 		return nil, nil
@@ -34,12 +37,14 @@ func (e *Engine) begin(ctx context.Context, from pki.ID, r Request, began time.T
 	if e.all.running >= MaxRunning || peerAtLimit {
 		return nil, ErrBusy
 	}
+
 	w := &work{engine: e, from: from, local: local, req: r, task: t, began: began, until: began.Add(r.Budget)}
 	e.seen.add(t.seenAs(r.ID), w.until.Add(seenAfter))
 	// A refused query is answered with the reason instead of by its handler.
 	if w.handler != nil && t.refusal != nil {
 		w.handler = func(context.Context, []byte) ([]byte, error) { return nil, Refusal(t.refusal) }
 	}
+
 	w.ctx, w.cancel = context.WithDeadline(ctx, w.until)
 	w.parts.Store(1) // for run; answer adds one for the handler
 	w.req.hold = w.hold

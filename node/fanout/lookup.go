@@ -68,6 +68,7 @@ func (w *work) lookUp() (forward bool) {
 		w.roster.partial = true
 		return false
 	}
+
 	w.rank = records.Rank
 	w.note(w.self(0)) // reached
 	for _, a := range records.Answers {
@@ -76,6 +77,7 @@ func (w *work) lookUp() (forward bool) {
 			w.keep(a, rank)
 		}
 	}
+
 	w.roster.partial = w.roster.partial || records.Throttled
 	return !records.Throttled && !w.found()
 }

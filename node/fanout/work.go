@@ -46,6 +46,7 @@ func (w *work) run() {
 	w.calling, w.reported = map[pki.ID]bool{}, map[pki.ID]bool{}
 	reportDue, stopReports := w.reportTicks()
 	defer stopReports()
+
 	var answered <-chan handled
 	if !isLookup(w.req.Name) || w.engine.cfg.Directory == nil {
 		answered = w.answer()
@@ -53,6 +54,7 @@ func (w *work) run() {
 	} else if w.lookUp() {
 		w.route()
 	}
+
 	for w.ctx.Err() == nil && !w.found() {
 		// Once the flood has ended, query the peers that it missed.
 		if w.running == 0 && !w.sampling {
@@ -61,6 +63,7 @@ func (w *work) run() {
 		if w.running == 0 && answered == nil { // neither a call nor the handler is pending
 			break
 		}
+
 		select {
 		case a := <-answered:
 			answered = nil
@@ -74,6 +77,7 @@ func (w *work) run() {
 		case <-w.ctx.Done():
 		}
 	}
+
 	w.finish(answered)
 }
 

@@ -122,6 +122,7 @@ func (a assignment) merged(peers []Peer, factor float64) assignment {
 	for {
 		labels := out.labels(peers)
 		uncertainties := groupMeans(out, peers, out.groups(), 0, Peer.uncertainty)
+
 		toMerge := -1 // the first group to merge into the group before it
 		for group := 1; group < len(labels) && toMerge < 0; group++ {
 			// Without the limit of MaxWaiting, jitter would merge a continuum of regions, one after another.
@@ -137,6 +138,7 @@ func (a assignment) merged(peers []Peer, factor float64) assignment {
 		if toMerge < 0 {
 			return out
 		}
+
 		for i, group := range out {
 			if group >= toMerge {
 				out[i] = group - 1

@@ -131,6 +131,7 @@ func (g *Grouping) Floor() float64 { return g.floor }
 // affecting the partition. Peers without samples are in no group.
 func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	slices.SortFunc(peers, nearer)
+
 	// Only established peers, which have Enough samples, shape the partition.
 	established := peers
 	r := g.scratch
@@ -139,6 +140,7 @@ func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 		r.established = slices.DeleteFunc(append(r.established[:0], peers...), provisional)
 		established = r.established
 	}
+
 	offset := WaitingOf(established)
 	for i := range peers {
 		peers[i].offset = offset
@@ -148,12 +150,14 @@ func (g *Grouping) Update(peers []Peer) ([]Group, Change) {
 	}
 	floor := FloorOf(established)
 	g.floor = floor
+
 	old := g.carried(established)
 	fresh := r.assign(established, floor).merged(established, surelyApart)
 	next := fresh
 	if old != nil && !g.better(established, old, fresh, floor) {
 		next = old.merged(established, stillApart)
 	}
+
 	change := g.change(established, old, next)
 	g.remember(established, next)
 	return assemble(peers, established, next), change
@@ -263,6 +267,7 @@ func assemble(peers, established []Peer, a assignment) []Group {
 	for group, size := range sizes {
 		groups[group].Members = make([]Peer, 0, size)
 	}
+
 	for i, p := range established { // already sorted nearest first
 		groups[a[i]].Members = append(groups[a[i]].Members, p)
 	}
@@ -272,6 +277,7 @@ func assemble(peers, established []Peer, a assignment) []Group {
 			to.Members = append(to.Members, p)
 		}
 	}
+
 	for i := range groups {
 		if len(groups[i].Members) > sizes[i] { // the added peers are out of order
 			slices.SortFunc(groups[i].Members, nearer)
@@ -282,6 +288,7 @@ func assemble(peers, established []Peer, a assignment) []Group {
 		}
 		groups[i].Label = sum / time.Duration(len(groups[i].Members))
 	}
+
 	slices.Reverse(groups) // farthest first
 	return groups
 }

@@ -50,6 +50,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 	if !Monitored(e) || j.Starting(now) {
 		return
 	}
+
 	s := j.suspicion(e.ID)
 	exited := h.Exited && h.Incarnation == e.Incarnation
 	justSeen := now.Sub(e.Direct.Shown) < probeSpacing
@@ -64,6 +65,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 		}
 		return
 	}
+
 	if j.Overloaded() && !exited {
 		return
 	}
@@ -76,6 +78,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 	if j.awaitsGossip(now, s) {
 		return
 	}
+
 	// The sender joins the reporters, which come first in s.members.
 	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
 		s.members = slices.Insert(s.members, s.reporters, from)
@@ -85,6 +88,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 	if exited {
 		s.exit()
 	}
+
 	j.report(now, s.hint(h.Stalled))
 	switch {
 	case exited && s.refused:

@@ -37,6 +37,7 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	if suspectProbe {
 		s.probing = false
 	}
+
 	if !Monitored(e) {
 		return
 	}
@@ -44,6 +45,7 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	if expected || !j.Counts(now, c) {
 		return
 	}
+
 	// wasConnected takes silence during a probe as a sign that this node is cut off. That holds only if a
 	// control probe was sent, which only suspects cause. A quiet network may send nothing during a routine
 	// probe, such as a ring probe, so such a probe counts as an ordinary call.
@@ -51,12 +53,14 @@ func (j *Detector) Failed(now time.Time, c Call) {
 	if !suspectProbe && !otherSuspects {
 		c.Probe = false
 	}
+
 	s = j.suspect(now, e)
 	s.calls++
 	// A closed connection indicates an exit, unless the peer has produced a heartbeat since.
 	if !c.Closed.IsZero() && !e.Born().After(c.Closed.Add(refuteSlack)) {
 		s.exit()
 	}
+
 	switch {
 	case c.Refused && !s.gone():
 		if s.failures == 0 {
@@ -81,6 +85,7 @@ func (j *Detector) Failed(now time.Time, c Call) {
 		s.failed = now
 		j.lastFailed = now
 	}
+
 	j.conclude(now, s)
 	undecided := j.suspicion(c.To) == s && s.failures < enough
 	failedInstantly := c.Probe && now.Sub(c.Begun) < checkSoon

@@ -128,12 +128,14 @@ func (j *Detector) Check(now, published time.Time) time.Duration {
 	if !j.Sees(now) {
 		return 0
 	}
+
 	// The slack ends once normal gossip has had time to replace the heartbeats of the idle period.
 	catchUpTime := max(j.bound.Floor-j.bound.Slack, agesEvery)
 	if j.slack > 0 && j.Quiet == 0 && now.Sub(j.relaxed) > catchUpTime {
 		j.slack = 0
 		j.nextAges = now
 	}
+
 	if len(j.suspects) > 0 || !now.Before(j.nextAges) {
 		j.checkAges(now, published)
 	}
@@ -142,10 +144,12 @@ func (j *Detector) Check(now, published time.Time) time.Duration {
 			j.recheck(now, j.suspects[i])
 		}
 	}
+
 	if j.cfg.View.Full() && !now.Before(j.nextTurn) {
 		j.nextTurn = now.Add(turnEvery)
 		j.probeNext(now)
 	}
+
 	if len(j.suspects) > 0 && !j.Overloaded() {
 		return checkSoon
 	}
@@ -175,6 +179,7 @@ func (j *Detector) checkAges(now, published time.Time) {
 	if !published.IsZero() {
 		j.ages = append(j.ages, stale.Age{ID: j.cfg.Self, Age: now.Sub(published), Period: j.cfg.Period, Slack: j.slack})
 	}
+
 	var silent []*view.Entry
 	for _, e := range j.cfg.View.Entries() {
 		switch {
@@ -189,8 +194,10 @@ func (j *Detector) checkAges(now, published time.Time) {
 	for _, e := range silent { // after the scan, because too many dead peers make the view drop some
 		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent)
 	}
+
 	j.bound = j.detector.Limit(j.ages)
 	j.bound.Slack = min(j.slack, j.bound.Floor)
+
 	var oldest time.Duration
 	for i := range j.ages {
 		a := &j.ages[i]
@@ -204,6 +211,7 @@ func (j *Detector) checkAges(now, published time.Time) {
 			j.pastLimit(now, e)
 		}
 	}
+
 	j.nextAges = now.Add(min(agesEvery, j.bound.Floor-oldest))
 }
 
@@ -252,6 +260,7 @@ func (j *Detector) probeNext(now time.Time) {
 		if e.Active {
 			wait = activeSilence
 		}
+
 		// The age comes first: it rules out most peers, and needs only the entry's first cache line.
 		if !Monitored(e) || e.Age(now) < wait {
 			continue
@@ -262,6 +271,7 @@ func (j *Detector) probeNext(now time.Time) {
 			next = e
 		}
 	}
+
 	switch {
 	case next == nil, !j.takeProbeTurn(now):
 	case !next.Active && next.Age(now) > 2*farLimitOf(next)+j.slackOf(next):

@@ -160,6 +160,7 @@ func (j *Detector) flush(now time.Time) {
 	j.outbox.next = time.Time{}
 	j.outbox.last = now
 	alive := j.takeSightings(now)
+
 	// Each addressee gets all of its refutations in one message.
 	for len(refutations) > 0 {
 		to := refutations[0].to
@@ -172,6 +173,7 @@ func (j *Detector) flush(now time.Time) {
 		})
 		j.cfg.Node.Refute(now, to, live)
 	}
+
 	// Drop the hints about peers that were forgotten or cleared while the hints were queued.
 	hints = slices.DeleteFunc(hints, func(h Hint) bool {
 		e := j.cfg.View.Get(h.ID)
@@ -187,6 +189,7 @@ func (j *Detector) flush(now time.Time) {
 	if j.Recipients != nil {
 		active = j.Recipients(active)
 	}
+
 	hintsSent, sightingsSent := 0, 0
 	for _, id := range active {
 		if j.suspicion(id) != nil {

@@ -97,6 +97,7 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 		j.scheduleControl(next)
 		return
 	}
+
 	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
 	// Active peers are preferred, because calling them needs no handshake.
 	candidates := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
@@ -106,6 +107,7 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 	if len(candidates) == 0 {
 		return
 	}
+
 	j.lastControl = now
 	target := candidates[j.cfg.Random.IntN(len(candidates))]
 	if hints := j.unanswered(); len(hints) > 0 && !j.cfg.Silent {

@@ -126,21 +126,25 @@ func (m metrics) addReport(p report) {
 		m.flag(findings, p.found[c.Kind], string(c.Kind), c.Severity)
 	}
 	m.addServices(p)
+
 	// The remaining metrics exist only once the node has joined a network.
 	if p.Gossip == nil {
 		return
 	}
+
 	if at := p.Gossip.MemberUntil; at != 0 {
 		m.gauge(membershipExpiry, float64(at))
 	}
 	if at := p.Gossip.TokenExpiry; at != 0 {
 		m.gauge(tokenExpiry, float64(at))
 	}
+
 	m.addRelays(p)
 	m.flag(isolated, p.Gossip.Isolated)
 	m.flag(converged, p.Gossip.Converged)
 	m.flag(overCapacity, p.DataOverCapacity)
 	m.gauge(certExpiry, float64(p.Leaf.NotAfter.Unix()))
+
 	type group struct {
 		mode  pki.Mode
 		state view.State

@@ -41,10 +41,12 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 		dirs[i] = t.TempDir()
 	}
 	t.Cleanup(func() { closeAll(t, nodes) }) // runs before the directories are removed, because they were created first
+
 	var token string
 	var publishers sync.WaitGroup
 	defer publishers.Wait()
 	defer cancel() // before the wait
+
 	for i, dir := range dirs {
 		cfg := node.DefaultConfig()
 		cfg.Name = fmt.Sprintf("node-%d", i)
@@ -57,11 +59,13 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 		for _, change := range changes {
 			change(i, &cfg, &opt)
 		}
+
 		n, err := node.Start(ctx, dir, cfg, opt)
 		if err != nil {
 			t.Fatalf("start %s: %v", cfg.Name, err)
 		}
 		nodes = append(nodes, n)
+
 		if cfg.Signature.Source == config.SourceApplication {
 			publishers.Go(func() { publishPlaceholder(ctx, n, cfg.Signature.Period) })
 		}
@@ -69,6 +73,7 @@ func Start(t testing.TB, count int, changes ...func(i int, cfg *node.Config, opt
 			token = issueToken(ctx, t, n, count)
 		}
 	}
+
 	for _, n := range nodes {
 		if err := awaitPeers(ctx, n, count-1); err != nil {
 			t.Fatal(err)

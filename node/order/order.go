@@ -36,6 +36,7 @@ func Of[T any](groups [][]T) []Place[T] {
 		}
 		total += len(g)
 	}
+
 	out := make([]Place[T], 0, total)
 	// pop takes the next peer, if one remains, from the group at the given position in nonempty.
 	pop := func(position int) {
@@ -44,6 +45,7 @@ func Of[T any](groups [][]T) []Place[T] {
 			out = append(out, Place[T]{Peer: groups[i][remaining[i]], Group: i})
 		}
 	}
+
 	for len(out) < total {
 		for i := 0; i < (len(nonempty)+1)/2; i++ {
 			pop(i)
@@ -114,9 +116,11 @@ func Rotate[T any](places []Place[T], random *rand.Rand) []Place[T] {
 		}
 		sweeps[last] = append(sweeps[last], p)
 	}
+
 	if len(sweeps) == 0 || len(sweeps[0]) < 2 {
 		return places
 	}
+
 	pairs := (len(sweeps[0]) + 1) / 2
 	start := 2 * random.IntN(pairs)
 	var out []Place[T]

@@ -93,6 +93,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 		held, known := t.entries[keyOf(s.Ruling)]
 		return !outdated(s.Ruling, now) && (!known || newer(s, held.Sealed)) && !t.discarded(s)
 	}
+
 	ranking := victims{batch: lists.Filter(list, wanted)}
 	var dropped []key
 	for _, s := range ranking.batch {
@@ -103,6 +104,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 		t.put(s)
 		taken = append(taken, s)
 	}
+
 	// A new reinstatement can discard records that are already stored, including those of this
 	// batch.
 	if slices.ContainsFunc(taken, func(s Sealed) bool { return !s.Node.IsZero() && s.Joins != 0 }) {
@@ -116,6 +118,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken []Sealed) {
 	for _, k := range dropped {
 		t.drop(k)
 	}
+
 	if len(taken) > 0 {
 		t.changed()
 	}
@@ -226,10 +229,12 @@ func (t *Table) makeSpace(s Sealed, ranking *victims) bool {
 		count--
 		bytes -= old.Size()
 	}
+
 	limit := cmp.Or(t.Limit, Max)
 	if ranking.set == nil && (count > limit || bytes > MaxBytes) {
 		t.rankAll(ranking) // once per batch, and only if the table overflows
 	}
+
 	// Choose all victims before dropping any, so that a rejected record changes nothing.
 	candidates := ranking.list
 	var chosen []key
@@ -237,6 +242,7 @@ func (t *Table) makeSpace(s Sealed, ranking *victims) bool {
 		if len(candidates) == 0 {
 			return false
 		}
+
 		v := candidates[len(candidates)-1]
 		candidates = candidates[:len(candidates)-1]
 		if !v.yieldsTo(s, t.rank(ranking.set, s)) {
@@ -245,10 +251,12 @@ func (t *Table) makeSpace(s Sealed, ranking *victims) bool {
 		if held, ok := t.entries[v.key]; !ok || held.hash != v.hash || v.key == keyOf(s.Ruling) {
 			continue // already replaced, or about to be replaced by s
 		}
+
 		count--
 		bytes -= v.Size()
 		chosen = append(chosen, v.key)
 	}
+
 	ranking.list = candidates
 	for _, k := range chosen {
 		t.drop(k)

@@ -62,11 +62,13 @@ func parse(b []byte, maxFull int) (Statement, error) {
 	if b[0] != codecVersion {
 		return Statement{}, fmt.Errorf("unsupported version %d, expected %d", b[0], codecVersion)
 	}
+
 	s := Statement{Incarnation: binary.BigEndian.Uint64(b[1:]), Version: binary.BigEndian.Uint64(b[9:])}
 	s.Count = binary.BigEndian.Uint64(b[17:])
 	s.Dimension = int(binary.BigEndian.Uint16(b[25:]))
 	coordinates, bins := int(binary.BigEndian.Uint16(b[27:])), int(b[29])
 	b = b[headSize:]
+
 	if len(b) != numberSize*(coordinates+bins) {
 		return Statement{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), numberSize*(coordinates+bins))
 	}
@@ -76,6 +78,7 @@ func parse(b []byte, maxFull int) (Statement, error) {
 	if coordinates > MaxMean || bins > MaxBins { // before anything is allocated
 		return Statement{}, fmt.Errorf("%d coordinates and %d bins exceed the limits of %d and %d", coordinates, bins, MaxMean, MaxBins)
 	}
+
 	s.Mean, s.Histogram = numbers(b[:numberSize*coordinates]), numbers(b[numberSize*coordinates:])
 	wantCoordinates := s.Dimension
 	if wantCoordinates > maxFull {
@@ -118,6 +121,7 @@ func ParseSum(b []byte) (Sum, error) {
 	if len(b) < head || b[0] != sumVersion {
 		return Sum{}, errors.New("invalid running sum header")
 	}
+
 	s := Sum{count: binary.BigEndian.Uint64(b[1:])}
 	dimension := int(binary.BigEndian.Uint16(b[9:]))
 	b = b[head:]
@@ -127,6 +131,7 @@ func ParseSum(b []byte) (Sum, error) {
 	case len(b) != 8*(dimension+Bins):
 		return Sum{}, fmt.Errorf("got %d bytes of values, expected %d", len(b), 8*(dimension+Bins))
 	}
+
 	for ; dimension > 0; dimension-- {
 		x := math.Float64frombits(binary.BigEndian.Uint64(b))
 		if math.IsNaN(x) || math.IsInf(x, 0) {
@@ -135,6 +140,7 @@ func ParseSum(b []byte) (Sum, error) {
 		s.total = append(s.total, x)
 		b = b[8:]
 	}
+
 	for i := range s.bins {
 		s.bins[i] = binary.BigEndian.Uint64(b)
 		b = b[8:]

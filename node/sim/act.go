@@ -14,6 +14,7 @@ func (w *world) act(a Action) {
 	if disturbs {
 		w.disturbed(a)
 	}
+
 	switch a.Verb {
 	case "kill":
 		w.applyFailure(a, w.choose(a.Who, (*node).up), (*node).kill)

@@ -89,20 +89,24 @@ func (e Experiment) Play(seed uint64) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, fmt.Errorf("simulate: %w", err)
 	}
+
 	// Traffic before the fault is measured in the second half of the quiet time.
 	w.at(int64(e.Quiet)/2, func() { w.beginPhase("quiet") })
 	end := e.Quiet + e.Lasts
 	w.watch(checkInterval, end-1)
 	w.run(end - 1) // just before the blocked nodes resume
+
 	o := Outcome{Subjects: e.Anomalous}
 	quietPhase, faultPhase := &w.phases[len(w.phases)-2], w.currentPhase()
 	o.setRates(e, quietPhase, faultPhase)
+
 	// Keep counting false positives during the aftermath.
 	w.watch(end, w.plan.Length)
 	r := w.report(seed)
 	if r.Checks.Failed > 0 {
 		return o, fmt.Errorf("%d checks failed: %q", r.Checks.Failed, r.Checks.Failures)
 	}
+
 	o.Found(w.episodes[0].verdicts(), e.Nodes-e.Anomalous, e.Lasts)
 	o.False, o.FalseHealthy = r.False.Dead, r.False.DeadHealthy
 	return o, nil

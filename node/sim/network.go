@@ -99,6 +99,7 @@ func (f *flight) arrive() {
 		f.scheduleOutcome(f.deadline, timeout)
 		return
 	}
+
 	req := f.send.Request
 	if r, ok := req.(gossip.JoinRequest); ok {
 		r.Observed = f.from.host
@@ -108,11 +109,13 @@ func (f *flight) arrive() {
 		f.scheduleOutcome(w.now+w.answerPing(f, ping.Count), answer)
 		return
 	}
+
 	w.currentPhase().turns++
 	f.answer = to.machine.Receive(to.clock(), f.from.id, req)
 	to.flush()
 	w.checks.message(to, f.answer)
 	w.currentPhase().sent(f.answer)
+
 	if w.lost(to, f.from) {
 		f.scheduleOutcome(f.deadline, timeout)
 		return
@@ -155,6 +158,7 @@ func (f *flight) end(k kind) {
 		n.w.queue.put(event{at: max(f.deadline, n.w.now), kind: timeout, call: f})
 		return
 	}
+
 	f.ended = true
 	n.w.currentPhase().turns++
 	if k == answer && n.w.now <= f.deadline {
@@ -166,6 +170,7 @@ func (f *flight) end(k kind) {
 		}
 		return
 	}
+
 	failure := gossip.Unanswered
 	if k == refused {
 		failure = gossip.Absent

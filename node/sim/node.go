@@ -179,6 +179,7 @@ func (w *world) start(n *node) {
 	if n.machine != nil {
 		return
 	}
+
 	n.inUse = n.skew
 	random := rand.New(rand.NewPCG(w.r.Uint64(), 2))
 	m, err := gossip.New(gossip.Config{
@@ -190,6 +191,7 @@ func (w *world) start(n *node) {
 		w.checks.fail(n, "failed to start: %v", err)
 		return
 	}
+
 	n.machine = m
 	n.armed = never
 	n.stopped = false
@@ -203,9 +205,11 @@ func (w *world) start(n *node) {
 		n.healthy -= int64(grace) // a new node has no earlier fault that could excuse a verdict
 	}
 	n.seen, n.checked = nil, nil
+
 	w.running++
 	n.flush()
 	n.publishPeriodically(n.life)
+
 	// A node needs no join if it has saved the addresses of peers, or if acquaint will fill its view.
 	awaitsAcquaint := w.plan.Joined && w.now <= w.joined
 	if n.disk.Reserve == nil && !awaitsAcquaint {

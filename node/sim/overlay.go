@@ -95,11 +95,13 @@ func (g graph) components() (count int, largest float64) {
 		}
 		return i
 	}
+
 	for i, links := range g {
 		for _, j := range links {
 			parent[find(int32(i))] = find(j)
 		}
 	}
+
 	sizes := make([]int, len(g))
 	largestSize := 0
 	for i := range g {

@@ -226,6 +226,7 @@ func (p *parser) statement() {
 	if w.text != "at" && len(p.plan.Actions) > 0 {
 		p.fail(w, "settings must come before actions")
 	}
+
 	if set := p.settings()[w.text]; set != nil {
 		if p.seen[w.text] {
 			p.fail(w, "duplicate setting %q", w.text)
@@ -234,6 +235,7 @@ func (p *parser) statement() {
 		set()
 		return
 	}
+
 	switch w.text {
 	case "each":
 		p.line = nil // already parsed
@@ -321,6 +323,7 @@ func (p *parser) region() {
 		p.plan.Regions = nil
 		p.plan.RTT = nil
 	}
+
 	plan := &p.plan
 	name := p.take("a name")
 	if slices.ContainsFunc(plan.Regions, func(r Region) bool { return r.Name == name.text }) {
@@ -329,12 +332,14 @@ func (p *parser) region() {
 	if len(plan.Regions) == maxRegions {
 		p.fail(name, "cannot add region %q: the limit is %d regions", name.text, maxRegions)
 	}
+
 	weightWord := p.take("a weight")
 	weight, err := strconv.ParseFloat(weightWord.text, 64)
 	if err != nil || !(weight > 0 && weight <= 1e6) {
 		p.fail(weightWord, "invalid weight %q: must be greater than 0 and at most 1000000", weightWord.text)
 	}
 	plan.Regions = append(plan.Regions, Region{name.text, weight})
+
 	// Add a column and a row to the RTT matrix. The zeros in them mark RTTs that are not set yet.
 	for i := range plan.RTT {
 		plan.RTT[i] = append(plan.RTT[i], 0)

@@ -97,10 +97,12 @@ func newWorld(p Plan, seed uint64) (*world, error) {
 	if err := w.found(); err != nil {
 		return nil, err
 	}
+
 	w.beginPhase("joining")
 	for _, a := range p.Actions { // queued before the starts, so that a skew at 0s applies to them
 		w.at(int64(a.At), func() { w.act(a) })
 	}
+
 	for i := range p.Nodes {
 		n, err := w.admit()
 		if err != nil {
@@ -110,6 +112,7 @@ func newWorld(p Plan, seed uint64) (*world, error) {
 		w.joined = int64(p.Join) * int64(i) / int64(p.Nodes)
 		w.at(w.joined, func() { w.start(n) })
 	}
+
 	if p.Joined {
 		w.at(w.joined, w.acquaint)
 	}

@@ -13,11 +13,13 @@ func Distance(a, b string) int {
 	if gap := max(len(a)-len(b), len(b)-len(a)); gap > maxGap {
 		return gap
 	}
+
 	// Entry j of row i is the distance between a[:i] and b[:j]. Only the last three rows are needed.
 	twoRowsBack, previousRow := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range previousRow {
 		previousRow[j] = j
 	}
+
 	for i := 1; i <= len(a); i++ {
 		row := make([]int, len(b)+1)
 		row[0] = i

@@ -179,6 +179,7 @@ func nth[T cmp.Ordered](s []T, k int) T {
 				i, j = i+1, j-1
 			}
 		}
+
 		switch {
 		case k <= j:
 			high = j

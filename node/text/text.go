@@ -39,6 +39,7 @@ func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err e
 		n := copy(dst[written:], src[read:read+run])
 		written += n
 		read += n
+
 		switch {
 		case n < run, read < len(src) && written == len(dst):
 			return written, read, transform.ErrShortDst
@@ -47,6 +48,7 @@ func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err e
 		case read+1 == len(src) && !atEOF:
 			return written, read, transform.ErrShortSrc // a \n may follow the \r in the next input
 		}
+
 		read++ // skips the \r; the next iteration copies a \n that follows it
 		if read == len(src) || src[read] != '\n' {
 			dst[written] = '\n'

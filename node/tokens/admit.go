@@ -89,6 +89,7 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	if err := c.Verify(); err != nil {
 		return pki.Chain{}, false, err
 	}
+
 	n, ok := t.Nomination(c.Binding.Token)
 	if !ok || !t.own(n) {
 		return pki.Chain{}, false, &pki.Refusal{Reason: "no nomination of this node stands behind the token"}
@@ -96,6 +97,7 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 	if c.Binding.Network != t.cfg.Genesis.Network() {
 		return pki.Chain{}, false, &pki.Refusal{Reason: "the claim is for another network"}
 	}
+
 	// A joiner that repeats its claim gets its earlier chain, even if the token has since expired or
 	// been used up, unless the joiner was evicted.
 	if earlier, ok := t.claims[claimKey{c.Binding.Token, c.Binding.Joiner}]; ok && c.Binding.Mode == n.Mode {
@@ -107,12 +109,14 @@ func (t *Table) Admit(now time.Time, c pki.Claim) (chain pki.Chain, first bool, 
 		}
 		return chain, false, nil
 	}
+
 	if err := n.Judge(now, c); err != nil {
 		return pki.Chain{}, false, err
 	}
 	if len(t.claims) >= MaxClaims {
 		return pki.Chain{}, false, &pki.Refusal{Reason: "the nominator keeps as many claims as it can", Proven: true}
 	}
+
 	if chain, err = t.use(now, n, c); err != nil {
 		return pki.Chain{}, false, &pki.Refusal{Reason: err.Error(), Proven: true}
 	}

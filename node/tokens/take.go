@@ -53,15 +53,18 @@ func (t *Table) decide(now time.Time, n pki.Nomination) (victim pki.TokenID, ok 
 	if !authorized || outdated(n, now) || postdated {
 		return victim, false
 	}
+
 	// An update needs no capacity. The nominators can differ only if two token IDs collide.
 	if i, ok := t.find(n.TokenID()); ok {
 		return victim, t.entries[i].Nominator == n.Nominator && t.entries[i].Version < n.Version
 	}
+
 	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // MaxOfOne is reserved for this node's own
 	nominatorFull := t.count(n.Nominator) >= MaxOfOne
 	if !nominatorFull && (own || others < MaxNominations-MaxOfOne) {
 		return victim, true
 	}
+
 	// There is no capacity. An unexpired nomination may displace an expired one of the same
 	// nominator.
 	if victim, ok := t.oldestExpired(now, n.Nominator); ok && now.Unix() < n.NotAfter {
@@ -129,6 +132,7 @@ func (t *Table) fairShareVictim(nominator pki.Key) (victim pki.TokenID, ok bool)
 			weight[n.Nominator]++
 		}
 	}
+
 	// Find the greatest weight above this threshold, and the earliest expiry for that weight.
 	maxWeight := weight[nominator] + 1
 	earliest := int64(0)

@@ -44,11 +44,13 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 	versions = slices.Grow(versions[:0], len(v.entries)+1)[:1]
 	held = append(slices.Grow(held[:0], len(v.entries)+1), nil)
 	versions[0] = Version{SaltedHash(salt, own.ID), own.low(), uint32(beat)} //nolint:gosec // at most LadderLength
+
 	i := 0
 	if len(v.entries) >= limit {
 		i = int(salt % uint64(len(v.entries))) //nolint:gosec // below their number
 	}
 	i-- // the loop increments i first, and wraps around at the end
+
 	for range v.entries {
 		i++
 		if i == len(v.entries) {
@@ -58,6 +60,7 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 		if !e.listing.server || e.listing.past {
 			continue
 		}
+
 		if len(held) == limit {
 			return versions, held, false
 		}
@@ -231,6 +234,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 	entries := r.v.entries
 	positions := r.match()
 	unlisted := 0
+
 	// k == -1 stands for the local node. i is the entry's index in the digest, or negative if it has none.
 	for k := -1; k < len(entries); k++ {
 		e, i := own, -1
@@ -243,17 +247,20 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 		if e == nil || e.State == Evicted {
 			continue
 		}
+
 		listed := i >= 0
 		isSender := i == 0
 		gossiped := e.listing.server && e.State != Dead && e.State != Unheard
 		if !gossiped && !isSender {
 			continue
 		}
+
 		sameRecord := listed && e.listing.low == r.digest[i].Contact
 		upToDate := sameRecord && e.BeatSequence <= uint64(r.digest[i].Beat)
 		if upToDate || !e.Current(now) {
 			continue // most entries are already known, so expiry is checked last
 		}
+
 		newerRecord := listed && int32(e.listing.low-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		switch {
 		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
@@ -273,6 +280,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 		}
 	}
 	r.fresh = fresh
+
 	// The remaining capacity goes to heartbeats whose records the sender already has.
 	for _, key := range r.latest(now) {
 		if len(d.Beats) < maxBeats {
@@ -280,6 +288,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 			d.add(now, f.entry, f.position)
 		}
 	}
+
 	r.delta = d
 	return d
 }

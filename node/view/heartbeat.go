@@ -36,15 +36,18 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	case !e.verifyLink(b):
 		return FalseLink
 	}
+
 	claimed := max(0, b.Age)
 	if e.heartbeats.heard && e.BeatSequence > 0 {
 		claimed = min(claimed, e.Age(now)) // a forwarder cannot make it older than the previous heartbeat
 	}
+
 	e.BeatSequence = b.Sequence
 	e.heartbeats.link = b.Link
 	e.Seen = now
 	e.heartbeats.claimed = claimed
 	e.heartbeats.heard = true
+
 	if e.State == Left || e.State == Evicted {
 		return Known // only a newer member record brings the peer back
 	}

@@ -29,10 +29,12 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	if c.Expired(now) {
 		return Old
 	}
+
 	e := v.Get(c.ID)
 	if e == nil {
 		return v.classifyUnknown(c)
 	}
+
 	switch {
 	case c.Sequence < e.Sequence || c.Incarnation < e.Incarnation:
 		return Old
@@ -48,6 +50,7 @@ func (v *View) Judge(now time.Time, c *Contact) Verdict {
 	case e.rateLimits(now, c):
 		return Hasty
 	}
+
 	if _, ok := v.findSlot(c); e.needsSlot(c) && !ok {
 		return Full
 	}

@@ -24,11 +24,13 @@ func (v *View) Drop(id pki.ID) {
 	if !ok {
 		return
 	}
+
 	e := v.entries[i]
 	if e.State == Dead && e.Listed() {
 		v.lost = append(v.lost, e)
 	}
 	v.remove(i)
+
 	t := tombstone{
 		sequence:    e.Sequence,
 		incarnation: e.Incarnation,
@@ -38,6 +40,7 @@ func (v *View) Drop(id pki.ID) {
 		minEpoch:    e.book.minEpoch,
 		longLived:   e.Seen.Sub(e.FirstSeen) >= longLivedAfter,
 	}
+
 	// A peer that was dropped before moves to the end of its queue, and stays long-lived if it was.
 	if before, known := v.tombstones[id]; known {
 		q := v.queue(before.longLived)
@@ -45,6 +48,7 @@ func (v *View) Drop(id pki.ID) {
 		*q = slices.Delete(*q, k, k+1)
 		t.longLived = t.longLived || before.longLived
 	}
+
 	v.tombstones[id] = t
 	q := v.queue(t.longLived)
 	*q = append(*q, id)

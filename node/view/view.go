@@ -168,6 +168,7 @@ func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 		v.replace(now, e, c)
 		return e, dropped
 	}
+
 	dropped = v.freeSlot(c)
 	e = &Entry{
 		Seen:       now,
@@ -178,11 +179,13 @@ func (v *View) Put(now time.Time, c *Contact) (e *Entry, dropped pki.ID) {
 		book:       bookkeeping{budget: budget{recordBurst - 1, now}}, // c has used one token
 	}
 	e.setRecord(c)
+
 	t, known := v.tombstones[c.ID]
 	if known && t.incarnation == c.Incarnation && t.anchor == c.Anchor {
 		e.BeatSequence, e.heartbeats.link = t.beat, t.link // a replayed heartbeat must not count as new
 	}
 	e.book.minEpoch = max(c.MinEpoch, t.minEpoch)
+
 	i, _ := v.find(c.ID) // searched again, because freeSlot may have shifted the entries
 	v.insert(i, e)
 	v.scheduleExpiry(e)
@@ -208,12 +211,14 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 		e.BeatSequence = 0
 		e.heartbeats.link = c.Anchor
 	}
+
 	// The new record may have another mode or admission chain, so e is counted again.
 	v.account(e, -1)
 	e.Instead = false
 	e.setRecord(c)
 	e.book.minEpoch = max(e.book.minEpoch, c.MinEpoch)
 	v.account(e, 1)
+
 	switch {
 	case c.Left && e.State != Left:
 		v.setState(e, Left)
@@ -316,6 +321,7 @@ func (v *View) Expire(now time.Time) (gone []pki.ID) {
 	if !now.After(v.nextExpiry) {
 		return nil
 	}
+
 	v.nextExpiry = now.Add(UnheardLife) // the scan lowers it if an entry expires sooner
 	for _, e := range v.entries {
 		end, expires := v.expiry(e)
@@ -334,6 +340,7 @@ func (v *View) Expire(now time.Time) (gone []pki.ID) {
 			gone = append(gone, e.ID)
 		}
 	}
+
 	for _, id := range gone {
 		v.Drop(id)
 	}

@@ -73,6 +73,7 @@ func parseAdmission(
 	body []byte, parseChain func([]byte) (pki.Chain, error), openRecord func(pki.Envelope) (string, pki.Chain, error),
 ) (a Admission, err error) {
 	defer reject(&a, &err, "read admission record")
+
 	var pb gossippb.AdmissionRecord
 	switch {
 	case proto.Unmarshal(body, &pb) != nil:
@@ -89,6 +90,7 @@ func parseAdmission(
 			a.Name, a.Chain, err = openRecord(a.Signed)
 		}
 	}
+
 	a.Seen = pb.GetSeenMs()
 	a.Running = pb.GetRunning()
 	a.Witnessed = pb.GetWitnessed()

@@ -57,12 +57,14 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 	if err != nil {
 		return pki.Claim{}, nil, fmt.Errorf("token: %w", err)
 	}
+
 	tokenSigSize := len(pb.GetTokenSeal())
 	identitySigSize := len(pb.GetIdentitySeal())
 	if tokenSigSize != pki.SealSize || identitySigSize != pki.SealSize {
 		return pki.Claim{}, nil, fmt.Errorf("signatures are %d and %d bytes long, expected %d each",
 			tokenSigSize, identitySigSize, pki.SealSize)
 	}
+
 	requestedMode, err := parseMode(pb.GetMode())
 	if err != nil {
 		return pki.Claim{}, nil, err
@@ -75,6 +77,7 @@ func (g *Gate) claim(now time.Time, pb claimer, acceptor pki.ID, nominator pki.P
 		return pki.Claim{}, nil, fmt.Errorf("the node requested %s mode, but its member record specifies %s mode",
 			requestedMode, record.Mode)
 	}
+
 	return pki.Claim{
 		Binding:      Bind(g.network, acceptor, exporter, nonce, tokenKey.TokenID(nominator), record),
 		Nominator:    nominator,

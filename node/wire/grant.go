@@ -84,6 +84,7 @@ func (g *Gate) CallerGrants(b []byte, caller pki.Chain, set *roles.Set) (newer [
 		if e, b, err = cutEnvelope(b); err != nil {
 			return nil, err
 		}
+
 		unverified, err := pki.ParseGrant(e.Payload)
 		unverified.Signer = e.Key
 		signerIndex, inChain := caller.Place(e.Key.ID())
@@ -95,6 +96,7 @@ func (g *Gate) CallerGrants(b []byte, caller pki.Chain, set *roles.Set) (newer [
 		case unverified.Version <= set.Held(unverified).Version:
 			continue // not newer, so its signature needs no check
 		}
+
 		// The signer's chain is a prefix of the caller's. A signer outside that chain gets none, and
 		// is accepted only if it is the founder key.
 		var signerChain []byte

@@ -94,6 +94,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 	if proto.Unmarshal(payload, &pb) != nil {
 		return l, errors.New("malformed protobuf payload")
 	}
+
 	l = Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
 		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(), Lost: pb.GetLost(),
@@ -104,6 +105,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 	if pb.GetServiceEscaped() {
 		l.Service, _ = unescapeService(l.Service) // a name that is not a valid escape stays as it is
 	}
+
 	// The Through field holds one full node or token ID. Its prefix is one more subject.
 	switch through := pb.GetThrough(); len(through) {
 	case 0:
@@ -112,6 +114,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 	default:
 		return l, fmt.Errorf("a node or token ID cannot be %d bytes long", len(through))
 	}
+
 	l.Known = lists.Map(pb.GetKnown(), func(v *gossippb.RecordVersion) Version { return Version{v.GetNode(), v.GetSequence()} })
 	return l, l.Check()
 }

@@ -57,6 +57,7 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 	if err != nil {
 		return nil, fmt.Errorf("read member record: %w", err)
 	}
+
 	newest, _ := g.contacts.get(e.Key) // nil if no record of this node is cached
 	c := newest
 	cached := newest != nil && sameEnvelope(newest.Sealed, e)
@@ -68,12 +69,14 @@ func (g *Gate) memberRecord(now time.Time, pb *gossippb.Envelope, check func(*vi
 			return nil, fmt.Errorf("read member record: %w", err)
 		}
 	}
+
 	if err = check(c); err == nil {
 		err = checkLife(now, c.NotAfter)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read member record of %s: %w", c.ID.Short(), err)
 	}
+
 	// A replayed older record must not displace the newest one from the cache.
 	if newest == nil || c.Sequence > newest.Sequence {
 		g.contacts.put(e.Key, c)
@@ -87,6 +90,7 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	if err := e.Verify(pki.DomainContact, g.network); err != nil {
 		return nil, err
 	}
+
 	var pb gossippb.Contact
 	if err := proto.Unmarshal(e.Payload, &pb); err != nil {
 		return nil, errors.New("malformed protobuf payload")
@@ -97,6 +101,7 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 	if !bytes.Equal(pb.GetKey(), e.Key[:]) {
 		return nil, errors.New("the key in the record does not match the signing key")
 	}
+
 	c, err := parseMemberRecord(&pb)
 	if err != nil {
 		return nil, err
@@ -106,6 +111,7 @@ func (g *Gate) open(e pki.Envelope) (*view.Contact, error) {
 			return nil, err
 		}
 	}
+
 	c.Key = e.Key
 	c.ID = e.Key.ID()
 	c.Sealed = e
@@ -126,6 +132,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if len(pb.GetAnchor()) != len(view.Link{}) {
 		return nil, fmt.Errorf("hash chain anchor is %d bytes long, expected %d", len(pb.GetAnchor()), len(view.Link{}))
 	}
+
 	c := &view.Contact{
 		Name:        pb.GetName(),
 		Mode:        m,
@@ -149,11 +156,13 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
 	}
+
 	// A record outlives its certificate. A later certificate expiry means that the owner's clock was
 	// changed, and is ignored.
 	if ends := pb.GetLeafNotAfter(); ends > 0 && ends <= c.NotAfter {
 		c.LeafEnds = ends
 	}
+
 	if err := checkFields(c); err != nil {
 		return nil, err
 	}

@@ -106,6 +106,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 	return func(yield func(*gossippb.QueryAnswers) bool) {
 		pb := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)} //nolint:gosec // bounded
 		capacity := fanout.MaxBytes                              // remaining capacity of pb
+
 		for _, a := range r.Answers {
 			entry := encodeAnswer(a)
 			body := a.Body // the part that is not encoded yet
@@ -120,6 +121,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 					pb = &gossippb.QueryAnswers{}
 					capacity = fanout.MaxBytes
 				}
+
 				n := min(len(body), capacity-size)
 				entry.Body, body = body[:n:n], body[n:]
 				pb.Answers = append(pb.Answers, entry)
@@ -130,6 +132,7 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 				}
 			}
 		}
+
 		for _, m := range r.Members {
 			const overhead = 4 // tag and length of the entry
 			entry := &gossippb.QueryMember{Node: m.ID[:], Name: m.Name, Missed: uint32(m.Reason)}
@@ -141,9 +144,11 @@ func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 				pb = &gossippb.QueryAnswers{}
 				capacity = fanout.MaxBytes
 			}
+
 			pb.Members = append(pb.Members, entry)
 			capacity -= size
 		}
+
 		pb.Coverage = gossippb.Coverage(r.Coverage) // the two use the same numbers
 		yield(pb)
 	}

@@ -127,6 +127,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		m.Offset = int(min(o.GetOffset(), math.MaxInt32))
 		m.Total = int(min(o.GetTotal(), math.MaxInt32))
 	}
+
 	switch pb := pb.(type) {
 	case *gossippb.NominationsRequest:
 		m.Kind, name = gossip.Nominations, "nominations"

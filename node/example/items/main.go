@@ -122,10 +122,12 @@ func main() {
 func run(dir string, own []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	w := &words{all: map[string]bool{}}
 	for _, word := range own {
 		w.all[word] = true
 	}
+
 	cfg := node.DefaultConfig()
 	cfg.Name, cfg.Signature.Source = filepath.Base(dir), "application"
 	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
@@ -134,6 +136,7 @@ func run(dir string, own []string) error {
 		return err
 	}
 	defer n.Close()
+
 	for {
 		if _, err := n.PublishSummary(ctx, w.summary()); err != nil && ctx.Err() == nil {
 			return err

@@ -35,6 +35,7 @@ func (c *cluster) start(ctx context.Context, name string) (loaded uint64, err er
 			return 0, err
 		}
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		return 0, err
@@ -42,6 +43,7 @@ func (c *cluster) start(ctx context.Context, name string) (loaded uint64, err er
 	cmd := exec.Command(self) //nolint:gosec // this program
 	cmd.Env = append(os.Environ(), workerEnv+"=1")
 	cmd.Stderr = os.Stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return 0, err
@@ -50,11 +52,13 @@ func (c *cluster) start(ctx context.Context, name string) (loaded uint64, err er
 	if err != nil {
 		return 0, err
 	}
+
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}
 	p := &process{name: name, cmd: cmd, client: rpc.NewClient(pipe{out, in})}
 	c.workers = append(c.workers, p)
+
 	count := new(uint64)
 	if err := p.call(ctx, "Start", args, count); err != nil {
 		return 0, err

@@ -40,6 +40,7 @@ func (d *demo) run(ctx context.Context, nodes int, timeout time.Duration) error 
 	moved := d.queries[:quarter]
 	relabeled := d.queries[quarter : 2*quarter]
 	deleted := d.queries[2*quarter : 3*quarter]
+
 	stages := []struct {
 		name string
 		run  func(context.Context) error
@@ -52,6 +53,7 @@ func (d *demo) run(ctx context.Context, nodes int, timeout time.Duration) error 
 		{"delete", func(ctx context.Context) error { return d.delete(ctx, deleted) }},
 		{"restart", d.restart},
 	}
+
 	fmt.Printf("%d vectors of dimension %d, %d searches per stage\n\n", len(d.input), d.dimension, len(d.queries))
 	fmt.Printf("%-14s  %5s  %7s  %8s  %12s  %9s\n", "STAGE", "NODES", "RECORDS", "SYNC", "SCANNED/NODE", "RECALL@10")
 	for _, stage := range stages {
@@ -70,11 +72,13 @@ func (d *demo) runStage(ctx context.Context, name string, change func(context.Co
 	if err := change(ctx); err != nil {
 		return err
 	}
+
 	start := time.Now()
 	if err := d.converge(ctx); err != nil {
 		return err
 	}
 	elapsed := time.Since(start)
+
 	var found, wanted, scanned, answers int
 	for i, q := range d.queries {
 		var result knn.Result
@@ -83,12 +87,14 @@ func (d *demo) runStage(ctx context.Context, name string, change func(context.Co
 		if err != nil {
 			return err
 		}
+
 		want := d.bruteForce(q.Vector)
 		found += matches(result.Hits, want)
 		wanted += max(len(want), len(result.Hits)) // surplus hits lower the recall too
 		scanned += result.Scanned
 		answers += result.Nodes
 	}
+
 	fmt.Printf("%-14s  %5d  %7d  %7.1fs  %12d  %9.3f\n",
 		name, len(d.workers), len(d.model), elapsed.Seconds(), scanned/answers, float64(found)/float64(wanted))
 	if found < wanted {

@@ -52,6 +52,7 @@ func readCSV(in io.Reader) (records []knn.Record, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("read CSV: %w", err)
 		}
+
 		line, _ := rows.FieldPos(0)
 		if len(row) < 2 || len(row) > 1+knn.MaxDimension {
 			return nil, fmt.Errorf("line %d: want a key and 1 to %d numbers, separated by commas", line, knn.MaxDimension)
@@ -59,6 +60,7 @@ func readCSV(in io.Reader) (records []knn.Record, err error) {
 		if first && isHeader(row) {
 			continue
 		}
+
 		r, err := parseRow(row)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", line, err)
@@ -69,6 +71,7 @@ func readCSV(in io.Reader) (records []knn.Record, err error) {
 		records = append(records, r)
 		lineOfKey[r.Key] = line
 	}
+
 	if len(records) < k {
 		return nil, fmt.Errorf("found %d vectors, need at least %d", len(records), k)
 	}

@@ -35,6 +35,7 @@ func main() {
 func run(dir string, voters []string) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	loaded, err := config.Load(dir, os.Getenv, nil)
 	if err != nil {
 		return err
@@ -44,11 +45,13 @@ func run(dir string, voters []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.Close()) }()
+
 	r, err := startRaft(n, filepath.Join(dir, "raft"), voters)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.Shutdown().Error()) }()
+
 	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-ctx.Done():
@@ -76,11 +79,13 @@ func startRaft(n *node.Node, dir string, voters []string) (*raft.Raft, error) {
 	if !slices.Contains(voters, n.ID().String()) {
 		return nil, fmt.Errorf("the voters must include this node, %s", n.ID())
 	}
+
 	listener, err := n.Listen("raft", node.Allow(voters...)) // Raft obeys any caller that claims to lead
 	if err != nil {
 		return nil, err
 	}
 	transport := raft.NewNetworkTransport(streamLayer{listener, n}, 3, 10*time.Second, os.Stderr)
+
 	snapshots, err := raft.NewFileSnapshotStore(dir, 2, os.Stderr) // also creates dir
 	if err != nil {
 		return nil, err
@@ -89,12 +94,14 @@ func startRaft(n *node.Node, dir string, voters []string) (*raft.Raft, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg := raft.DefaultConfig()
 	cfg.LocalID, cfg.LogLevel = raft.ServerID(n.ID().String()), "INFO"
 	err = raft.BootstrapCluster(cfg, store, store, snapshots, transport, raft.Configuration{Servers: servers})
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return nil, err
 	}
+
 	r, err := raft.NewRaft(cfg, new(counter), store, store, snapshots, transport)
 	if err != nil {
 		return nil, err

@@ -55,8 +55,10 @@ func (s *Store) Offer(_ context.Context, _ node.ID, have []byte, room int) ([][]
 	if _, err := binary.Decode(have, binary.BigEndian, &d); err != nil || d.Filter.Size == 0 {
 		return nil, errors.New("invalid digest")
 	}
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	var differing bucketSet
 	for b := range uint64(numBuckets) {
 		if s.buckets[b] != d.Buckets[b] {
@@ -66,6 +68,7 @@ func (s *Store) Offer(_ context.Context, _ node.ID, have []byte, room int) ([][]
 	if differing == (bucketSet{}) {
 		return nil, nil
 	}
+
 	items := [][]byte{differing[:]}
 	room -= len(differing) + itemOverhead
 	// The peer also lacks the versions that it has already replaced. Starting at a random position

@@ -111,6 +111,7 @@ func mergeAnswers(req scanRequest, r fanout.Result) (Result, error) {
 	latest := map[string]Hit{}
 	covered := map[int]bool{}
 	hashes := map[uint64]bool{}
+
 	for _, a := range r.Answers {
 		shards, ok := req.shards(a.ID)
 		if !ok {
@@ -121,6 +122,7 @@ func mergeAnswers(req scanRequest, r fanout.Result) (Result, error) {
 			failures = append(failures, a.Name+": "+cmp.Or(a.Error, "invalid answer"))
 			continue
 		}
+
 		covered[shards[0]] = true
 		covered[shards[1]] = true
 		hashes[resp.Hash] = true
@@ -132,9 +134,11 @@ func mergeAnswers(req scanRequest, r fanout.Result) (Result, error) {
 			}
 		}
 	}
+
 	for _, m := range r.Missed {
 		failures = append(failures, fmt.Sprintf("%s: %s", m.Name, m.Reason))
 	}
+
 	result.Hits = slices.SortedFunc(maps.Values(latest), compareHits)[:min(req.K, len(latest))]
 	switch {
 	case len(covered) < len(req.Members):
@@ -158,12 +162,15 @@ func (s *Store) handleScan(ctx context.Context, self node.ID, payload []byte) ([
 	if err := cmp.Or(err, s.checkSearch(vector, req.K)); err != nil {
 		return nil, err
 	}
+
 	shards, ok := req.shards(self)
 	if !ok {
 		return nil, nil // the searching node assigned no shard to this one
 	}
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	resp := scanResponse{Hash: s.hash}
 	for _, e := range s.entries {
 		shard := int(e.keyHash % uint64(len(req.Members))) //nolint:gosec // less than a length
@@ -173,6 +180,7 @@ func (s *Store) handleScan(ctx context.Context, self node.ID, payload []byte) ([
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
+
 		resp.Scanned++
 		hit := Hit{Key: e.Key, Label: e.Label, Version: e.Version, Distance: Distance(vector, e.Vector)}
 		// Keep the K nearest hits in order, dropping the farthest if the list is full.

@@ -37,6 +37,7 @@ func Open(path string, dimension int) (*Store, error) {
 	if dimension < 1 || dimension > MaxDimension {
 		return nil, fmt.Errorf("dimension %d is not between 1 and %d", dimension, MaxDimension)
 	}
+
 	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
@@ -45,6 +46,7 @@ func Open(path string, dimension int) (*Store, error) {
 		db: db, dimension: dimension, now: time.Now, random: rand.Uint64,
 		index: map[string]int{}, differing: map[node.ID]bucketSet{},
 	}
+
 	err = db.Update(func(tx *bolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists(table)
 		if err != nil {
@@ -82,18 +84,21 @@ func (s *Store) Get(key string) (Record, bool) {
 func (s *Store) Put(records ...Record) (version int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	// The version is a timestamp, raised if necessary to beat a writer whose clock is ahead.
 	version = s.now().UnixNano()
 	for _, r := range records {
 		old, _ := s.lookup(r.Key)
 		version = max(version, old.Version+1)
 	}
+
 	entries, seen := make([]entry, len(records)), map[string]bool{}
 	for i, r := range records {
 		if seen[r.Key] {
 			return 0, fmt.Errorf("put %q: duplicate key", r.Key)
 		}
 		seen[r.Key] = true
+
 		r.Version = version
 		if err = r.Check(s.dimension); err == nil {
 			// The round trip computes the hashes, and copies the caller's vector.
@@ -103,6 +108,7 @@ func (s *Store) Put(records ...Record) (version int64, err error) {
 			return 0, fmt.Errorf("put %q: %w", r.Key, err)
 		}
 	}
+
 	_, err = s.merge(entries)
 	return version, err
 }
@@ -122,6 +128,7 @@ func (s *Store) Delete(keys ...string) error {
 func (s *Store) merge(entries []entry) (fresh int, err error) {
 	// Sorted inserts are much faster in bbolt.
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.Key, b.Key) })
+
 	var newer []entry
 	for _, e := range entries {
 		if last := len(newer) - 1; last >= 0 && newer[last].Key == e.Key {
@@ -136,6 +143,7 @@ func (s *Store) merge(entries []entry) (fresh int, err error) {
 	if len(newer) == 0 {
 		return 0, nil
 	}
+
 	err = s.db.Update(func(tx *bolt.Tx) error {
 		for _, e := range newer {
 			if err := tx.Bucket(table).Put([]byte(e.Key), e.encode()); err != nil {
@@ -147,6 +155,7 @@ func (s *Store) merge(entries []entry) (fresh int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("write records: %w", err)
 	}
+
 	for _, e := range newer {
 		s.set(e)
 	}
