@@ -73,6 +73,7 @@ func (a *App) readToken(ctx context.Context, given string) (token, from string, 
 	if given == "" && strings.HasPrefix(fromEnv, "@") {
 		given = fromEnv
 	}
+
 	switch {
 	case given == "-":
 		token, err = ReadAll(ctx, text.NewReader(a.In), "token", maxTokenText)
@@ -82,11 +83,13 @@ func (a *App) readToken(ctx context.Context, given string) (token, from string, 
 		if err != nil {
 			return "", "", err
 		}
+
 		file, err := Open(ctx, path)
 		if err != nil {
 			return "", "", fmt.Errorf("read token: %w", err)
 		}
 		defer file.Close()
+
 		token, err = ReadAll(ctx, text.NewReader(file), "token", maxTokenText)
 		return token, given[1:], err
 	case given != "":
@@ -96,6 +99,7 @@ func (a *App) readToken(ctx context.Context, given string) (token, from string, 
 	case fromEnv != "":
 		return fromEnv, "G2G_TOKEN", nil
 	}
+
 	return "", "", WrongUsage("a token is required",
 		"run g2g nominate on a member, then pass the token with - (standard input), @FILE or G2G_TOKEN")
 }
