@@ -81,6 +81,7 @@ var layers = map[string]int{
 	"node/internal/driver":      ioLayer + 3,
 	"node/internal/membership":  ioLayer + 4,
 	"node/internal/subsystem":   subsystem,
+	"node/proxy":                subsystem, // an adapter, which the node itself must not use
 	"node":                      api,
 	"node/monitor":              api,
 	"node/preflight":            api,

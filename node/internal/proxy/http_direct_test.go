@@ -91,7 +91,7 @@ func TestHTTPProxyMatchesADirectConnection(t *testing.T) {
 	}
 	proxied.awaitIdle()
 
-	reference, err := os.ReadFile("../../docs/reference/http-proxy.md")
+	reference, err := os.ReadFile("../../../docs/reference/http-proxy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

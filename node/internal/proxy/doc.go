@@ -1,7 +1,6 @@
 // Package proxy implements routes and forwards, which let programs in any language use a node's
 // mTLS connections. gRPC messages are relayed as raw bytes and never decoded. A TCP connection is
 // tunneled through one gRPC stream.
-// This package is not meant for programs to import.
 //
 // [Routes] passes inbound calls from members to local backends. [Forwards] passes outbound calls
 // from local programs to peers that serve the requested service. A [Listener] and [Forwards.Dial]
