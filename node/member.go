@@ -7,9 +7,9 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/membership"
-	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/signature"
@@ -101,7 +101,7 @@ func (n *Node) startMember(
 
 	m.Pool = transport.NewPool(transport.PoolConfig{
 		Source: n.self, Registry: m.Registry, Dial: n.dialer.Dial, DialTimesOut: true, Hub: &n.relays.Hub,
-		Watch: proxy.Reach(), Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
+		Watch: attempt.StatsHandler{}, Limits: n.services.Limits, Budget: n.services.Calls.Budget(), Grants: n.self.OwnGrants,
 		IsOwn: func(address string) bool { return slices.Contains(n.self.Contact().Addresses, address) },
 		// This callback must not block. If the report is dropped, the next exchange finds the broken connection.
 		Broken: func(id pki.ID) {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
@@ -47,7 +48,7 @@ func (b *branch) setState(s balancer.State) {
 	}
 }
 
-// Observe implements [inflight.Observer].
+// Observe implements [attempt.Observer].
 func (b *branch) Observe(tunnelMethod string, e inflight.Event) {
 	now := time.Now()
 	b.policy.mu.Lock()
@@ -68,7 +69,7 @@ func (b *branch) recentErrors(now time.Time) balance.Errors {
 	return report
 }
 
-// Responded implements [inflight.Observer].
+// Responded implements [attempt.Observer].
 func (b *branch) Responded() {
 	b.policy.mu.Lock()
 	defer b.policy.mu.Unlock()
@@ -114,7 +115,7 @@ func (b *branch) dial() {
 	if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
 		t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
 	}
-	b.link.dial(t.endpoints(b.generation, b.owner(), b))
+	b.link.dial(t.endpoints(attempt.Endpoint{Generation: b.generation, Owner: b.owner(), Drains: b}))
 }
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.

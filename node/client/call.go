@@ -11,14 +11,15 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // A call is one attempt of gRPC, from its pick to its end.
 type call struct {
 	balance.Call
-	attempt   *inflight.Attempt // nil on a connection without the node's dial options
-	ctx       context.Context   //nolint:containedctx // of the call
+	attempt   *attempt.Attempt // nil on a connection without the node's dial options
+	ctx       context.Context  //nolint:containedctx // of the call
 	link      *link
 	presented []byte // the credentials that it carries
 	done      func(balancer.DoneInfo)
@@ -34,7 +35,7 @@ func newCall(info balancer.PickInfo) *call {
 		c.done = c.end // bound once, because a method value allocates
 	}
 	c.Method, c.ctx = info.FullMethodName, info.Ctx
-	c.attempt, _ = info.Ctx.Value(inflight.AttemptKey{}).(*inflight.Attempt)
+	c.attempt = attempt.FromContext(info.Ctx)
 	return c
 }
 
@@ -76,22 +77,22 @@ func (c *call) reportedMethod() string {
 	return c.Method
 }
 
-// outcome classifies how the call ended. A call without an [inflight.Attempt] has no message counts, so if it works,
+// outcome classifies how the call ended. A call without an [attempt.Attempt] has no message counts, so if it works,
 // it counts as a stream, whose duration is not used as a response time.
 func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	code := status.Code(info.Err)
-	attempt := c.attempt
-	if code == codes.Canceled && attempt != nil && !attempt.Tunnel && inflight.DueWithin(c.ctx, time.Since(c.Began())/4) {
+	a := c.attempt
+	if code == codes.Canceled && a != nil && !a.Tunnel && attempt.DueWithin(c.ctx, time.Since(c.Began())/4) {
 		// A cancellation close to the deadline is a timeout: the client of a forward cancels the call when its own
 		// deadline passes, which is just before the forward's timer fires.
 		code = codes.DeadlineExceeded
 	}
 
 	// Headers can precede the work, so a unary call is silent until its response arrives.
-	awaitsResponse := attempt != nil && !attempt.Tunnel && !attempt.Stream && attempt.Responses.Load() == 0
+	awaitsResponse := a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0
 	silent := !info.BytesReceived || awaitsResponse
 	switch {
-	case !info.BytesSent, attempt != nil && attempt.Test:
+	case !info.BytesSent, a != nil && a.Test:
 		return balance.Unsent
 	case inflight.IsUnsent(info.Trailer), code == codes.Unavailable && len(info.Trailer) == 0:
 		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its
@@ -103,13 +104,13 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 		return balance.TimedOut
 	case silent && code == codes.Canceled, !info.BytesReceived:
 		return balance.Canceled
-	case attempt != nil && attempt.Tunnel:
-		return tunnelOutcome(code, attempt)
+	case a != nil && a.Tunnel:
+		return tunnelOutcome(code, a)
 	case providerFault(code):
 		return balance.Failed
-	case attempt == nil, attempt.Stream, attempt.Requests.Load() > 1, attempt.Responses.Load() > 1:
+	case a == nil, a.Stream, a.Requests.Load() > 1, a.Responses.Load() > 1:
 		return balance.Streamed
-	case code == codes.OK && attempt.Responses.Load() == 0: // a unary call that succeeds has one response
+	case code == codes.OK && a.Responses.Load() == 0: // a unary call that succeeds has one response
 		return balance.Streamed
 	case code == codes.OK:
 		return balance.Succeeded
@@ -118,7 +119,7 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 }
 
 // tunnelOutcome classifies a tunnel by whether its backend replied, and otherwise by which side closed first.
-func tunnelOutcome(code codes.Code, a *inflight.Attempt) balance.Outcome {
+func tunnelOutcome(code codes.Code, a *attempt.Attempt) balance.Outcome {
 	switch {
 	case a.Responses.Load() > 0:
 		return balance.Streamed

@@ -10,16 +10,16 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // attempt picks a peer for one attempt of a call, and connects to it first if necessary. It returns the peer, whose
 // number is the first byte of the ID, and the function that ends the attempt.
-func (c *channel) attempt(a *inflight.Attempt) (pki.ID, func(balancer.DoneInfo)) {
+func (c *channel) attempt(a *attempt.Attempt) (pki.ID, func(balancer.DoneInfo)) {
 	for {
-		r, err := c.picker().Pick(balancer.PickInfo{Ctx: context.WithValue(context.Background(), inflight.AttemptKey{}, a)})
+		r, err := c.picker().Pick(balancer.PickInfo{Ctx: attempt.NewContext(context.Background(), a)})
 		c.connect()
 		if err == nil {
 			return r.SubConn.(*subConn).peer, r.Done
@@ -32,15 +32,15 @@ func TestOpenStreamRestoresAPeer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := connectedChannel(2)
 		// A broken connection ejects the near peer for a second.
-		near, done := c.attempt(&inflight.Attempt{})
+		near, done := c.attempt(&attempt.Attempt{})
 		done(balancer.DoneInfo{BytesSent: true, Err: status.Error(codes.Unavailable, "the connection broke")})
 		time.Sleep(time.Second)
 		// The stream is the probe. Until its first response, other calls still avoid the near peer.
-		probe := &inflight.Attempt{Stream: true}
+		probe := &attempt.Attempt{Stream: true}
 		probed, _ := c.attempt(probe)
-		before, _ := c.attempt(&inflight.Attempt{})
+		before, _ := c.attempt(&attempt.Attempt{})
 		probe.Received(1)
-		if after, _ := c.attempt(&inflight.Attempt{}); probed != near || before == near || after != near {
+		if after, _ := c.attempt(&attempt.Attempt{}); probed != near || before == near || after != near {
 			t.Errorf("calls went to the peers %d, %d and %d, want 1, 2 and 1", probed[0], before[0], after[0])
 		}
 	})
@@ -56,7 +56,7 @@ func TestRetryGoesToAnotherPeer(t *testing.T) {
 		failure.Trailer = metadata.Pairs("content-type", "application/grpc") // shows that the server sent the error
 		// The failure ejects peer 1 in the first round. In the second, it has recurred too soon for that.
 		for range 2 {
-			a := &inflight.Attempt{}
+			a := &attempt.Attempt{}
 			first, done := c.attempt(a)
 			done(failure)
 			if second, _ := c.attempt(a); first[0] != 1 || second[0] != 2 {
@@ -64,7 +64,7 @@ func TestRetryGoesToAnotherPeer(t *testing.T) {
 			}
 			// Once the ejection is over, a successful call restores peer 1.
 			time.Sleep(time.Second)
-			_, done = c.attempt(&inflight.Attempt{})
+			_, done = c.attempt(&attempt.Attempt{})
 			done(success)
 		}
 	})
@@ -76,11 +76,10 @@ func TestUrgentCallIsNotHeld(t *testing.T) {
 		c, p := newChannel(2)
 		defer p.Close()
 		c.setOrder(p, peers(2))
-		c.attempt(&inflight.Attempt{}) // stays in flight, so that the following calls form a burst
+		c.attempt(&attempt.Attempt{}) // stays in flight, so that the following calls form a burst
 		urgentCall, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		urgentTunnel, cancel := inflight.TunnelContext(urgentCall)
-		defer cancel()
+		urgentTunnel := attempt.NewContext(t.Context(), &attempt.Attempt{DialDeadline: time.Now().Add(time.Second)})
 		// Only the first context has no deadline. Pick returns an error to make a call wait.
 		for i, ctx := range []context.Context{t.Context(), urgentCall, urgentTunnel} {
 			if _, err := c.picker().Pick(balancer.PickInfo{Ctx: ctx}); (err != nil) != (i == 0) {
@@ -106,13 +105,13 @@ func TestTimeoutsEjectAPeer(t *testing.T) {
 			c := connectedChannel(2)
 			// Three timeouts in a row eject peer 1. Each call has a deadline of one second.
 			for range 3 {
-				ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), inflight.AttemptKey{}, &inflight.Attempt{}), time.Second)
+				ctx, cancel := context.WithTimeout(attempt.NewContext(t.Context(), &attempt.Attempt{}), time.Second)
 				r := testutil.Must(c.picker().Pick(balancer.PickInfo{Ctx: ctx}))
 				time.Sleep(end.after)
 				cancel()
 				r.Done(balancer.DoneInfo{BytesSent: true, BytesReceived: end.headers, Err: status.Error(end.code, "no response")})
 			}
-			if next, _ := c.attempt(&inflight.Attempt{}); (next[0] == 2) != end.ejects {
+			if next, _ := c.attempt(&attempt.Attempt{}); (next[0] == 2) != end.ejects {
 				t.Errorf("%+v: the next call went to peer %d, want peer 2 only after an ejection", end, next[0])
 			}
 		})

@@ -36,11 +36,10 @@ import (
 
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/resolver"
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/loopback"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -116,7 +115,7 @@ type doubter interface {
 type widener interface{ Widen(service string) }
 
 // A selfLister is a Node that may list itself as a provider. Loopback returns nil for any other provider.
-type selfLister interface{ Loopback(pki.ID) loopback.Dialer }
+type selfLister interface{ Loopback(pki.ID) attempt.Loopback }
 
 // A tracker is a Node that shows where the calls of its balancers go.
 type tracker interface {
@@ -155,27 +154,10 @@ func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
 	return context.WithValue(ctx, pickedKey{}, report)
 }
 
-// An expectation names the peer that must be at an address. A new generation makes gRPC reconnect.
-type expectation struct {
-	peer       pki.ID
-	generation int
-}
-
-type expectationKey struct{}
-
-// addressOf returns a resolver address that carries e, and the owner unless that is nil.
-func addressOf(address string, e expectation, owner patience.Owner) resolver.Address {
-	a := attributes.New(expectationKey{}, e)
-	if owner != nil {
-		a = a.WithValue(patience.OwnerKey{}, owner)
-	}
-	return resolver.Address{Addr: address, Attributes: a}
-}
-
 // Expected returns the ID of the node that is expected at a dialed address, given the attributes of
 // that address. The TLS handshake must verify that the remote node has this ID. Expected reports
 // false if the address did not come from this package's resolver.
 func Expected(a *attributes.Attributes) (pki.ID, bool) {
-	e, ok := a.Value(expectationKey{}).(expectation)
-	return e.peer, ok
+	e, ok := attempt.EndpointOf(a)
+	return e.Peer, ok
 }

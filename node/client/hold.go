@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/patience"
 )
 
@@ -36,7 +36,7 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 	if c.Waiting.IsZero() {
 		c.Waiting = now
 	}
-	until := patience.HoldUntil(c.Waiting, inflight.Deadline(ctx))
+	until := patience.HoldUntil(c.Waiting, attempt.Deadline(ctx))
 	if earliestEnd := c.Waiting.Add(minConnect); !p.doubt.awaited && until.Before(earliestEnd) {
 		until = earliestEnd
 	}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -32,6 +33,9 @@ func (p *policy) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	if report, ok := info.Ctx.Value(pickedKey{}).(func(pki.ID)); ok {
 		report(c.link.peer)
 	}
+	if c.attempt != nil {
+		c.attempt.Picked(c.link.peer)
+	}
 	return r, nil
 }
 
@@ -41,13 +45,13 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	defer p.mu.Unlock()
 
 	now := time.Now()
-	attempt := c.attempt
-	if attempt != nil {
-		c.Refused = attempt.Refused
-		c.Standby = !attempt.Waits
-		c.Waiting = attempt.Waiting
-		if !attempt.Failed.IsZero() {
-			c.Refused = append(slices.Clip(c.Refused), attempt.Failed)
+	a := c.attempt
+	if a != nil {
+		c.Refused = a.Refused
+		c.Standby = !a.Waits
+		c.Waiting = a.Waiting
+		if !a.Failed.IsZero() {
+			c.Refused = append(slices.Clip(c.Refused), a.Failed)
 		}
 	} else if p.rules.State() != balance.Ready {
 		// Without an attempt, nothing shows whether the call has waited before, so assume that it has.
@@ -55,7 +59,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	}
 
 	d := p.rules.Pick(now, &c.Call)
-	if d.Wait && inflight.DueWithin(info.Ctx, 2*balance.MaxHold) {
+	if d.Wait && attempt.DueWithin(info.Ctx, 2*balance.MaxHold) {
 		// The deadline is near, so pick again without holding the call for more connections.
 		c.Urgent = true
 		d = p.rules.Pick(now, &c.Call)
@@ -65,8 +69,8 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	d = p.hold(info.Ctx, now, c, d)
 	if d.Wait {
 		p.wakeAt(d.Until)
-		if attempt != nil {
-			attempt.Waiting = c.Waiting
+		if a != nil {
+			a.Waiting = c.Waiting
 		}
 		return r, balancer.ErrNoSubConnAvailable
 	}
@@ -81,16 +85,16 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	}
 	c.link = b.link
 
-	if attempt != nil {
+	if a != nil {
 		// Let the caller know whether another provider is left, in case this one refuses the call.
-		healthyLeft, unhealthyLeft := p.rules.Alternatives(d.Provider, attempt.Refused)
-		attempt.Waiting = time.Time{}
-		attempt.Observer = b
-		attempt.Probe.Store(d.Provider.Ejected())
-		attempt.More.Store(healthyLeft || unhealthyLeft)
-		attempt.Last.Store(!healthyLeft)
+		healthyLeft, unhealthyLeft := p.rules.Alternatives(d.Provider, a.Refused)
+		a.Waiting = time.Time{}
+		a.Observer = b
+		a.Probe.Store(d.Provider.Ejected())
+		a.More.Store(healthyLeft || unhealthyLeft)
+		a.Last.Store(!healthyLeft)
 		// The header makes a route wait longer for its backend. It would only slow down a call to a Go service.
-		if !healthyLeft && (attempt.Forwarded || b.target.route) {
+		if !healthyLeft && (a.Forward != nil || b.target.route) {
 			r.Metadata = lastHeader
 		}
 	}

@@ -16,10 +16,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
-	"github.com/g2g-net/g2g/node/internal/drain"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/loopback"
-	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -213,7 +211,7 @@ func (pr *peerResolver) update(places []gossip.Place, d doubt, whyNone error) {
 		}
 
 		r.targets = append(r.targets, t)
-		s.Endpoints = append(s.Endpoints, t.endpoints(0, nil, nil)...)
+		s.Endpoints = append(s.Endpoints, t.endpoints(attempt.Endpoint{})...)
 	}
 
 	_ = pr.cc.UpdateState(s)
@@ -252,21 +250,15 @@ type target struct {
 	balance.Target
 	name      string
 	addresses []string
-	route     bool            // the service is known to be a route, not a Go service
-	loopback  loopback.Dialer // nil unless the target is the node itself
+	route     bool             // the service is known to be a route, not a Go service
+	loopback  attempt.Loopback // nil unless the target is the node itself
 }
 
-// endpoints returns one endpoint per address, in the order to try.
-func (t target) endpoints(generation int, owner patience.Owner, watcher drain.Watcher) (out []resolver.Endpoint) {
-	for _, a := range t.addresses {
-		address := addressOf(a, expectation{t.ID, generation}, owner)
-		if watcher != nil {
-			address.Attributes = address.Attributes.WithValue(drain.WatcherKey{}, watcher)
-		}
-		if t.loopback != nil {
-			address.Attributes = address.Attributes.WithValue(loopback.Key{}, t.loopback)
-		}
-		out = append(out, resolver.Endpoint{Addresses: []resolver.Address{address}})
-	}
-	return out
+// endpoints returns one endpoint per address, in the order to try. It completes e with the peer.
+func (t target) endpoints(e attempt.Endpoint) []resolver.Endpoint {
+	e.Peer = t.ID
+	e.Loopback = t.loopback
+	return lists.Map(t.addresses, func(address string) resolver.Endpoint {
+		return resolver.Endpoint{Addresses: []resolver.Address{e.At(address)}}
+	})
 }

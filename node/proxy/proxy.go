@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/stats"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 )
 
@@ -82,11 +83,13 @@ func ServiceName(text string) string { return proxy.ServiceName(text) }
 func Codec() encoding.CodecV2 { return proxy.Codec() }
 
 // Reach returns the stats handler that every connection for proxied calls needs. It ignores other calls.
-func Reach() stats.Handler { return proxy.Reach() }
+func Reach() stats.Handler { return attempt.StatsHandler{} }
 
 // Providers returns how many peers serve a target.
 type Providers func(target string) int
 
 // Again returns dial options that make a call fail over to the next provider if its peer did not
 // process it.
-func Again(providers Providers) []grpc.DialOption { return proxy.Again(proxy.Providers(providers)) }
+func Again(providers Providers) []grpc.DialOption {
+	return attempt.Failover(attempt.Providers(providers))
+}

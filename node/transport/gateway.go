@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
@@ -15,7 +16,7 @@ import (
 
 // madeByHandler reports whether the application makes the call of ctx while it serves another.
 func madeByHandler(ctx context.Context) bool {
-	return ctx.Value(inflight.AttemptKey{}) == nil && grpc.ServerTransportStreamFromContext(ctx) != nil // a forward has an attempt
+	return attempt.FromContext(ctx) == nil && grpc.ServerTransportStreamFromContext(ctx) != nil // a forward has an attempt
 }
 
 // hideUnsent deletes the trailer inflight.Unsent from what the options of a finished call have collected.

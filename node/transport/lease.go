@@ -12,15 +12,13 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/g2g-net/g2g/node/client"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/drain"
-	"github.com/g2g-net/g2g/node/internal/loopback"
-	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A Loan is a lease on a peer's slot in a pool, for a connection that package client opens with the
+// A Loan is a lease on a peer's slot in a pool, for a connection that a balancer opens with the
 // pool's ServiceOptions. The peer stays in the pool while it has a lease.
 type Loan struct {
 	pool   *Pool
@@ -109,28 +107,24 @@ const programIdle = time.Minute
 
 // dialLeased opens the raw connection for a leased slot. The address attributes in ctx identify the peer.
 func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error) {
-	if self := loopback.DialerOf(ctx); self != nil {
-		return self.DialLoopback(ctx)
+	to := attempt.Dialing(ctx) // the handshake rejects a missing ID
+	if to.Loopback != nil {
+		return to.Loopback.DialLoopback(ctx)
 	}
-	id, _ := client.Expected(credentials.ClientHandshakeInfoFromContext(ctx).Attributes) // the handshake rejects a missing ID
+
 	p.mu.Lock()
-	closed, peer := p.closed, p.peers[id]
+	closed, peer := p.closed, p.peers[to.Peer]
 	p.mu.Unlock()
 	if closed {
 		return nil, ErrPoolClosed
 	}
-	conn, err := p.connect(ctx, id, address, peer.connectLimit(ownerOf(ctx) != nil))
+
+	conn, err := p.connect(ctx, to.Peer, address, peer.connectLimit(to.Owner != nil))
 	if _, relayed := view.SplitPath(address); err == nil && (relayed || proxied(conn)) {
 		return p.route(conn, address), nil
 	}
 	limitUnsent(conn)
 	return conn, err // unwrapped, so that gRPC can set its TCP options
-}
-
-// ownerOf returns the owner of the connection that is being opened, or nil unless its caller is patient.
-func ownerOf(ctx context.Context) patience.Owner {
-	owner, _ := credentials.ClientHandshakeInfoFromContext(ctx).Attributes.Value(patience.OwnerKey{}).(patience.Owner)
-	return owner
 }
 
 // expectedCredentials are the credentials for connections to many peers. The attributes of each
@@ -147,19 +141,19 @@ func (c expectedCredentials) Clone() credentials.TransportCredentials { return c
 // ClientHandshake rejects any node but the one expected at the address, and fails if none is
 // expected.
 func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if loopback.DialerOf(ctx) != nil { // the connection does not leave the process
+	to := attempt.Dialing(ctx)
+	if to.Loopback != nil { // the connection does not leave the process
 		return insecure.NewCredentials().ClientHandshake(ctx, name, dialled)
 	}
-	attributes := credentials.ClientHandshakeInfoFromContext(ctx).Attributes
-	id, ok := client.Expected(attributes)
-	if !ok || id.IsZero() {
+	if to.Peer.IsZero() {
 		return nil, nil, fmt.Errorf("cannot authenticate %s: no node ID is associated with the address",
 			dialled.RemoteAddr())
 	}
-	creds := peerCredentials{source: c.source, registry: c.registry, expected: id, programs: true, allow: c.allow, owner: ownerOf(ctx)}
+
+	creds := peerCredentials{source: c.source, registry: c.registry, expected: to.Peer, programs: true, allow: c.allow, owner: to.Owner}
 	conn, info, err := creds.ClientHandshake(ctx, name, dialled)
-	if watcher, ok := attributes.Value(drain.WatcherKey{}).(drain.Watcher); ok && err == nil {
-		conn = drain.Watch(conn, watcher)
+	if to.Drains != nil && err == nil {
+		conn = drain.Watch(conn, to.Drains)
 	}
 	return conn, info, err
 }

@@ -28,7 +28,7 @@ const (
 	forPrograms
 	forPatient  // like forPrograms, but its calls outlast a verdict; see package patience
 	forBulk     // transfers of large batches; see bulkOptions
-	forServices // connections that package client opens in a leased slot
+	forServices // connections that a balancer opens in a leased slot
 	uses
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 )
 
 // sentCalls tracks the open calls of an outbound connection. It is safe for concurrent use.
@@ -15,22 +15,22 @@ type sentCalls struct {
 	mu          sync.Mutex
 	open        int
 	last        time.Time            // when the latest began
-	restartable map[*sentCall]func() // those that can be asked to restart; see inflight.WithRestart
+	restartable map[*sentCall]func() // those that can be asked to restart; see attempt.Attempt.Restart
 }
 
 func (s *sentCalls) begin(call *sentCall) {
-	restart := inflight.Restart(call)
+	a := attempt.FromContext(call)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open++
 	s.last = time.Now()
-	if restart == nil {
+	if a == nil || a.Restart == nil {
 		return
 	}
 	if s.restartable == nil {
 		s.restartable = map[*sentCall]func(){}
 	}
-	s.restartable[call] = restart
+	s.restartable[call] = a.Restart
 }
 
 func (s *sentCalls) end(call *sentCall) {

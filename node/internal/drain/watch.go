@@ -19,9 +19,6 @@ type Watcher interface {
 	CountDrains(delta int)
 }
 
-// WatcherKey is the key of the Watcher in the attributes of an address.
-type WatcherKey struct{}
-
 // Watch reports the notices that arrive at the client's end of an HTTP/2 connection, before gRPC gets the data around them.
 func Watch(conn net.Conn, w Watcher) net.Conn {
 	return &watching{Conn: conn, watcher: w, service: digestOf(w.Service())}

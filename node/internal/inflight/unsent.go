@@ -1,6 +1,8 @@
 package inflight
 
 import (
+	"context"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 )
@@ -27,4 +29,12 @@ func MarkHandled(stream grpc.ServerStream) { stream.SetTrailer(handledTrailer) }
 // IsUnsent reports whether the trailers of a call show that it has not run.
 func IsUnsent(trailer metadata.MD) bool {
 	return len(trailer[Unsent]) > 0 && len(trailer[handled]) == 0
+}
+
+// Last is the request header of a call whose caller has no other healthy provider to try.
+const Last = "g2g-last"
+
+// HasAlternative reports whether the inbound call of ctx lacks the header [Last].
+func HasAlternative(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, Last)) == 0
 }

@@ -22,9 +22,6 @@ type Owner interface {
 	Redial()
 }
 
-// OwnerKey is the key of the Owner in the attributes of an address. It is absent unless the caller is patient.
-type OwnerKey struct{}
-
 // A Path is what gossip knows about the way to the other end of a connection.
 type Path struct {
 	Left     bool      // the peer has announced that it is stopping

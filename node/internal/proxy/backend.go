@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 )
 
@@ -81,7 +82,7 @@ func (b *backend) acquire(ctx context.Context, timeout time.Duration) (*backendC
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	ready := awaitConnection(ctx, c.ClientConn)
+	ready := attempt.AwaitConnection(ctx, c.ClientConn)
 	switch {
 	case !ready && ctx.Err() != nil:
 		c.release()
@@ -163,7 +164,7 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 		grpc.WithIdleTimeout(time.Minute),
 		grpc.WithMaxHeaderListSize(decodeHeaders),
 		grpc.WithStaticConnWindowSize(connWindow),
-		grpc.WithStatsHandler(Reach()),
+		grpc.WithStatsHandler(attempt.StatsHandler{}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: recheckEvery},
 			MinConnectTimeout: acceptTime,
@@ -178,25 +179,6 @@ func (b *backend) close() {
 	b.mu.Unlock()
 	for _, c := range conns {
 		_ = c.Close()
-	}
-}
-
-// awaitConnection connects, and reports whether that succeeded before ctx ended.
-func awaitConnection(ctx context.Context, conn *grpc.ClientConn) bool {
-	for {
-		state := conn.GetState()
-		switch state {
-		case connectivity.Ready:
-			return true
-		case connectivity.TransientFailure, connectivity.Shutdown:
-			return false
-		case connectivity.Idle:
-			conn.Connect()
-		case connectivity.Connecting:
-		}
-		if !conn.WaitForStateChange(ctx, state) {
-			return false
-		}
 	}
 }
 

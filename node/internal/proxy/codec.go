@@ -4,6 +4,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 )
@@ -22,7 +23,7 @@ func (f *frame) receive(from messageStream, r *flowctl.Reader, limit int) error 
 	f.piece = r.Piece()
 	if size := max(f.data.Len(), f.piece.Total); size > limit {
 		f.free()
-		return sizeError{size, limit}
+		return attempt.SizeError{Size: size, Limit: limit}
 	}
 	return nil
 }

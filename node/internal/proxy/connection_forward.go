@@ -96,7 +96,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 				seen.Observer.Observe(method, e)
 			}
 		}
-		responses = newResponseFilter(client.write, observe, field(PeerID, seen.peer.Load().String()))
+		responses = newResponseFilter(client.write, observe, field(PeerID, seen.Peer().String()))
 
 		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
 		// watch starts after the first message.

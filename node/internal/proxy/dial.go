@@ -108,6 +108,12 @@ type dialed struct {
 // the provider or, after an error, the cause if it is known. The tunnel is reset when ctx ends, and the
 // caller must close it.
 func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, error) {
+	return DialBy(ctx, f, to, time.Time{})
+}
+
+// DialBy is like [Forwards.Dial] for a caller that cancels ctx if the tunnel is not open by the deadline, which may be zero.
+// It is not a method, because the methods of Forwards are released through an alias.
+func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*Tunnel, health.Check, error) {
 	d, release := f.acquire(to)
 	if d == nil {
 		return nil, health.Check{}, errStopping
@@ -118,6 +124,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 
 	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
 	s := newSocket(nodeEnd)
+	s.dialDeadline = deadline
 	connected := make(chan *reach, 1)
 	ended := make(chan error, 1)
 	s.connected = func(seen *reach) { connected <- seen }
@@ -166,7 +173,7 @@ func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, 
 		if !to.From.IsZero() {
 			seen.call.WatchDelivery(t.closed.Load)
 		}
-		callerEnd.remote = Addr{ID: *seen.peer.Load(), Service: d.service}
+		callerEnd.remote = Addr{ID: seen.Peer(), Service: d.service}
 		return t, seen.provider(), nil
 	}
 	return nil, lastAttempt.explain(ctx, lastErr), t.Wait()
@@ -259,7 +266,7 @@ func (s *dialer) list(closing bool) []*dialed {
 
 // provider describes the peer that has accepted a tunnel.
 func (r *reach) provider() health.Check {
-	id := *r.peer.Load()
+	id := r.Peer()
 	c, order := health.Check{Provider: id.String()}, r.up.network.Order()
 	if i := slices.IndexFunc(order, func(p gossip.Place) bool { return p.ID == id }); i >= 0 {
 		c.Name = order[i].Name
@@ -270,10 +277,10 @@ func (r *reach) provider() health.Check {
 // explain returns why a tunnel's last attempt failed, or the zero check if the path is not to blame.
 func (r *reach) explain(ctx context.Context, err error) health.Check {
 	if r != nil && r.up.via != nil {
-		return health.Check{Cause: r.cause(err)}
+		return health.Check{Cause: causeOf(&r.Attempt, err)}
 	}
-	if r != nil && r.cause(err) != "" {
-		if checks := r.up.failures(r, err, r.up.peers(ctx)); len(checks) > 0 {
+	if r != nil && causeOf(&r.Attempt, err) != "" {
+		if checks := r.up.failures(&r.Attempt, err, r.up.peers(ctx)); len(checks) > 0 {
 			return r.up.remember(checks)[0]
 		}
 	}

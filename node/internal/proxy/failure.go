@@ -12,6 +12,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/offers"
@@ -27,11 +28,11 @@ const (
 	maxRetest   = 30 * time.Second
 )
 
-// cause returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
-func (r *reach) cause(err error) health.Cause {
+// causeOf returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
+func causeOf(a *attempt.Attempt, err error) health.Cause {
 	reason, _ := refusal.Of(err)
-	switch code, unsent := status.Code(err), r.unsent.Load(); {
-	case reason != refusal.None, code == codes.Unavailable && !r.heard.Load():
+	switch code, unsent := status.Code(err), a.Unsent(); {
+	case reason != refusal.None, code == codes.Unavailable && !a.Heard():
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
@@ -129,8 +130,8 @@ func (u *upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 }
 
 // noteCall remembers the failure of a call's last attempt, if the path is to blame, and returns its cause.
-func (u *upstream) noteCall(seen *reach, err error) health.Cause {
-	cause := seen.cause(err)
+func (u *upstream) noteCall(seen *attempt.Attempt, err error) health.Cause {
+	cause := causeOf(seen, err)
 	if cause == "" {
 		return cause
 	}
@@ -138,7 +139,7 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 	if last != nil && (*last)[0].OpenWorks { // the call's failure is newer than that test
 		last = nil
 	}
-	if last != nil && (!seen.handed.Load() || (*last)[0].Cause == cause) {
+	if last != nil && (!seen.Handed() || (*last)[0].Cause == cause) {
 		// The call reached no peer or confirms the remembered failure. Only update the time, because the remembered
 		// checks may come from a retest of all providers.
 		u.failure.CompareAndSwap(last, new(dated(*last, time.Now())))
@@ -152,13 +153,11 @@ func (u *upstream) noteCall(seen *reach, err error) health.Cause {
 
 // failures returns the checks for a failed attempt. They cover the providers that cannot get calls, and the one that
 // the attempt was sent to. If it was sent to none, they cover every provider.
-func (u *upstream) failures(seen *reach, err error, known []gossip.Peer) []health.Check {
+func (u *upstream) failures(seen *attempt.Attempt, err error, known []gossip.Peer) []health.Check {
 	usable, checks := u.survey(known)
 	for _, p := range usable {
-		peer := seen.peer.Load()
-		chosen := peer != nil && *peer == p.ID
-		if !seen.handed.Load() || chosen {
-			checks = append(checks, u.failedAt(p, seen.cause(err), err))
+		if !seen.Handed() || seen.Peer() == p.ID {
+			checks = append(checks, u.failedAt(p, causeOf(seen, err), err))
 		}
 	}
 	return checks

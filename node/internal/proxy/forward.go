@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -41,12 +42,12 @@ type forward struct {
 // application reports whether the forward carries every service of a gRPC application.
 func (f *forward) application() bool { return f.protocol == config.ProtocolGRPCApp }
 
-// An attempt offers a call to one provider. It reports whether the call may be offered to another.
-type attempt func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error)
+// A tryFunc offers a call to one provider. It reports whether the call may be offered to another.
+type tryFunc func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error)
 
 // dispatch offers a call to one provider after another. If none takes it and the forward waits, it
 // starts over until ctx ends.
-func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt) error {
+func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try tryFunc) error {
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		up := f.upstreams.acquire()
 		again, err := f.offer(ctx, up, call, try)
@@ -73,7 +74,7 @@ func (f *forward) dispatch(ctx context.Context, call *inflight.Call, try attempt
 
 // offer tries the providers that are available now, until one takes the call or none is left. It reports whether the
 // call may be offered again later.
-func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, try attempt) (again bool, err error) {
+func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, try tryFunc) (again bool, err error) {
 	if up.allowsNobody() {
 		_, checks := up.survey(nil)
 		up.remember(checks)
@@ -81,12 +82,12 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 	}
 
 	if up.via != nil { // the caller has chosen the only provider
-		seen := &reach{call: call, up: up}
-		seen.picked(up.peer)
+		seen := up.newAttempt(call)
+		seen.Picked(up.peer)
 		seen.Last.Store(true)
-		if err = seen.allowed(); err == nil {
+		if err = seen.CheckAllowed(); err == nil {
 			again, err = try(up, up.via, seen)
-			seen.attribute(call, err)
+			seen.attribute(err)
 		}
 		return again && up.Wait, err
 	}
@@ -96,27 +97,29 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		return true, status.Errorf(codes.Unavailable, "forward %s: %v", f.service, err)
 	}
 
-	var tried tries
+	var tried attempt.Refusals
 	var seen *reach
 	defer func() {
-		if err != nil && ctx.Err() == nil && up.noteCall(seen, err) == health.CauseDenied {
+		if err != nil && ctx.Err() == nil && up.noteCall(&seen.Attempt, err) == health.CauseDenied {
 			f.rule.Refused()
 		}
 	}()
 
 	var refusal error // of the latest provider
 	for {
-		seen = &reach{call: call, up: up, Attempt: inflight.Attempt{Refused: tried, Forwarded: true, Waits: up.Wait && !up.tunnels()}}
+		seen = up.newAttempt(call)
+		seen.Refused = tried
+		seen.Waits = up.Wait && !up.tunnels()
 		again, err = try(up, conn, seen)
-		if seen.handed.Load() || refusal == nil { // otherwise, the last refusal is why the call fails
-			seen.attribute(call, err)
+		if seen.Handed() || refusal == nil { // otherwise, the last refusal is why the call fails
+			seen.attribute(err)
 		}
 		if !again || ctx.Err() != nil {
 			return again, err
 		}
 
 		_ = call.SetPeer(pki.ID{}) // clears the peer, which cannot be denied
-		if !seen.handed.Load() {   // no provider has a connection
+		if !seen.Handed() {        // no provider has a connection
 			why := status.Convert(err).Message() + up.hint()
 			if inflight.IsDraining(refusal) { // its advertisement says only that it is unhealthy
 				why = status.Convert(refusal).Message() + ", and no other provider is available"
@@ -125,7 +128,7 @@ func (f *forward) offer(ctx context.Context, up *upstream, call *inflight.Call, 
 		}
 
 		refusal = err
-		if !tried.recordRefusal(seen, len(up.providers())) {
+		if !tried.Add(&seen.Attempt, len(up.providers())) {
 			return true, err
 		}
 	}
@@ -151,8 +154,8 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	relay.source.keepFirst = f.upstreams.current().Wait
 	var trailer metadata.MD
 	err = f.dispatch(ctx, call, func(up *upstream, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
-		trailer, err = relay.run(ctx, conn, seen, compressionFor(ctx, up))
-		again = seen.unseen(err)
+		trailer, err = relay.run(ctx, conn, &seen.Attempt, compressionFor(ctx, up))
+		again = seen.Unseen(err)
 		if again { // the trailers of a refusal are not for the caller
 			trailer = nil
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -67,7 +68,7 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 			defer conn.Close()
 			searching, cancel := context.WithTimeout(ctx, checkTimeout)
 			defer cancel()
-			awaitConnection(searching, conn)
+			attempt.AwaitConnection(searching, conn)
 		}
 	}
 
@@ -93,25 +94,25 @@ func (u *upstream) test(ctx context.Context) []health.Check {
 
 // probe tests the path to one provider over a new connection.
 func (u *upstream) probe(ctx context.Context, p gossip.Place) health.Check {
-	var seen reach
-	err := u.sendProbe(ctx, p, &seen)
-	if !seen.handed.Load() { // the provider may have withdrawn the service since the survey
+	seen := new(attempt.Attempt)
+	err := u.sendProbe(ctx, p, seen)
+	if !seen.Handed() { // the provider may have withdrawn the service since the survey
 		_, checks := u.survey(nil)
 		if i := slices.IndexFunc(checks, func(c health.Check) bool { return c.Provider == p.ID.String() }); i >= 0 {
 			return checks[i]
 		}
 	}
 
-	cause := seen.cause(err)
+	cause := causeOf(seen, err)
 	code := status.Code(err)
 	isRoute := offerOf(p, u.Name()).Has(view.OfferChecked)
 	switch {
 	case cause != "": // reported below
 	case err == nil:
 		return checkOf(p, "", "")
-	case !seen.handed.Load():
+	case !seen.Handed():
 		cause = health.CauseUnreachable
-	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.tunnels(), isRoute && seen.unsent.Load():
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.tunnels(), isRoute && seen.Unsent():
 		cause = health.CauseBackend
 	case isRoute:
 		return checkOf(p, "", "") // the backend has answered that it lacks the method
@@ -135,7 +136,7 @@ func (u *upstream) untested(p gossip.Place) health.Check {
 }
 
 // sendProbe tests the path to p over a new connection, and returns nil if the provider accepts the test.
-func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) error {
+func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *attempt.Attempt) error {
 	only := u.selection()
 	only.Find = nil
 	only.Keep = func(q gossip.Place) bool { return q.ID == p.ID }
@@ -149,7 +150,7 @@ func (u *upstream) sendProbe(ctx context.Context, p gossip.Place, seen *reach) e
 
 // sendProbeOver makes the call that tests a path, and returns nil if the provider accepts it. An older provider treats it
 // as a normal call: it opens a tunnel, which sendProbeOver closes without data, or passes on a method that no backend has.
-func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, seen *reach) error {
+func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, seen *attempt.Attempt) error {
 	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")), probeTime)
 	defer cancel()
 
@@ -157,7 +158,7 @@ func (u *upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, see
 	if u.tunnels() {
 		method = tunnelMethod(u.Name(), false)
 	}
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, method, rawCodec)
+	out, err := conn.NewStream(attempt.NewContext(ctx, seen), bidiStream, method, rawCodec)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -72,13 +72,13 @@ func (u *upstream) openConn() *grpc.ClientConn {
 func (u *upstream) worksOver(ctx context.Context, conn *grpc.ClientConn, id pki.ID, providers []pki.ID) bool {
 	// The balancer avoids the providers that have refused a call, but still picks one of them if it has no other.
 	others := slices.DeleteFunc(slices.Clone(providers), func(other pki.ID) bool { return other == id })
-	seen := &reach{Attempt: inflight.Attempt{Refused: others, Test: true}}
+	seen := &attempt.Attempt{Refused: others, Test: true}
 	err := u.sendProbeOver(ctx, conn, seen)
-	if picked := seen.peer.Load(); picked == nil || *picked != id {
+	if seen.Peer() != id {
 		return false
 	}
 	// An older provider passes the test on to its backend, which lacks the method.
-	backendAnswered := status.Code(err) == codes.Unimplemented && !seen.unsent.Load() && !u.tunnels()
+	backendAnswered := status.Code(err) == codes.Unimplemented && !seen.Unsent() && !u.tunnels()
 	return err == nil || backendAnswered
 }
 

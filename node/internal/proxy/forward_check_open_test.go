@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -18,7 +19,7 @@ func TestFailedCallEndsOpenWorks(t *testing.T) {
 	up := newUpstream(f.config, config.Passage{Service: "a.B"}, nil)
 	defer up.close()
 	up.failure.Store(&[]health.Check{{Cause: health.CauseUnreachable, Provider: first.String(), OpenWorks: true}})
-	up.noteCall(new(reach), status.Error(codes.Unavailable, "no connection"))
+	up.noteCall(new(attempt.Attempt), status.Error(codes.Unavailable, "no connection"))
 	if got := (*up.failure.Load())[0]; got.OpenWorks || got.Cause != health.CauseUnreachable {
 		t.Errorf("got %+v, want a plain failure", got)
 	}

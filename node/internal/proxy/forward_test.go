@@ -23,6 +23,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -48,10 +49,10 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// dialPeer returns a peer with a plaintext connection to address, which reports to [Reach] like those of a node.
+// dialPeer returns a peer with a plaintext connection to address, which reports to [attempt.StatsHandler] like those of a node.
 func dialPeer(t *testing.T, id pki.ID, address string) fakePeer {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(attempt.StatsHandler{}),
 		grpc.WithMaxHeaderListSize(resetSize)) // as on a node; a provider cannot force a reset without it
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +164,7 @@ func (c *roundRobin) Connect(Selection) (*grpc.ClientConn, error) {
 // peer.
 func (c *roundRobin) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, _ grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	p := c.peers[int(c.next.Add(1)-1)%len(c.peers)]
-	ctx.Value(reachKey{}).(*reach).picked(p.id)
+	attempt.FromContext(ctx).Picked(p.id)
 	return p.conn.NewStream(ctx, desc, method, opts...)
 }
 
@@ -223,7 +224,9 @@ func TestForwardFailsOverOnlyUnseenCalls(t *testing.T) {
 	refuse := func(f *http2.Framer, stream uint32) { _ = f.WriteRSTStream(stream, http2.ErrCodeRefusedStream) }
 	leave := func(f *http2.Framer, stream uint32) { _ = f.WriteGoAway(0, http2.ErrCodeNo, nil) }
 	breaks := func(f *http2.Framer, stream uint32) { _ = f.WriteRSTStream(stream, http2.ErrCodeInternal) }
-	lie := func(_ any, in grpc.ServerStream) error { return status.Error(codes.Unavailable, refusals[0]) }
+	lie := func(_ any, in grpc.ServerStream) error {
+		return status.Error(codes.Unavailable, "stream terminated by RST_STREAM with error code: REFUSED_STREAM")
+	}
 	unsent := func(_ any, in grpc.ServerStream) error {
 		in.SetTrailer(metadata.Pairs(inflight.Unsent, "true"))
 		return status.Error(codes.Unavailable, "no backend")

@@ -3,9 +3,6 @@ package proxy
 import (
 	"context"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -44,8 +41,7 @@ func TestUndocumentedStreamMethods(t *testing.T) {
 	}
 }
 
-// gRPC's errors for an oversized message, a failed dial and a refused stream still have the texts that the proxy
-// matches.
+// gRPC's errors for an oversized message and a failed dial still have the texts that the proxy matches.
 func TestErrorTextsOfGRPC(t *testing.T) {
 	peer := grpcPeer(t, first, new(atomic.Int32), echoAll)
 	err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("long"), new(wrapperspb.StringValue), grpc.MaxCallRecvMsgSize(1))
@@ -57,15 +53,5 @@ func TestErrorTextsOfGRPC(t *testing.T) {
 	defer conn.Close()
 	if _, _, err := say(conn); dialError(err) != net.ErrClosed.Error() {
 		t.Errorf("dialError does not recognize %v", err)
-	}
-
-	// TestForwardFailsOverOnlyUnseenCalls provokes the first two refusals. The last needs a race inside gRPC,
-	// so look for it in the source.
-	dir := testutil.Must(exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "google.golang.org/grpc").Output())
-	source := testutil.Must(os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "internal", "transport", "transport.go")))
-	for _, text := range refusals[1:] {
-		if !strings.Contains(string(source), `codes.Unavailable, "`+text+`"`) {
-			t.Errorf("gRPC no longer has the error %q", text)
-		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -72,7 +73,7 @@ func (r *Routes) startLoopback(self func() pki.Member) bool {
 
 		// NewClient fails only for invalid options.
 		l.shared, _ = grpc.NewClient("passthrough:///self", append(budget.DialOptions(window, nil),
-			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()),
+			grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(attempt.StatsHandler{}),
 			grpc.WithStaticConnWindowSize(connWindow), grpc.WithMaxHeaderListSize(resetSize), grpc.WithContextDialer(l.dial),
 		)...)
 		l.started.Store(true)

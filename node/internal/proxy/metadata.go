@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 )
 
 // Metadata keys that a node sets. A node strips every incoming key that starts with g2g-, in any
@@ -106,4 +108,12 @@ func passes(key string) bool {
 // reserved reports whether only nodes may set a key. Some programs treat _ and - alike.
 func reserved(key string) bool {
 	return len(key) > 3 && strings.EqualFold(key[:3], "g2g") && (key[3] == '-' || key[3] == '_')
+}
+
+// addPeerID adds the ID of the peer that may have seen a call to md, and returns md.
+func addPeerID(md metadata.MD, a *attempt.Attempt) metadata.MD {
+	if id := a.Peer(); !id.IsZero() && a.Handed() {
+		md[PeerID] = []string{id.String()}
+	}
+	return md
 }

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 )
 
 const (
@@ -79,5 +81,5 @@ func (f *forward) connected(ctx context.Context) bool {
 	up := f.upstreams.acquire()
 	defer f.upstreams.release(up)
 	conn, err := up.conn()
-	return err == nil && awaitConnection(ctx, conn)
+	return err == nil && attempt.AwaitConnection(ctx, conn)
 }

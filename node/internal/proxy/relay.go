@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -81,7 +81,7 @@ func (r *relay) close() { r.source.close() }
 
 // run makes the call on conn and relays it to its end. The trailers are for the caller, unless the
 // call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
-func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *reach, compression string) (metadata.MD, error) {
+func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *attempt.Attempt, compression string) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
 	defer cancel()
 
@@ -95,14 +95,14 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 	switch {
 	case !r.application && compression != "":
 		options = append(options, grpc.UseCompressor(compression))
-	case seen.backend && r.encodings.request != "":
+	case seen.Backend && r.encodings.request != "":
 		options = append(options, grpc.PerRPCCredentials(backendEncoding(r.encodings.request)))
 	}
 
-	seen.header = make(chan struct{}, 1)
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, r.method, options...)
+	seen.WatchEncoding()
+	out, err := conn.NewStream(attempt.NewContext(ctx, seen), bidiStream, r.method, options...)
 	if err == nil {
-		err = seen.allowed()
+		err = seen.CheckAllowed()
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *re
 }
 
 // relayResponse relays the response, and returns its trailers and status.
-func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *reach) (metadata.MD, error) {
+func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt) (metadata.MD, error) {
 	in, call := r.source.in, r.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	compression := ""
@@ -130,11 +130,11 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 			return nil, headersTooLarge("response headers", size)
 		}
 
-		compression = seen.responseEncoding(in.Context())
+		compression = seen.ResponseEncoding(in.Context())
 		if decompresses := r.setResponseEncoding(reader, compression); decompresses {
 			limited = true
 		}
-		if err := in.SendHeader(seen.addPeerID(header)); err != nil {
+		if err := in.SendHeader(addPeerID(header, seen)); err != nil {
 			return nil, err
 		}
 	}
@@ -142,12 +142,12 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 	var f frame
 	pace := pacer{call: call}
 	for {
-		if err := f.receive(out, reader, r.source.maxMessage); errors.As(err, new(sizeError)) {
+		if err := f.receive(out, reader, r.source.maxMessage); errors.As(err, new(attempt.SizeError)) {
 			return nil, err // the stream has not ended, so it has no trailers
 		} else if err != nil {
 			trailer := strip(out.Trailer())
 			if header == nil { // there were no headers to carry the peer's ID
-				trailer = seen.addPeerID(trailer)
+				trailer = addPeerID(trailer, seen)
 			}
 			if errors.Is(err, io.EOF) {
 				err = nil
@@ -162,7 +162,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 		m := f.message()
 		// A message that arrived uncompressed in a compressed stream stays so. The backend may have left it uncompressed
 		// to protect a secret.
-		if !f.isPiece() && compression != "" && seen.plain.Load() {
+		if !f.isPiece() && compression != "" && seen.Uncompressed() {
 			prepared, err := codec.Uncompressed(&f)
 			if err != nil { // possible only with another version of gRPC
 				f.free()
@@ -195,16 +195,6 @@ func (r *relay) setResponseEncoding(reader *flowctl.Reader, arriving string) (de
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
 	return arriving != ""
-}
-
-// A sizeError reports a message that exceeds proxy.max_message.
-type sizeError struct{ size, limit int }
-
-func (e sizeError) Error() string { return e.GRPCStatus().Err().Error() }
-
-func (e sizeError) GRPCStatus() *status.Status {
-	return status.Newf(codes.ResourceExhausted,
-		"the message has %d bytes, but proxy.max_message is %s on this node", e.size, config.Bytes(e.limit))
 }
 
 // explainSize adds the name of the setting to gRPC's error for a message that is too large. The

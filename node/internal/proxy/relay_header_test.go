@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
@@ -37,15 +38,16 @@ func (h *headerRecorder) SendHeader(metadata.MD) error {
 func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		in := new(headerRecorder)
-		seen := &reach{backend: true, header: make(chan struct{}, 1)}
+		seen := &attempt.Attempt{Backend: true}
+		seen.WatchEncoding()
 		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
-		Reach().HandleRPC(seen.watch(t.Context()), &stats.OutHeader{})
+		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.OutHeader{})
 		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1, false).relayResponse(answeredCall{}, nil, seen)
 		synctest.Wait()
 		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")
 		}
-		Reach().HandleRPC(seen.watch(t.Context()), &stats.InHeader{Compression: "gzip"})
+		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.InHeader{Compression: "gzip"})
 		synctest.Wait()
 		if !in.sent {
 			t.Error("the header was not passed on")

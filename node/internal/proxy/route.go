@@ -19,6 +19,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
@@ -305,18 +306,21 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 		relay.headers[PeerRoles] = []string{call.Roles.String()}
 	}
 
-	seen := reach{backend: true}
-	trailer, err := relay.run(ctx, conn, &seen, inflight.Compression(ctx))
-	seen.unsent.Store(false) // the trailer Unsent is not believed if it comes from a backend
-	seen.attribute(call, err)
+	seen := &attempt.Attempt{Backend: true}
+	trailer, err := relay.run(ctx, conn, seen, inflight.Compression(ctx))
+	endedBy := inflight.ByBackend
+	if seen.HitOwnLimit(err) {
+		endedBy = inflight.ByRoute
+	}
+	call.Attribute(endedBy, seen.Answered(err))
 	if seen.Requests.Load() > 1 {
 		call.SentSeveralRequests()
 	}
 
-	if seen.unseen(err) {
+	if seen.Unseen(err) {
 		return r.unreachable(rt, in, err)
 	}
-	if seen.heard.Load() && ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded {
+	if seen.Heard() && ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded {
 		// The backend has answered in time, which outweighs a health check that times out.
 		rt.served.Add(1)
 	}

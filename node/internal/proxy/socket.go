@@ -61,6 +61,8 @@ type socket struct {
 	established bool                    // an attempt has succeeded
 	left        chan struct{}           // has an element once the client no longer reads
 
+	dialDeadline time.Time // when the client stops waiting for a provider, if that is known
+
 	writing  sync.Mutex
 	writeErr error
 }

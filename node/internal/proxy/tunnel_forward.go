@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -121,10 +122,15 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, error)) error {
 	waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 	defer stopWaiting()
-	// The tunnel must outlive maxWait, so its context only passes that deadline on to the balancer.
-	opening := inflight.WithDialDeadline(ctx, time.Now().Add(maxWait))
+
+	deadline := time.Now().Add(maxWait)
+	if !s.dialDeadline.IsZero() && s.dialDeadline.Before(deadline) {
+		deadline = s.dialDeadline
+	}
+
 	return f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
-		again, err := f.connect(opening, s, conn, seen)
+		seen.DialDeadline = deadline
+		again, err := f.connect(ctx, s, conn, seen)
 		if onAttempt != nil {
 			onAttempt(seen, err)
 		}
@@ -156,18 +162,18 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	limit := connectTime
 	timeout := time.AfterFunc(limit, cancel)
 	defer timeout.Stop()
-	ctx = inflight.WithRestart(ctx, func() {
+	seen.Restart = func() {
 		if timeout.Stop() { // otherwise, the tunnel is open or has failed
 			cancelFor(errStuck)
 		}
-	})
+	}
 
 	seen.Tunnel = true
 	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
-	out, err := conn.NewStream(seen.watch(ctx), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
+	out, err := conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
-		err = cmp.Or(seen.allowed(), seen.verify(conn, out))
+		err = cmp.Or(seen.CheckAllowed(), seen.verify(conn, out))
 	}
 
 	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
@@ -153,7 +154,7 @@ func (s *Services) DialOptions(service pki.Selector, peer pki.ID, list config.Al
 	}
 	options = append(options, s.holdCalls(len(list.Roles()) > 0)...)
 	options = append(options, grpc.WithChainUnaryInterceptor(prefixUnary), grpc.WithChainStreamInterceptor(prefixStream))
-	return append(options, proxy.Again(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
+	return append(options, attempt.Failover(func(string) int { return 0 })...), nil // the balancer says whether another provider is left
 }
 
 // holdCalls returns the options that make a program's calls wait while the node catches up, as those of

@@ -97,18 +97,19 @@ type redialer interface {
 // connect opens a tunnel that outlives ctx. It retries while the provider may have just started, because this node
 // may still consider such a provider stopped, and the provider cannot check roles until it has fetched its grants.
 func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel, error) {
-	tunnelCtx, cancel := inflight.TunnelContext(ctx)
+	tunnelCtx, cancel := context.WithCancel(context.Background())
 	detach := context.AfterFunc(ctx, cancel)
+	deadline, _ := ctx.Deadline()
 
 	began := time.Now()
 	hadProvider := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
-	tunnel, check, err := s.Tunnel(tunnelCtx, to)
+	tunnel, check, err := proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
 
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
 	}
 	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(tunnelCtx, began) {
-		tunnel, check, err = s.Tunnel(tunnelCtx, to)
+		tunnel, check, err = proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
 	}
 
 	mayBeStarting := func() bool {
@@ -122,7 +123,7 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 	}
 	for pause := firstPause; pause < maxPause && mayBeStarting(); pause += pause / 2 {
 		chans.Sleep(tunnelCtx, pause)
-		tunnel, check, err = s.Tunnel(tunnelCtx, to)
+		tunnel, check, err = proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
 	}
 
 	detached := detach() // from here on, the end of ctx does not close the tunnel

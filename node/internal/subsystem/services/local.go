@@ -12,8 +12,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/loopback"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/view"
@@ -45,14 +45,14 @@ func (c providers) withOwnPlace(places []gossip.Place, matches func(gossip.Place
 }
 
 // Loopback returns the dialer for a provider that is the node itself, and nil for a peer.
-func (c providers) Loopback(provider pki.ID) loopback.Dialer {
+func (c providers) Loopback(provider pki.ID) attempt.Loopback {
 	if provider != c.services.Self.ID() {
 		return nil
 	}
 	return c.services
 }
 
-// DialLoopback implements [loopback.Dialer].
+// DialLoopback implements [attempt.Loopback].
 func (s *Services) DialLoopback(ctx context.Context) (net.Conn, error) {
 	return s.Routes.DialLoopback(ctx, s.Self.AsCaller)
 }

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/chans"
-	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/proxy"
@@ -115,7 +115,7 @@ func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error 
 	if resort == nil || !patience.Patient.Awaits(resort.Doubt) {
 		return nil
 	}
-	until := patience.HoldUntil(time.Now(), inflight.Deadline(ctx))
+	until := patience.HoldUntil(time.Now(), attempt.Deadline(ctx))
 	for ; !c.self.GivenUp(c.peer); resort = c.self.LastResort(c.peer) {
 		if resort != nil {
 			resort.Await()
@@ -124,7 +124,7 @@ func (c patientChannel) hold(ctx context.Context, opts []grpc.CallOption) error 
 			return nil
 		}
 		switch remaining := time.Until(until); {
-		case remaining <= 0 && inflight.WaitsForReady(opts):
+		case remaining <= 0 && attempt.WaitsForReady(opts):
 			return nil
 		case remaining <= 0:
 			return status.Errorf(codes.Unavailable, "node %s does not respond", c.peer)

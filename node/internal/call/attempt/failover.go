@@ -1,4 +1,4 @@
-package proxy
+package attempt
 
 import (
 	"context"
@@ -10,13 +10,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-
-	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-// Again returns dial options that make a call fail over to the next provider if its peer did not
+// Failover returns dial options that make a call fail over to the next provider if its peer did not
 // process it.
-func Again(providers Providers) []grpc.DialOption {
+func Failover(providers Providers) []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(providers.unaryFailover), grpc.WithChainStreamInterceptor(providers.streamFailover)}
 }
 
@@ -25,17 +23,17 @@ type Providers func(target string) int
 
 // unaryFailover repeats a unary call on the next provider for as long as peers refuse it and another is left.
 func (providers Providers) unaryFailover(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	var tried tries
+	var tried Refusals
 	var refusal error // of the latest peer
 	for {
-		seen := reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts)}}
-		err := invoke(seen.watch(ctx), method, req, reply, cc, opts...)
-		noPeerLeft := status.Code(err) == codes.Unavailable && !seen.handed.Load()
+		a := &Attempt{Refused: tried, Waits: WaitsForReady(opts)}
+		err := invoke(NewContext(ctx, a), method, req, reply, cc, opts...)
+		noPeerLeft := status.Code(err) == codes.Unavailable && !a.Handed()
 		if noPeerLeft && status.Code(refusal) == codes.Unavailable {
 			return refusal // it has the reason
 		}
 		refusal = err
-		if !seen.refused(err) || !tried.recordRefusal(&seen, providers(cc.Target())) || ctx.Err() != nil {
+		if !a.wasRefused(err) || !tried.Add(a, providers(cc.Target())) || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -43,14 +41,14 @@ func (providers Providers) unaryFailover(ctx context.Context, method string, req
 
 // streamFailover opens a stream that restarts on the next provider if its peer refuses it.
 func (providers Providers) streamFailover(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	s := &stream{open: func(tried tries) (grpc.ClientStream, *reach, error) {
-		seen := &reach{Attempt: inflight.Attempt{Refused: tried, Waits: inflight.WaitsForReady(opts), Stream: desc.ClientStreams || desc.ServerStreams}}
-		opened, err := open(seen.watch(ctx), desc, cc, method, opts...)
-		return opened, seen, err
+	s := &stream{open: func(tried Refusals) (grpc.ClientStream, *Attempt, error) {
+		a := &Attempt{Refused: tried, Waits: WaitsForReady(opts), Stream: desc.ClientStreams || desc.ServerStreams}
+		opened, err := open(NewContext(ctx, a), desc, cc, method, opts...)
+		return opened, a, err
 	}}
 	s.providers = func() int { return providers(cc.Target()) }
 	var err error
-	s.active, s.seen, err = s.open(nil)
+	s.active, s.attempt, err = s.open(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -60,16 +58,16 @@ func (providers Providers) streamFailover(ctx context.Context, desc *grpc.Stream
 // A stream is a client stream that restarts on the next provider as long as no peer has processed
 // it. It keeps only the first message, so it cannot restart after sending a second.
 type stream struct {
-	open      func(tries) (grpc.ClientStream, *reach, error)
+	open      func(Refusals) (grpc.ClientStream, *Attempt, error)
 	providers func() int
 
-	mu     sync.Mutex        // held while sending
-	active grpc.ClientStream // of the latest attempt
-	seen   *reach
-	tried  tries
-	first  any  // the first message, kept for a restart
-	sent   int  // messages
-	closed bool // CloseSend was called
+	mu      sync.Mutex        // held while sending
+	active  grpc.ClientStream // of the latest attempt
+	attempt *Attempt
+	tried   Refusals
+	first   any  // the first message, kept for a restart
+	sent    int  // messages
+	closed  bool // CloseSend was called
 }
 
 func (s *stream) current() grpc.ClientStream {
@@ -87,14 +85,14 @@ func (s *stream) restartLocked(failed grpc.ClientStream) bool {
 	if s.active != failed {
 		return true // already restarted
 	}
-	if s.sent > 1 || !s.seen.unsent.Load() || !s.tried.recordRefusal(s.seen, s.providers()) {
+	if s.sent > 1 || !s.attempt.Unsent() || !s.tried.Add(s.attempt, s.providers()) {
 		return false
 	}
-	next, seen, err := s.open(s.tried)
+	next, a, err := s.open(s.tried)
 	if err != nil {
 		return false
 	}
-	s.active, s.seen = next, seen
+	s.active, s.attempt = next, a
 	if s.sent > 0 {
 		_ = next.SendMsg(s.first) // RecvMsg reports any error
 	}

@@ -1,20 +1,23 @@
-package proxy
+package attempt
 
 import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
 // A client sends more than the peer's flow-control window while it receives. Neither direction may block the other.
 func TestStreamSendsAndReceivesConcurrently(t *testing.T) {
-	l := listen(t)
+	l := testutil.Must(net.Listen("tcp", "127.0.0.1:0"))
 	// The server echoes each message, so it stops reading unless the client receives.
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, in grpc.ServerStream) error {
 		m := new(wrapperspb.BytesValue)
@@ -27,9 +30,9 @@ func TestStreamSendsAndReceivesConcurrently(t *testing.T) {
 	}))
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	// Again installs the failover stream that is under test, here with a single provider.
+	// Failover installs the failover stream that is under test, here with a single provider.
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(),
-		append(Again(func(string) int { return 1 }), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(Reach()))...)
+		append(Failover(func(string) int { return 1 }), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(StatsHandler{}))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,92 @@
+package attempt
+
+import (
+	"errors"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// refusals are gRPC's error messages for a stream that the other end did not process.
+var refusals = []string{
+	"stream terminated by RST_STREAM with error code: REFUSED_STREAM",
+	"the stream is rejected because server is draining the connection",
+	"the connection is draining",
+}
+
+// Unseen reports whether a call that failed with err cannot have been processed.
+//
+// gRPC retries a call by itself if it is certain that the other end has not processed it: the call
+// was never written, or the stream was refused or was above the limit of a GOAWAY (RFC 9113, section
+// 8.7). Only its last try therefore counts. That is unseen if it got no connection, or if it
+// received nothing and was refused. Any other may have been processed, unless a node answered it with
+// the trailer [inflight.Unsent].
+func (a *Attempt) Unseen(err error) bool {
+	noConnection := status.Code(err) == codes.Unavailable && !a.Handed()
+	return noConnection || a.wasRefused(err)
+}
+
+// wasRefused reports whether a peer was reached, but did not pass the call on.
+func (a *Attempt) wasRefused(err error) bool {
+	if err == nil || !a.Handed() {
+		return false
+	}
+	if a.Unsent() {
+		return true
+	}
+	s := status.Convert(err)
+	return s.Code() == codes.Unavailable && !a.Heard() && slices.Contains(refusals, s.Message())
+}
+
+// Answered reports whether the backend has answered an attempt that ended with err, which may be nil.
+func (a *Attempt) Answered(err error) bool {
+	if err == nil {
+		return true
+	}
+
+	// Trailers alone can also come from a route, when the call's deadline passes before the backend has answered.
+	code := status.Code(err)
+	gaveUp := code == codes.Canceled || code == codes.DeadlineExceeded
+	onlyTrailers := a.Ended() && a.Responses.Load() == 0
+	expired := gaveUp && onlyTrailers
+	return a.Heard() && !a.Unsent() && !expired
+}
+
+// HitOwnLimit reports whether a limit of this node has ended the attempt with err.
+func (a *Attempt) HitOwnLimit(err error) bool {
+	_, tooLarge := errors.AsType[SizeError](err)
+	exhaustedHere := status.Code(err) == codes.ResourceExhausted && !a.Ended()
+	return tooLarge || exhaustedHere
+}
+
+// A SizeError reports a message that exceeds proxy.max_message.
+type SizeError struct{ Size, Limit int }
+
+func (e SizeError) Error() string { return e.GRPCStatus().Err().Error() }
+
+// GRPCStatus returns the status for the caller.
+func (e SizeError) GRPCStatus() *status.Status {
+	return status.Newf(codes.ResourceExhausted,
+		"the message has %d bytes, but proxy.max_message is %s on this node", e.Size, config.Bytes(e.Limit))
+}
+
+// maxTries limits the peers that a call is offered to. gRPC's retries have the same limit.
+const maxTries = 5
+
+// Refusals lists the peers that have refused a call.
+type Refusals []pki.ID
+
+// Add adds the peer of a refused attempt, and reports whether another peer may be tried. If the peer is
+// already listed, no other is left, because the balancer repeats a peer only then.
+func (r *Refusals) Add(a *Attempt, providers int) bool {
+	peer := a.Peer()
+	if peer.IsZero() || slices.Contains(*r, peer) {
+		return false
+	}
+	*r = append(*r, peer)
+	return len(*r) < maxTries && (len(*r) < providers || a.More.Load())
+}
