@@ -77,15 +77,14 @@ func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (
 // newClient returns a balanced connection to the providers of target that the allow list accepts. If peer is not zero, the
 // connection calls only that member.
 func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []grpc.DialOption) (*grpc.ClientConn, error) {
-	service, err := client.ServiceOf(target)
-	if err != nil {
+	if _, err := client.ServiceOf(target); err != nil {
 		return nil, fmt.Errorf("new client: %w", err)
 	}
 	if err := allow.Validate(); err != nil {
 		return nil, fmt.Errorf("new client: %w", nodeerr.Also(err, ErrInvalid))
 	}
-	selector, _ := pki.ParseSelector(service) // ServiceOf has validated it
-	nodeOptions, err := n.services.DialOptions(selector, peer, allow)
+
+	nodeOptions, err := n.services.DialOptions(peer, allow)
 	if err != nil {
 		return nil, fmt.Errorf("new client %q: %w", target, err)
 	}
@@ -98,5 +97,5 @@ func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []
 // instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
 // service config that selects [client.Policy], such as [client.ServiceConfig].
 func (n *Node) DialOptions() ([]grpc.DialOption, error) {
-	return n.services.DialOptions(pki.Selector{}, pki.ID{}, AllowList{})
+	return n.services.DialOptions(pki.ID{}, AllowList{})
 }

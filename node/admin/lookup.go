@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/lookup"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/node/stale"
@@ -41,7 +42,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 			return nil, invalidf("find: %w", err)
 		}
 	}
-	if selector.Service == anyService { // a proxy looks up each service when a request names it
+	if selector.Service == provider.AnyService { // a proxy looks up each service when a request names it
 		return &adminpb.FindResponse{}, nil
 	}
 	err := s.node.Find(ctx, pb.GetPeer(), selector)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/offers"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -101,19 +101,16 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 // forwardsOf is like rulesOf for forwards, some of whose protocols include the local route without a setting.
 func forwardsOf(rules []Rule) []*adminpb.ProxyRule {
 	forwards := rulesOf(rules)
-	for _, f := range forwards {
-		f.Local = f.Local || f.Protocol == config.ProtocolGRPCApp || f.Protocol == config.ProtocolHTTPProxy
+	for i, f := range forwards {
+		f.Local = provider.IncludesSelf(rules[i].Passage)
 	}
 	return forwards
 }
 
-// anyService is the name of an HTTP proxy's rule for all services.
-const anyService = "*"
-
-// parseRuleSelector is like pki.ParseSelector, but also accepts anyService as the name.
+// parseRuleSelector is like pki.ParseSelector, but also accepts provider.AnyService as the name.
 func parseRuleSelector(text string) (pki.Selector, error) {
 	name, query, _ := strings.Cut(text, "?")
-	if name != anyService {
+	if name != provider.AnyService {
 		return pki.ParseSelector(text)
 	}
 	tags, err := pki.ParseTags(query)
@@ -157,7 +154,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 	}
 
 	// The node tests a temporary forward for a service without a rule, which only a real name can have.
-	if selector.Service == anyService {
+	if selector.Service == provider.AnyService {
 		if err := s.requireForward(ctx, pb.GetService()); err != nil {
 			return nil, err
 		}
@@ -180,7 +177,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 
 func offersOf(all []view.Offer) (out []*adminpb.Offer) {
 	for _, o := range all {
-		offer := &adminpb.Offer{Service: o.Name, Protocol: offers.Protocol(o), Health: "unchecked"}
+		offer := &adminpb.Offer{Service: o.Name, Protocol: provider.Protocol(o), Health: "unchecked"}
 		switch {
 		case o.Has(view.OfferUnhealthy):
 			offer.Health = "unhealthy"

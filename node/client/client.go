@@ -27,8 +27,8 @@
 //
 // # Scope
 //
-// This package owns only the choice of peer for each call. It must not hold certificates or compute
-// the query order, both of which belong to the node.
+// This package owns only the names that programs use, and the adapter of [Node]. It must not hold
+// certificates or compute the query order, both of which belong to the node.
 package client
 
 import (
@@ -36,36 +36,36 @@ import (
 
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/call/balancer"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Scheme is the URI scheme of targets that name a gRPC service, as in g2g:///pkg.Service.
-const Scheme = "g2g"
+const Scheme = balancer.Scheme
 
 // Values of a target's pick parameter, which selects the load balancing strategy, as in
 // g2g:///pkg.Service?pick=order.
 const (
 	// PickNear spreads calls over peers in the nearest available latency group. It is the default.
-	PickNear = "near"
+	PickNear = balancer.PickNear
 
 	// PickOrder sends each call to the first available peer in the query order.
-	PickOrder = "order"
+	PickOrder = balancer.PickOrder
 )
 
-// Policy is the name of the load balancer in a gRPC service config. The balancing strategy is set
-// by the target's pick parameter, not by the service config.
-const Policy = "g2g_query_order"
+// Policy is the name of the load balancer in a gRPC service config, g2g_query_order. The balancing
+// strategy is set by the target's pick parameter, not by the service config.
+const Policy = balancer.Policy
 
 // ServiceConfig is the default gRPC service config. It selects [Policy] and configures no retries.
-const ServiceConfig = `{"loadBalancingConfig":[{"` + Policy + `":{}}]}`
+const ServiceConfig = balancer.ServiceConfig
 
-// Node is the interface through which the resolver and balancer use a node. Package node provides
-// the implementation.
+// Node is the interface through which the resolver and balancer use a node. Only a program that
+// calls [NewBuilder] implements it.
 type Node interface {
 	// Serving returns the peers that serve a gRPC service, in query order.
 	Serving(service string) []gossip.Place
@@ -80,46 +80,6 @@ type Node interface {
 	// reconnect when the connection must be reestablished with current certificates. The callback
 	// must not block.
 	Lend(peer pki.ID, addresses []string, reconnect func()) (Loan, error)
-}
-
-// A settler is a Node with a startup period during which it may not know every provider yet, so
-// calls wait instead of failing. The channel from Settled is closed when that period ends.
-type settler interface{ Settled() <-chan struct{} }
-
-// A discoverer is a Node that can look up providers beyond its view. Discover runs until ctx is
-// done, and calls ready, perhaps repeatedly, once its first search has ended.
-type discoverer interface {
-	Discover(ctx context.Context, service string, ready func())
-}
-
-// A presenter is a Node with a request header that each peer needs to see once. The value is empty if
-// there is none.
-type presenter interface {
-	Credentials() (key string, value []byte)
-}
-
-// An explainer is a Node that may know why it lists no provider. WhyNone returns nil if it does not.
-type explainer interface{ WhyNone(service string) error }
-
-// A standbyLister is a Node that knows the peers that have withdrawn a service, and may have recovered.
-type standbyLister interface{ Unhealthy(string) []gossip.Place }
-
-// A doubter is a Node that knows the providers that are out of the query order only because calls to them
-// fail. LastResorts returns those to try if there is no other, and whether calls should wait for one.
-type doubter interface {
-	Caller() patience.Caller
-	LastResorts(service string) (places []gossip.Place, awaited bool)
-}
-
-// A widener is a Node that can look up more providers than usual. Widen must not block.
-type widener interface{ Widen(service string) }
-
-// A selfLister is a Node that may list itself as a provider. Loopback returns nil for any other provider.
-type selfLister interface{ Loopback(pki.ID) attempt.Loopback }
-
-// A tracker is a Node that shows where the calls of its balancers go.
-type tracker interface {
-	Track(service, pick string, report func() balance.Report) (untrack func())
 }
 
 // A Loan is a lease on a slot in a node's connection pool, for one of the balancer's connections.
@@ -138,20 +98,11 @@ type Loan interface {
 	Return()
 }
 
-type pickedKey struct{}
-
 // WithPicked returns a context that reports which peers handle an RPC. When an RPC is made with
 // that context, the balancer passes the ID of the peer that it picks to report. If the RPC is
 // retried, report can be called more than once. Callbacks already attached to ctx are also called.
 func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
-	if existing, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
-		added := report
-		report = func(peer pki.ID) {
-			existing(peer)
-			added(peer)
-		}
-	}
-	return context.WithValue(ctx, pickedKey{}, report)
+	return balancer.WithPicked(ctx, report)
 }
 
 // Expected returns the ID of the node that is expected at a dialed address, given the attributes of
@@ -160,4 +111,16 @@ func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
 func Expected(a *attributes.Attributes) (pki.ID, bool) {
 	e, ok := attempt.EndpointOf(a)
 	return e.Peer, ok
+}
+
+// NewBuilder returns a gRPC resolver builder that resolves g2g:/// targets to the peers of n.
+func NewBuilder(n Node) resolver.Builder {
+	return balancer.Builder(func(t balancer.Target) balancer.Source { return newSource(n, t) })
+}
+
+// ServiceOf returns the name of the gRPC service or application in target, including any tag filter. It returns an
+// error if the target is malformed.
+func ServiceOf(target string) (string, error) {
+	t, err := balancer.ParseTarget(target)
+	return t.Service, err
 }

@@ -124,3 +124,11 @@ func Printable(name string) string {
 	}
 	return b.String()
 }
+
+// Truncate returns valid UTF-8 with at most about n bytes of text.
+func Truncate(text string, n int) string {
+	if len(text) > n {
+		text = text[:n] + "..."
+	}
+	return strings.ToValidUTF8(text, "")
+}

@@ -1,6 +1,6 @@
 // Package inflight tracks the calls and tunnels that a node carries for applications. It enforces
 // allow lists and the limits on concurrency and memory, and it keeps statistics per service. It
-// must not route calls or choose peers; packages proxy and client do. What an allow list matches is
+// must not route calls or choose peers; packages proxy and balancer do. What an allow list matches is
 // defined by package allow.
 package inflight
 

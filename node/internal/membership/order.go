@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -37,7 +37,7 @@ type queryOrder struct {
 	replaced    chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
-	serving map[string][]gossip.Place // cached results of providers
+	serving map[string][]gossip.Place // cached results of Serving
 }
 
 func newQueryOrder(places []gossip.Place) *queryOrder {
@@ -47,37 +47,26 @@ func newQueryOrder(places []gossip.Place) *queryOrder {
 	}
 }
 
-// providers returns the peers in the order that serve a service.
-func (q *queryOrder) providers(service string) []gossip.Place {
+// Order implements [provider.Snapshot].
+func (q *queryOrder) Order() []gossip.Place { return q.places }
+
+// LastResorts implements [provider.Snapshot].
+func (q *queryOrder) LastResorts() []provider.LastResort {
+	return lists.Map(q.lastResorts, func(r *LastResort) provider.LastResort { return provider.LastResort{Place: r.Place, Doubt: r.Doubt} })
+}
+
+// Serving implements [provider.Snapshot].
+func (q *queryOrder) Serving(service string) []gossip.Place {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if part, ok := q.serving[service]; ok {
 		return part
 	}
-	part := onlyServing(q.places, service)
+	part := provider.Serving(q.places, service)
 	if len(q.serving) < maxCachedServices {
 		q.serving[service] = part
 	}
 	return part
-}
-
-// onlyServing returns the query order of the peers that match a service selector, or nil if the selector is not valid.
-func onlyServing(places []gossip.Place, service string) []gossip.Place {
-	want, err := pki.ParseSelector(service)
-	if err != nil {
-		return nil
-	}
-	all := lists.Map(places, func(p gossip.Place) order.Place[gossip.Place] {
-		return order.Place[gossip.Place]{Peer: p, Group: p.Rank}
-	})
-	matches := func(p gossip.Place) bool { return Serves(p, want) }
-	return lists.Map(order.Only(all, matches), func(p order.Place[gossip.Place]) gossip.Place { return p.Peer })
-}
-
-// Serves reports whether a peer offers the selector's service and has its tags.
-func Serves(p gossip.Place, want pki.Selector) bool {
-	_, ok := slices.BinarySearch(p.Serves, want.Service)
-	return ok && pki.HasTags(p.Tags, want.Tags)
 }
 
 // A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
@@ -103,7 +92,7 @@ func (o *publishedOrder) deadline() time.Time {
 func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
 
 // Serving returns the peers that match a service selector, in query order.
-func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().providers(service) }
+func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().Serving(service) }
 
 // ChainOf returns the chain in the member record of this node, a last resort or a peer in the query order, or the
 // zero chain. The previous order counts too, because a balancer can still pick from it for a moment.

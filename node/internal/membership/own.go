@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -41,11 +42,14 @@ func (o ownState) describes(c *view.Contact) bool {
 		slices.Equal(o.record.Tags, c.Tags) && slices.Equal(o.record.AllOffers(), c.AllOffers())
 }
 
-// OwnPlace returns the node as a provider, which is never part of the query order. It reports false unless the node is a
-// server-mode member.
-func (s *Self) OwnPlace() (gossip.Place, bool) {
-	own := s.order.now.Load().own
-	return own.place, own.isMember && own.record.Mode == pki.Server
+// Providers returns the published order, and the node as a provider, which is never part of the order. Own is nil unless the
+// node is a server-mode member, and must not be modified.
+func (s *Self) Providers() (peers provider.Snapshot, own *gossip.Place) {
+	published := s.order.now.Load()
+	if published.own.isMember && published.own.record.Mode == pki.Server {
+		own = &published.own.place
+	}
+	return published, own
 }
 
 // AsCaller returns the node as the caller of its own routes, or the zero Member if it is not a member. It does not block.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -52,20 +52,6 @@ func (s *silence) deadline() time.Time {
 	return s.next
 }
 
-// LastResorts returns the last resorts that match a service selector.
-func (s *Self) LastResorts(service string) (matching []*LastResort) {
-	want, err := pki.ParseSelector(service)
-	if err != nil {
-		return nil
-	}
-	for _, r := range s.order.now.Load().lastResorts {
-		if Serves(r.Place, want) {
-			matching = append(matching, r)
-		}
-	}
-	return matching
-}
-
 // LastResort returns a peer if it is a last resort, and nil otherwise.
 func (s *Self) LastResort(id pki.ID) *LastResort {
 	all := s.order.now.Load().lastResorts
@@ -98,10 +84,7 @@ func (s *Self) doubt(now time.Time, machine *gossip.Machine, e *view.Entry) (pat
 func (s *Self) findLastResorts(now time.Time, machine *gossip.Machine) (resorts []*LastResort, dead []pki.ID) {
 	for _, e := range machine.Entries() {
 		if d, ok := s.doubt(now, machine, e); ok {
-			resorts = append(resorts, &LastResort{Doubt: d, Place: gossip.Place{
-				ID: e.ID, Name: e.Name, Rank: order.Unmeasured, Addresses: e.Addresses, Relays: e.Relays,
-				Serves: e.Serves, Offers: e.AllOffers(), Features: e.Features, Tags: pki.TagMap(e.Tags),
-			}})
+			resorts = append(resorts, &LastResort{Doubt: d, Place: provider.PlaceOf(e.Contact)})
 		} else if e.State == view.Dead {
 			dead = append(dead, e.ID)
 		}

@@ -7,13 +7,14 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
@@ -230,21 +231,12 @@ func (r *route) checkGRPC(ctx context.Context) error {
 
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Unavailable:
-		return errors.New(truncate(dialError(err), 200))
+		return errors.New(inflight.Truncate(attempt.DialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
-	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != healthService:
+	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != provider.HealthService:
 		// A route to the health service itself is exempt, so that its callers can learn of NOT_SERVING.
 		return errNotServing
 	}
 	return nil
-}
-
-// dialError returns the message of a gRPC error for display, without gRPC's words before a failed dial.
-func dialError(err error) string {
-	text := status.Convert(err).Message()
-	if _, cause, ok := strings.Cut(text, "Error while dialing: "); ok {
-		return strings.TrimSuffix(cause, `"`)
-	}
-	return text
 }

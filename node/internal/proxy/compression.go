@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 )
@@ -31,18 +31,11 @@ const (
 
 // compressionFor returns the caller's encoding if every provider accepts it, and "" otherwise. The encoding must be
 // chosen before the balancer picks a provider, and the balancer may also pick an unhealthy one.
-func compressionFor(ctx context.Context, up *upstream) string {
-	if inflight.Compression(ctx) != "gzip" {
-		return ""
+func compressionFor(ctx context.Context, up *upstream.Upstream) string {
+	if inflight.Compression(ctx) == "gzip" && up.Providers().AllHave(view.OfferGzip) {
+		return "gzip"
 	}
-	lacksGzip := func(p gossip.Place) bool { return !offerOf(p, up.Name()).Has(view.OfferGzip) }
-	standbyLacksGzip := func(p gossip.Place) bool { return offerOf(p, up.Name()).Has(view.OfferUnhealthy) && lacksGzip(p) }
-	providers := up.providers()
-	if len(providers) == 0 || slices.ContainsFunc(providers, lacksGzip) ||
-		slices.ContainsFunc(up.network.Order(), standbyLacksGzip) {
-		return ""
-	}
-	return "gzip"
+	return ""
 }
 
 // encodings holds what the request headers of a call to an application say about compression.

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/frames"
 	"github.com/g2g-net/g2g/node/internal/inflight"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -36,7 +36,7 @@ type diverter struct {
 // ErrConnDispatched, which makes gRPC leave the connection alone.
 func (d diverter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	for _, f := range *d.server.table.Load() {
-		if f.upstreams.current().Balance != config.BalanceConnection { // a forward in connection mode has its port to itself
+		if f.upstreams.Current().Balance != config.BalanceConnection { // a forward in connection mode has its port to itself
 			break
 		}
 		c := conn.(*clientConn)
@@ -66,9 +66,9 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	timeout := time.AfterFunc(connectTime, cancel)
 	defer timeout.Stop()
 
-	up := f.upstreams.acquire()
-	defer f.upstreams.release(up)
-	if !f.connected(ctx) || up.fallback() != "" {
+	up := f.upstreams.Acquire()
+	defer f.upstreams.Release(up)
+	if !f.connected(ctx) || up.Fallback() != "" {
 		return
 	}
 
@@ -84,7 +84,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
 	client.call = call
 
-	client.connected = func(seen *reach) {
+	client.connected = func(seen *upstream.Attempt) {
 		timeout.Stop()
 		taken <- true
 		context.AfterFunc(ctx, client.close)
@@ -101,7 +101,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
 		// watch starts after the first message.
 		watchDraining := sync.OnceFunc(func() {
-			for _, draining := range []context.Context{up.draining, s.closing} {
+			for _, draining := range []context.Context{up.Draining(), s.closing} {
 				stop := context.AfterFunc(draining, responses.goAway)
 				context.AfterFunc(ctx, func() { stop() })
 			}
@@ -112,7 +112,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		}
 	}
 
-	_, err = f.offer(ctx, up, call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
+	_, err = up.Offer(ctx, f.rule, call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
 		return f.connect(ctx, client, conn, seen)
 	})
 	err = call.End(err)
@@ -121,7 +121,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	}
 
 	if responses != nil { // a provider took the connection
-		responses.end(whole.latest, http2.ErrCodeNo, truncate(status.Convert(err).Message(), 500))
+		responses.end(whole.latest, http2.ErrCodeNo, inflight.Truncate(status.Convert(err).Message(), 500))
 		client.closeWrite()
 		_ = c.SetReadDeadline(time.Time{})
 		_, _ = io.Copy(io.Discard, c.Conn) // unread data would cause a reset, which can destroy the GOAWAY
@@ -161,20 +161,6 @@ func (c *wholeConn) Close() error {
 
 func (c *wholeConn) Unwrap() net.Conn { return c.Conn }
 
-// fallback returns why a forward in connection mode must pass on single calls, or "". It falls back if even one
-// provider cannot take whole connections, because all connections would otherwise gather at the other providers.
-func (u *upstream) fallback() string {
-	if u.Balance != config.BalanceConnection {
-		return ""
-	}
-	for _, p := range u.providers() {
-		if !offerOf(p, u.Name()).Has(view.OfferConnections) {
-			return "provider " + p.Name + ` has no route with balance = "connection"`
-		}
-	}
-	return ""
-}
-
 // A fallbackConn is served call by call, and asks its client to reconnect once a tunnel could work. gRPC
 // itself cannot send a GOAWAY on one connection.
 type fallbackConn struct {
@@ -191,7 +177,7 @@ func newFallbackConn(f *forward, conn *clientConn) net.Conn {
 	c := fallbackConn{conn, newFilter(func(data net.Buffers) error { _, err := data.WriteTo(conn); return err })}
 	go func() {
 		for chans.Sleep(ctx, upgradeEvery); ctx.Err() == nil; chans.Sleep(ctx, upgradeEvery) {
-			if up := f.upstreams.current(); len(up.providers()) > 0 && up.fallback() == "" && up.failure.Load() == nil {
+			if up := f.upstreams.Current(); len(up.Providers().Usable()) > 0 && up.Fallback() == "" && up.Failure() == nil {
 				c.responses.goAway()
 			}
 		}

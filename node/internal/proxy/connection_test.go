@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/frames"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -66,7 +67,7 @@ func (e *endpoint) readUntil(kind http2.FrameType) (acks int) {
 // onePeer is a network whose connection becomes ready, which connection mode waits for.
 type onePeer struct{ *roundRobin }
 
-func (n onePeer) Connect(Selection) (*grpc.ClientConn, error) {
+func (n onePeer) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient(n.peers[0].conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(n.open))
 }
 

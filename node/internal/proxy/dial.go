@@ -17,8 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -48,7 +49,7 @@ func (t *Tunnel) Wait() error {
 func (t *Tunnel) Read(b []byte) (int, error) {
 	n, err := t.pipe.Read(b)
 	if errors.Is(err, syscall.ECONNRESET) {
-		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, dialError(t.Wait())))
+		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, attempt.DialError(t.Wait())))
 	}
 	return n, err
 }
@@ -100,6 +101,7 @@ type dialKey struct {
 // A dialed is a forward without a port, which the tunnels to one target share.
 type dialed struct {
 	*forward
+	named  bool // as in its key
 	users  int
 	expiry *time.Timer
 }
@@ -125,14 +127,14 @@ func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*T
 	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
 	s := newSocket(nodeEnd)
 	s.dialDeadline = deadline
-	connected := make(chan *reach, 1)
+	connected := make(chan *upstream.Attempt, 1)
 	ended := make(chan error, 1)
-	s.connected = func(seen *reach) { connected <- seen }
+	s.connected = func(seen *upstream.Attempt) { connected <- seen }
 	t := &Tunnel{pipe: callerEnd, wait: sync.OnceValue(func() error { return <-ended }), leave: s.leave}
 	finished := make(chan struct{})
 	t.finish = sync.OnceFunc(func() { close(finished) })
 
-	var lastAttempt *reach
+	var lastAttempt *upstream.Attempt
 	var lastErr error
 	go func() {
 		ctx, cancel := context.WithCancel(ctx)
@@ -147,7 +149,7 @@ func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*T
 
 		err := d.track(ctx, s, f.config.Calls, kind, func(ctx context.Context) error {
 			defer context.AfterFunc(ctx, s.close)()
-			err := d.carry(ctx, s, func(seen *reach, err error) { lastAttempt, lastErr = seen, err })
+			err := d.carry(ctx, s, func(seen *upstream.Attempt, err error) { lastAttempt, lastErr = seen, err })
 			if err == nil && s.established && kind == inflight.Local {
 				// Unlike a socket's buffer, the pipe does not outlive the node, so a stop must wait for its reader.
 				select {
@@ -171,18 +173,18 @@ func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*T
 	seen := <-connected
 	if seen != nil {
 		if !to.From.IsZero() {
-			seen.call.WatchDelivery(t.closed.Load)
+			s.call.WatchDelivery(t.closed.Load)
 		}
 		callerEnd.remote = Addr{ID: seen.Peer(), Service: d.service}
-		return t, seen.provider(), nil
+		return t, seen.Provider(), nil
 	}
-	return nil, lastAttempt.explain(ctx, lastErr), t.Wait()
+	return nil, lastAttempt.Explain(ctx, lastErr), t.Wait()
 }
 
 // listOf returns the union of the allow lists of a service's forwards, or no list if there are none.
 func (f *Forwards) listOf(service string) (list config.AllowList) {
 	for _, e := range *f.entries.Load() {
-		if other := e.upstreams.current().Allow; e.service == service && other.IsSet() {
+		if other := e.upstreams.Current().Allow; e.service == service && other.IsSet() {
 			list = config.Allow(slices.Concat(list.Entries(), other.Entries())...)
 		}
 	}
@@ -207,16 +209,9 @@ func (f *Forwards) acquire(to Target) (d *dialed, release func(keep bool)) {
 
 	d = s.forwards[key]
 	if d == nil {
-		up := newUpstream(f.config, rule, nil)
-		up.named = key.named
-		up.peer = to.Peer
-		up.via = to.Via
-		if !to.From.IsZero() {
-			up.use = ForProgram
-		}
-		up.retesting.Do(func() {}) // disables retests, whose results no status would show
-		d = &dialed{forward: f.newForward(rule), expiry: time.AfterFunc(dialIdleTime, func() { s.expire(key) })}
-		d.upstreams.set(up)
+		caller := upstream.Dial{Named: key.named, Program: !to.From.IsZero(), Only: upstream.Member{ID: to.Peer, Conn: to.Via}}
+		d = &dialed{forward: f.newForward(rule), named: key.named, expiry: time.AfterFunc(dialIdleTime, func() { s.expire(key) })}
+		d.upstreams.Set(upstream.NewDialed(f.config.upstream(), rule, caller))
 		s.forwards[key] = d
 	}
 
@@ -241,15 +236,15 @@ func (s *dialer) expire(key dialKey) {
 	if d := s.forwards[key]; d != nil && d.users == 0 {
 		delete(s.forwards, key)
 		d.expiry.Stop()
-		d.rule.Retire(0, func() { go d.upstreams.current().close() })
+		d.rule.Retire(0, func() { go d.upstreams.Current().Close() })
 	}
 }
 
 // restrictDialed applies the lists of the forwards to the tunnels that were opened without a list.
 func (f *Forwards) restrictDialed() {
 	for _, d := range f.dialer.list(false) {
-		if up := d.upstreams.current(); !up.named {
-			d.rule.SetAllow(up.list, allow.Of(f.listOf(d.service)))
+		if !d.named {
+			d.rule.SetAllow(d.upstreams.Current().Filter().Allow, allow.Of(f.listOf(d.service)))
 		}
 	}
 }
@@ -262,27 +257,4 @@ func (s *dialer) list(closing bool) []*dialed {
 		s.close()
 	}
 	return slices.Collect(maps.Values(s.forwards))
-}
-
-// provider describes the peer that has accepted a tunnel.
-func (r *reach) provider() health.Check {
-	id := r.Peer()
-	c, order := health.Check{Provider: id.String()}, r.up.network.Order()
-	if i := slices.IndexFunc(order, func(p gossip.Place) bool { return p.ID == id }); i >= 0 {
-		c.Name = order[i].Name
-	}
-	return c
-}
-
-// explain returns why a tunnel's last attempt failed, or the zero check if the path is not to blame.
-func (r *reach) explain(ctx context.Context, err error) health.Check {
-	if r != nil && r.up.via != nil {
-		return health.Check{Cause: causeOf(&r.Attempt, err)}
-	}
-	if r != nil && causeOf(&r.Attempt, err) != "" {
-		if checks := r.up.failures(&r.Attempt, err, r.up.peers(ctx)); len(checks) > 0 {
-			return r.up.remember(checks)[0]
-		}
-	}
-	return health.Check{}
 }

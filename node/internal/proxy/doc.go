@@ -11,8 +11,8 @@
 // choose the destination once, before the call starts.
 //
 // The package owns the local ports, the connections to backends and their health checks. It must
-// not authenticate members or rank peers: the node passes it verified callers and load-balanced
-// connections.
+// not authenticate members or choose providers: the node passes it verified callers, and package
+// upstream finds the provider for each call.
 package proxy
 
 import (

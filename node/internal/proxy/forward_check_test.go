@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
@@ -37,9 +37,8 @@ func TestCheckOfOlderProvider(t *testing.T) {
 		name     string
 		flags    view.OfferFlags
 		handle   grpc.StreamHandler
-		denied   time.Duration // age of a remembered denial; 0 for none
-		want     health.Cause  // empty if the check passes
-		untested bool          // the check passes with a message that the allow list was not tested
+		want     health.Cause // empty if the check passes
+		untested bool         // the check passes with a message that the allow list was not tested
 	}{
 		{name: "tunnel", flags: view.OfferTCP, handle: tunnel},
 		{name: "tunnel denied", flags: view.OfferTCP, handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
@@ -49,8 +48,6 @@ func TestCheckOfOlderProvider(t *testing.T) {
 		{name: "route removed", flags: view.OfferChecked, handle: refuse(codes.Unimplemented), want: health.CauseBackend},
 		{name: "route without the trailer", handle: fail(codes.Unavailable), want: health.CauseBackend},
 		{name: "Go service", handle: fail(codes.Unimplemented), untested: true},
-		{name: "Go service that denied a call", handle: fail(codes.Unimplemented), denied: time.Second, want: health.CauseDenied},
-		{name: "Go service that denied a call long ago", handle: fail(codes.Unimplemented), denied: denialLife, untested: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var calls atomic.Int32
@@ -59,12 +56,7 @@ func TestCheckOfOlderProvider(t *testing.T) {
 				rule.Protocol = config.ProtocolTCP
 			}
 			network := &roundRobin{peers: []fakePeer{grpcPeer(t, first, &calls, c.handle)}, flags: c.flags}
-			up := newUpstream(NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).config, rule, nil)
-			defer up.close()
-			if c.denied > 0 {
-				up.failure.Store(&[]health.Check{{Time: time.Now().Add(-c.denied), Cause: health.CauseDenied, Provider: first.String()}})
-			}
-			got := up.check(t.Context())[0]
+			got := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).Check(t.Context(), rule)[0]
 			if got.Cause != c.want || (got.Cause == "" && got.Message != "") != c.untested || calls.Load() != 1 {
 				t.Errorf("got %+v after %d calls, want cause %q and untested=%t after 1", got, calls.Load(), c.want, c.untested)
 			}
@@ -75,7 +67,7 @@ func TestCheckOfOlderProvider(t *testing.T) {
 // withdrawing is a network whose provider reports an unhealthy backend just before it is dialed.
 type withdrawing struct{ roundRobin }
 
-func (w *withdrawing) Connect(Selection) (*grpc.ClientConn, error) {
+func (w *withdrawing) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 	w.flags = view.OfferUnhealthy
 	return nil, status.Error(codes.Unavailable, "no available peer serves a.B")
 }

@@ -24,6 +24,8 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -147,6 +149,14 @@ type roundRobin struct {
 	next  atomic.Int32
 }
 
+func (c *roundRobin) Snapshot(bool) provider.Snapshot     { return c }
+func (*roundRobin) LastResorts() []provider.LastResort    { return nil }
+func (*roundRobin) CheckMembership(context.Context) error { return nil }
+
+func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.Contact, grpc.ClientConnInterface, error) {
+	return nil, nil, ErrNoLookup
+}
+
 func (c *roundRobin) Order() []gossip.Place { return c.Serving("a.B") }
 
 func (c *roundRobin) Serving(service string) (places []gossip.Place) {
@@ -156,7 +166,7 @@ func (c *roundRobin) Serving(service string) (places []gossip.Place) {
 	return places
 }
 
-func (c *roundRobin) Connect(Selection) (*grpc.ClientConn, error) {
+func (c *roundRobin) Connect(upstream.Selection) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStreamInterceptor(c.open))
 }
 

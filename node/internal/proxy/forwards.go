@@ -13,15 +13,35 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
+
+// A Network is the node as forwards see it.
+type Network interface {
+	upstream.Network
+
+	// FindMember returns the server-mode member that has a name or ID prefix, which may be this node. It considers the
+	// members outside the list only if none inside matches, and returns no connection for those.
+	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error)
+
+	// CheckMembership returns an error if this node knows that it is no longer a member.
+	CheckMembership(ctx context.Context) error
+}
+
+// ErrNoLookup is the error of a Network that cannot find any member.
+var ErrNoLookup = status.Error(codes.Unimplemented, "this node cannot look up members")
 
 // ForwardsConfig is what [Forwards] need of their node.
 type ForwardsConfig struct {
@@ -41,6 +61,11 @@ type ForwardsConfig struct {
 	// RolesCommand returns the command that adds a role to those of a member, which is this node if the
 	// chain is zero. It may be nil.
 	RolesCommand func(member pki.Chain, role string) string
+}
+
+// upstream returns what the upstreams of the forwards need.
+func (c ForwardsConfig) upstream() upstream.Config {
+	return upstream.Config{Network: c.Network, Calls: c.Calls, Peers: c.Peers, RolesCommand: c.RolesCommand, Probe: probe}
 }
 
 // Forwards passes the calls and connections of local programs to other members. Only one change may
@@ -163,7 +188,7 @@ func (c *Change) Commit(grace time.Duration) {
 	for i, rule := range c.rules {
 		p := c.ports[i]
 		next[i] = entry{f.forwardFor(p, rule), p}
-		next[i].upstreams.set(newUpstream(f.config, rule, byPort[p]))
+		next[i].upstreams.Set(upstream.New(f.config.upstream(), rule, byPort[p]))
 		if tables[p] == nil {
 			tables[p] = map[string]*forward{}
 		}
@@ -189,15 +214,15 @@ func (c *Change) Commit(grace time.Duration) {
 			f.retire(e.port, grace)
 		}
 		if !slices.Contains(next, e) {
-			e.upstreams.current().drain()
-			e.rule.Retire(grace, func() { go e.upstreams.current().close() })
+			e.upstreams.Current().Drain()
+			e.rule.Retire(grace, func() { go e.upstreams.Current().Close() })
 			f.draining = append(f.draining, e)
 		}
 	}
 
 	// Apply the new allow lists to the calls in flight.
 	for _, e := range next {
-		e.rule.SetAllow(e.upstreams.current().list)
+		e.rule.SetAllow(e.upstreams.Current().Filter().Allow)
 	}
 	for _, e := range f.draining {
 		e.restrictTo(next)
@@ -210,11 +235,11 @@ func (e entry) restrictTo(remaining []entry) {
 	var lists []allow.List
 	for _, other := range remaining {
 		if other.service == e.service {
-			lists = append(lists, other.upstreams.current().list)
+			lists = append(lists, other.upstreams.Current().Filter().Allow)
 		}
 	}
 	if len(lists) > 0 {
-		e.rule.SetAllow(e.upstreams.current().list, lists...)
+		e.rule.SetAllow(e.upstreams.Current().Filter().Allow, lists...)
 	}
 }
 
@@ -284,7 +309,7 @@ func (f *Forwards) retire(p *port, grace time.Duration) {
 // Status returns the forwards, in the order of the configuration.
 func (f *Forwards) Status() (list []ForwardStatus) {
 	for _, e := range *f.entries.Load() {
-		up := e.upstreams.current()
+		up := e.upstreams.Current()
 		bound := e.port.socket.Addr().String()
 		mayBeWildcard := up.Sources != "" && e.port.key == up.Address
 		if up.Socket() != "" || mayBeWildcard { // the system reports every wildcard as [::]
@@ -292,8 +317,8 @@ func (f *Forwards) Status() (list []ForwardStatus) {
 		}
 		_, portFails := e.port.usage.onlyUnknown()
 		list = append(list, ForwardStatus{
-			Passage: up.Passage, Bound: bound, Providers: len(up.providers()), Running: e.rule.Running(),
-			Failure: cmp.Or(e.port.failure(), up.failure.Load()), Fallback: up.fallback(),
+			Passage: up.Passage, Bound: bound, Providers: len(up.Providers().Usable()), Running: e.rule.Running(),
+			Failure: cmp.Or(e.port.failure(), up.Failure()), Fallback: up.Fallback(),
 			InUse: strings.Join(e.rule.RecentPeers(), " "), MostlyErrors: portFails || e.rule.MostlyErrors(),
 		})
 	}
@@ -333,10 +358,10 @@ func (f *Forwards) Stop() {
 func (f *Forwards) Close() {
 	f.Stop()
 	for _, e := range slices.Concat(*f.entries.Load(), f.draining) {
-		e.upstreams.current().close()
+		e.upstreams.Current().Close()
 	}
 	for _, d := range f.dialer.list(true) {
-		d.upstreams.current().close()
+		d.upstreams.Current().Close()
 	}
 	f.GracefulStop()
 	f.tasks.Wait()

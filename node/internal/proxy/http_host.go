@@ -14,9 +14,6 @@ import (
 
 const (
 	hostSuffix = ".g2g"
-
-	// anyService is the name of the rule for the services that have no rule of their own on a proxy's port.
-	anyService = "*"
 )
 
 // idPrefix matches a node ID, or at least its first 32 characters, which no other member can find a key for. A whole ID is

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/http1"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -115,7 +117,7 @@ func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 	table := *s.table.Load()
 	f := table[host.service]
 	if f == nil { // a service with a rule of its own never uses this one, whose list may be wider
-		f = table[anyService]
+		f = table[provider.AnyService]
 	}
 	switch {
 	case f == nil:
@@ -172,4 +174,4 @@ func tunnelStatus(err error) int {
 }
 
 // reasonOf returns the text of a tunnel's status, which a peer can have chosen.
-func reasonOf(err error) string { return truncate(dialError(err), 500) }
+func reasonOf(err error) string { return inflight.Truncate(attempt.DialError(err), 500) }

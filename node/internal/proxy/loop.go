@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 )
 
 // Validation rejects a route whose backend has the address of a forward, but it cannot know every name of this host. If
@@ -64,7 +66,7 @@ func (r *Routes) loopOf(rt *route) error {
 		return nil
 	}
 	for _, e := range *forwards.entries.Load() {
-		if up := e.upstreams.current(); includesSelf(up.Passage) && to.is(up.Socket(), e.port.address) {
+		if up := e.upstreams.Current(); provider.IncludesSelf(up.Passage) && to.is(up.Socket(), e.port.address) {
 			return errLoop
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -44,7 +45,8 @@ func TestWhichCallsLoop(t *testing.T) {
 	} {
 		for _, local := range []bool{true, false} {
 			address, _ := netip.ParseAddrPort(c.listener)
-			e := entry{&forward{upstreams: upstreams{now: &upstream{Passage: config.Passage{Address: c.listener, Local: local}}}}, &port{address: address}}
+			e := entry{new(forward), &port{address: address}}
+			e.upstreams.Set(upstream.New(upstream.Config{}, config.Passage{Address: c.listener, Local: local}, nil))
 			routes, rt := &Routes{forwards: new(Forwards)}, new(route)
 			routes.forwards.entries.Store(&[]entry{e})
 			rt.reached.Store(&c.backend)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // Metadata keys that a node sets. A node strips every incoming key that starts with g2g-, in any
@@ -82,15 +83,7 @@ func fitTrailers(trailer metadata.MD, err error) (metadata.MD, error) {
 		return trailer, headersTooLarge("trailers", size)
 	}
 	return trailer, status.Errorf(s.Code(), "%s [g2g shortened this error: its message and trailers had %d bytes, limit %d]",
-		truncate(s.Message(), 2<<10), size, maxHeaders)
-}
-
-// truncate returns valid UTF-8 with at most about n bytes of text.
-func truncate(text string, n int) string {
-	if len(text) > n {
-		text = text[:n] + "..."
-	}
-	return strings.ToValidUTF8(text, "")
+		inflight.Truncate(s.Message(), 2<<10), size, maxHeaders)
 }
 
 // passes reports whether a metadata key may pass through a node.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -54,7 +55,7 @@ func callOwnRoute(t *testing.T, protocol, method string) (grpc.ClientStream, net
 func acceptCall(t *testing.T, l net.Listener) grpc.ServerStream {
 	calls := make(chan grpc.ServerStream)
 	handle := func(_ any, in grpc.ServerStream) error {
-		if method, _ := grpc.Method(in.Context()); serviceOf(method) == healthService {
+		if method, _ := grpc.Method(in.Context()); serviceOf(method) == provider.HealthService {
 			return status.Error(codes.Unimplemented, "")
 		}
 		calls <- in

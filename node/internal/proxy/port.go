@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/handoff"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -159,7 +160,7 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	if s.application {
 		if !isApplicationMethod(method) {
 			s.logUnknown(service, method)
-			return status.Errorf(codes.Unimplemented, "unknown method %s: the name is invalid or reserved", truncate(method, 300))
+			return status.Errorf(codes.Unimplemented, "unknown method %s: the name is invalid or reserved", inflight.Truncate(method, 300))
 		}
 		for _, only := range table {
 			f = only
@@ -169,12 +170,12 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	if f != nil {
 		return f.relay(in, loadOf(in.Context()), method)
 	}
-	if service == healthService {
+	if service == provider.HealthService {
 		return s.health(in, method)
 	}
 	s.logUnknown(service, method)
 	return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",
-		truncate(method, 300), strings.Join(slices.Sorted(maps.Keys(table)), ", "))
+		inflight.Truncate(method, 300), strings.Join(slices.Sorted(maps.Keys(table)), ", "))
 }
 
 // logUnknown logs a call that no forward of the port takes.

@@ -9,13 +9,10 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-const (
-	healthService = "grpc.health.v1.Health"
-	watchEvery    = time.Second
-)
+const watchEvery = time.Second
 
 type servingStatus = grpc_health_v1.HealthCheckResponse_ServingStatus
 
@@ -23,7 +20,7 @@ type servingStatus = grpc_health_v1.HealthCheckResponse_ServingStatus
 func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 	watch := method == grpc_health_v1.Health_Watch_FullMethodName
 	if !watch && method != grpc_health_v1.Health_Check_FullMethodName {
-		return status.Errorf(codes.Unimplemented, "unknown method %s", truncate(method, 300))
+		return status.Errorf(codes.Unimplemented, "unknown method %s", inflight.Truncate(method, 300))
 	}
 
 	var request grpc_health_v1.HealthCheckRequest
@@ -64,7 +61,7 @@ func (s *grpcServer) serving(ctx context.Context, service string) servingStatus 
 	result := grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN
 	for name, f := range *s.table.Load() {
 		// Skip the forward unless it is the named one, or the name is empty and it is not auxiliary to other services.
-		if service != name && (service != "" || len(f.upstreams.current().siblings) > 0) {
+		if service != name && (service != "" || len(f.upstreams.Current().Filter().Siblings) > 0) {
 			continue
 		}
 		if !f.connected(ctx) {
@@ -78,8 +75,7 @@ func (s *grpcServer) serving(ctx context.Context, service string) servingStatus 
 // connected reports whether the forward has a connection to a provider. It connects if necessary, and waits until ctx
 // ends at most.
 func (f *forward) connected(ctx context.Context) bool {
-	up := f.upstreams.acquire()
-	defer f.upstreams.release(up)
-	conn, err := up.conn()
-	return err == nil && attempt.AwaitConnection(ctx, conn)
+	up := f.upstreams.Acquire()
+	defer f.upstreams.Release(up)
+	return up.Connect(ctx)
 }

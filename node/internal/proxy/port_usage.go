@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
@@ -27,7 +28,7 @@ type portUsage struct {
 // note records a call to a service, and whether the port forwards that service.
 func (u *portUsage) note(service string, forwarded bool) {
 	switch {
-	case u.matched.Load(), service == "", auxiliary(service):
+	case u.matched.Load(), service == "", provider.Auxiliary(service):
 	case forwarded:
 		u.matched.Store(true)
 	default:
@@ -70,7 +71,7 @@ func (u *portUsage) reset() {
 func (f *Forwards) CheckUsage(rule config.Passage) []health.Check {
 	for _, e := range *f.entries.Load() {
 		unknown, _ := e.port.usage.onlyUnknown()
-		if unknown != "" && e.upstreams.current().Passage == rule {
+		if unknown != "" && e.upstreams.Current().Passage == rule {
 			message := "the port has received only calls to other services, such as " + unknown
 			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Message: message}}
 		}

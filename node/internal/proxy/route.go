@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
@@ -212,7 +213,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	rt := (*r.table.Load())[service]
 	if rt == nil { // the caller may not have learned yet that the route is gone
 		r.logRefusal(in, path, caller, codes.Unimplemented)
-		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", truncate(method, 300)))
+		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", inflight.Truncate(method, 300)))
 	}
 
 	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.
@@ -283,7 +284,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	call.Attribute(inflight.ByBackend, false)
 	err := rt.admit(ctx)
 	// The clients of an application can ask its backend about its health, as they could without a route.
-	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == healthService
+	asksHealth := errors.Is(err, errNotServing) && serviceOf(method) == provider.HealthService
 	if err != nil && !asksHealth {
 		return r.unreachable(rt, in, err)
 	}

@@ -15,6 +15,9 @@ import (
 // the key handles the call like any other.
 const checkKey = reservedPrefix + "check"
 
+// maxChecks limits the concurrent tests of one backend.
+const maxChecks = 8
+
 // answerCheck answers a member's test as the route would answer a call, without counting it.
 func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member) error {
 	if err := rt.rule.Check(in.Context(), caller); err != nil {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -55,7 +56,7 @@ var (
 type socket struct {
 	conn        net.Conn
 	call        *inflight.Call
-	connected   func(*reach)            // if not nil, is called with the attempt that succeeds
+	connected   func(*upstream.Attempt) // if not nil, is called with the attempt that succeeds
 	deliver     func(net.Buffers) error // write, or a filter in front of it
 	session     session                 // splice, or something that understands the protocol
 	established bool                    // an attempt has succeeded

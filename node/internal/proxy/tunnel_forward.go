@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
@@ -33,6 +34,7 @@ const (
 	lastRead = time.Second
 
 	acceptPause = 100 * time.Millisecond // after an error such as too many open files
+	stuckPause  = 50 * time.Millisecond  // before a tunnel is requested again; see errStuck
 )
 
 // A tunnelServer passes TCP connections to the one forward of a port.
@@ -90,7 +92,7 @@ func (s *tunnelServer) Stopped() bool { return s.stopped.Load() }
 // logFailure logs why a connection was reset, which its client has no way to learn.
 func (f *forward) logFailure(err error) {
 	f.logged.Do(func() {
-		f.log.Warn("tunnel failed", "service", f.service, "error", truncate(status.Convert(err).Message(), 500))
+		f.log.Warn("tunnel failed", "service", f.service, "error", inflight.Truncate(status.Convert(err).Message(), 500))
 	})
 }
 
@@ -119,7 +121,7 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 
 // carry finds a provider for a tracked connection, and runs its tunnel to the end. It reports the outcome of each
 // attempt to onAttempt, unless that is nil.
-func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, error)) error {
+func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*upstream.Attempt, error)) error {
 	waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 	defer stopWaiting()
 
@@ -128,7 +130,7 @@ func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, e
 		deadline = s.dialDeadline
 	}
 
-	return f.dispatch(waiting, s.call, func(_ *upstream, conn grpc.ClientConnInterface, seen *reach) (bool, error) {
+	return f.upstreams.Dispatch(waiting, f.rule, s.call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (bool, error) {
 		seen.DialDeadline = deadline
 		again, err := f.connect(ctx, s, conn, seen)
 		if onAttempt != nil {
@@ -140,12 +142,12 @@ func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*reach, e
 
 // connect runs the tunnel through one provider. It reads nothing from the client before the backend
 // is connected, so another provider can be tried after any failure up to that point.
-func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
+func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *upstream.Attempt) (again bool, err error) {
 	for {
 		if again, err = f.connectOnce(ctx, s, conn, seen); !errors.Is(err, errStuck) {
 			return again, err
 		}
-		chans.Sleep(ctx, firstPause) // until the balancer has let go of the old connection
+		chans.Sleep(ctx, stuckPause) // until the balancer has let go of the old connection
 	}
 }
 
@@ -154,7 +156,7 @@ var errStuck = errors.New("the connection is stuck")
 
 // connectOnce opens a stream to one provider, waits until the provider has connected to its backend, and then carries
 // the tunnel to its end. It reports whether the tunnel never opened, so that it may be tried again.
-func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *reach) (again bool, err error) {
+func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *upstream.Attempt) (again bool, err error) {
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
 	defer cancel()
@@ -173,7 +175,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	s.call.Watch(inflight.Response, responses)
 	out, err := conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
-		err = cmp.Or(seen.CheckAllowed(), seen.verify(conn, out))
+		err = cmp.Or(seen.CheckAllowed(), seen.Verify(conn, out))
 	}
 
 	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.

@@ -3,6 +3,7 @@ package attempt
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -89,4 +90,13 @@ func (r *Refusals) Add(a *Attempt, providers int) bool {
 	}
 	*r = append(*r, peer)
 	return len(*r) < maxTries && (len(*r) < providers || a.More.Load())
+}
+
+// DialError returns the message of a gRPC error for display, without gRPC's words before a failed dial.
+func DialError(err error) string {
+	text := status.Convert(err).Message()
+	if _, cause, ok := strings.Cut(text, "Error while dialing: "); ok {
+		return strings.TrimSuffix(cause, `"`)
+	}
+	return text
 }

@@ -6,12 +6,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/balancer"
 )
 
 // applicationTarget is how the target of a program's connection to an application begins.
-const applicationTarget = client.Scheme + ":///" + config.ProtocolGRPCApp + "/"
+const applicationTarget = balancer.Scheme + ":///" + config.ProtocolGRPCApp + "/"
 
 // pathFor returns the path of a program's call between nodes. A call to an application starts with the application's
 // name. The target is read for each call, because the options of Node.DialOptions serve any target.

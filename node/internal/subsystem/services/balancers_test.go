@@ -4,7 +4,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -14,8 +18,9 @@ func TestBalancerCanCloseWhileItReports(t *testing.T) {
 	s := new(Services)
 	var untrack func()
 	report := func() balance.Report { untrack(); return balance.Report{} }
-	untrack = providers{services: s}.Track("db", "near", report)
-	defer providers{services: s, peer: pki.ID{1}}.Track("peer", "near", report)()
+	untrack = network{s}.AddBalancer(balancer.Target{Service: "db"}, report)
+	toPeer := upstream.ProgramResolver(network{s}, patience.Impatient, pki.ID{1}, config.AllowList{})
+	defer toPeer(balancer.Target{Service: "peer"}).Track(report)()
 	var got []string
 	for range 2 {
 		s.EachBalancer(func(service, _ string, _ balance.Report) { got = append(got, service) })

@@ -10,9 +10,8 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/offers"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -99,16 +98,15 @@ func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
 
 // allowsAProvider reports whether the list of a forward accepts a peer that provides its service.
 func (s *Services) allowsAProvider(f admin.Rule) bool {
-	list := allow.Of(f.Allow)
-	return slices.ContainsFunc(s.Self.Serving(f.Service), func(p gossip.Place) bool { return list.Check(s.Calls.Provider(p.ID)) == nil })
+	return len(s.choose(provider.ForService(f.Service, f.Allow)).Usable()) > 0
 }
 
 // offeredProtocol returns the protocol with which a peer offers a service, or "" if none does with another than gRPC.
 func (s *Services) offeredProtocol(ctx context.Context, service string) string {
 	for _, peer := range s.peers(ctx) {
 		for _, o := range peer.Offers {
-			if o.Name == service && offers.Protocol(o) != config.ProtocolGRPC {
-				return offers.Protocol(o)
+			if o.Name == service && provider.Protocol(o) != config.ProtocolGRPC {
+				return provider.Protocol(o)
 			}
 		}
 	}

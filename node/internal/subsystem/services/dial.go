@@ -18,9 +18,12 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -90,7 +93,7 @@ func (s *Services) lostMembership(ctx context.Context) (err error) {
 
 // A redialer is the shared connection to a peer; see [transport.Channel.Reconnect].
 type redialer interface {
-	grpc.ClientConnInterface
+	upstream.SharedConn
 	Reconnect(ctx context.Context, since time.Time) bool
 }
 
@@ -229,11 +232,19 @@ func (s *Services) resolve(ctx context.Context, peer string) (pki.ID, error) {
 // awaitProvider returns once the view has a provider, or after providerWait. In a network larger than
 // the view, it returns at once, because the dial searches.
 func (s *Services) awaitProvider(ctx context.Context, service string) {
-	resorts, awaited := providers{services: s, caller: s.programCaller()}.LastResorts(service)
-	hasSilentProvider := s.Patient && (awaited || len(resorts) > 0) // the dial waits for that one itself
-	if len(s.Self.Serving(service)) > 0 || hasSilentProvider {
+	// A provider that the dial will not accept ends the wait too, so that the program gets the reason at once.
+	if len(s.Self.Serving(service)) > 0 {
 		return
 	}
+
+	// A patient dial waits for a silent provider itself.
+	expectedBack := func(r provider.LastResort) bool {
+		return patience.Patient.Tries(r.Doubt) || patience.Patient.Awaits(r.Doubt)
+	}
+	if s.Patient && slices.ContainsFunc(s.choose(provider.ForService(service, config.AllowList{})).LastResorts(), expectedBack) {
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, providerWait)
 	defer cancel()
 	_ = s.Self.Await(ctx, providerWait/40, func(now time.Time, m *gossip.Machine) bool { // the dial reports any failure

@@ -7,37 +7,30 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/proxy"
-	"github.com/g2g-net/g2g/node/order"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
-const (
-	maxMeasured  = 128             // providers of one service that are measured ahead of other peers
-	measureEvery = 2 * time.Second // between checks of their samples while the order does not change
-)
-
-// Discover keeps providers of the service in the view, and their RTTs measured, until ctx is done.
-// It calls ready once it has found one or given up for now.
-func (c providers) Discover(ctx context.Context, service string, ready func()) {
-	ctx, cancel := c.services.Life.Bind(ctx)
+// Search keeps members that match the searches in the view until ctx is done. It calls ready once each search has
+// found one or given up for now.
+func (n network) Search(ctx context.Context, searches []provider.Search, ready func()) {
+	ctx, cancel := n.services.Life.Bind(ctx)
 	defer cancel()
-	var running, firstResults sync.WaitGroup // firstResults waits until each lookup has found a provider or given up
-	if c.peer.IsZero() {
-		running.Go(func() { c.measure(ctx, service) })
-	}
-	lookups := c.lookups(service)
+
+	lookups := n.lookups(searches)
 	if slices.ContainsFunc(lookups, func(l wire.Lookup) bool { return l.Role != "" }) {
-		_ = c.services.Self.AwaitRoles(ctx) // if ctx has ended, so do the searches
+		_ = n.services.Self.AwaitRoles(ctx) // if ctx has ended, so do the searches
 	}
+
+	var running, firstResults sync.WaitGroup // firstResults waits until each lookup has found a provider or given up
 	for _, l := range lookups {
 		firstResults.Add(1)
 		done := sync.OnceFunc(firstResults.Done)
 		running.Go(func() {
 			defer done()
-			c.services.Maintain(ctx, l, done)
+			n.services.Maintain(ctx, l, done)
 		})
 	}
 	firstResults.Wait()
@@ -45,23 +38,18 @@ func (c providers) Discover(ctx context.Context, service string, ready func()) {
 	running.Wait()
 }
 
-// Widen makes Discover look for more providers, because the known ones are busy. It does not block.
-func (c providers) Widen(service string) {
-	for _, l := range c.lookups(service) {
-		c.services.Widen(l)
+// SearchMore makes Search look for more providers, because the known ones are busy. It does not block.
+func (n network) SearchMore(searches []provider.Search) {
+	for _, l := range n.lookups(searches) {
+		n.services.Widen(l)
 	}
 }
 
-// lookups returns the lookups that find the providers that the connection may use.
-func (c providers) lookups(service string) []wire.Lookup {
-	selector, _ := pki.ParseSelector(service) // the resolver has validated it
-	searches := []proxy.Search{{Service: selector}}
-	if c.forward != nil {
-		searches = c.forward.Find
-	}
+// lookups returns the lookups for the searches.
+func (n network) lookups(searches []provider.Search) []wire.Lookup {
 	// No search is needed for the node itself.
-	searches = lists.Filter(searches, func(s proxy.Search) bool { return s.Peer != c.services.Self.ID() })
-	return lists.Map(searches, func(s proxy.Search) wire.Lookup {
+	searches = lists.Filter(searches, func(s provider.Search) bool { return s.Peer != n.services.Self.ID() })
+	return lists.Map(searches, func(s provider.Search) wire.Lookup {
 		l := wire.Lookup{Service: s.Service.Service, Tags: pki.TagList(s.Service.Tags), Role: s.Role}
 		if !s.Peer.IsZero() {
 			l.Peer = s.Peer.String()
@@ -70,23 +58,8 @@ func (c providers) lookups(service string) []wire.Lookup {
 	})
 }
 
-// measure keeps the RTTs to the providers measured until ctx is done.
-func (c providers) measure(ctx context.Context, service string) {
-	c.includesSelf = false // it needs no measurement to be the nearest
-	for ctx.Err() == nil {
-		var again <-chan time.Time
-		replaced := c.OrderReplaced()
-		if places := c.Serving(service); len(places) > 1 { // otherwise, there is no choice to make
-			places = order.Nearest(places, func(p gossip.Place) int { return p.Rank })
-			ids := lists.Map(places[:min(len(places), maxMeasured)], func(p gossip.Place) pki.ID { return p.ID })
-			// An error means that the node has stopped or ctx is done.
-			_ = c.services.Loop.DoWhenFree(ctx, func(now time.Time, m *gossip.Machine) { m.MeasureProviders(now, ids) })
-			again = time.After(measureEvery)
-		}
-		select {
-		case <-replaced:
-		case <-again:
-		case <-ctx.Done():
-		}
-	}
+// Measure has the RTTs to the peers measured ahead of others.
+func (n network) Measure(ctx context.Context, peers []pki.ID) {
+	// An error means that the node has stopped or ctx is done.
+	_ = n.services.Loop.DoWhenFree(ctx, func(now time.Time, m *gossip.Machine) { m.MeasureProviders(now, peers) })
 }

@@ -8,12 +8,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/membership"
 	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -29,45 +28,24 @@ func (s *Services) programCaller() patience.Caller {
 	return patience.Impatient
 }
 
-// callerOf returns the kind of caller that a connection of package proxy is for.
-func (s *Services) callerOf(use proxy.Use) patience.Caller {
+// callerOf returns the kind of caller that the connection of an upstream is for.
+func (s *Services) callerOf(use upstream.Use) patience.Caller {
 	switch {
-	case use == proxy.ForProgram:
+	case use == upstream.ForProgram:
 		return s.programCaller()
-	case use == proxy.ForTest || !s.Settings().Proxy.Patient:
+	case use == upstream.ForTest || !s.Settings().Proxy.Patient:
 		return patience.Impatient
-	case use == proxy.ForCalls:
+	case use == upstream.ForCalls:
 		return patience.UntilDead
 	}
 	return patience.Patient
 }
 
-// Caller returns the kind of caller that the connection is for.
-func (c providers) Caller() patience.Caller { return c.caller }
-
-// LastResorts returns the doubted providers that the connection may use if it has no other, and whether its
-// calls should wait for one.
-func (c providers) LastResorts(service string) (places []gossip.Place, awaited bool) {
-	resorts := []*membership.LastResort{c.services.Self.LastResort(c.peer)}
-	if c.peer.IsZero() {
-		resorts = c.services.Self.LastResorts(service)
+// Await has the node probe a peer if that is a last resort.
+func (n network) Await(id pki.ID) {
+	if resort := n.services.Self.LastResort(id); resort != nil {
+		resort.Await()
 	}
-	for _, r := range resorts {
-		if r == nil {
-			continue
-		}
-		if excluded := c.forward != nil && !c.forward.Keep(r.Place); excluded {
-			continue
-		}
-		if c.caller.Tries(r.Doubt) {
-			places = append(places, r.Place)
-		}
-		if c.caller != patience.Impatient {
-			r.Await()
-		}
-		awaited = awaited || c.caller.Awaits(r.Doubt)
-	}
-	return places, awaited
 }
 
 // A patientChannel is the connection of a patient program to one peer.

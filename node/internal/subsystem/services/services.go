@@ -1,8 +1,8 @@
 // Package services ties a node's gRPC and TCP services together: the program's own services, routes
 // to local backends, forwards to other members, and their allow lists. It decides what the member
-// record advertises, including the health of backends, and gives clients their providers.
+// record advertises, including the health of backends, and gives callers the members to choose from.
 //
-// It must not carry calls, which packages proxy and client do, or check an allow list for a call,
+// It must not carry calls, which packages proxy and balancer do, or check an allow list for a call,
 // which package inflight does. It must not import another subsystem.
 package services
 
@@ -142,7 +142,7 @@ func New(cfg Config) *Services {
 		Dial: s.dialBackend, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log, Changed: s.reportBackend,
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
-		Listen: s.listen, Network: providers{services: s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
+		Listen: s.listen, Network: network{s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
 		RolesCommand: s.rolesCommand, Routes: s.Routes,
 	})
 	return s

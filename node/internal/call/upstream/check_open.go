@@ -1,4 +1,4 @@
-package proxy
+package upstream
 
 import (
 	"context"
@@ -22,14 +22,14 @@ import (
 // The repeated test counts in the balancer's total of calls, but not in its error rates. It does not use a connection that
 // the balancer has given up, so sessions there can work while their provider is reported as unreachable.
 // It takes up to probeTime more, and can also use the connection on which an HTTP proxy port would send a new call.
-func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed bool) {
+func (u *Upstream) testOpen(ctx context.Context, checks []health.Check, dialed bool) {
 	conn := u.openConn()
 	if conn == nil {
 		return
 	}
 
 	var providers []pki.ID
-	for _, p := range u.providers() {
+	for _, p := range u.Providers().Usable() {
 		providers = append(providers, p.ID)
 	}
 
@@ -55,7 +55,7 @@ func (u *upstream) testOpen(ctx context.Context, checks []health.Check, dialed b
 }
 
 // openConn returns the load-balanced connection if it is connected to a provider, and otherwise nil.
-func (u *upstream) openConn() *grpc.ClientConn {
+func (u *Upstream) openConn() *grpc.ClientConn {
 	u.mu.Lock()
 	conn := u.made
 	u.mu.Unlock()
@@ -69,21 +69,21 @@ func (u *upstream) openConn() *grpc.ClientConn {
 }
 
 // worksOver reports whether one of the providers accepts a test over conn now.
-func (u *upstream) worksOver(ctx context.Context, conn *grpc.ClientConn, id pki.ID, providers []pki.ID) bool {
+func (u *Upstream) worksOver(ctx context.Context, conn *grpc.ClientConn, id pki.ID, providers []pki.ID) bool {
 	// The balancer avoids the providers that have refused a call, but still picks one of them if it has no other.
 	others := slices.DeleteFunc(slices.Clone(providers), func(other pki.ID) bool { return other == id })
-	seen := &attempt.Attempt{Refused: others, Test: true}
-	err := u.sendProbeOver(ctx, conn, seen)
-	if seen.Peer() != id {
+	a := &attempt.Attempt{Refused: others, Test: true}
+	err := u.sendProbeOver(ctx, conn, a)
+	if a.Peer() != id {
 		return false
 	}
 	// An older provider passes the test on to its backend, which lacks the method.
-	backendAnswered := status.Code(err) == codes.Unimplemented && !seen.Unsent() && !u.tunnels()
+	backendAnswered := status.Code(err) == codes.Unimplemented && !a.Unsent() && !u.tunnels()
 	return err == nil || backendAnswered
 }
 
 // markOpen records in c that the open connection to its provider works.
-func (u *upstream) markOpen(c *health.Check, dialed bool) {
+func (u *Upstream) markOpen(c *health.Check, dialed bool) {
 	carried := "calls"
 	if u.tunnels() {
 		carried = "sessions"

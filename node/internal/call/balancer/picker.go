@@ -1,7 +1,8 @@
-package client
+package balancer
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -94,7 +95,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 		a.More.Store(healthyLeft || unhealthyLeft)
 		a.Last.Store(!healthyLeft)
 		// The header makes a route wait longer for its backend. It would only slow down a call to a Go service.
-		if !healthyLeft && (a.Forward != nil || b.target.route) {
+		if !healthyLeft && (a.Forward != nil || b.peer.route) {
 			r.Metadata = lastHeader
 		}
 	}
@@ -106,9 +107,9 @@ func (p *policy) followUp(now time.Time) {
 	if p.rules.Wants() {
 		p.reconcileAsyncLocked()
 	}
-	if p.widen != nil && p.rules.NeedsMore(now) && now.Sub(p.widened) >= time.Second {
+	if p.rules.NeedsMore(now) && now.Sub(p.widened) >= time.Second {
 		p.widened = now
-		p.widen()
+		p.source.Widen()
 	}
 }
 
@@ -122,12 +123,26 @@ func (p *policy) failures() error {
 	}
 	var texts []string
 	for _, b := range p.order {
-		if !b.target.Unhealthy {
-			texts = append(texts, fmt.Sprintf("%s (%s): %v", b.target.name, b.target.ID.Short(), cmp.Or(b.err, errors.New("no connection"))))
+		if !b.peer.Unhealthy {
+			texts = append(texts, fmt.Sprintf("%s (%s): %v", b.peer.name, b.peer.ID.Short(), cmp.Or(b.err, errors.New("no connection"))))
 		}
 	}
 	if more := len(texts) - maxNamed; more > 0 {
 		texts = append(texts[:maxNamed], fmt.Sprintf("%d more", more))
 	}
 	return errors.New("no peer that serves this service is reachable: " + strings.Join(texts, "; "))
+}
+
+type pickedKey struct{}
+
+// WithPicked returns a context in which the balancer reports each peer that it picks, after any earlier callbacks.
+func WithPicked(ctx context.Context, report func(peer pki.ID)) context.Context {
+	if existing, ok := ctx.Value(pickedKey{}).(func(pki.ID)); ok {
+		added := report
+		report = func(peer pki.ID) {
+			existing(peer)
+			added(peer)
+		}
+	}
+	return context.WithValue(ctx, pickedKey{}, report)
 }

@@ -1,8 +1,7 @@
-package client
+package balancer
 
 import (
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -39,23 +38,22 @@ type policy struct {
 	options balancer.BuildOptions
 
 	calls   sync.Mutex
-	node    Node
-	service string          // without tags; set with node, before any connection
-	caller  patience.Caller // set with node, under both locks
+	source  Source          // set under both locks, before any connection
+	service string          // without tags; set with source
+	caller  patience.Caller // set with source
 	closed  bool
-	untrack func() // may be nil
+	untrack func() // nil until source is set
 
 	mu          sync.Mutex
 	rules       balance.Policy
 	branches    map[pki.ID]*branch
 	order       []*branch
 	none        error // why order has no healthy peer
-	doubt       doubt
+	doubt       Doubt
 	reconciling bool // a goroutine is about to call reconcile
 	timer       *time.Timer
 	wake        time.Time // when timer fires; zero if it is not set
-	widen       func()    // asks the node for more providers; may be nil
-	widened     time.Time
+	widened     time.Time // when the source was last asked for more providers
 }
 
 // UpdateClientConnState applies a new list of peers from the resolver.
@@ -66,52 +64,44 @@ func (p *policy) UpdateClientConnState(s balancer.ClientConnState) error {
 	}
 	p.calls.Lock()
 	defer p.calls.Unlock()
-	first := p.node == nil
+	first := p.source == nil
 	if first {
 		p.attach(resolved)
 	}
-	for _, removed := range p.setTargets(resolved) {
+	for _, removed := range p.setPeers(resolved) {
 		removed.disconnect()
 	}
 	p.reconcile(first) // gRPC resolves for the first time because a call is waiting
 	return nil
 }
 
-// attach connects the policy to the node of its first resolution.
+// attach connects the policy to the source of its first resolution.
 func (p *policy) attach(resolved *resolution) {
-	p.node = resolved.node
-	p.service, _, _ = strings.Cut(resolved.service, "?")
-	if t, ok := resolved.node.(tracker); ok {
-		p.untrack = t.Track(resolved.service, resolved.pick, p.report)
-	}
+	p.untrack = resolved.source.Track(p.report)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rules.Ordered = resolved.pick == PickOrder
-	if s, ok := resolved.node.(settler); ok {
-		select {
-		case <-s.Settled():
-		default:
-			p.rules.Starting = true
-		}
-	}
-	if d, ok := resolved.node.(doubter); ok {
-		p.caller = d.Caller()
-	}
-	if w, ok := resolved.node.(widener); ok {
-		p.widen = func() { w.Widen(resolved.service) }
+	p.source = resolved.source
+	p.service = resolved.target.name()
+	p.caller = p.source.Caller()
+	p.rules.Ordered = resolved.target.Pick == PickOrder
+	select {
+	case <-p.source.Settled():
+	default:
+		p.rules.Starting = true
 	}
 }
 
-// setTargets replaces the peers, and returns the branches of those that were removed.
-func (p *policy) setTargets(resolved *resolution) (removed []*branch) {
-	next := make(map[pki.ID]*branch, len(resolved.targets))
-	order := make([]*branch, 0, len(resolved.targets))
-	for _, t := range resolved.targets {
+// setPeers replaces the peers, and returns the branches of those that were removed.
+func (p *policy) setPeers(resolved *resolution) (removed []*branch) {
+	next := make(map[pki.ID]*branch, len(resolved.peers))
+	order := make([]*branch, 0, len(resolved.peers))
+	for _, t := range resolved.peers {
 		b := p.branches[t.ID]
 		if b == nil {
-			b = &branch{policy: p, target: t}
+			b = &branch{policy: p, peer: t}
 		} else {
-			if p.doubt.lastResort && !resolved.doubt.lastResort { // the targets are no longer last resorts
+			if p.doubt.LastResort && !resolved.doubt.LastResort { // the peers are no longer last resorts
 				b.forgetFailure()
 			}
 			b.update(t)
@@ -121,7 +111,7 @@ func (p *policy) setTargets(resolved *resolution) (removed []*branch) {
 	}
 
 	for _, b := range p.order {
-		if next[b.target.ID] == nil {
+		if next[b.peer.ID] == nil {
 			removed = append(removed, b)
 		}
 	}
@@ -130,7 +120,7 @@ func (p *policy) setTargets(resolved *resolution) (removed []*branch) {
 	p.branches, p.order = next, order
 	p.none, p.doubt = resolved.none, resolved.doubt
 	p.rules.Set(time.Now(), lists.Map(order, func(b *branch) *balance.Provider {
-		b.provider.Target = b.target.Target
+		b.provider.Target = b.peer.Target
 		return &b.provider
 	}))
 	p.mu.Unlock()
@@ -169,7 +159,7 @@ func (p *policy) Close() {
 // reconcile opens the connections that the rules ask for, and closes unneeded ones. With startConnecting, it makes
 // sure of one connection even if no pick has asked for it. The caller holds p.calls.
 func (p *policy) reconcile(startConnecting bool) {
-	if p.closed || p.node == nil {
+	if p.closed || p.source == nil {
 		return
 	}
 	// A connection can fail at once, which makes the next provider due.

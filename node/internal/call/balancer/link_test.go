@@ -1,4 +1,4 @@
-package client
+package balancer
 
 import (
 	"testing"
@@ -9,16 +9,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-type fixedCredentials string
+type fixedCredentials struct {
+	Node
+	value string
+}
 
-func (c fixedCredentials) Credentials() (string, []byte) { return "key", []byte(c) }
+func (c fixedCredentials) Credentials() (string, []byte) { return "key", []byte(c.value) }
 
 // A link presents the node's credentials until a call with them succeeds, and again after they change or a call fails.
 func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
 	l := &link{branch: &branch{}, lease: fakeLease{}}
 	failure := status.Error(codes.InvalidArgument, "no")
 	for i, call := range []struct {
-		credentials fixedCredentials
+		credentials string
 		err         error
 		presented   bool
 	}{
@@ -31,7 +34,7 @@ func TestCredentialsArePresentedUntilAccepted(t *testing.T) {
 		{"b", nil, true},      // the previous call failed
 	} {
 		r := balancer.PickResult{}
-		l.presenter = call.credentials
+		l.node = fixedCredentials{value: call.credentials}
 		presented := l.present(&r)
 		if (r.Metadata != nil) != call.presented {
 			t.Errorf("call %d has the metadata %v, want credentials presented: %t", i, r.Metadata, call.presented)

@@ -1,4 +1,4 @@
-package client
+package balancer
 
 import (
 	"context"
@@ -16,13 +16,13 @@ import (
 
 // A branch is the balancer's state for one peer. Invariants:
 //
-//  1. link and target change with both of the policy's locks held, so either lock is enough to read
+//  1. link and peer change with both of the policy's locks held, so either lock is enough to read
 //     them.
 //  2. generation is guarded by policy.calls, and provider, drains, outcomes, picker and err by policy.mu.
 //  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
 type branch struct {
 	policy     *policy
-	target     target
+	peer       peer
 	generation int
 	link       *link
 
@@ -94,7 +94,7 @@ func (b *branch) connect() {
 		b.link.pickFirst.ExitIdle()
 		return
 	}
-	lease, err := b.policy.node.Lend(b.target.ID, b.target.addresses, b.reconnect)
+	lease, err := b.policy.source.Lend(b.peer.ID, b.peer.addresses, b.reconnect)
 	if err != nil {
 		b.policy.mu.Lock()
 		b.setState(balancer.State{ConnectivityState: connectivity.TransientFailure})
@@ -111,18 +111,16 @@ func (b *branch) connect() {
 
 // dial passes the peer's paths to the link, as the node's pool arranges them.
 func (b *branch) dial() {
-	t := b.target
-	if lease, ok := b.link.lease.(interface{ KeepPaths([]string) []string }); ok {
-		t.addresses = lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
-	}
+	t := b.peer
+	t.addresses = b.link.lease.KeepPaths(t.addresses) // a direct connection stays open even if its relay is gone
 	b.link.dial(t.endpoints(attempt.Endpoint{Generation: b.generation, Owner: b.owner(), Drains: b}))
 }
 
 // update applies the peer's entry in a new query order, and redials if its addresses changed.
-func (b *branch) update(t target) {
-	addressesChanged := !slices.Equal(t.addresses, b.target.addresses)
+func (b *branch) update(t peer) {
+	addressesChanged := !slices.Equal(t.addresses, b.peer.addresses)
 	b.policy.mu.Lock()
-	b.target = t
+	b.peer = t
 	if b.link == nil && b.provider.State() == balance.Down { // the pool may have a free slot now
 		b.setState(balancer.State{ConnectivityState: connectivity.Idle})
 	}

@@ -1,4 +1,4 @@
-package client
+package balancer
 
 import (
 	"context"
@@ -23,9 +23,9 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 	}
 
 	switch {
-	case p.doubt.awaited && c.attempt != nil:
+	case p.doubt.Awaited && c.attempt != nil:
 		// A provider is expected back, so the call waits whatever d says.
-	case p.doubt.lastResort:
+	case p.doubt.LastResort:
 		// Only unreachable providers are listed, and the call does not wait for them.
 		return balance.Decision{}
 	case !d.Wait || p.caller == patience.Impatient || c.attempt == nil:
@@ -37,7 +37,7 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 		c.Waiting = now
 	}
 	until := patience.HoldUntil(c.Waiting, attempt.Deadline(ctx))
-	if earliestEnd := c.Waiting.Add(minConnect); !p.doubt.awaited && until.Before(earliestEnd) {
+	if earliestEnd := c.Waiting.Add(minConnect); !p.doubt.Awaited && until.Before(earliestEnd) {
 		until = earliestEnd
 	}
 	if !now.Before(until) {
@@ -56,8 +56,8 @@ func (b *branch) HasAlternative() bool {
 	p := b.policy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.doubt.lastResort && slices.ContainsFunc(p.order, func(other *branch) bool {
-		return other.target.ID != b.target.ID && other.provider.Usable()
+	return !p.doubt.LastResort && slices.ContainsFunc(p.order, func(other *branch) bool {
+		return other.peer.ID != b.peer.ID && other.provider.Usable()
 	})
 }
 

@@ -1,4 +1,4 @@
-package client
+package balancer
 
 import (
 	"sync/atomic"
@@ -23,20 +23,19 @@ type link struct {
 	balancer.ClientConn
 	branch    *branch
 	peer      pki.ID
-	lease     Loan
+	lease     Lease
 	pickFirst balancer.Balancer
 
-	presenter presenter              // may be nil
-	accepted  atomic.Pointer[string] // the credentials of a call that succeeded; nil after a failure
+	node     Node
+	accepted atomic.Pointer[string] // the credentials of a call that succeeded; nil after a failure
 
 	running atomic.Int64
 	used    atomic.Int64 // Unix nanoseconds at the last call's end
 }
 
 // newLink returns a link for the branch. The link holds the lease, and does not connect before dial is called.
-func newLink(b *branch, lease Loan) *link {
-	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.target.ID, lease: lease}
-	l.presenter, _ = b.policy.node.(presenter)
+func newLink(b *branch, lease Lease) *link {
+	l := &link{ClientConn: b.policy.cc, branch: b, peer: b.peer.ID, lease: lease, node: b.policy.source}
 	l.used.Store(time.Now().UnixNano())
 	l.pickFirst = balancer.Get(pickfirst.Name).Build(l, b.policy.options)
 	return l
@@ -71,10 +70,7 @@ func (l *link) begin() {
 // present adds the node's credentials to a call and returns them, unless the peer has accepted them
 // already. Sending them every time would make a small call several percent slower.
 func (l *link) present(r *balancer.PickResult) []byte {
-	if l.presenter == nil {
-		return nil
-	}
-	key, value := l.presenter.Credentials()
+	key, value := l.node.Credentials()
 	if len(value) == 0 {
 		return nil
 	}

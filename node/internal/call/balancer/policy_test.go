@@ -1,4 +1,4 @@
-package client
+package balancer
 
 import (
 	"context"
@@ -18,8 +18,9 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -28,6 +29,7 @@ import (
 // subs.
 type channel struct {
 	balancer.ClientConn
+	Source       // only the methods that the policy calls are defined
 	mu           sync.Mutex
 	state        balancer.State
 	subs         []*subConn
@@ -48,11 +50,11 @@ type subConn struct {
 }
 
 func (c *channel) NewSubConn(addresses []resolver.Address, o balancer.NewSubConnOptions) (balancer.SubConn, error) {
-	id, ok := Expected(addresses[0].Attributes)
+	to, ok := attempt.EndpointOf(addresses[0].Attributes)
 	if !ok {
 		return nil, errors.New("nobody is expected there")
 	}
-	s := &subConn{channel: c, peer: id, listen: o.StateListener}
+	s := &subConn{channel: c, peer: to.Peer, listen: o.StateListener}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.subs = append(c.subs, s)
@@ -143,10 +145,20 @@ func (l fakeLease) Return() {
 	l.channel.leases[l.id]--
 }
 
-func (c *channel) Serving(string) []gossip.Place  { return nil }
-func (c *channel) OrderReplaced() <-chan struct{} { return nil }
-func (c *channel) Stopped() <-chan struct{}       { return nil }
-func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Loan, error) {
+func (fakeLease) KeepPaths(paths []string) []string { return paths }
+
+func (*channel) Caller() patience.Caller            { return patience.Impatient }
+func (*channel) Credentials() (string, []byte)      { return "", nil }
+func (*channel) Track(func() balance.Report) func() { return func() {} }
+func (*channel) Widen()                             {}
+
+func (*channel) Settled() <-chan struct{} {
+	settled := make(chan struct{})
+	close(settled)
+	return settled
+}
+
+func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Lease, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.full {
@@ -158,9 +170,9 @@ func (c *channel) Lend(id pki.ID, _ []string, _ func()) (Loan, error) {
 
 // setOrder gives the policy a query order. All peers have the same address, which real peers may have too.
 func (c *channel) setOrder(p balancer.Balancer, order []pki.ID) {
-	n := &resolution{node: c, none: errors.New("nobody serves it")}
+	n := &resolution{source: c, none: errors.New("nobody serves it")}
 	for i, id := range order {
-		n.targets = append(n.targets, target{
+		n.peers = append(n.peers, peer{
 			Target:    balance.Target{ID: id, Tier: i / c.peersPerTier, RTT: time.Millisecond},
 			name:      fmt.Sprint("n", id[0]),
 			addresses: []string{"10.0.0.1:1"},

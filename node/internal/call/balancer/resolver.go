@@ -1,0 +1,165 @@
+package balancer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc/attributes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// errStopped is a status, so that it also ends calls that wait for a connection.
+var errStopped = status.Error(codes.Unavailable, "the node is stopped")
+
+// A Builder is a gRPC resolver builder. It returns the source for a target, each time that a connection leaves the idle state.
+type Builder func(Target) Source
+
+// Scheme implements [resolver.Builder].
+func (Builder) Scheme() string { return Scheme }
+
+// Build starts a resolver for a target.
+func (b Builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
+	parsed, err := ParseTarget(target.URL.String())
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	pr := &peerResolver{source: b(parsed), target: parsed, cc: cc, cancel: cancel}
+
+	searched := make(chan struct{})
+	ready := sync.OnceFunc(func() { close(searched) })
+	pr.watched.Go(func() { pr.source.Discover(ctx, ready) })
+	pr.watched.Go(func() { pr.watch(ctx, searched) })
+	return pr, nil
+}
+
+// A peerResolver reports the providers of one service to gRPC.
+type peerResolver struct {
+	source  Source
+	target  Target
+	cc      resolver.ClientConn
+	cancel  context.CancelFunc
+	watched sync.WaitGroup
+}
+
+// watch reports the providers whenever the order changes. It does not report an empty list, which
+// fails calls, before the node has settled and searched is closed.
+func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
+	settled := pr.source.Settled() // like searched, nil once there is no need to wait for it
+	for {
+		replaced := pr.source.OrderReplaced()
+		set := pr.source.Providers()
+		if set.available() {
+			settled, searched = nil, nil
+		}
+		if settled == nil && searched == nil {
+			pr.update(set)
+		}
+
+		select {
+		case <-replaced:
+		case <-settled:
+			settled = nil
+		case <-searched:
+			searched = nil
+		case <-pr.source.Stopped():
+			pr.update(Providers{WhyNone: errStopped})
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// update sends the usable providers to gRPC, followed by those on standby. It ignores gRPC's error, because the next
+// change of the order sends another update anyway.
+func (pr *peerResolver) update(set Providers) {
+	r := &resolution{source: pr.source, target: pr.target, doubt: set.Doubt}
+	if !set.available() {
+		r.none = cmp.Or(set.WhyNone, fmt.Errorf("no available peer serves %s", pr.target.Service))
+	}
+	if pr.target.Pick == PickNear {
+		set.Usable = order.Nearest(set.Usable, func(p gossip.Place) int { return p.Rank })
+	}
+
+	s := resolver.State{Attributes: attributes.New(resolutionKey{}, r)}
+	for i, p := range slices.Concat(set.Usable, set.Standby) {
+		t := pr.peerAt(i, p)
+		t.Unhealthy = i >= len(set.Usable)
+		r.peers = append(r.peers, t)
+		s.Endpoints = append(s.Endpoints, t.endpoints(attempt.Endpoint{})...)
+	}
+	_ = pr.cc.UpdateState(s)
+}
+
+// peerAt describes the provider at a position in the order to try.
+func (pr *peerResolver) peerAt(position int, p gossip.Place) peer {
+	t := peer{
+		Target:    balance.Target{ID: p.ID, Tier: position},
+		name:      p.Name,
+		addresses: view.Paths(p.Addresses, p.Relays),
+		route:     provider.OfferOf(p, pr.target.name()).Has(view.OfferChecked),
+		loopback:  pr.source.Loopback(p.ID),
+	}
+	if pr.target.Pick == PickNear {
+		t.Tier = -p.Rank // the nearest group has the highest rank
+	}
+	if p.Rank != order.Unmeasured {
+		t.RTT = max(p.Distance, 1) // zero would mean unmeasured
+	}
+	return t
+}
+
+// ResolveNow does nothing, because the list is always current.
+func (*peerResolver) ResolveNow(resolver.ResolveNowOptions) {}
+
+// Close stops the resolver and waits for its goroutines.
+func (pr *peerResolver) Close() {
+	pr.cancel()
+	pr.watched.Wait()
+}
+
+type resolutionKey struct{}
+
+// A resolution is what the resolver passes to the balancer. gRPC also receives the peers as
+// endpoints, but the balancer ignores those, because they would merge two peers that advertise the
+// same addresses.
+type resolution struct {
+	source Source
+	target Target
+	peers  []peer // in the order to try
+	none   error  // why no peer is healthy
+	doubt  Doubt
+}
+
+// A peer is a provider to call.
+type peer struct {
+	balance.Target
+	name      string
+	addresses []string
+	route     bool             // the service is known to be a route, not a Go service
+	loopback  attempt.Loopback // nil unless the provider is the node itself
+}
+
+// endpoints returns one endpoint per address, in the order to try. It completes e with the peer.
+func (t peer) endpoints(e attempt.Endpoint) []resolver.Endpoint {
+	e.Peer = t.ID
+	e.Loopback = t.loopback
+	return lists.Map(t.addresses, func(address string) resolver.Endpoint {
+		return resolver.Endpoint{Addresses: []resolver.Address{e.At(address)}}
+	})
+}

@@ -1,0 +1,176 @@
+// Package provider decides which members may get a caller's calls, and why the others may not. Balancers, tests of a
+// path and error messages all use [Filter.Check], so that they cannot disagree.
+//
+// The package is pure, so it must not perform I/O or read a clock. It must not rank the providers that qualify, which
+// package balance does.
+package provider
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// Reasons is the set of reasons why a member cannot take a caller's calls. Zero means that it can.
+type Reasons uint16
+
+// The reasons, in the order in which they matter to a user.
+const (
+	NoOffer        Reasons = 1 << iota // it does not offer the service
+	WrongTags                          // it lacks a tag of the selector
+	OtherPeer                          // the caller has chosen another member
+	Unrelated                          // it is not an allowed provider of any sibling
+	Unsynchronized                     // the allow list names roles, and this node has not fetched the grants yet
+	NotListed                          // the allow list does not name it
+	WrongProtocol                      // it offers the service with another protocol
+	EvictedID                          // the allow list names it, but it has evaded an eviction
+	Unhealthy                          // its backend is failing, or its route is draining
+)
+
+// Groups of reasons.
+const (
+	// NotMeant marks a member that the caller has not asked for, so no explanation may blame it.
+	NotMeant = NoOffer | WrongTags | OtherPeer | Unrelated
+
+	// NotAllowed marks a member that the allow list keeps out.
+	NotAllowed = Unsynchronized | NotListed | EvictedID
+
+	// NotServing marks a member that [Snapshot.Serving] leaves out.
+	NotServing = NoOffer | WrongTags | Unhealthy
+)
+
+// Has reports whether r includes any of the given reasons.
+func (r Reasons) Has(reasons Reasons) bool { return r&reasons != 0 }
+
+// First returns the reason that matters most, or zero.
+func (r Reasons) First() Reasons { return r & -r }
+
+// A Filter describes the providers that a caller accepts. The zero value accepts none.
+type Filter struct {
+	Selector pki.Selector
+	Protocol string // of the provider's route; empty for any
+	Allow    allow.List
+	Peer     pki.ID // if set, the only provider
+
+	// Siblings are the other services on a forward's port, if this one is reflection or health. Many
+	// unrelated servers provide those, so only the servers of the siblings are asked.
+	Siblings []Filter
+
+	text      string           // of Selector
+	list      config.AllowList // as Allow was configured
+	anyMember bool             // the member need not offer a service
+}
+
+// ForService returns the filter for the providers of a valid selector that the list allows. The name may be [AnyService].
+func ForService(selector string, list config.AllowList) Filter {
+	name, query, _ := strings.Cut(selector, "?")
+	tags, err := pki.ParseTags(query)
+	if err != nil { // ignoring the tags would accept more providers
+		return Filter{}
+	}
+	return Filter{Selector: pki.Selector{Service: name, Tags: tags}, Allow: allow.Of(list), text: selector, list: list}
+}
+
+// ForPeer returns the filter for one member, whatever it serves, while the list allows it.
+func ForPeer(id pki.ID, list config.AllowList) Filter {
+	return Filter{Peer: id, Allow: allow.Of(list), list: list, anyMember: true}
+}
+
+// ForRule returns the filter of a forward. portRules holds all rules on its port, and may be nil.
+func ForRule(rule config.Passage, portRules []config.Passage) Filter {
+	f := ForService(rule.Service, rule.Allow)
+	f.Protocol = cmp.Or(rule.Protocol, config.ProtocolGRPC)
+	if f.Protocol == config.ProtocolHTTPProxy {
+		f.Protocol = config.ProtocolTCP
+	}
+
+	if f.Protocol == config.ProtocolGRPC && Auxiliary(rule.Name()) {
+		for _, other := range portRules {
+			if !Auxiliary(other.Name()) {
+				f.Siblings = append(f.Siblings, ForService(other.Service, other.Allow))
+			}
+		}
+	}
+	return f
+}
+
+// Equal reports whether two filters were made from the same settings.
+func (f Filter) Equal(g Filter) bool {
+	return f.text == g.text && f.list == g.list && f.Protocol == g.Protocol && f.Peer == g.Peer &&
+		slices.EqualFunc(f.Siblings, g.Siblings, Filter.Equal)
+}
+
+// Check returns every reason why p cannot take calls, or zero. m is what the allow list must know about p.
+func (f Filter) Check(p gossip.Place, m allow.Member) Reasons {
+	reasons := f.CheckRecord(p)
+	switch err := f.Allow.Check(m); {
+	case errors.Is(err, allow.ErrUnsynchronized):
+		reasons |= Unsynchronized
+	case errors.Is(err, allow.ErrEvictedID):
+		reasons |= EvictedID
+	case err != nil:
+		reasons |= NotListed
+	}
+
+	// The health of a sibling does not matter, because that may be what the caller asks about.
+	related := func(sibling Filter) bool { return sibling.Check(p, m)&^Unhealthy == 0 }
+	if len(f.Siblings) > 0 && !slices.ContainsFunc(f.Siblings, related) {
+		reasons |= Unrelated
+	}
+	return reasons
+}
+
+// CheckRecord is like Check, but returns only the reasons that no allow list has a part in.
+func (f Filter) CheckRecord(p gossip.Place) (reasons Reasons) {
+	offer := f.Offer(p)
+	if offer.Name == "" && !f.anyMember {
+		reasons |= NoOffer
+	}
+	if !pki.HasTags(p.Tags, f.Selector.Tags) {
+		reasons |= WrongTags
+	}
+	if !f.Peer.IsZero() && p.ID != f.Peer {
+		reasons |= OtherPeer
+	}
+	return reasons | f.checkOffer(offer)
+}
+
+func (f Filter) checkOffer(o view.Offer) (reasons Reasons) {
+	if f.Protocol != "" && Protocol(o) != f.Protocol {
+		reasons |= WrongProtocol
+	}
+	if o.Has(view.OfferUnhealthy) {
+		reasons |= Unhealthy
+	}
+	return reasons
+}
+
+// Offer returns p's offer of the service, or the zero offer. For [AnyService], that is the first one that can take calls.
+func (f Filter) Offer(p gossip.Place) view.Offer {
+	if f.Selector.Service == AnyService {
+		return lists.Find(p.Offers, func(o view.Offer) bool { return f.checkOffer(o) == 0 })
+	}
+	return OfferOf(p, f.Selector.Service)
+}
+
+// MissesByTags reports whether some of the members offer the service, but none of those has the selector's tags.
+func (f Filter) MissesByTags(members []gossip.Place) (misses bool) {
+	for _, p := range members {
+		switch f.CheckRecord(p).First() {
+		case NoOffer:
+		case WrongTags:
+			misses = true
+		default:
+			return false
+		}
+	}
+	return misses
+}

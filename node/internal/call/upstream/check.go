@@ -1,0 +1,133 @@
+package upstream
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/proto/health"
+)
+
+const (
+	maxChecks  = 8               // providers in one result
+	searchTime = 2 * time.Second // to find a provider beyond the view
+	probeTime  = 5 * time.Second // to connect to a provider and get its answer
+
+	// denialLife is how long the denial of a call is believed if no test can confirm it.
+	denialLife = 5 * time.Minute
+)
+
+// Check tests the path and remembers the result. It returns nil if ctx ends first.
+func (u *Upstream) Check(ctx context.Context) []health.Check {
+	if checks := u.test(ctx); checks != nil {
+		return u.remember(checks)
+	}
+	return nil
+}
+
+// test tests the path to each provider concurrently. It returns nil if ctx ends first.
+func (u *Upstream) test(ctx context.Context) []health.Check {
+	if u.Name() == provider.AnyService {
+		return []health.Check{{Time: time.Now(), Message: "the rule is for every service; test one with g2g why SERVICE"}}
+	}
+
+	if len(u.Providers().Usable()) == 0 { // connecting makes the node search for providers beyond its view
+		if conn, err := u.config.Network.Connect(u.selection(ForTest)); err == nil {
+			defer conn.Close()
+			searching, cancel := context.WithTimeout(ctx, searchTime)
+			defer cancel()
+			attempt.AwaitConnection(searching, conn)
+		}
+	}
+
+	usable, checks := u.survey(u.config.Peers(ctx))
+	probed := make([]health.Check, min(len(usable), maxChecks))
+	var probes sync.WaitGroup
+	for i := range probed {
+		probes.Go(func() { probed[i] = u.probe(ctx, usable[i]) })
+	}
+	probes.Wait()
+
+	if len(usable) > 0 {
+		u.testOpen(ctx, probed, true)
+	} else { // only then does the balancer stay connected to providers that are out of the query order
+		u.testOpen(ctx, checks, false)
+	}
+
+	if ctx.Err() != nil {
+		return nil
+	}
+	return append(probed, checks...)
+}
+
+// probe tests the path to one provider over a new connection.
+func (u *Upstream) probe(ctx context.Context, p gossip.Place) health.Check {
+	a := new(attempt.Attempt)
+	err := u.sendProbe(ctx, p, a)
+	if !a.Handed() { // the provider may have withdrawn the service since the survey
+		_, checks := u.survey(nil)
+		if i := slices.IndexFunc(checks, func(c health.Check) bool { return c.Provider == p.ID.String() }); i >= 0 {
+			return checks[i]
+		}
+	}
+
+	cause := causeOf(a, err)
+	code := status.Code(err)
+	isRoute := u.filter.Offer(p).Has(view.OfferChecked)
+	switch {
+	case cause != "": // reported below
+	case err == nil:
+		return checkOf(p, "", "")
+	case !a.Handed():
+		cause = health.CauseUnreachable
+	case code == codes.Unavailable, code == codes.DeadlineExceeded, u.tunnels(), isRoute && a.Unsent():
+		cause = health.CauseBackend
+	case isRoute:
+		return checkOf(p, "", "") // the backend has answered that it lacks the method
+	default:
+		return u.untested(p)
+	}
+	return u.failedAt(p, cause, err)
+}
+
+// untested returns the check for an older provider that may be a Go service. Such a provider applies its allow list
+// only to real calls, so a recent denial of a real call stands. Otherwise, the check passes with a note.
+func (u *Upstream) untested(p gossip.Place) health.Check {
+	if last := u.failure.Load(); last != nil {
+		for _, c := range *last {
+			if c.Cause == health.CauseDenied && c.Provider == p.ID.String() && time.Since(c.Time) < denialLife {
+				return c
+			}
+		}
+	}
+	return checkOf(p, "", "it answers, but its version of g2g is too old to test its allow list")
+}
+
+// sendProbe tests the path to p over a new connection, and returns nil if the provider accepts the test.
+func (u *Upstream) sendProbe(ctx context.Context, p gossip.Place, a *attempt.Attempt) error {
+	only := u.selection(ForTest)
+	only.Searches = nil
+	only.Filter.Peer = p.ID
+	conn, err := u.config.Network.Connect(only)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return u.sendProbeOver(ctx, conn, a)
+}
+
+// sendProbeOver is like sendProbe for an existing connection.
+func (u *Upstream) sendProbeOver(ctx context.Context, conn *grpc.ClientConn, a *attempt.Attempt) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	return u.config.Probe(attempt.NewContext(ctx, a), conn, u.Name(), u.filter.Protocol)
+}
