@@ -262,3 +262,39 @@ func TestMissingTagsAreNamed(t *testing.T) {
 		}
 	})
 }
+
+// Whatever becomes of production, neither the calls nor the checks of its forward blame staging, or the tags.
+func TestStagingIsNotBlamedForProduction(t *testing.T) {
+	runProxy(t, func(p *proxyFixture) {
+		const selector = backendName + "?env=prod"
+		production := new(backend)
+		production.open(p.testNetwork, "127.0.0.1:0")
+		prod := p.joinServer(2, p.far, routing(production), func(tn *testNode) { tn.cfg.Tags = []string{"env=prod"} })
+		p.far.changeRules(func(rule *config.Passage) { rule.Protocol, rule.Allow = config.ProtocolTCP, config.Allow("*") })
+		p.settle()
+		p.own.expectChecks(selector, "") // without a forward, the test takes its protocol from the providers
+
+		p.own.changeRules(func(rule *config.Passage) { rule.Service = selector })
+		conn := p.dialForward(p.own.Info().Forwards[0])
+		defer conn.Close()
+		expectHint := func(hint string) {
+			t.Helper()
+			_, err := ask(context.Background(), conn, say, "hello")
+			if got, want := status.Convert(err).Message(), "no available peer serves "+selector+hint; !strings.HasSuffix(got, want) {
+				t.Errorf("got %q, want it to end with %q", got, want)
+			}
+		}
+
+		production.close()
+		p.waitFor(time.Minute, "production is withdrawn", func() bool { return len(p.own.Serving(selector)) == 0 })
+		expectHint(" (the backend behind n2 is unhealthy)")
+
+		prod.stop()
+		p.settle()
+		expectHint("")
+		_, forwards, _ := p.own.Node.services.Check(context.Background(), backendName)
+		if got := (*forwards[0].Checks)[0]; got.Name != "" || strings.Contains(got.Message, "tags") {
+			t.Errorf("got %v, want no provider", got)
+		}
+	})
+}

@@ -68,3 +68,4 @@ func (*adapter) CheckMembership(context.Context) error { return nil }
 type snapshot struct{ Network }
 
 func (snapshot) LastResorts() []provider.LastResort { return nil }
+func (snapshot) Absent() []gossip.Place             { return nil }

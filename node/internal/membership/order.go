@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/driver"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -34,6 +35,7 @@ type queryOrder struct {
 	evictedAt   map[pki.ID]int64     // of the peers in both lists that have evaded an eviction; see allow.Member
 	chains      map[pki.ID]pki.Chain // of the peers in both lists, and of the node itself
 	before      map[pki.ID]pki.Chain // the chains of the previous order
+	absent      []*view.Contact      // see Absent
 	replaced    chan struct{}        // closed when a newer order is published
 
 	mu      sync.Mutex
@@ -54,6 +56,9 @@ func (q *queryOrder) Order() []gossip.Place { return q.places }
 func (q *queryOrder) LastResorts() []provider.LastResort {
 	return lists.Map(q.lastResorts, func(r *LastResort) provider.LastResort { return provider.LastResort{Place: r.Place, Doubt: r.Doubt} })
 }
+
+// Absent implements [provider.Snapshot].
+func (q *queryOrder) Absent() []gossip.Place { return lists.Map(q.absent, provider.PlaceOf) }
 
 // Serving implements [provider.Snapshot].
 func (q *queryOrder) Serving(service string) []gossip.Place {
@@ -115,6 +120,7 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	next.before = s.order.now.Load().chains
 	historyChanged := s.history.Swap(history) != history
 	next.lastResorts, next.dead = s.findLastResorts(now, machine)
+	next.absent = absentServers(machine)
 
 	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
 		e := machine.Held(p.ID)
@@ -153,6 +159,17 @@ func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
 	for _, p := range places {
 		m.Pool.Note(p.ID, p.Estimate)
 	}
+}
+
+// absentServers returns the records of the servers that are out of the query order, unless they were evicted.
+func absentServers(machine *gossip.Machine) (records []*view.Contact) {
+	for _, e := range machine.Entries() {
+		available := e.State == view.Alive && !e.Unreachable
+		if e.Server() && !available && e.State != view.Evicted {
+			records = append(records, e.Contact)
+		}
+	}
+	return records
 }
 
 // Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the

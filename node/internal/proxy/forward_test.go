@@ -151,6 +151,7 @@ type roundRobin struct {
 
 func (c *roundRobin) Snapshot(bool) provider.Snapshot     { return c }
 func (*roundRobin) LastResorts() []provider.LastResort    { return nil }
+func (*roundRobin) Absent() []gossip.Place                { return nil }
 func (*roundRobin) CheckMembership(context.Context) error { return nil }
 
 func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.Contact, grpc.ClientConnInterface, error) {

@@ -1,6 +1,8 @@
 package provider
 
 import (
+	"slices"
+
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -93,4 +95,11 @@ func (c Choice) Excluded() (id pki.ID, ok bool) {
 		}
 	}
 	return id, ok
+}
+
+// MissesByTags reports whether some of the members offer the service, but no provider has the selector's tags. If one that
+// has them is only absent, the tags are not to blame.
+func (c Choice) MissesByTags(members []gossip.Place) bool {
+	offers := func(p gossip.Place) bool { return !c.CheckRecord(p).Has(NoOffer) }
+	return slices.ContainsFunc(members, offers) && !slices.ContainsFunc(members, c.Selects) && !slices.ContainsFunc(c.From.Absent(), c.Selects)
 }

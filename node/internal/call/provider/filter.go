@@ -143,6 +143,9 @@ func (f Filter) CheckRecord(p gossip.Place) (reasons Reasons) {
 	return reasons | f.checkOffer(offer)
 }
 
+// Selects reports whether p offers the service, in any state, and has the tags.
+func (f Filter) Selects(p gossip.Place) bool { return !f.CheckRecord(p).Has(NoOffer | WrongTags) }
+
 func (f Filter) checkOffer(o view.Offer) (reasons Reasons) {
 	if f.Protocol != "" && Protocol(o) != f.Protocol {
 		reasons |= WrongProtocol
@@ -159,18 +162,4 @@ func (f Filter) Offer(p gossip.Place) view.Offer {
 		return lists.Find(p.Offers, func(o view.Offer) bool { return f.checkOffer(o) == 0 })
 	}
 	return OfferOf(p, f.Selector.Service)
-}
-
-// MissesByTags reports whether some of the members offer the service, but none of those has the selector's tags.
-func (f Filter) MissesByTags(members []gossip.Place) (misses bool) {
-	for _, p := range members {
-		switch f.CheckRecord(p).First() {
-		case NoOffer:
-		case WrongTags:
-			misses = true
-		default:
-			return false
-		}
-	}
-	return misses
 }

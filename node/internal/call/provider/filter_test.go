@@ -16,6 +16,7 @@ import (
 // fixed is a snapshot in which each member is both in the order and a last resort.
 type fixed []gossip.Place
 
+func (fixed) Absent() []gossip.Place                   { return nil }
 func (s fixed) Order() []gossip.Place                  { return s }
 func (s fixed) Serving(selector string) []gossip.Place { return Serving(s, selector) }
 
@@ -76,7 +77,7 @@ func TestEveryCombinationOfReasons(t *testing.T) {
 			"a last resort":             {len(c.LastResorts()) > 0, want == 0},
 			"on standby":                {len(c.Standby()) > 0, want == Unhealthy},
 			"excluded":                  {excluded, slices.Contains([]Reasons{Unsynchronized, NotListed, EvictedID}, want)},
-			"missed by its tags":        {f.MissesByTags(fixed{p}), want.Has(WrongTags) && !want.Has(NoOffer)},
+			"missed by its tags":        {c.MissesByTags(fixed{p}), want.Has(WrongTags) && !want.Has(NoOffer)},
 		} {
 			if is.got != is.want {
 				t.Errorf("a member with the reasons %09b is %s: got %t, want %t", want, name, is.got, is.want)

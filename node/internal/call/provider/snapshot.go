@@ -21,6 +21,9 @@ type Snapshot interface {
 
 	// LastResorts returns the members that are out of the order only because calls to them fail.
 	LastResorts() []LastResort
+
+	// Absent returns all servers that are out of the order but may return, which includes those that were stopped.
+	Absent() []gossip.Place
 }
 
 // A LastResort is a peer that gets calls only if no provider in the query order can take them.

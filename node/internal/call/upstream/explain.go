@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,7 +40,7 @@ func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 		}
 
 		switch reasons := u.filter.Check(p, u.config.Calls.Identify(p.ID, chain)); {
-		case reasons.Has(provider.NotMeant), u.named && reasons.Has(provider.NotListed): // the caller asked for others
+		case !u.isMeant(reasons):
 		case reasons != 0:
 			checks = append(checks, u.explain(p, chain, reasons))
 		case absent[p.ID] != nil:
@@ -92,35 +93,48 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 	}
 
 	c := health.Check{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}
-	if u.filter.MissesByTags(peers) {
+	if u.Providers().MissesByTags(peers) {
 		c.Message = "members provide the service, but none has the tags " + u.tags()
 	}
 	return c
 }
 
-// hint returns a likely reason why there is no provider, to be appended to an error, or "".
+// hint returns a likely reason why there is no provider, to be appended to an error, or "". Like remember, it prefers the
+// provider at which a call gets furthest.
 func (u *Upstream) hint() string {
 	providers := u.Providers()
 	if len(providers.Usable()) > 0 {
 		return ""
 	}
-	if u.filter.MissesByTags(providers.From.Order()) {
-		return " (members provide it, but none has the tags " + u.tags() + ")"
-	}
 
+	hint := ""
+	hasProvider := false
 	for p, reasons := range providers.Offering {
-		switch {
-		case reasons.Has(provider.NotListed):
-		case reasons.Has(provider.WrongProtocol):
-			return fmt.Sprintf(" (%s routes it with another protocol)", p.Name)
-		case reasons.Has(provider.Unhealthy):
+		hasProvider = hasProvider || u.isMeant(reasons)
+		switch reasons.First() {
+		case provider.Unhealthy:
 			return fmt.Sprintf(" (the backend behind %s is unhealthy)", p.Name)
+		case provider.WrongProtocol:
+			hint = cmp.Or(hint, fmt.Sprintf(" (%s routes it with another protocol)", p.Name))
 		}
 	}
+	if hasProvider {
+		return hint
+	}
+
 	if _, ok := u.unusedOwnRoute(); ok {
 		return " (only this node provides it, and the forward lacks --local)"
 	}
+	if providers.MissesByTags(providers.From.Order()) {
+		return " (members provide it, but none has the tags " + u.tags() + ")"
+	}
 	return ""
+}
+
+// isMeant reports whether an explanation may blame a member that has these reasons.
+func (u *Upstream) isMeant(reasons provider.Reasons) bool {
+	askedForOthers := u.named && reasons.Has(provider.NotListed)
+	return !reasons.Has(provider.NotMeant) && !askedForOthers
 }
 
 // whyNone explains why a program's connection has no provider, if the cause is its named peer or its allow list.

@@ -43,6 +43,7 @@ func (n *fakeNode) Serving(selector string) []gossip.Place {
 	return provider.Serving(n.order, selector)
 }
 func (n *fakeNode) LastResorts() []provider.LastResort { return n.resorts }
+func (*fakeNode) Absent() []gossip.Place               { return nil }
 func (n *fakeNode) Await(id pki.ID)                    { n.awaited = append(n.awaited, id) }
 
 func (n *fakeNode) Identify(id pki.ID) allow.Member {

@@ -45,7 +45,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		forwards = proxies
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
-		forwards = []admin.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, selector.Service)}}}
+		forwards = []admin.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service)}}}
 	}
 
 	var tests sync.WaitGroup
@@ -101,13 +101,14 @@ func (s *Services) allowsAProvider(f admin.Rule) bool {
 	return len(s.choose(provider.ForService(f.Service, f.Allow)).Usable()) > 0
 }
 
-// offeredProtocol returns the protocol with which a peer offers a service, or "" if none does with another than gRPC.
-func (s *Services) offeredProtocol(ctx context.Context, service string) string {
+// offeredProtocol returns the protocol with which a peer that matches a selector offers its service, or "" if none does with
+// another than gRPC.
+func (s *Services) offeredProtocol(ctx context.Context, selector string) string {
+	filter := provider.ForService(selector, config.AllowList{})
 	for _, peer := range s.peers(ctx) {
-		for _, o := range peer.Offers {
-			if o.Name == service && provider.Protocol(o) != config.ProtocolGRPC {
-				return provider.Protocol(o)
-			}
+		p := provider.PlaceOf(peer.Contact)
+		if protocol := provider.Protocol(filter.Offer(p)); filter.Selects(p) && protocol != config.ProtocolGRPC {
+			return protocol
 		}
 	}
 	return ""
