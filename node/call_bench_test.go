@@ -203,6 +203,21 @@ func BenchmarkCalls(b *testing.B) {
 	report(b, spent)
 }
 
+// BenchmarkCallCost measures a small unary call in each way by itself, to compare two versions. With -cpu 1, the time is the
+// CPU time of the client, both nodes and the server together.
+func BenchmarkCallCost(b *testing.B) {
+	message := wrapperspb.Bytes(make([]byte, 100))
+	for _, w := range benchWays(b) {
+		b.Run(w.name, func(b *testing.B) {
+			w.call(b, message) // connects
+			b.ReportAllocs()
+			for b.Loop() {
+				w.call(b, message)
+			}
+		})
+	}
+}
+
 // BenchmarkCallsAtOnce compares the time that 64 concurrent callers need for 256 calls, in each way in turn.
 func BenchmarkCallsAtOnce(b *testing.B) {
 	ways := benchWays(b)
