@@ -51,12 +51,21 @@ func (s *Scanner) AtGap() bool { return s.gap }
 
 // Start returns the header of the frame that has just ended, and up to 8 bytes of its payload. The next scan overwrites them.
 func (s *Scanner) Start() []byte {
-	return s.start[:min(len(s.start), HeaderSize+int(s.header().Length))]
+	return s.start[:min(len(s.start), HeaderSize+payloadSize(s.start[:]))]
 }
 
 // next consumes b up to the end of the current frame. It returns the number of bytes consumed, and whether the frame
 // has ended.
 func (s *Scanner) next(b []byte) (n int, ended bool) {
+	// Most frames are small and arrive whole. Every call passes several scanners, so this case skips the loop.
+	if s.seen == 0 && len(b) >= HeaderSize {
+		if size := HeaderSize + payloadSize(b); size <= len(b) {
+			copy(s.start[:], b)
+			s.gap = !s.inHeaders()
+			return size, true
+		}
+	}
+
 	s.gap = false
 	for n < len(b) {
 		// While s.seen is negative, skip the rest of the preface. After that, keep the start of each frame.
@@ -85,17 +94,20 @@ func (s *Scanner) header() http2.FrameHeader {
 	}
 }
 
+// payloadSize returns the length field of a frame header.
+func payloadSize(header []byte) int { return int(binary.BigEndian.Uint32(header) >> 8) }
+
 // size returns the length of the current frame. Until its header is complete, that is the length of the header.
 func (s *Scanner) size() int {
 	if s.seen < HeaderSize {
 		return HeaderSize
 	}
-	return HeaderSize + int(s.header().Length)
+	return HeaderSize + payloadSize(s.start[:])
 }
 
 // inHeaders reports whether the frame that has just ended leaves a header block open.
 func (s *Scanner) inHeaders() bool {
-	h := s.header()
-	hasHeaders := h.Type == http2.FrameHeaders || h.Type == http2.FrameContinuation
-	return hasHeaders && !h.Flags.Has(http2.FlagHeadersEndHeaders)
+	kind, flags := http2.FrameType(s.start[3]), http2.Flags(s.start[4])
+	hasHeaders := kind == http2.FrameHeaders || kind == http2.FrameContinuation
+	return hasHeaders && !flags.Has(http2.FlagHeadersEndHeaders)
 }
