@@ -106,7 +106,7 @@ func reserved(key string) bool {
 // addPeerID adds the ID of the peer that may have seen a call to md, and returns md.
 func addPeerID(md metadata.MD, a *attempt.Attempt) metadata.MD {
 	if id := a.Peer(); !id.IsZero() && a.Handed() {
-		md[PeerID] = []string{id.String()}
+		md[PeerID] = []string{textOf(id)}
 	}
 	return md
 }

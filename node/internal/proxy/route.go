@@ -301,7 +301,7 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	defer relay.close()
 	delete(relay.headers, opaqueEncodingKey) // run gives the backend the standard header
 	relay.source.settle()                    // a route has only one backend, so it keeps no messages for a retry
-	relay.headers[PeerID] = []string{caller.ID.String()}
+	relay.headers[PeerID] = []string{textOf(caller.ID)}
 	relay.headers[PeerMode] = []string{caller.Mode().String()}
 	if !call.Roles.IsZero() {
 		relay.headers[PeerRoles] = []string{call.Roles.String()}
