@@ -7,12 +7,13 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/pelletier/go-toml/v2"
 	// This is the only part of go-toml that reports the line of a key, which origins need. Its API
 	// may change in a new version of the module, which this package's tests would detect.
+
+	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
 
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/text"
 )
 
@@ -63,7 +64,7 @@ func errTooLarge(file string) error {
 
 // syntaxError formats an error of the TOML parser, with its line and column if they are known.
 func syntaxError(data []byte, file string, err error) error {
-	text := strings.TrimPrefix(err.Error(), "toml: ")
+	text := libtext.TOMLMessage(err)
 	var at *toml.DecodeError
 	if !errors.As(err, &at) {
 		return fmt.Errorf("%s: %s", file, printable(text))
@@ -98,8 +99,8 @@ func nameCharacter(message string, rest []byte) string {
 	if size == 1 {
 		name = fmt.Sprintf("0x%02X (not UTF-8)", rest[0])
 	}
-	if wrong := fmt.Sprintf("%#U", rest[0]); strings.Contains(message, wrong) {
-		return strings.Replace(message, wrong, name, 1)
+	if renamed, ok := libtext.RenameTOMLByte(message, rest[0], name); ok {
+		return renamed
 	}
 	return message + "; found " + name
 }

@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
 	"syscall"
+
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // ErrNoRoom means that the disk is rejecting writes because it is full, over quota, read-only or
@@ -25,7 +26,7 @@ func init() {
 // bbolt does not always wrap errors.
 func wrapDiskError(err error) error {
 	for _, e := range diskErrnos {
-		if err != nil && (errors.Is(err, e) || strings.HasSuffix(err.Error(), e.Error())) {
+		if err != nil && (errors.Is(err, e) || libtext.EndsWithErrno(err, e)) {
 			return fmt.Errorf("%w: %w", ErrNoRoom, err)
 		}
 	}

@@ -9,11 +9,12 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // schema is the version of state.db's layout. Increase it for any change that an older g2g would
@@ -132,7 +133,7 @@ func (d *Dir) openDatabase(file *os.File) error {
 		d.file = file // Close releases it
 		return err
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrChecksum), errors.Is(err, bbolterrors.ErrVersionMismatch),
-		strings.HasPrefix(err.Error(), "file size too small"): // bbolt has no error value for this
+		libtext.DatabaseTruncated(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err

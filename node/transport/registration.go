@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -54,7 +54,7 @@ func DialRegistration(ctx context.Context, dial Dialer, address string, network 
 		_ = raw.Close()
 		// Only a gossip port that is not shared requires a client certificate. Its TLS alert arrives after the
 		// client's handshake has ended, and Read returns that alert again.
-		if _, alert := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(alert), "certificate required") {
+		if _, alert := conn.Read(make([]byte, 1)); libtext.CertificateRequired(alert) {
 			err = ErrGossipPort
 		}
 		return nil, pki.LeafClaims{}, fmt.Errorf("register: %w", err)

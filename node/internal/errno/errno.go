@@ -4,8 +4,9 @@ package errno
 
 import (
 	"errors"
-	"strings"
 	"syscall"
+
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // winsock holds the numbers that Windows uses. No other platform has errors with these numbers.
@@ -32,9 +33,9 @@ func Is(err error, target syscall.Errno) bool {
 
 // Mentions is like Is for an error that has kept only the text of its cause.
 func Mentions(err error, target syscall.Errno) bool {
-	if strings.Contains(err.Error(), target.Error()) {
+	if libtext.MentionsErrno(err, target) {
 		return true
 	}
 	other, ok := winsock[target]
-	return ok && strings.Contains(err.Error(), other.Error())
+	return ok && libtext.MentionsErrno(err, other)
 }

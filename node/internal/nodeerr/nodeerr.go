@@ -6,14 +6,11 @@ package nodeerr
 import (
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
-
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/transport"
 )
 
@@ -53,12 +50,4 @@ func NotMember(why string) error {
 }
 
 // Plain returns the text of a call's error without gRPC's prefixes and quoting.
-func Plain(err error) string {
-	text := status.Convert(err).Message()
-	if _, quoted, ok := strings.Cut(text, "desc = "); ok {
-		if inner, err := strconv.Unquote(quoted); err == nil {
-			text = inner
-		}
-	}
-	return strings.TrimPrefix(text, "transport: ")
-}
+func Plain(err error) string { return libtext.Plain(err) }

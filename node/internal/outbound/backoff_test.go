@@ -12,7 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
-var errLogin = errors.New("p: 407 Proxy Authentication Required")
+var errLogin = error(loginError{errors.New("p: 407 Proxy Authentication Required")})
 
 // reachesProxy dials address through a fake proxy, and reports whether the backoff let the dial through. The proxy
 // returns answer after 10 ms.

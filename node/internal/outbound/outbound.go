@@ -15,7 +15,6 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +22,8 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 	"golang.org/x/net/proxy"
+
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 const (
@@ -40,7 +41,11 @@ const (
 var ErrDown = errors.New("cannot connect")
 
 var defaultPorts = map[string]string{"http": "80", "socks5": "1080", "socks5h": "1080"}
-var loginFailure = regexp.MustCompile(`: (40[17] [A-Za-z ]+|username/password authentication failed|no acceptable authentication methods)$`)
+
+// A loginError means that the proxy wants other credentials.
+type loginError struct{ error }
+
+func (e loginError) Unwrap() error { return e.error }
 
 // Check returns why text is not a valid setting, or "" if it is one.
 func Check(text string) string {
@@ -145,13 +150,20 @@ func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, err
 	}
 	if err != nil {
 		_ = raw.Close()
-		return nil, fmt.Errorf("%s: %s did not connect to %s: %s", Setting, via.Host, address, err.Error())
+		failure := fmt.Errorf("%s: %s did not connect to %s: %s", Setting, via.Host, address, err.Error())
+		if LoginFailed(err) {
+			return nil, loginError{failure}
+		}
+		return nil, failure
 	}
 	return conn{raw, target(address)}, nil
 }
 
 // LoginFailed reports whether an error of [Dial] means that the proxy wants other credentials.
-func LoginFailed(err error) bool { return err != nil && loginFailure.MatchString(err.Error()) }
+func LoginFailed(err error) bool {
+	_, failed := errors.AsType[loginError](err)
+	return failed
+}
 
 // A Backoff spaces out a node's failed logins, which can lock an account. It is safe for concurrent use.
 type Backoff struct {
@@ -222,6 +234,8 @@ func requestHTTP(c net.Conn, user *url.Userinfo, address string) error {
 	}
 	var minor, code int
 	switch _, scanErr := fmt.Sscanf(string(reply), "HTTP/1.%d %d", &minor, &code); {
+	case code == http.StatusUnauthorized, code == http.StatusProxyAuthRequired:
+		return loginError{fmt.Errorf("%d %s", code, http.StatusText(code))}
 	case scanErr == nil && code/100 != 2:
 		return fmt.Errorf("%d %s", code, http.StatusText(code))
 	case err == nil && (scanErr != nil || len(reply) == maxReply):
@@ -240,7 +254,12 @@ func requestSOCKS(c net.Conn, user *url.Userinfo, address string) error {
 	if err == nil {
 		_, err = d.Dial("tcp", address)
 	}
-	return cmp.Or(errors.Unwrap(err), err) // the outer error only adds addresses
+
+	err = cmp.Or(errors.Unwrap(err), err) // the outer error only adds addresses
+	if err != nil && libtext.SOCKSLoginFailed(err) {
+		return loginError{err}
+	}
+	return err
 }
 
 // A conn is a connection through a proxy.

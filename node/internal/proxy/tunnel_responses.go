@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // resetSize is at least the limit on headers that any node announces for application calls.
@@ -42,7 +43,4 @@ func (s *responseStream) reset(abort func(*status.Status)) {
 }
 
 // wasReset reports whether a caller's stream has ended because of [responseStream.reset].
-func wasReset(err error) bool {
-	s := status.Convert(err)
-	return s.Code() == codes.Internal && strings.Contains(s.Message(), "RST_STREAM")
-}
+func wasReset(err error) bool { return libtext.StreamReset(err) }

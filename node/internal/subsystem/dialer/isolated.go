@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/errno"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
@@ -145,7 +146,7 @@ func remedyFor(err error) remedy {
 		return remedyExpired
 	case errors.Is(err, pki.ErrValidity):
 		return remedyValidity
-	case strings.Contains(err.Error(), "remote error: tls:"):
+	case libtext.TLSAlert(err):
 		return remedyTLSAlert
 	case strings.Contains(err.Error(), outbound.Setting):
 		return remedyProxy
@@ -153,7 +154,7 @@ func remedyFor(err error) remedy {
 		return remedyHandshake
 	case strings.Contains(err.Error(), nat64.NoRoute):
 		return remedyIPv4
-	case admin.DNSFailure(err.Error()):
+	case libtext.DNSFailure(err.Error()):
 		return remedyDNS
 	case errno.Mentions(err, syscall.ENETUNREACH), errno.Mentions(err, syscall.EHOSTUNREACH), errno.Mentions(err, syscall.ENETDOWN):
 		return remedyNetwork
