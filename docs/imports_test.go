@@ -11,6 +11,7 @@ import (
 // lower layers. A package under node that is not listed is in the same layer as transport.
 var layers = map[string]int{
 	"pki":                         -1,
+	"proto/reason":                -1,
 	"node/internal/libtext":       -1,
 	"node/internal/allow":         0,
 	"proto/gossippb":              0,

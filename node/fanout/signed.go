@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // MaxProof is the maximum size of a request's proof, in bytes.
@@ -19,9 +20,6 @@ const MaxProof = 4 << 10
 // Those nodes forward the wrapper, but cannot answer the query inside it, so wrapping every query would lose their
 // answers during an upgrade.
 const signed = "g2g.signed"
-
-// refusalPrefix starts the error of an answer from a node that refused to run its handler.
-const refusalPrefix = "refused: "
 
 // ErrUnsigned is the error with which an [Authenticator] refuses a query only because the local
 // handler needs a signature. The node still relays the query.
@@ -135,4 +133,4 @@ func (t task) seenAs(id ID) ID {
 }
 
 // Refusal returns the error with which a handler reports that it refuses a query's sender.
-func Refusal(why error) error { return fmt.Errorf("%s%w", refusalPrefix, why) }
+func Refusal(why error) error { return fmt.Errorf(reason.RefusedFormat, why) }

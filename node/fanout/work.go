@@ -2,11 +2,11 @@ package fanout
 
 import (
 	"context"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // work is the state of one query on one node. Only the goroutine that calls run changes it, except
@@ -216,10 +216,10 @@ func (w *work) takeRelayed(a Answer, from pki.ID) {
 	}
 	rank := relayed
 	m := Member{ID: a.ID, Name: a.Name}
-	switch {
+	switch _, isRefusal := reason.Match(reason.RefusedFormat, a.Error); {
 	case a.ID == from:
 		rank = firsthand
-	case strings.HasPrefix(a.Error, refusalPrefix):
+	case isRefusal:
 		rank = refused
 	}
 	if !w.answers.add(a, rank) {

@@ -4,12 +4,12 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // maxCallers is how many cut-off callers a node chooses its relays for.
@@ -141,9 +141,15 @@ func (rc *reachability) testRelay(now time.Time, l *relayLink) {
 	rc.continueTrial(now, l.trial, 1)
 }
 
+// foundInstead reports whether a response says that the given node answered in place of the expected one.
+func foundInstead(resp *ReachResponse, id pki.ID) bool {
+	args, ok := reason.Match("%s"+reason.WrongNodeFormat, resp.Error) // the error may be wrapped
+	return ok && args[2] == id.String()
+}
+
 // relayTested records the outcome of one request of testRelay. The response is nil if there was none.
 func (rc *reachability) relayTested(now time.Time, t *trial, address string, resp *ReachResponse) {
-	t.reached = resp != nil && strings.HasSuffix(resp.Error, "found "+t.relay.ID.String())
+	t.reached = resp != nil && foundInstead(resp, t.relay.ID)
 	t.slow = t.slow || resp == nil || resp.Slow
 	if !t.reached {
 		rc.continueTrial(now, t, 1) // in order, so that the best address wins

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // registerTimeout bounds a whole registration. Until the token is verified, the gate allows far
@@ -148,7 +149,7 @@ func registrationRefusal(err error, proven bool) error {
 		return status.Error(codes.PermissionDenied, pki.ErrUniform)
 	}
 	// The token is valid, but no decision was reached, so a later attempt may succeed.
-	return status.Error(codes.PermissionDenied, undecidedPrefix+err.Error())
+	return status.Errorf(codes.PermissionDenied, reason.UndecidedFormat, err)
 }
 
 // ready receives the joining node's final member record and dials that node back. A failed dial is reported in the

@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // http2Protocol is the ALPN protocol of every connection (RFC 7301, RFC 9113).
@@ -364,7 +365,7 @@ func (c peerCredentials) verifyMember(open *connection) error {
 		if c.via != "" { // a relay serves the connections that are not for one of its edges
 			return fmt.Errorf("node %s is not connected to this relay", c.expected.Short())
 		}
-		return fmt.Errorf("expected node %s, found %s", c.expected, found) // wire format in a response to Reach
+		return fmt.Errorf(reason.WrongNodeFormat, c.expected, found)
 	}
 	member, err := open.verifyMember(c.source.Trust(), time.Now())
 	if err != nil {

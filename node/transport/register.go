@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // helloTimeout bounds the dial with its handshake, and separately the wait for the welcome, so that
@@ -28,10 +28,6 @@ var ErrRefused = errors.New("refused")
 // ErrUndecided is an ErrRefused for a valid token whose nominator could not be asked. A later
 // attempt may succeed.
 var ErrUndecided = fmt.Errorf("%w", ErrRefused)
-
-// undecidedPrefix starts the text of such a refusal, and of pki.ErrUniform. It is part of the wire
-// protocol.
-const undecidedPrefix = "registration refused: "
 
 // Joining holds the joining node's inputs to a registration.
 type Joining struct {
@@ -180,10 +176,13 @@ func remote(err error) error {
 	switch s.Code() {
 	case codes.PermissionDenied, codes.InvalidArgument, codes.FailedPrecondition:
 		// pki.ErrUniform has the same prefix as an undecided registration, but is a final refusal.
-		if reason, undecided := strings.CutPrefix(s.Message(), undecidedPrefix); undecided && s.Message() != pki.ErrUniform {
-			return fmt.Errorf("register: %w: %s", ErrUndecided, reason)
+		if _, uniform := reason.Match(pki.ErrUniform, s.Message()); uniform {
+			return fmt.Errorf("register: %w: %w", ErrRefused, reason.TokenRejected)
 		}
-		return fmt.Errorf("register: %w: %s", ErrRefused, strings.TrimPrefix(s.Message(), undecidedPrefix))
+		if args, undecided := reason.Match(reason.UndecidedFormat, s.Message()); undecided {
+			return fmt.Errorf("register: %w: %s", ErrUndecided, args[0])
+		}
+		return fmt.Errorf("register: %w: %s", ErrRefused, s.Message())
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted,
 		codes.Canceled, codes.Internal, codes.Unknown: // gRPC also uses these for a connection that broke
 		return markCrowded(fmt.Errorf("register: %w: %s", ErrUnreachable, s.Message()))

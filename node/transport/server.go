@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Connection settings for both directions. They are deliberately not configurable.
@@ -184,7 +185,7 @@ func (c ServerConfig) unknown(_ any, s grpc.ServerStream) error {
 		service, _, _ = strings.Cut(service, "/")
 		c.Calls.LogUnmatched(inflight.Server, inflight.Failure{Service: service, Method: method, Peer: caller.ID, Code: codes.Unimplemented})
 	}
-	return status.Errorf(codes.Unimplemented, "no method %s here", method)
+	return status.Errorf(codes.Unimplemented, reason.NoMethodFormat, method)
 }
 
 // gossipOptions returns the server options that depend on whether the node serves applications.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A request on the control socket is the line "VERB NODE", and the response is the line "ok" or "error TEXT".
@@ -84,14 +85,11 @@ select another, set --dir to its directory or to that of one of its nodes.`,
 }
 
 // errNoTarget means that a name matches no node of the demo.
-var errNoTarget = errors.New("no node")
+var errNoTarget = fmt.Errorf(reason.NoDemoNodeFormat, "")
 
 // The control socket answers "ok" or "error MESSAGE". For errNoTarget, a line with noTargetCode
-// follows. Older releases neither send nor read that line, and expect the message to start with legacyNoTarget.
-const (
-	noTargetCode   = "NOT_FOUND"
-	legacyNoTarget = "no node"
-)
+// follows. Older releases neither send nor read that line, and match the message instead.
+const noTargetCode = "NOT_FOUND"
 
 // actOn asks the demo whose control socket is at path to apply an action to the named nodes.
 func actOn(ctx context.Context, path, verb, name string) error {
@@ -118,10 +116,12 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	code, _ := lines.ReadString('\n') // the second line is optional
 	answer = strings.TrimSpace(answer)
 
-	switch text, failed := strings.CutPrefix(answer, "error "); {
+	text, failed := strings.CutPrefix(answer, "error ")
+	_, legacyNoTarget := reason.Match(reason.NoDemoNodeFormat, text)
+	switch {
 	case answer == "ok":
 		return nil
-	case failed && (strings.TrimSpace(code) == noTargetCode || strings.HasPrefix(text, legacyNoTarget)):
+	case failed && (strings.TrimSpace(code) == noTargetCode || legacyNoTarget):
 		return &cli.Failure{Why: errors.New(text), Hint: "specify node-N, region-N or all", Code: cli.ExitNobody}
 	case failed:
 		return fmt.Errorf("%s %s: %s", verb, name, text)

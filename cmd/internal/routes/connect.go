@@ -22,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // hangupGrace is how long the command runs after SIGHUP, which ssh sends without waiting for its last
@@ -113,23 +114,21 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	return err
 }
 
-// What a tunnel's status says if one of its nodes stops. See inflight.ProviderStopping.
-const (
-	providerStopping = "the provider is stopping"
-	callerStopping   = "this node is stopping"
-)
-
 // explainLoss returns the error for a tunnel to the provider of check that has become unavailable.
 func explainLoss(ctx context.Context, node *api.Client, check health.Check, cause error) error {
 	// A provider's status is missing if it was queued behind data, or if the provider is older. Its leave then shows the stop.
 	p, err := node.Picture(ctx)
 	left := slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == check.Provider && peer.State == api.StateLeft })
 
+	message := status.Convert(cause).Message()
+	_, providerStopping := reason.Match(reason.ProviderStoppingFormat, message)
+	_, callerStopping := reason.Match(reason.CallerStoppingFormat, message)
+
 	var which string
-	switch message := status.Convert(cause).Message(); {
-	case message == providerStopping, left:
+	switch {
+	case providerStopping, left:
 		which = "the node " + cmp.Or(check.Name, check.Provider)
-	case message == callerStopping, hasStopped(err):
+	case callerStopping, hasStopped(err):
 		which = "the local node"
 	default:
 		return fmt.Errorf("lost the connection to %s or to its relay: %w", check.Name, cause)

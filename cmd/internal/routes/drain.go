@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // providerSearchTime limits the search for other providers beyond the node's view, which only serves a warning.
@@ -196,8 +196,10 @@ func (r drainRequest) save(ctx context.Context, a *cli.App, before api.Picture) 
 		}
 		return config.EditRules(config.Route, func(p config.Passage) bool { return slices.Contains(change.selected, p) }, changed...)
 	})
-	if errors.Is(err, local.ErrRejected) && strings.Contains(err.Error(), "unknown") && strings.Contains(err.Error(), "drain") {
-		err = api.TooOld("draining routes, so " + config.FileName + " was left as it was")
+	if errors.Is(err, local.ErrRejected) {
+		if _, tooOld := reason.Match(reason.UnknownDrainFormat, err.Error()); tooOld {
+			err = api.TooOld("draining routes, so " + config.FileName + " was left as it was")
+		}
 	}
 	return change, err
 }

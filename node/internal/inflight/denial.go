@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Grants is the request header in which a caller presents the grants that give it its roles.
@@ -87,9 +88,9 @@ func (r *Rule) denial(m allow.Member) *status.Status {
 	case errors.Is(err, allow.ErrUnsynchronized):
 		code, text = codes.Unavailable, fmt.Sprintf("%s: %v", r.service, err)
 	case errors.Is(err, allow.ErrEvictedID):
-		return status.Newf(code, "%s: node %s is in the allow list, but its ID is evicted", r.service, m.ID)
+		return status.Newf(code, reason.DeniedFormat, r.service, m.ID, "in the allow list, but its ID is evicted")
 	case r.side == Server:
-		text = fmt.Sprintf("%s: node %s is not in the provider's allow list%s", r.service, m.ID, list.Accepts())
+		text = fmt.Sprintf(reason.DeniedFormat, r.service, m.ID, "not in the provider's allow list"+list.Accepts())
 	case m.ID.IsZero():
 		return status.Newf(code, "forward %s: the allow list is empty", r.service)
 	default:

@@ -2,11 +2,12 @@ package inflight
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // announceTime is how long callers have to learn of a drain before it refuses calls that they may be unable to repeat
@@ -43,14 +44,12 @@ func (r *Rule) drainRefuses(ctx context.Context, method string) bool {
 // SentSeveralRequests records that the call was a stream of requests. Only the goroutine that calls [Call.End] may call it.
 func (c *Call) SentSeveralRequests() { c.severalRequests = true }
 
-const drainingSuffix = " is draining"
-
 func (r *Rule) errDraining() error {
-	return status.Error(codes.Unavailable, "route "+r.service+drainingSuffix)
+	return status.Errorf(codes.Unavailable, reason.DrainingFormat, r.service)
 }
 
 // IsDraining reports whether err is the refusal of a route that is draining.
 func IsDraining(err error) bool {
-	message := status.Convert(err).Message()
-	return strings.HasPrefix(message, "route ") && strings.HasSuffix(message, drainingSuffix)
+	_, draining := reason.Match(reason.DrainingFormat, status.Convert(err).Message())
+	return draining
 }

@@ -6,12 +6,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // The statuses of the calls that a stopping node ends. g2g connect recognizes them by their text, which is wire format.
 var (
-	ProviderStopping = status.New(codes.Unavailable, "the provider is stopping")
-	CallerStopping   = status.New(codes.Unavailable, "this node is stopping")
+	ProviderStopping = status.New(codes.Unavailable, reason.ProviderStoppingFormat)
+	CallerStopping   = status.New(codes.Unavailable, reason.CallerStoppingFormat)
 )
 
 // SetStreams records how many HTTP/2 streams a local client has open. A stream outlives its call until the client has

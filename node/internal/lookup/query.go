@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Query runs a query, and implements its RequireAnswers. A query's result does not say which members
@@ -124,8 +124,8 @@ func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Re
 
 	// A successful answer settles a member. A failed one replaces its reason.
 	for _, a := range r.Answers {
-		switch {
-		case strings.HasPrefix(a.Error, "refused: "): // see fanout.Refusal
+		switch _, refused := reason.Match(reason.RefusedFormat, a.Error); {
+		case refused:
 			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
 		case a.Error != "":
 			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}

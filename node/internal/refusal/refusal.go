@@ -6,13 +6,13 @@ package refusal
 import (
 	"cmp"
 	"errors"
-	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Reason says why a node is not accepted as a member. Its values are wire format.
@@ -35,11 +35,11 @@ const (
 // Status returns a status error. If cause is a membership refusal, the status carries its reason.
 func Status(code codes.Code, message string, cause error) error {
 	s := status.New(code, message)
-	reason, detail := Of(cause)
-	if reason == None {
+	why, detail := Of(cause)
+	if why == None {
 		return s.Err()
 	}
-	info := &errdetails.ErrorInfo{Domain: domain, Reason: string(reason), Metadata: map[string]string{detailKey: detail}}
+	info := &errdetails.ErrorInfo{Domain: domain, Reason: string(why), Metadata: map[string]string{detailKey: detail}}
 	if detailed, err := s.WithDetails(info); err == nil { // fails for invalid UTF-8
 		s = detailed
 	}
@@ -48,7 +48,7 @@ func Status(code codes.Code, message string, cause error) error {
 
 // Of returns the reason for a membership refusal and an explanation for people. The error may be
 // local, or a status from another node, and it may be wrapped.
-func Of(err error) (reason Reason, detail string) {
+func Of(err error) (why Reason, detail string) {
 	if e, ok := errors.AsType[*pki.Eviction](err); ok {
 		if e.Ended != 0 {
 			return Expired, e.Error()
@@ -67,20 +67,6 @@ func Of(err error) (reason Reason, detail string) {
 			return Reason(info.GetReason()), cmp.Or(info.GetMetadata()[detailKey], s.Message())
 		}
 	}
-	return ofLegacyMessage(s.Message())
-}
-
-// ofLegacyMessage recognizes the refusals of released nodes, which send no status details. Those
-// nodes look for the same strings in the refusals they receive, so the strings are wire format.
-func ofLegacyMessage(message string) (Reason, string) {
-	_, detail, found := strings.Cut(message, "not a member of this network: ")
-	switch {
-	case !found:
-		return None, ""
-	case strings.Contains(detail, "evicted"):
-		return Evicted, detail
-	case strings.Contains(detail, "membership ended"):
-		return Expired, detail
-	}
-	return NotMember, detail
+	legacy, detail := reason.OfRefusal(s.Message())
+	return Reason(legacy), detail
 }

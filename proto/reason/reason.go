@@ -1,0 +1,42 @@
+// Package reason says why an operation failed, so that no other package decides from the wording of a message.
+// This package is not meant for programs to import.
+//
+// A [Code] travels in the chain of an error within a process, and in a field or a status detail over the admin API.
+// released.go holds the phrases that released versions send or match instead. The package must stay pure, because the
+// state machine imports it.
+package reason
+
+import "errors"
+
+// A Code is a reason that changes what a node or a command does or advises. Its value is part of the admin API. It is
+// also an error, which its producer returns or wraps. A failure without such a reason has the empty Code.
+type Code string
+
+// Why the backend of a route fails.
+const (
+	NotServing     Code = "not_serving"
+	CheckTimeout   Code = "check_timeout"
+	ConnectTimeout Code = "connect_timeout"
+	NotGRPC        Code = "not_grpc" // it accepts connections, but closes them or answers in another protocol
+)
+
+// Why a forward fails, where the cause of its check does not say enough.
+const (
+	MissingTags   Code = "missing_tags"   // the service has providers, but the selector matches none
+	OtherServices Code = "other_services" // the clients of its port call only services that it does not carry
+)
+
+// Why a dial or a request fails.
+const (
+	Proxy         Code = "proxy"          // the outbound proxy has failed, or may be needed
+	NoIPv4        Code = "no_ipv4"        // neither a route nor NAT64 leads to an IPv4 address
+	NAT64         Code = "nat64"          // the dial has failed although this machine has a NAT64 gateway
+	TokenRejected Code = "token_rejected" // by a member that does not say why
+	Stopped       Code = "stopped"        // the local node
+)
+
+// Of returns the first Code that err wraps, or "".
+func Of(err error) Code {
+	code, _ := errors.AsType[Code](err)
+	return code
+}

@@ -1,0 +1,104 @@
+package reason
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Released nodes and commands send or match every phrase in this file, so none of them may change.
+
+// The formats of messages that have no [Code]. Their producers pass them to package fmt, and their readers to [Match].
+const (
+	// Between nodes.
+	RefusedFormat   = "refused: %w"                // the answer of a node that did not run a query's handler
+	WrongNodeFormat = "expected node %s, found %s" // in a response to Reach
+	UndecidedFormat = "registration refused: %s"   // a later attempt may succeed, unless the whole is pki.ErrUniform
+	DeniedFormat    = "%s: node %s is %s"          // the service, the caller, and how it relates to the allow list
+	DrainingFormat  = "route %s is draining"
+	NoMethodFormat  = "no method %s here"
+	TooLargeFormat  = "%s; raise proxy.max_message on both nodes, and check the backend's own limit"
+
+	// The statuses that end a tunnel, which g2g connect receives unchanged.
+	ProviderStoppingFormat = "the provider is stopping"
+	CallerStoppingFormat   = "this node is stopping"
+
+	// To commands, which read these only if the other process is too old to send more.
+	IsolatedFormat      = "cannot reach any peer: %s; %s" // an event, with the last error and the advice
+	OtherProtocolFormat = "it provides the service with another protocol: %s"
+	UnknownDrainFormat  = "%sunknown%sdrain%s" // a node that cannot drain has rejected the setting
+	NoDemoNodeFormat    = "no node%s"
+)
+
+// phrases holds the text of each Code, and the fragments that identify it in the message of a released node.
+var phrases = map[Code]struct {
+	text      string
+	fragments []string
+}{
+	NotServing:     {"the backend reports NOT_SERVING", []string{"NOT_SERVING"}},
+	CheckTimeout:   {"the health check timed out", []string{"health check timed out"}},
+	ConnectTimeout: {"the connection attempt timed out", []string{"timed out"}}, // so test for CheckTimeout first
+	NotGRPC:        {"the backend sent no HTTP/2 server preface", []string{"server preface", "write: broken pipe", "write: connection reset"}},
+	MissingTags:    {"members provide the service, but none has the tags", []string{"none has the tags"}},
+	OtherServices:  {"the port has received only calls to other services", []string{"calls to other services"}},
+	Proxy:          {"outbound.proxy", []string{"outbound.proxy"}},
+	NoIPv4:         {"this machine has no IPv4 route", []string{"no IPv4 route"}},
+	NAT64:          {"NAT64", []string{"through NAT64", "only for public addresses"}},
+	TokenRejected:  {"the token is not accepted here", []string{"the token is not accepted here"}},
+	Stopped:        {"the node is stopped", []string{"the node is stopped"}},
+}
+
+// Error returns the phrase by which released commands recognize c.
+func (c Code) Error() string { return cmp.Or(phrases[c].text, string(c)) }
+
+// Explains reports whether c is the reason for a failure that came with the given code and message. The message counts
+// only without a code, which is how released nodes send it.
+func (c Code) Explains(sent Code, message string) bool {
+	if sent != "" {
+		return sent == c
+	}
+	return slices.ContainsFunc(phrases[c].fragments, func(fragment string) bool { return strings.Contains(message, fragment) })
+}
+
+// Match reports whether a whole message has one of the formats above, and returns the text in place of each verb. If
+// that is ambiguous, the earlier verb gets the longer text.
+func Match(format, message string) (args []string, ok bool) {
+	literals := strings.Split(strings.ReplaceAll(format, "%w", "%s"), "%s")
+	last := len(literals) - 1
+	if last == 0 {
+		return nil, message == format
+	}
+
+	rest, hasPrefix := strings.CutPrefix(message, literals[0])
+	rest, hasSuffix := strings.CutSuffix(rest, literals[last])
+	if !hasPrefix || !hasSuffix {
+		return nil, false
+	}
+
+	args = make([]string, last)
+	for i := last - 1; i > 0; i-- {
+		at := strings.LastIndex(rest, literals[i])
+		if at < 0 {
+			return nil, false
+		}
+		args[i] = rest[at+len(literals[i]):]
+		rest = rest[:at]
+	}
+	args[0] = rest
+	return args, true
+}
+
+// OfRefusal returns the reason and the detail that a membership refusal without status details would have in them, or ""
+// for any other message. Package pki, which imports no other package, produces these phrases.
+func OfRefusal(message string) (reason, detail string) {
+	_, detail, found := strings.Cut(message, "not a member of this network: ")
+	switch {
+	case !found:
+		return "", ""
+	case strings.Contains(detail, "evicted"):
+		return "EVICTED", detail
+	case strings.Contains(detail, "membership ended"):
+		return "MEMBERSHIP_EXPIRED", detail
+	}
+	return "NOT_MEMBER", detail
+}
