@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
@@ -38,6 +39,9 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 		n.self.Member().Registry.CloseAll()
 		founder.kill()
 		nw.advance(5 * time.Minute)
+		finding := admin.Findings(n.adminSnapshot())[0]
+		expectErrorContains(t, errors.New(finding.GetLastError()), "network is unreachable")
+		expectErrorContains(t, errors.New(finding.GetAdvice()), "check this machine's network connection")
 		linkDown.Store(false)
 		nw.advance(5 * time.Minute)
 		founder.start()

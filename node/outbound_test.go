@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 const proxyAddress = "10.0.8.1:3128"
@@ -154,6 +155,13 @@ func TestWrongProxyShowsAtOnce(t *testing.T) {
 		n.reload(n.cfg)
 		nw.waitFor(30*time.Second, "a finding blames the proxy", func() bool {
 			return strings.Contains(strings.Join(n.findings(), "\n"), "check the proxy and the setting outbound.proxy: cannot connect")
+		})
+		if got := n.adminSnapshot().Dials[vm.ID()].Failures; len(got) == 0 || got[0].Reason != reason.Proxy {
+			t.Errorf("got the dial failures %v, want the proxy as their reason", got)
+		}
+		nw.waitFor(30*time.Second, "a call keeps the reason of its dial", func() bool {
+			_, err := n.self.Ping(nw.t.Context(), vm.ID())
+			return errors.Is(err, reason.Proxy)
 		})
 	})
 }

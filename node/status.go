@@ -50,6 +50,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 	p.Gossip = &s
 	p.Leaf = n.self.Leaf().Claims
 	p.Leaves = map[pki.ID]pki.LeafClaims{}
+	n.dialer.Describe(&p)
 	n.relays.Describe(m, &p)
 	for _, peer := range s.Peers {
 		if leaf, ok := m.Registry.Leaf(peer.ID); ok {

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/access"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Errors that a node returns, usually wrapped with more detail. Test for them with [errors.Is]. An
@@ -167,6 +168,10 @@ type Picture struct {
 	Dials           map[pki.ID]Dials          // the latest connection attempts to peers
 
 	DataOverCapacity bool // whether this node and a peer are both full and hold different samples
+
+	DataAdvice      string // what to do about DataError, if that is known
+	IsolationError  string // why the node reaches no peer, once it has warned of that
+	IsolationAdvice string // what to do about IsolationError
 }
 
 // Relaying describes a node's work as a relay.
@@ -198,6 +203,7 @@ type DialFailure struct {
 	Relayed bool // Address belongs to one of the peer's relays
 	Error   string
 	At      time.Time
+	Reason  reason.Code
 }
 
 // A RuleRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.

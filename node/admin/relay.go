@@ -71,7 +71,7 @@ func dialFailuresOf(failures []DialFailure) (out []*adminpb.DialFailure) {
 func dialFailureOf(f DialFailure) *adminpb.DialFailure {
 	return &adminpb.DialFailure{
 		Address: utf8Of(f.Address), Error: utf8Of(f.Error[:min(len(f.Error), maxDialError)]),
-		Relayed: f.Relayed, TimeMs: unixMillis(f.At),
+		Relayed: f.Relayed, TimeMs: unixMillis(f.At), Reason: string(f.Reason),
 	}
 }
 

@@ -24,7 +24,10 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 	s := &adminpb.Snapshot{TimeMs: unixMillis(p.Now), Self: selfOf(p)}
 	s.Self.Balancers = balancers
 
-	local := health.Local{Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, AwaitsRoles: p.AwaitsRoles}
+	local := health.Local{
+		Stopping: p.Leaving, DiskDelay: p.DiskDelay, DataError: p.DataError, DataAdvice: p.DataAdvice, AwaitsRoles: p.AwaitsRoles,
+		IsolationAdvice: p.IsolationAdvice,
+	}
 	if err := flowctl.Check(); err != nil {
 		local.GRPCError = err.Error()
 	}
@@ -48,6 +51,11 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 
 	s.Self.Findings = health.Diagnose(s, local)
 	s.Self.Diagnosed = true
+	for _, f := range s.GetSelf().GetFindings() {
+		if f.GetKind() == string(health.Isolated) {
+			f.LastError = new(utf8Of(p.IsolationError))
+		}
+	}
 	return fit(s)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -14,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/panics"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/tokens"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // statusCodes maps errors to the codes that callers branch on. The first match wins, because an
@@ -50,17 +52,57 @@ func statusOf(err error) error {
 	}
 	for _, s := range statusCodes {
 		if errors.Is(err, s.is) {
-			return refusal.Status(s.code, err.Error(), err)
+			return withReasons(refusal.Status(s.code, err.Error(), err), err)
 		}
 	}
-	return status.Error(codes.Unknown, err.Error())
+	return withReasons(status.Error(codes.Unknown, err.Error()), err)
+}
+
+// reasonDomain is the domain of a google.rpc.ErrorInfo that holds a [reason.Code]. It differs from that of package
+// refusal, in which released commands take every reason for a membership refusal.
+const reasonDomain = "g2g.admin"
+
+// requestReasons lists the reasons that a status carries. An error can have several, such as one per address.
+var requestReasons = []reason.Code{reason.Proxy, reason.NoIPv4, reason.NAT64, reason.TokenRejected, reason.Stopped}
+
+// withReasons adds the reasons of cause to the details of a status error.
+func withReasons(reply, cause error) error {
+	s := status.Convert(reply)
+	for _, code := range requestReasons {
+		if !errors.Is(cause, code) {
+			continue
+		}
+		if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Domain: reasonDomain, Reason: string(code)}); err == nil {
+			s = detailed
+		}
+	}
+	return s.Err()
+}
+
+// HasReason reports whether code is among the reasons for err. It also works on the status errors that clients of the
+// admin API receive, including those of older nodes.
+func HasReason(err error, code reason.Code) bool {
+	if err == nil {
+		return false
+	}
+
+	sent := reason.Of(err)
+	for _, detail := range status.Convert(err).Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == reasonDomain {
+			sent = reason.Code(info.GetReason())
+		}
+		if sent == code {
+			return true
+		}
+	}
+	return errors.Is(err, code) || code.Explains(sent, err.Error())
 }
 
 // NotMember reports whether a call failed because one node does not accept the other as a member.
 // It also works on the status errors that clients of the admin API receive.
 func NotMember(err error) bool {
-	reason, _ := refusal.Of(err)
-	return reason != refusal.None
+	why, _ := refusal.Of(err)
+	return why != refusal.None
 }
 
 // An invalid is an error that matches ErrInvalid but has its own text.

@@ -104,7 +104,11 @@ func applyLayers(errs []error, file Layer, overrides ...Layer) (Loaded, error) {
 			origin, text = s.originOf(v.entry), s.name+strings.TrimPrefix(v.text, v.path)
 		}
 		// The prefix "file" would keep editors from recognizing the position.
-		errs = append(errs, fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), text))
+		err := fmt.Errorf("%s: %s", strings.TrimPrefix(origin, "file "), text)
+		if v.brief != "" {
+			err = entryError{err, v.brief}
+		}
+		errs = append(errs, err)
 	}
 	if len(errs) > 0 {
 		return Loaded{}, errors.Join(truncateErrors(errs)...)

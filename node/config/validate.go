@@ -20,7 +20,17 @@ type violation struct {
 	path  string
 	entry int    // index in a list
 	text  string // begins with the path
+	brief string // only the value and the reason, for an entry of a list; may be empty
 }
+
+// An entryError is a violation by one entry of a list.
+type entryError struct {
+	error
+	brief string
+}
+
+// Brief returns the entry and the reason, without the position and the valid values.
+func (e entryError) Brief() string { return e.brief }
 
 // Validate returns an error if c is invalid. The error has one line per problem, with the setting,
 // its value, the reason and the valid values. Conflicts between settings are checked only if every
@@ -59,7 +69,7 @@ func (k Key) violations(c Config) []violation {
 		case k.Type == Members:
 			what = "members"
 		}
-		return []violation{{k.Path, k.most, fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
+		return []violation{{path: k.Path, entry: k.most, text: fmt.Sprintf("%s: too many %s (%d); valid values: %s", k.Path, what, len(texts), k.Rule)}}
 	}
 
 	var violations []violation
@@ -82,9 +92,15 @@ func (k Key) violation(entry int, text, reason string) violation {
 		name = fmt.Sprintf("%s[%d]", k.Path, entry)
 	}
 	if k.Type == Handlers { // the value and the rule would bury the reason
-		return violation{k.Path, entry, name + ": " + reason}
+		return violation{path: k.Path, entry: entry, text: name + ": " + reason}
 	}
-	return violation{k.Path, entry, fmt.Sprintf("%s = %s: %s; valid values: %s", name, quoted(k.show(text)), reason, k.Rule)}
+
+	brief := quoted(k.show(text)) + ": " + reason
+	v := violation{path: k.Path, entry: entry, text: fmt.Sprintf("%s = %s; valid values: %s", name, brief, k.Rule)}
+	if k.isList() {
+		v.brief = brief
+	}
+	return v
 }
 
 func checkName(text string) string {

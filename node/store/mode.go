@@ -52,7 +52,7 @@ func checkMode(info fs.FileInfo, path string) error {
 	if perm&otherBits == 0 && ofOwnGroup(info) {
 		return nil
 	}
-	return fmt.Errorf("permissions %04o allow access by other users; run chmod 600 %s", perm, path)
+	return remedied{fmt.Errorf("permissions %04o allow access by other users", perm), "run chmod 600 " + path}
 }
 
 // private restricts a new file to its owner before write fills it. Windows ignores the file's mode.

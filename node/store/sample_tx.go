@@ -136,7 +136,7 @@ func (t *sampleTx) publish() {
 	}
 }
 
-var errDetached = errors.New("the file was deleted or moved while the node was running; restart the node")
+var errDetached error = remedied{errors.New("the file was deleted or moved while the node was running"), "restart the node"}
 
 // isInPlace reports whether the open database is still the directory's samples.db. If not, its samples and any change
 // to them are gone at the next start.

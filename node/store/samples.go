@@ -207,7 +207,7 @@ func inFile(err error) error {
 	if !errors.Is(err, ErrDamaged) {
 		return &fileError{error: err}
 	}
-	return &fileError{err, "; " + samplesRemedy}
+	return remedied{&fileError{err}, samplesRemedy}
 }
 
 // samplesRemedy tells an operator how to recover from a damaged samples.db.
@@ -217,18 +217,34 @@ const samplesRemedy = "stop the node and move " + SamplesFile + " out of its dat
 // withoutRemedy removes the remedy from an error about samples that are not a node's yet.
 func withoutRemedy(err error) error {
 	if e, ok := errors.AsType[*fileError](err); ok {
-		return &fileError{error: e.error}
+		return e
 	}
 	return err
 }
 
-type fileError struct {
+// A remedied error ends with what an operator should do about it.
+type remedied struct {
 	error
 	remedy string
 }
 
+func (e remedied) Error() string { return e.error.Error() + "; " + e.remedy }
+func (e remedied) Unwrap() error { return e.error }
+
+// SplitRemedy returns the text of an error from the samples without its remedy, and the remedy if it has one.
+func SplitRemedy(err error) (cause, remedy string) {
+	if e, ok := errors.AsType[remedied](err); ok {
+		return strings.Replace(err.Error(), e.Error(), e.error.Error(), 1), e.remedy
+	}
+	return err.Error(), ""
+}
+
+type fileError struct {
+	error
+}
+
 func (e *fileError) Error() string {
-	return SamplesFile + ": " + strings.ReplaceAll(e.error.Error(), ErrDamaged.Error(), "damaged") + e.remedy
+	return SamplesFile + ": " + strings.ReplaceAll(e.error.Error(), ErrDamaged.Error(), "damaged")
 }
 
 func (e *fileError) Unwrap() error { return e.error }

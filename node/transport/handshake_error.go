@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/errno"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // ErrHandshakeTimeout means that the remote host accepted a TCP connection, but the TLS handshake
@@ -37,9 +38,24 @@ func handshake(ctx context.Context, conn *tls.Conn) error {
 
 // handshakeResult holds the error of the latest connection attempt, if it failed in the handshake.
 // gRPC passes only the text of that error on to callers.
-type handshakeResult struct{ err atomic.Pointer[error] }
+type handshakeResult struct {
+	err        atomic.Pointer[error]
+	dialReason atomic.Pointer[reason.Code] // of an attempt that failed before its handshake; nil if it has none
+}
 
-func (r *handshakeResult) set(err error) { r.err.Store(&err) }
+func (r *handshakeResult) set(err error) {
+	r.err.Store(&err)
+	r.dialReason.Store(nil)
+}
+
+// dialFailed records an attempt that failed before its handshake, so that an earlier error no longer applies. It keeps
+// only the reason, because a dial that was reset must not look like a handshake that was cut off.
+func (r *handshakeResult) dialFailed(err error) {
+	r.set(nil)
+	if code := reason.Of(err); code != "" {
+		r.dialReason.Store(&code)
+	}
+}
 
 func (r *handshakeResult) get() error {
 	if err := r.err.Load(); err != nil {
@@ -50,7 +66,8 @@ func (r *handshakeResult) get() error {
 
 // WithHandshakeError takes the error of a gossip call to a peer. If the handshake with that peer
 // failed, the result also wraps the handshake's error. Its status code stays the same, and so does
-// its text, unless the handshake timed out: a call's own timeout would not say why.
+// its text, unless the handshake timed out: a call's own timeout would not say why. If the dial
+// failed, the result wraps its [reason.Code].
 func (p *Pool) WithHandshakeError(id pki.ID, err error) error {
 	if err == nil || Refused(err) {
 		return err
@@ -63,6 +80,9 @@ func (p *Pool) WithHandshakeError(id pki.ID, err error) error {
 				err = status.Error(status.Code(err), cause.Error())
 			}
 			return &handshakeError{call: err, cause: cause}
+		}
+		if code := peer.conns[forGossip].handshake.dialReason.Load(); code != nil {
+			return &handshakeError{call: err, cause: *code}
 		}
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A routed connection was dialed by one of view.Paths and has not completed its handshake yet.
@@ -119,8 +120,9 @@ type Dials struct {
 
 // A DialFailure is a failed attempt to connect.
 type DialFailure struct {
-	Error string
-	At    time.Time
+	Error  string
+	At     time.Time
+	Reason reason.Code
 }
 
 // dialLog holds the [Dials] of at most MaxLeaves peers.
@@ -162,14 +164,14 @@ func (l *dialLog) forgetFailure(id pki.ID, path string) {
 // failed records that an attempt to connect by path has failed. ctx is the attempt's context, and began is when it
 // started.
 func (l *dialLog) failed(ctx context.Context, id pki.ID, path string, began time.Time, err error) {
-	failure := DialFailure{Error: printable(err.Error()), At: time.Now()}
+	failure := DialFailure{Error: printable(err.Error()), At: time.Now(), Reason: reason.Of(err)}
 	// An attempt is canceled when another path wins. That counts as a failure only if the attempt had nearly all of
 	// dialStagger to succeed.
 	if errors.Is(ctx.Err(), context.Canceled) {
 		if time.Since(began) < dialStagger-dialStagger/5 {
 			return // another path was merely faster
 		}
-		failure.Error = "no response"
+		failure = DialFailure{Error: "no response", At: failure.At}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -326,7 +326,7 @@ func (p *Pool) dial(ctx context.Context, id pki.ID, isGossip bool, l *peerConn, 
 	conn, err := p.connect(ctx, id, address, limit)
 	l.dialEnded(began, address, err)
 	if err != nil {
-		l.handshake.set(nil) // this attempt failed before its handshake, so an earlier error no longer applies
+		l.handshake.dialFailed(err)
 		return nil, err
 	}
 

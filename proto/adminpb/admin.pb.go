@@ -1154,6 +1154,7 @@ type DialFailure struct {
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	Relayed       bool                   `protobuf:"varint,3,opt,name=relayed,proto3" json:"relayed,omitempty"`             // True if the address belongs to one of the member's relays.
 	TimeMs        int64                  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds; 0 if unknown.
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                // "proxy", "no_ipv4" or "nat64"; empty for any other error, and from older nodes.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1216,6 +1217,13 @@ func (x *DialFailure) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *DialFailure) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // ProxyRule is a route or a forward that is in effect.
 type ProxyRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1249,6 +1257,9 @@ type ProxyRule struct {
 	// Of at least ten calls that ended in about the last 30 s, over half had an error other than a cancellation.
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	MemberAddress bool `protobuf:"varint,22,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"` // A TCP route connects to its backend from the caller's Peer.member_address.
+	// Classifies error: "not_serving", "check_timeout", "connect_timeout" or "not_grpc". It is empty for
+	// any other error, and from older nodes.
+	Reason        string `protobuf:"bytes,23,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1437,6 +1448,13 @@ func (x *ProxyRule) GetMemberAddress() bool {
 	return false
 }
 
+func (x *ProxyRule) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Balancer says where the calls of one forward, dialer or Go client go. A stream or a tunnel counts
 // as one call. Recent figures cover about the last ten seconds in which there were calls.
 type Balancer struct {
@@ -1567,9 +1585,13 @@ type PathCheck struct {
 	RolesCommand string `protobuf:"bytes,6,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If a role is missing, the command that grants it.
 	// With the cause "unreachable" or "relay": only new connections fail. The provider has passed the
 	// same test over the connection that the forward already has, which also carries new calls.
-	OpenWorks     bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OpenWorks bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
+	// Refines the cause: "missing_tags" for "no_provider", or "other_services" for "protocol". It is empty
+	// otherwise, and from older nodes.
+	Reason          string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	OfferedProtocol string `protobuf:"bytes,9,opt,name=offered_protocol,json=offeredProtocol,proto3" json:"offered_protocol,omitempty"` // With the cause "protocol", that of the provider. Older nodes omit it.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PathCheck) Reset() {
@@ -1649,6 +1671,20 @@ func (x *PathCheck) GetOpenWorks() bool {
 		return x.OpenWorks
 	}
 	return false
+}
+
+func (x *PathCheck) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *PathCheck) GetOfferedProtocol() string {
+	if x != nil {
+		return x.OfferedProtocol
+	}
+	return ""
 }
 
 // ConnectRequest holds bytes for the service. Only the first message has service and allow.
@@ -2020,13 +2056,15 @@ func (x *MethodCalls) GetCalls() uint64 {
 
 // Finding is a problem that a node has detected.
 type Finding struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // For example, "stalled" or "partitioned".
-	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // "warning" or "error".
-	Summary       string                 `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`   // A few words that name the problem.
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`     // The evidence.
-	Advice        string                 `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`     // What to do about it.
-	Unready       bool                   `protobuf:"varint,6,opt,name=unready,proto3" json:"unready,omitempty"`  // True if the problem makes the node fail its readiness check.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Kind     string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`         // For example, "stalled" or "partitioned".
+	Severity string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // "warning" or "error".
+	Summary  string                 `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`   // A few words that name the problem.
+	Detail   string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`     // The evidence.
+	Advice   string                 `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`     // What to do about it.
+	Unready  bool                   `protobuf:"varint,6,opt,name=unready,proto3" json:"unready,omitempty"`  // True if the problem makes the node fail its readiness check.
+	// For "isolated", the error that the advice rests on; empty until the node has chosen one. Older nodes omit it.
+	LastError     *string `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3,oneof" json:"last_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2101,6 +2139,13 @@ func (x *Finding) GetUnready() bool {
 		return x.Unready
 	}
 	return false
+}
+
+func (x *Finding) GetLastError() string {
+	if x != nil && x.LastError != nil {
+		return *x.LastError
+	}
+	return ""
 }
 
 // Group is a latency group: a set of peers with similar RTTs from this node.
@@ -9372,12 +9417,13 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\x04R\x05limit\x12\x1b\n" +
 	"\twaited_ms\x18\x06 \x01(\x03R\bwaitedMs\x12\x1c\n" +
 	"\tthrottled\x18\a \x01(\bR\tthrottled\x12\x12\n" +
-	"\x04full\x18\b \x01(\bR\x04full\"p\n" +
+	"\x04full\x18\b \x01(\bR\x04full\"\x88\x01\n" +
 	"\vDialFailure\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
 	"\arelayed\x18\x03 \x01(\bR\arelayed\x12\x17\n" +
-	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\"\xef\x04\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\x87\x05\n" +
 	"\tProxyRule\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x18\n" +
@@ -9402,7 +9448,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05local\x18\x13 \x01(\bR\x05local\x12\x14\n" +
 	"\x05drain\x18\x14 \x01(\bR\x05drain\x12#\n" +
 	"\rmostly_errors\x18\x15 \x01(\bR\fmostlyErrors\x12%\n" +
-	"\x0emember_address\x18\x16 \x01(\bR\rmemberAddress\"\xa3\x05\n" +
+	"\x0emember_address\x18\x16 \x01(\bR\rmemberAddress\x12\x16\n" +
+	"\x06reason\x18\x17 \x01(\tR\x06reason\"\xa3\x05\n" +
 	"\bBalancer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04pick\x18\x02 \x01(\tR\x04pick\x12\x14\n" +
@@ -9430,7 +9477,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"error_rate\x18\t \x01(\x01R\terrorRate\x121\n" +
 	"\x06errors\x18\n" +
 	" \x03(\v2\x19.g2g.admin.v1.MethodCallsR\x06errors\x12#\n" +
-	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xde\x01\n" +
+	"\rmostly_errors\x18\v \x01(\bR\fmostlyErrors\"\xa1\x02\n" +
 	"\tPathCheck\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1f\n" +
@@ -9440,7 +9487,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12#\n" +
 	"\rroles_command\x18\x06 \x01(\tR\frolesCommand\x12\x1d\n" +
 	"\n" +
-	"open_works\x18\a \x01(\bR\topenWorks\"T\n" +
+	"open_works\x18\a \x01(\bR\topenWorks\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\x12)\n" +
+	"\x10offered_protocol\x18\t \x01(\tR\x0fofferedProtocol\"T\n" +
 	"\x0eConnectRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x12\n" +
@@ -9468,14 +9517,17 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vMethodCalls\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x14\n" +
-	"\x05calls\x18\x03 \x01(\x04R\x05calls\"\x9d\x01\n" +
+	"\x05calls\x18\x03 \x01(\x04R\x05calls\"\xd0\x01\n" +
 	"\aFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x18\n" +
 	"\asummary\x18\x03 \x01(\tR\asummary\x12\x16\n" +
 	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06advice\x18\x05 \x01(\tR\x06advice\x12\x18\n" +
-	"\aunready\x18\x06 \x01(\bR\aunready\"j\n" +
+	"\aunready\x18\x06 \x01(\bR\aunready\x12\"\n" +
+	"\n" +
+	"last_error\x18\a \x01(\tH\x00R\tlastError\x88\x01\x01B\r\n" +
+	"\v_last_error\"j\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06letter\x18\x01 \x01(\tR\x06letter\x12\x19\n" +
 	"\blabel_ms\x18\x02 \x01(\x01R\alabelMs\x12.\n" +
@@ -10437,6 +10489,7 @@ func file_adminpb_admin_proto_init() {
 	if File_adminpb_admin_proto != nil {
 		return
 	}
+	file_adminpb_admin_proto_msgTypes[18].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[23].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[25].OneofWrappers = []any{}
 	file_adminpb_admin_proto_msgTypes[36].OneofWrappers = []any{}

@@ -97,7 +97,7 @@ const (
 type Local struct {
 	Stopping     bool
 	StallLimit   time.Duration // heartbeat age above which the node is stalled; 0 if unknown
-	DataError    string        // why the samples cannot be read, followed by "; " and the remedy if there is one
+	DataError    string        // why the samples cannot be read
 	InboundError string        // why peers cannot connect to the node
 	GRPCError    string        // what is degraded by the version of grpc-go
 	Connecting   bool          // the node has just started, and probably needs a relay that it does not have yet
@@ -108,6 +108,9 @@ type Local struct {
 	// Missing holds, in its field Peers, the members that went silent together and have not returned.
 	// It outlasts their listing as dead, and is nil if there are none.
 	Missing *Loss
+
+	DataAdvice      string // what to do about DataError, if that is known
+	IsolationAdvice string // what to do about reaching no peer, once the node has warned of that
 }
 
 // Of returns the findings that the node reported in s. If the node's version does not report
@@ -205,8 +208,7 @@ func (d *diagnosis) heartbeat() {
 	const advice = `if signature.source is "application", check that the application is running and publishing; ` +
 		"otherwise, check the node's log and CPU limit"
 	if d.local.DataError != "" {
-		cause, remedy, _ := strings.Cut(d.local.DataError, "; ")
-		d.add(Stalled, cause, cmp.Or(remedy, "check the disk and the node's log"))
+		d.add(Stalled, d.local.DataError, cmp.Or(d.local.DataAdvice, "check the disk and the node's log"))
 		return
 	}
 	limit := d.local.StallLimit
@@ -253,7 +255,7 @@ func (d *diagnosis) peers() {
 		if alive > 0 {
 			hint += "; peers behind NAT need a reachable member with relay.offer enabled"
 		}
-		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), d.orProxy(hint))
+		d.add(Isolated, fmt.Sprintf("%s known, %d alive", peerCount(known), alive), d.orProxy(cmp.Or(d.local.IsolationAdvice, hint)))
 	case loss.Majority:
 		d.add(Partitioned, loss.text(), advice)
 	case loss.Outage():

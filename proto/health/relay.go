@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // EnableRelayAdvice explains how to let a node whose relay.use is empty take relays.
@@ -59,7 +60,7 @@ func (d *diagnosis) orProxy(advice string) string {
 			}
 		}
 	}
-	if strings.HasPrefix(latest.GetError(), "outbound.proxy") {
+	if reason.Proxy.Explains(reason.Code(latest.GetReason()), latest.GetError()) {
 		return "check the proxy and the setting " + latest.GetError()
 	}
 	return advice

@@ -14,7 +14,7 @@ const (
 	RefusedFormat   = "refused: %w"                // the answer of a node that did not run a query's handler
 	WrongNodeFormat = "expected node %s, found %s" // in a response to Reach
 	UndecidedFormat = "registration refused: %s"   // a later attempt may succeed, unless the whole is pki.ErrUniform
-	DeniedFormat    = "%s: node %s is %s"          // the service, the caller, and how it relates to the allow list
+	DeniedFormat    = "%s: node %s"                // the service, then the caller's ID and how it relates to the allow list
 	DrainingFormat  = "route %s is draining"
 	NoMethodFormat  = "no method %s here"
 	TooLargeFormat  = "%s; raise proxy.max_message on both nodes, and check the backend's own limit"
@@ -24,7 +24,7 @@ const (
 	CallerStoppingFormat   = "this node is stopping"
 
 	// To commands, which read these only if the other process is too old to send more.
-	IsolatedFormat      = "cannot reach any peer: %s; %s" // an event, with the last error and the advice
+	IsolatedFormat      = "cannot reach any peer: %s; %s" // an event; see [OfIsolation]
 	OtherProtocolFormat = "it provides the service with another protocol: %s"
 	UnknownDrainFormat  = "%sunknown%sdrain%s" // a node that cannot drain has rejected the setting
 	NoDemoNodeFormat    = "no node%s"
@@ -101,4 +101,14 @@ func OfRefusal(message string) (reason, detail string) {
 		return "MEMBERSHIP_EXPIRED", detail
 	}
 	return "NOT_MEMBER", detail
+}
+
+// OfIsolation returns the last error and the advice in the detail of an isolated event, or "" if it reports a recovery.
+// It ignores the words before the colon of [IsolatedFormat], which differ between releases.
+func OfIsolation(detail string) (cause, advice string) {
+	_, rest, _ := strings.Cut(detail, ": ")
+	if args, ok := Match("%s; %s", rest); ok {
+		return args[0], args[1]
+	}
+	return "", ""
 }

@@ -58,7 +58,7 @@ func FetchServing(ctx context.Context, a *cli.App, service string) (Picture, err
 // TooOld returns the error for a feature that the running node lacks.
 func TooOld(feature string) error {
 	return &cli.Failure{
-		Why: errors.New("the running node does not support " + feature), Hint: restartAdvice,
+		Why: errors.New("the running node does not support " + feature), Hint: restartAdvice, Outdated: true,
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -49,13 +48,18 @@ func (c *Client) Explain(ctx context.Context, err error) error {
 		return nil
 	}
 	f := cli.Explain(err)
-	if f.Mute || strings.Contains(f.Hint, restartAdvice) || !slices.Contains([]int{cli.ExitFailed, cli.ExitUsage, cli.ExitNobody}, f.Code) {
+	if f.Mute || f.Outdated || !slices.Contains([]int{cli.ExitFailed, cli.ExitUsage, cli.ExitNobody}, f.Code) {
 		return err
 	}
 	advice := c.Outdated(ctx)
 	if advice == "" {
 		return err
 	}
-	f.Hint = strings.TrimPrefix(f.Hint+"; "+advice, "; ")
+
+	if f.Hint != "" {
+		f.Hint += "; "
+	}
+	f.Hint += advice
+	f.Outdated = true
 	return &f
 }

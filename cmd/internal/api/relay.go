@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // RelayView is a member that passes connections on to another member.
@@ -55,6 +56,8 @@ type DialFailureView struct {
 	Relayed bool       `json:"relayed"` // the address belongs to one of the member's relays
 	Error   string     `json:"error"`
 	Time    *time.Time `json:"time"`
+
+	Reason reason.Code `json:"-"`
 }
 
 // RelayNames returns the name of each relay.
@@ -115,7 +118,9 @@ func relayOf(r *adminpb.Relay) RelayView {
 }
 
 func dialFailureOf(f *adminpb.DialFailure) DialFailureView {
-	return DialFailureView{Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs())}
+	return DialFailureView{
+		Address: f.GetAddress(), Relayed: f.GetRelayed(), Error: f.GetError(), Time: atMilli(f.GetTimeMs()), Reason: reason.Code(f.GetReason()),
+	}
 }
 
 // RelayedOnlyBy returns the names of the members that depend entirely on the nodes in ids: they are not in ids

@@ -103,6 +103,9 @@ type FindingView struct {
 	Unready  bool        `json:"unready"`
 	Message  string      `json:"message"`
 	Advice   string      `json:"advice"`
+
+	Detail    string  `json:"-"` // Message without the summary
+	LastError *string `json:"-"` // see Finding in admin.proto
 }
 
 // PeerCounts counts the server-mode peers by state.
@@ -307,7 +310,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 func findingOf(f *adminpb.Finding) FindingView {
 	return FindingView{
 		Kind: health.Kind(f.GetKind()), Severity: f.GetSeverity(), Unready: f.GetUnready(),
-		Message: health.Text(f), Advice: f.GetAdvice(),
+		Message: health.Text(f), Advice: f.GetAdvice(), Detail: f.GetDetail(), LastError: f.LastError,
 	}
 }
 

@@ -57,6 +57,8 @@ type Failure struct {
 	Code  int    // if 0, CodeOf(Why) applies
 	Usage bool   // the usage line is shown too
 	Mute  bool   // nothing is printed
+
+	Outdated bool // the hint already says to restart the node with this version
 }
 
 func (f *Failure) Error() string {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -108,7 +107,9 @@ func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 		return config.Loaded{}, &Failure{Why: denied, Code: ExitFailed}
 	}
 	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
-	if lastValid, _ := readConfig(dir, store.LastConfigFile); len(lastValid) > 0 && strings.Contains(err.Error(), config.FileName) {
+	_, fileErr := config.LoadFile(filepath.Join(dir, config.FileName))
+	fileIsInvalid := fileErr != nil && !errors.Is(fileErr, fs.ErrNotExist)
+	if lastValid, _ := readConfig(dir, store.LastConfigFile); len(lastValid) > 0 && fileIsInvalid {
 		f.Hint += "; the last valid file is " + ShellWord(filepath.Join(dir, store.LastConfigFile))
 	}
 	if _, errWithoutFlags := config.Load(dir, a.Getenv, nil); errWithoutFlags == nil {

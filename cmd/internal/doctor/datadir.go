@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -48,8 +47,7 @@ func (d *doctor) dataDir() bool {
 func (d *doctor) disk(writeErr error) {
 	switch warning := store.SyncWarning(d.dir); {
 	case writeErr == nil && warning != "":
-		what, hint, _ := strings.Cut(warning, "; ")
-		d.warn("disk", hint, "%s", what)
+		d.warn("disk", "stop the node and move its data directory", "%s", warning)
 	case writeErr == nil:
 		d.ok("disk", "the data directory is writable")
 	case errors.Is(writeErr, fs.ErrPermission):

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // checkOf names the check under which each kind of finding is listed. The default is "node".
@@ -29,7 +29,7 @@ func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture)
 			found.Hint = "join a network with g2g join" + d.a.AtDir(d.dir)
 		}
 		if f.Kind == health.Isolated {
-			explainIsolation(ctx, node, &found)
+			explainIsolation(ctx, node, f, &found)
 		}
 		if f.Kind == health.DiskFailing { // replaces the result of doctor's own test write
 			d.found = slices.DeleteFunc(d.found, func(old Finding) bool { return old.Check == found.Check })
@@ -43,21 +43,31 @@ func (d *doctor) reported(check string) bool {
 	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Check == check })
 }
 
-// explainIsolation adds the cause and the advice from the node's latest isolated event to f.
-func explainIsolation(ctx context.Context, node *api.Client, f *Finding) {
-	original := f.What
-	const defaultHint = "check that this machine is online and can reach its peers' gossip ports; " +
-		"run g2g doctor again in 15 seconds for a more specific diagnosis"
-	f.Hint = defaultHint
+// explainIsolation adds the cause of an isolation and the advice for it to found.
+func explainIsolation(ctx context.Context, node *api.Client, f api.FindingView, found *Finding) {
+	var cause string
+	if f.LastError != nil {
+		cause = *f.LastError
+	} else {
+		cause, found.Hint = isolationFromEvents(ctx, node)
+	}
+
+	if cause == "" {
+		found.Hint = "check that this machine is online and can reach its peers' gossip ports; " +
+			"run g2g doctor again in 15 seconds for a more specific diagnosis"
+		return
+	}
+	found.What += "; last error: " + cause
+}
+
+// isolationFromEvents returns what the latest isolated event says, for a node that is too old to put that in its finding.
+func isolationFromEvents(ctx context.Context, node *api.Client) (cause, advice string) {
+	var latest string                                            // which may report a recovery
 	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // the events check reports a failure
-		if e.Kind != "isolated" {
-			return nil
-		}
-		f.What, f.Hint = original, defaultHint // discard an earlier cause, in case this event reports a recovery
-		if i := strings.LastIndex(e.Detail, "; "); i >= 0 {
-			_, cause, _ := strings.Cut(e.Detail[:i], ": ") // the detail is "summary: cause; advice"
-			f.What, f.Hint = original+"; last error: "+cause, e.Detail[i+2:]
+		if e.Kind == "isolated" {
+			latest = e.Detail
 		}
 		return nil
 	})
+	return reason.OfIsolation(latest)
 }

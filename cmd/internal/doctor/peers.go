@@ -16,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 const (
@@ -144,7 +145,7 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	for _, peer := range servers[:min(len(servers), maxPinged)] {
 		hint := "check that the peer is running and that this machine can connect to " + peer.DialTargets()
 		for _, f := range peer.DialFailures {
-			hint = adviceFor(f.Error, hint)
+			hint = adviceFor(f.Reason, f.Error, hint)
 		}
 		if peer.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
@@ -162,10 +163,10 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 	}
 }
 
-// adviceFor returns the advice for a dial that failed with the given message: the DNS advice if a lookup failed,
-// and otherwise fallback.
-func adviceFor(failure, fallback string) string {
-	if strings.Contains(failure, "no IPv4 route") {
+// adviceFor returns the advice for a dial that failed with the given reason and message, or fallback if they call for
+// nothing specific.
+func adviceFor(code reason.Code, failure, fallback string) string {
+	if reason.NoIPv4.Explains(code, failure) {
 		return "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers, " +
 			"or have the peer advertise an IPv6 address"
 	}
@@ -269,7 +270,11 @@ func (d *doctor) pingPeers(ctx context.Context, node *api.Client, peers []api.Pe
 		if notMember[i] {
 			hint = "one node does not accept the other as a member; run g2g status and g2g peers --evicted on both"
 		}
-		d.warn("peers", adviceFor(err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
+		var code reason.Code
+		if admin.HasReason(err, reason.NoIPv4) {
+			code = reason.NoIPv4
+		}
+		d.warn("peers", adviceFor(code, err.Error(), hint), "ping to %s failed: %s", peers[i].Name, cli.Reason(err))
 	}
 
 	if len(responsive) > 0 {
@@ -301,7 +306,7 @@ func (d *doctor) services(ctx context.Context, node *api.Client) {
 	}
 	for _, s := range services {
 		if s.Error != "" {
-			d.warn("services", adviceFor(s.Error, "check that the address leads to a running member")+
+			d.warn("services", adviceFor("", s.Error, "check that the address leads to a running member")+
 				", or remove the address with g2g seeds remove or from the configuration",
 				"cannot reach a member at seed address %s: %s", s.Address, s.Error)
 		}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -111,7 +110,7 @@ func (d *doctor) databases(ctx context.Context) error {
 	}
 	// Skip a permission error if the file checks have reported its cause.
 	if err := dir.Samples().Verify(ctx); err != nil && (!errors.Is(err, fs.ErrPermission) || !d.reported("files")) {
-		what, hint, _ := strings.Cut(err.Error(), "; ")
+		what, hint := store.SplitRemedy(err)
 		d.problem("files", hint, "%s", what)
 	}
 	_, err = dir.Load()

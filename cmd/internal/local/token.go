@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -15,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // TokenView holds the contents of a token, without its secret.
@@ -112,12 +112,6 @@ func StartFailure(err error) error {
 	return err
 }
 
-// lacksIPv4 reports whether the text of a join's error says that this machine has neither an IPv4 route nor NAT64.
-func lacksIPv4(text string) bool {
-	hasGateway := strings.Contains(text, "through NAT64") || strings.Contains(text, "only for public addresses")
-	return strings.Contains(text, "no IPv4 route") && !hasGateway
-}
-
 // JoinFailure adds a hint to the error of a failed join.
 func JoinFailure(err error) error {
 	f := cli.Explain(err)
@@ -126,10 +120,10 @@ func JoinFailure(err error) error {
 	}
 
 	switch {
-	case f.Code == cli.ExitUnreachable && strings.Contains(err.Error(), "outbound.proxy"): // the admin socket keeps only the text
+	case f.Code == cli.ExitUnreachable && admin.HasReason(err, reason.Proxy):
 		f.Hint = "check that the member is running; if this machine needs a proxy, check outbound.proxy " +
 			"(--outbound-proxy URL or env), and that the proxy allows that port"
-	case f.Code == cli.ExitUnreachable && lacksIPv4(err.Error()):
+	case f.Code == cli.ExitUnreachable && admin.HasReason(err, reason.NoIPv4) && !admin.HasReason(err, reason.NAT64):
 		f.Hint = "connect this machine to a network with IPv4, or with NAT64 and its DNS64 servers; " +
 			"or give a running member that advertises an IPv6 address with --at [ADDRESS]:PORT"
 	case f.Code == cli.ExitUnreachable && admin.DNSFailure(err.Error()):
@@ -139,7 +133,7 @@ func JoinFailure(err error) error {
 			"or try another member with --at HOST:PORT"
 	case f.Code == cli.ExitRefused:
 		f.Hint = "run g2g nominate on an existing member to issue a new token"
-		if strings.Contains(err.Error(), pki.ErrUniform) { // an unauthenticated client is not given the reason
+		if admin.HasReason(err, reason.TokenRejected) { // an unauthenticated client is not given the reason
 			f.Hint = "check that the token's issuer is running, or " + f.Hint
 		}
 	case cli.HasNetwork(err):

@@ -99,7 +99,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	isolationSymptoms := []health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}
 	if isolation >= 0 && slices.Contains(isolationSymptoms, check.Cause) {
 		f := p.Self.Status.Findings[isolation]
-		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, strings.TrimPrefix(f.Message, "the node is isolated: ")), Hint: f.Advice, Code: cli.ExitUnreachable}
+		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, f.Detail), Hint: f.Advice, Code: cli.ExitUnreachable}
 	}
 	if check.Cause != "" {
 		return connectFailure(p, check, service, peer)

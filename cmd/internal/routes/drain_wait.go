@@ -13,7 +13,9 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // announceTime is how long a draining gRPC route still accepts the calls that a caller may be unable to repeat elsewhere.
@@ -116,7 +118,7 @@ func carriesGRPC(r api.RouteView) bool { return r.Protocol != config.ProtocolTCP
 // hasStopped reports whether a request failed because the node has stopped. Its socket outlives it briefly, and then
 // answers with an error that has no code of its own.
 func hasStopped(err error) bool {
-	return status.Code(err) == codes.Unavailable || strings.HasSuffix(status.Convert(err).Message(), "the node is stopped")
+	return status.Code(err) == codes.Unavailable || admin.HasReason(err, reason.Stopped)
 }
 
 // callsLeft lists the calls and connections in flight by service, or returns "" if there are none.

@@ -305,6 +305,12 @@ func rulesFor(
 	return rules, nil
 }
 
+// An entryError is package config's error for one invalid rule.
+type entryError interface {
+	error
+	Brief() string
+}
+
 // editRules applies the edit that plan makes for the file, and prints who gains or loses access. It
 // returns those changes, and whether a running node has put them into effect.
 func editRules(
@@ -335,9 +341,8 @@ func editRules(
 	if err != nil {
 		// The edit conflicts with another rule. Keep only the reason, because the position in the error refers to
 		// a file that was never written.
-		text, _, _ := strings.Cut(err.Error(), "; valid values:")
-		if _, rule, ok := strings.Cut(text, "] = "); ok {
-			err = errors.New(rule)
+		if conflict, ok := errors.AsType[entryError](err); ok {
+			err = errors.New(conflict.Brief())
 		}
 		return nil, false, local.Unchanged(err)
 	}

@@ -88,9 +88,9 @@ func (r *Rule) denial(m allow.Member) *status.Status {
 	case errors.Is(err, allow.ErrUnsynchronized):
 		code, text = codes.Unavailable, fmt.Sprintf("%s: %v", r.service, err)
 	case errors.Is(err, allow.ErrEvictedID):
-		return status.Newf(code, reason.DeniedFormat, r.service, m.ID, "in the allow list, but its ID is evicted")
+		return status.Newf(code, reason.DeniedFormat, r.service, m.ID.String()+" is in the allow list, but its ID is evicted")
 	case r.side == Server:
-		text = fmt.Sprintf(reason.DeniedFormat, r.service, m.ID, "not in the provider's allow list"+list.Accepts())
+		text = fmt.Sprintf(reason.DeniedFormat, r.service, m.ID.String()+" is not in the provider's allow list"+list.Accepts())
 	case m.ID.IsZero():
 		return status.Newf(code, "forward %s: the allow list is empty", r.service)
 	default:

@@ -17,10 +17,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/errno"
+	"github.com/g2g-net/g2g/proto/reason"
 )
-
-// NoRoute is in the text of every error of [Translator.Translate], because gRPC and the admin socket keep only the text.
-const NoRoute = "this machine has no IPv4 route"
 
 const (
 	// discoveryName has only IPv4 addresses, so a DNS64 server synthesizes its IPv6 ones. The final dot turns off the
@@ -33,11 +31,11 @@ const (
 )
 
 // ErrPending means that a dial ran out of time before the lookup of the prefix had ended.
-var ErrPending = errors.New(NoRoute + ", and DNS has not yet named a NAT64 gateway")
+var ErrPending = fmt.Errorf("%w, and DNS has not yet named a NAT64 gateway", reason.NoIPv4)
 
 var (
-	errNoGateway = errors.New(NoRoute + ", and DNS names no NAT64 gateway")
-	errNotGlobal = errors.New(NoRoute + ", and its NAT64 gateway is only for public addresses")
+	errNoGateway = fmt.Errorf("%w, and DNS names no NAT64 gateway", reason.NoIPv4)
+	errNotGlobal = fmt.Errorf("%w, and its %w gateway is only for public addresses", reason.NoIPv4, reason.NAT64)
 
 	// noRouteErrors are how Linux, macOS, the BSDs and Windows fail a dial for which they have no route or source address.
 	noRouteErrors = []syscall.Errno{syscall.ENETUNREACH, syscall.EHOSTUNREACH, syscall.EADDRNOTAVAIL, syscall.EAFNOSUPPORT}
@@ -172,7 +170,7 @@ func (t *Translator) lookUp(n *network) {
 		n.prefixes = prefixesIn(answer)
 		n.err = errNoGateway
 	} else {
-		n.err = fmt.Errorf("%s, and cannot ask DNS for a NAT64 gateway: %s", NoRoute, err.Error())
+		n.err = fmt.Errorf("%w, and cannot ask DNS for a NAT64 gateway: %s", reason.NoIPv4, err.Error())
 	}
 	if err == nil && len(n.prefixes) > 0 {
 		life = prefixLife

@@ -12,11 +12,12 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Errors that package node exports.
 var (
-	ErrStopped    = errors.New("the node is stopped")
+	ErrStopped    = error(reason.Stopped)
 	ErrNoPeer     = errors.New("no such peer")
 	ErrAmbiguous  = errors.New("more than one peer matches")
 	ErrNoPort     = errors.New("member cannot be called")

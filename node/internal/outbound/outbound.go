@@ -24,10 +24,11 @@ import (
 	"golang.org/x/net/proxy"
 
 	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 const (
-	// Setting starts the text of the errors of [Dial], because gRPC keeps only the text.
+	// Setting is the name of the setting that selects a proxy.
 	Setting         = "outbound.proxy"
 	fromEnvironment = "env"    // the setting's value that selects the proxy variables
 	maxReply        = 16 << 10 // bytes in the header of an HTTP proxy's response
@@ -110,7 +111,7 @@ func InUse(setting string) bool {
 // CheckEnvironment returns an error if a setting selects a proxy variable that is not valid.
 func CheckEnvironment(setting string) error {
 	if _, err := parse(Variable()); err != nil && setting == fromEnvironment && Variable() != "" {
-		return fmt.Errorf("%s is env, but HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is invalid: %w", Setting, err)
+		return fmt.Errorf("%w is env, but HTTPS_PROXY, ALL_PROXY or HTTP_PROXY is invalid: %w", reason.Proxy, err)
 	}
 	return nil
 }
@@ -137,7 +138,7 @@ func getenv(names ...string) (value string) {
 func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, error), via *url.URL, address string) (net.Conn, error) {
 	raw, err := dial(ctx, via.Host)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w to %s: %s", Setting, ErrDown, via.Host, err.Error())
+		return nil, fmt.Errorf("%w: %w to %s: %s", reason.Proxy, ErrDown, via.Host, err.Error())
 	}
 	request := requestSOCKS
 	if via.Scheme == "http" {
@@ -150,7 +151,7 @@ func Dial(ctx context.Context, dial func(context.Context, string) (net.Conn, err
 	}
 	if err != nil {
 		_ = raw.Close()
-		failure := fmt.Errorf("%s: %s did not connect to %s: %s", Setting, via.Host, address, err.Error())
+		failure := fmt.Errorf("%w: %s did not connect to %s: %s", reason.Proxy, via.Host, address, err.Error())
 		if LoginFailed(err) {
 			return nil, loginError{failure}
 		}

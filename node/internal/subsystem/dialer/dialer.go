@@ -81,6 +81,7 @@ type Dialer struct {
 	// Owned by the event loop.
 	addresses ownAddresses
 	isolated  isolation
+	warning   atomic.Pointer[isolation] // isolated as of its latest warning, for other goroutines; nil if there is none
 }
 
 // New returns a Dialer. It starts no goroutines.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
 	"syscall"
 	"time"
 
@@ -12,12 +11,11 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/errno"
 	"github.com/g2g-net/g2g/node/internal/libtext"
-	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
-	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // isolatedFor is how long a node reaches no peer before it warns. Restarting all peers takes less.
@@ -42,8 +40,8 @@ const (
 
 const clockAdvice = "check this machine's clock and keep it synchronized with NTP"
 
-// advice is the text of each remedy. g2g doctor splits the event's detail as "summary: cause;
-// advice", so the text must not contain a semicolon.
+// advice is the text of each remedy. Released versions of g2g doctor split the event's detail at its last
+// semicolon, so the text must not contain one.
 var advice = [remedyCount]string{
 	remedyEvicted:  "if the eviction was a mistake, run g2g vouch on the node that evicted this one",
 	remedyExpired:  "restart this node with a newer standing token: g2g serve --join @FILE",
@@ -101,6 +99,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 	state := &d.isolated
 	if !machine.Isolated() {
 		if state.reported != "" {
+			d.warning.Store(nil)
 			d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Info, Detail: "reconnected to a peer"})
 		}
 		*state = isolation{}
@@ -130,29 +129,38 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 
 	if text := advice[state.remedy]; text != state.reported {
 		state.reported = text
+		d.warning.Store(new(*state))
 		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
-			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", state.why, text)})
+			Detail: fmt.Sprintf(reason.IsolatedFormat, state.why, text)})
 	}
 	state.why = ""
+}
+
+// Describe adds to a snapshot why the node reaches no peer, once it has warned of that. It is safe for concurrent use.
+func (d *Dialer) Describe(p *admin.Picture) {
+	if warning := d.warning.Load(); warning != nil {
+		p.IsolationError = warning.why
+		p.IsolationAdvice = warning.reported
+	}
 }
 
 // remedyFor returns the advice that fits the error of a failed call.
 func remedyFor(err error) remedy {
 	// gRPC keeps only the text of errors from the socket and from crypto/tls.
-	switch reason, _ := refusal.Of(err); {
-	case reason == refusal.Evicted:
+	switch refused, _ := refusal.Of(err); {
+	case refused == refusal.Evicted:
 		return remedyEvicted
-	case reason == refusal.Expired:
+	case refused == refusal.Expired:
 		return remedyExpired
 	case errors.Is(err, pki.ErrValidity):
 		return remedyValidity
 	case libtext.TLSAlert(err):
 		return remedyTLSAlert
-	case strings.Contains(err.Error(), outbound.Setting):
+	case admin.HasReason(err, reason.Proxy):
 		return remedyProxy
 	case errors.Is(err, transport.ErrHandshakeTimeout):
 		return remedyHandshake
-	case strings.Contains(err.Error(), nat64.NoRoute):
+	case admin.HasReason(err, reason.NoIPv4):
 		return remedyIPv4
 	case libtext.DNSFailure(err.Error()):
 		return remedyDNS

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // connectTranslated connects to an IPv4 address through NAT64, after a dial of the address itself has failed with
@@ -23,7 +24,7 @@ func (d *Dialer) connectTranslated(ctx context.Context, to netip.AddrPort, dialE
 	addresses := lists.Map(translated, func(ip netip.Addr) string { return netip.AddrPortFrom(ip, to.Port()).String() })
 	conn, err := dialFirst(ctx, addresses, d.connectIP)
 	if err != nil {
-		return nil, fmt.Errorf("dial %s through NAT64: %w", to, err)
+		return nil, fmt.Errorf("dial %s through %w: %w", to, reason.NAT64, err)
 	}
 	return conn, nil
 }

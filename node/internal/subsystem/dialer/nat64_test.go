@@ -2,6 +2,7 @@ package dialer
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/membership"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // An ipv6Host is a mock network without IPv4 routes, on which every IPv6 address refuses connections.
@@ -67,9 +69,15 @@ func TestDialsGoThroughNAT64(t *testing.T) {
 	if want := "dial 192.0.2.33:7401 through NAT64: "; !strings.HasPrefix(err.Error(), want) { // commands match this text
 		t.Errorf("got %q, want the prefix %q", err, want)
 	}
+	if got := reason.Of(err); got != reason.NAT64 {
+		t.Errorf("%v: got the reason %q, want NAT64", err, string(got))
+	}
 
 	_, err = h.Dial(t.Context(), "10.0.0.1:7401")
 	h.expectDials(t, "a private address")
+	if !errors.Is(err, reason.NoIPv4) || !errors.Is(err, reason.NAT64) {
+		t.Errorf("got %v, want the reasons NoIPv4 and NAT64", err)
+	}
 	if got := remedyFor(err); got != remedyIPv4 {
 		t.Errorf("%v: got the advice %q, want %q", err, advice[got], advice[remedyIPv4])
 	}

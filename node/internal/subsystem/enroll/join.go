@@ -16,13 +16,13 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/membership"
-	"github.com/g2g-net/g2g/node/internal/nat64"
 	"github.com/g2g-net/g2g/node/internal/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/outbound"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // JoinTimeout limits one call to Join, across all of the token's addresses.
@@ -277,7 +277,7 @@ func (e *Enroller) joinOnce(
 	err := errors.Join(errs...)
 	if !errors.Is(err, transport.ErrOtherNetwork) && (errors.Is(err, transport.ErrUnreachable) || ctx.Err() != nil) {
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
-			err = fmt.Errorf("%w (the proxy in the environment applies only if %s is env)", err, outbound.Setting)
+			err = fmt.Errorf("%w (the proxy in the environment applies only if %w is env)", err, reason.Proxy)
 		}
 		return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(err, admin.ErrUnreachable))
 	}
@@ -321,8 +321,8 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 
 	advice := "this node is isolated until you " + exposeAdvice(out.Acceptor)
 	switch {
-	case !dialedBack && strings.Contains(err.Error(), nat64.NoRoute):
-		advice = nat64.NoRoute + ", so this node is isolated until its network has IPv4 or NAT64, or gossip.advertise on " +
+	case !dialedBack && errors.Is(err, reason.NoIPv4):
+		advice = reason.NoIPv4.Error() + ", so this node is isolated until its network has IPv4 or NAT64, or gossip.advertise on " +
 			out.Acceptor.Name + " includes an IPv6 address that leads to that port"
 	case dialedBack && e.Settings().Relay.Offer:
 		advice = "members that can connect to this node will use it as their relay; for a direct path, " + exposeAdvice(out.Acceptor)

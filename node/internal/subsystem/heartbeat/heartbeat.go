@@ -44,7 +44,7 @@ type Config struct {
 type Publisher struct {
 	Config
 	scanned atomic.Pointer[signature.Signature] // from the last scan of the samples; nil during one
-	failure atomic.Pointer[string]              // why the last scan failed; nil if it did not
+	failure atomic.Pointer[error]               // why the last scan failed; nil if it did not
 }
 
 // New returns a Publisher. It starts no goroutines.
@@ -158,15 +158,15 @@ func (p *Publisher) recordScan(err error) {
 		return
 	}
 	why := err.Error()
-	if last := p.failure.Swap(&why); last == nil || *last != why {
+	if last := p.failure.Swap(&err); last == nil || (*last).Error() != why {
 		p.Events.Emit(gossip.Notice{Kind: gossip.KindDisk, Severity: gossip.Error, Detail: "cannot publish heartbeats: " + why})
 	}
 }
 
 // Describe adds to a snapshot why the samples cannot be read.
 func (p *Publisher) Describe(picture *admin.Picture) {
-	if why := p.failure.Load(); why != nil {
-		picture.DataError = *why
+	if err := p.failure.Load(); err != nil {
+		picture.DataError, picture.DataAdvice = store.SplitRemedy(*err)
 	}
 }
 

@@ -316,7 +316,7 @@ func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 				dials.Via, dials.Reason = address, history.Outcome.Reason()
 			}
 			if f, failed := history.Failures[path]; failed {
-				dials.Failures = append(dials.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At})
+				dials.Failures = append(dials.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At, Reason: f.Reason})
 			}
 		}
 		p.Dials[peer.ID] = dials
