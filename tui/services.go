@@ -26,8 +26,6 @@ type service struct {
 	balancer       *adminpb.Balancer    // see prefers; nil if all are idle
 	stats          serviceStats
 	methods        []*methodStats // the worst first
-
-	knownPeers int // that offer it, including those that have left
 }
 
 type provider struct {
@@ -67,7 +65,7 @@ func servicesOf(s *snapshot) []*service {
 	for _, f := range self.GetForwards() {
 		svc := findOrAdd(f.GetService(), f.GetProtocol())
 		svc.forwards = append(svc.forwards, f)
-		svc.checks = append(svc.checks, health.ChecksOf(self.GetId(), f)...)
+		svc.checks = append(svc.checks, health.ChecksIn(s.Snapshot, f)...)
 	}
 
 	for _, r := range self.GetRoutes() {
@@ -85,14 +83,6 @@ func servicesOf(s *snapshot) []*service {
 	for _, p := range slices.DeleteFunc(slices.Clone(s.GetPeers()), gone) {
 		for _, o := range health.Offers(p) {
 			findOrAdd(o.GetService(), o.GetProtocol()).addProvider(p, o)
-		}
-	}
-
-	for _, p := range s.GetPeers() {
-		for _, o := range health.Offers(p) {
-			if svc := byName[o.GetService()]; svc != nil {
-				svc.knownPeers++
-			}
 		}
 	}
 

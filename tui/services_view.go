@@ -355,18 +355,10 @@ func (svc *service) routeField() field {
 // failureFields explains why this node's route or forwards for a service fail, and what to do.
 func (svc *service) failureFields() (fields []field) {
 	if text := svc.route.GetError(); text != "" && !svc.route.GetDrain() {
-		fix := "start the backend or correct its address"
-		if strings.Contains(text, "timed out") || strings.Contains(text, "NOT_SERVING") {
-			fix = "the backend may be hung, overloaded or not ready; check its log"
-		}
-		fields = append(fields, textField("error", bad, text), textField("fix", plain, fix))
+		fields = append(fields, textField("error", bad, text), textField("fix", plain, health.BackendAdvice(svc.route)))
 	}
 	if len(svc.checks) > 0 {
 		check := svc.checks[0]
-		// Allowing an excluded provider could merge two installations, if another one is intended.
-		if check.Cause == health.CauseExcluded && svc.knownPeers > 1 {
-			check.Advice = "start the intended provider if it is down; otherwise run g2g why --service " + svc.name
-		}
 		fields = append(fields, textField("error", bad, check.String()), textField("fix", plain, check.Advice))
 	} else if svc.stranded() && len(svc.names(provider.available)) > 0 {
 		fields = append(fields, textField("error", bad, "the forward's tags, protocol or allow list exclude every other provider"))

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A Rule is a route or forward in effect.
@@ -41,6 +42,8 @@ type Rule struct {
 
 	// MostlyErrors is true if over half of at least ten recent calls ended with an error other than a cancellation.
 	MostlyErrors bool
+
+	Reason reason.Code // of Error
 }
 
 // ServiceStats counts the calls or tunnels of one service since its first rule was added.
@@ -85,7 +88,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			ProxyProtocol: r.ProxyProtocol, Providers: count(r.Providers), Pick: r.Pick, Wait: r.Wait,
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
-			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress,
+			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress, Reason: string(r.Reason),
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}
@@ -132,7 +135,7 @@ func (s *service) requireForward(ctx context.Context, service string) error {
 func checkOf(c health.Check) *adminpb.PathCheck {
 	return &adminpb.PathCheck{
 		TimeMs: unixMillis(c.Time), Cause: string(c.Cause), ProviderId: c.Provider, ProviderName: c.Name, Message: c.Message,
-		RolesCommand: c.RolesCommand, OpenWorks: c.OpenWorks,
+		RolesCommand: c.RolesCommand, OpenWorks: c.OpenWorks, Reason: string(c.Reason), OfferedProtocol: c.OfferedProtocol,
 	}
 }
 

@@ -116,10 +116,26 @@ type Local struct {
 // Of returns the findings that the node reported in s. If the node's version does not report
 // findings, Of derives those that it can from the rest of the snapshot.
 func Of(s *adminpb.Snapshot) []*adminpb.Finding {
-	if s.GetSelf().GetDiagnosed() {
-		return s.GetSelf().GetFindings()
+	if !s.GetSelf().GetDiagnosed() {
+		return Diagnose(s, Local{})
 	}
-	return Diagnose(s, Local{})
+
+	// Commands derive their advice about a rule from the snapshot, and that of an older node must not contradict it.
+	findings := slices.Clone(s.GetSelf().GetFindings())
+	d := diagnosis{snapshot: s, self: s.GetSelf(), now: time.UnixMilli(s.GetTimeMs())}
+	d.backends()
+	d.forwards(findings)
+	for _, derived := range d.findings {
+		if i := indexOf(findings, Kind(derived.GetKind())); i >= 0 {
+			findings[i] = derived
+		}
+	}
+	return findings
+}
+
+// indexOf returns the index of the finding of a kind, or -1.
+func indexOf(findings []*adminpb.Finding, kind Kind) int {
+	return slices.IndexFunc(findings, func(f *adminpb.Finding) bool { return f.GetKind() == string(kind) })
 }
 
 // Blocking returns the first finding that makes the node unready, or nil if the node is ready.
@@ -151,7 +167,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 		d.peers()
 		d.expiry()
 		d.backends()
-		d.forwards()
+		d.forwards(d.findings)
 		d.throttling()
 	}
 
@@ -276,26 +292,21 @@ func (d *diagnosis) disk() {
 // backends reports the routes whose backend is down, and explains the first. The backend of a draining route may be
 // stopped on purpose.
 func (d *diagnosis) backends() {
-	var services []string
-	var cause string
+	var down []*adminpb.ProxyRule
 	for _, r := range d.self.GetRoutes() {
 		if Down(r) && !r.GetDrain() {
-			services = append(services, r.GetService())
-			cause = cmp.Or(cause, r.GetError())
+			down = append(down, r)
 		}
 	}
-	if len(services) == 0 {
+	if len(down) == 0 {
 		return
 	}
-	detail := services[0] + " (" + cause + ")"
-	if len(services) > 1 {
-		detail += fmt.Sprintf(" and %d more", len(services)-1)
+
+	detail := down[0].GetService() + " (" + down[0].GetError() + ")"
+	if len(down) > 1 {
+		detail += fmt.Sprintf(" and %d more in g2g route list", len(down)-1)
 	}
-	advice := "start the backend or correct its address"
-	if strings.Contains(cause, "timed out") || strings.Contains(cause, "NOT_SERVING") {
-		advice = "the backend may be hung, overloaded or not ready, so check its log and its host"
-	}
-	d.add(Backend, detail, advice+"; g2g route list shows every route")
+	d.add(Backend, detail, BackendAdvice(down[0]))
 }
 
 // expiry warns in the last third of a membership. It also warns in the last ninth of the standing

@@ -4,12 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A Cause says why a forward cannot use a provider. Its value appears in JSON output and in metric labels.
@@ -42,7 +43,9 @@ type Check struct {
 	// OpenWorks means that only new connections fail. The provider passed the test over the forward's open connection.
 	OpenWorks bool `json:"open_works"`
 
-	RolesCommand string `json:"-"` // grants the role that is missing, if one is; part of the advice
+	RolesCommand    string      `json:"-"` // grants the role that is missing, if one is; part of the advice
+	Reason          reason.Code `json:"-"` // refines Cause
+	OfferedProtocol string      `json:"-"` // with CauseProtocol, that of the provider
 }
 
 // String returns the cause, the provider and the message.
@@ -57,15 +60,10 @@ func (c Check) String() string {
 }
 
 // ChecksOf returns the checks of a forward of the node whose ID is self. The first check stands for the forward as a whole.
+// Their advice considers only that forward, so a caller that has a snapshot uses [ChecksIn].
 func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
-	service, _, _ := strings.Cut(forward.GetService(), "?") // without the tags of a selector
 	for _, pb := range forward.GetChecks() {
-		c := Check{
-			Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
-			Name: pb.GetProviderName(), Message: strings.Replace(pb.GetMessage(), service+": node "+self, thisNode, 1),
-			RolesCommand: pb.GetRolesCommand(), OpenWorks: pb.GetOpenWorks(),
-		}
-		checks = append(checks, c)
+		checks = append(checks, checkOf(self, pb))
 	}
 	for i, c := range checks {
 		advice, overridden := c.adviceAmong(self, checks)
@@ -75,6 +73,34 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 		checks[i].Advice = advice
 	}
 	return checks
+}
+
+// checkOf converts a check of the node whose ID is self, and fills in the fields that an older node omits.
+func checkOf(self string, pb *adminpb.PathCheck) Check {
+	c := Check{
+		Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
+		Name: pb.GetProviderName(), Message: pb.GetMessage(), RolesCommand: pb.GetRolesCommand(), OpenWorks: pb.GetOpenWorks(),
+		Reason: reason.Code(pb.GetReason()), OfferedProtocol: pb.GetOfferedProtocol(),
+	}
+
+	switch {
+	case c.Cause == CauseNoProvider && reason.MissingTags.Explains(c.Reason, c.Message):
+		c.Reason = reason.MissingTags
+	case c.Cause == CauseProtocol && reason.OtherServices.Explains(c.Reason, c.Message):
+		c.Reason = reason.OtherServices
+	case c.Cause == CauseProtocol && c.OfferedProtocol == "":
+		if args, ok := reason.Match(reason.OtherProtocolFormat, c.Message); ok {
+			c.OfferedProtocol = args[0]
+		}
+	}
+
+	// A provider's denial names the caller by its ID, which would fill the line.
+	if args, ok := reason.Match(reason.DeniedFormat, c.Message); ok {
+		if rest, isSelf := strings.CutPrefix(args[1], self); isSelf {
+			c.Message = thisNode + rest
+		}
+	}
+	return c
 }
 
 // adviceAmong returns the advice for c if the forward has a provider that works or is only down, and so is probably set
@@ -143,7 +169,7 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	case CauseSocket:
 		return "run g2g reload to create it again"
 	case CauseNoProvider:
-		if strings.Contains(c.Message, "none has the tags") {
+		if c.Reason == reason.MissingTags {
 			return tagAdvice(forward)
 		}
 		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
@@ -151,15 +177,14 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	case CauseExcluded:
 		advice := fmt.Sprintf("%s, run on this node: g2g forward allow %s %s", ifIntended(name), service, cmp.Or(c.Provider, "MEMBER"))
 		if address := forward.GetAddress(); address != "" { // the service's other forwards may be for other installations
-			advice += " --listen " + shellWord(address)
+			advice += " --listen " + text.ShellWord(address)
 		}
 		return advice
 	case CauseProtocol:
-		if c.Provider == "" && strings.Contains(c.Message, "calls to other services") {
+		if c.Reason == reason.OtherServices {
 			return applicationAdvice(forward)
 		}
-		_, offered, _ := strings.Cut(c.Message, ": ") // the forward's node ends the message with the provider's protocol
-		return protocolAdvice(forward, offered, name)
+		return protocolAdvice(forward, c.OfferedProtocol, name)
 	case CauseUnreachable:
 		return fmt.Sprintf("on %s, run g2g doctor; on this node, run g2g why %s", name, c.Provider)
 	case CauseRelay:
@@ -192,7 +217,7 @@ func tagAdvice(forward *adminpb.ProxyRule) string {
 		if unescaped, err := url.QueryUnescape(tag); err == nil {
 			tag = unescaped
 		}
-		tags = append(tags, shellWord(tag))
+		tags = append(tags, text.ShellWord(tag))
 	}
 	return "a selector matches tags, not the names of members: to choose a member, omit the tags and name it in the forward's " +
 		"--allow, or run on the intended provider: g2g tags set --save " + strings.Join(tags, " ")
@@ -202,8 +227,8 @@ func tagAdvice(forward *adminpb.ProxyRule) string {
 func applicationAdvice(forward *adminpb.ProxyRule) string {
 	service, _, _ := strings.Cut(forward.GetService(), "?")
 	flags := "--protocol grpc-app --replace"
-	command := fmt.Sprintf("g2g forward add %s --listen %s %s", shellWord(forward.GetService()), shellWord(forward.GetAddress()), flags)
-	if slices.Equal(forward.GetAllow(), []string{"*"}) { // as a forward without a list reports it
+	command := fmt.Sprintf("g2g forward add %s --listen %s %s", text.ShellWord(forward.GetService()), text.ShellWord(forward.GetAddress()), flags)
+	if mayLackAllowList(forward) {
 		command += " --allow MEMBER"
 	}
 	return fmt.Sprintf("this rule carries only the gRPC service whose full name is %s: add rules for the services that are called, "+
@@ -217,7 +242,7 @@ func localAdvice(forward *adminpb.ProxyRule) string {
 		return "connect to the backend directly, or through a forward with --local; see g2g forward add --help"
 	}
 	return fmt.Sprintf("to use this node's own route, run g2g forward add %s --listen %s --replace --local",
-		shellWord(forward.GetService()), shellWord(forward.GetAddress()))
+		text.ShellWord(forward.GetService()), text.ShellWord(forward.GetAddress()))
 }
 
 // protocolAdvice returns how to make a forward agree with the named provider, which offers another protocol.
@@ -231,37 +256,27 @@ func protocolAdvice(forward *adminpb.ProxyRule, offered, name string) string {
 			"or correct the route on " + name
 	}
 	flags := "--protocol " + offered + " --replace"
-	// Only grpc works without an allow list, and a forward without one reports "*".
-	if forward.GetProtocol() == "grpc" && slices.Equal(forward.GetAllow(), []string{"*"}) {
+	if mayLackAllowList(forward) {
 		flags += " and --allow"
 	}
 	return fmt.Sprintf("on this node, repeat g2g forward add with %s, or correct the route on %s; "+
 		"--replace also deletes any other forward for the service", flags, name)
 }
 
-var bareWord = regexp.MustCompile(`^[\w./:=-]+$`)
-
-// shellWord quotes a selector or an address for a POSIX shell, if it needs that.
-func shellWord(word string) string {
-	if bareWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
 // recentFailure is how long a failed call or test makes its forward a finding. An idle forward
 // affects no caller, and a failure on another node must not keep this node unhealthy indefinitely.
 const recentFailure = time.Minute
 
-// forwards reports the forwards that have failed recently and are still failing, and explains the first.
-func (d *diagnosis) forwards() {
+// forwards reports the forwards that have failed recently and are still failing, and explains the first. known holds
+// the findings about the node itself.
+func (d *diagnosis) forwards(known []*adminpb.Finding) {
 	var failing []Check
 	var detail, advice string
 	for _, f := range d.self.GetForwards() {
-		if checks := ChecksOf(d.self.GetId(), f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
+		if checks := checksIn(d.snapshot, known, f); len(checks) > 0 && d.now.Sub(checks[0].Time) < recentFailure {
 			failing = append(failing, checks[0])
 			detail = cmp.Or(detail, f.GetService()+": "+checks[0].String())
-			advice = cmp.Or(advice, findingAdvice(f, checks[0]))
+			advice = cmp.Or(advice, checks[0].Advice)
 		}
 	}
 	if len(failing) > 1 {
@@ -274,13 +289,4 @@ func (d *diagnosis) forwards() {
 	if !slices.ContainsFunc(failing, func(c Check) bool { return !c.OpenWorks }) {
 		d.findings[len(d.findings)-1].Summary = "a forward cannot reconnect"
 	}
-}
-
-// findingAdvice returns the advice for a failing forward. The failure of a call covers only the providers that are
-// available, so it cannot show that an excluded one should be allowed: the intended one may be down.
-func findingAdvice(forward *adminpb.ProxyRule, c Check) string {
-	if c.Cause == CauseExcluded {
-		return "start the intended provider if it is down; otherwise run g2g why --service " + shellWord(forward.GetService())
-	}
-	return c.Advice
 }

@@ -4,14 +4,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 	mismatch := func(offered string) *adminpb.PathCheck {
-		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", Message: "another protocol: " + offered}
+		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", OfferedProtocol: offered}
 	}
 	otherServices := &adminpb.PathCheck{Cause: string(CauseProtocol), Message: "only calls to other services, such as a.B"}
+	listen := text.ShellWord("[::1]:1")
 	onlySelf := &adminpb.PathCheck{Cause: string(CauseNoProvider), ProviderId: "self"}
 	for _, test := range []struct {
 		service, protocol string
@@ -24,11 +26,11 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		{"db", "tcp", mismatch(""), "the protocol that g2g catalog shows"},
 		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
 		{"db", "grpc-app", &adminpb.PathCheck{Cause: string(CauseDenied), ProviderId: "self", RolesCommand: "x"}, "g2g route allow db self"},
-		{"db", "tcp", &adminpb.PathCheck{Cause: string(CauseExcluded), ProviderId: "peer"}, "g2g forward allow db peer --listen '[::1]:1'"},
+		{"db", "tcp", &adminpb.PathCheck{Cause: string(CauseExcluded), ProviderId: "peer"}, "g2g forward allow db peer --listen " + listen},
 		{"db?name=h2", "tcp", &adminpb.PathCheck{Cause: string(CauseNoProvider), Message: "none has the tags"}, "tags set --save name=h2"},
 		{"db", "grpc", otherServices, "g2g route add db --protocol grpc-app --replace"},
-		{"db", "grpc", otherServices, "g2g forward add db --listen '[::1]:1' --protocol grpc-app --replace --allow MEMBER"},
-		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add 'db?a=1&b=2' --listen '[::1]:1' --replace --local"},
+		{"db", "grpc", otherServices, "g2g forward add db --listen " + listen + " --protocol grpc-app --replace --allow MEMBER"},
+		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add " + text.ShellWord("db?a=1&b=2") + " --listen " + listen + " --replace --local"},
 	} {
 		forward := &adminpb.ProxyRule{
 			Service: test.service, Protocol: test.protocol, Address: "[::1]:1", Allow: []string{"*"}, Checks: []*adminpb.PathCheck{test.check},
@@ -68,7 +70,7 @@ func TestAdviceDoesNotMergeInstallations(t *testing.T) {
 func TestDrainingRouteIsNoFinding(t *testing.T) {
 	route := &adminpb.ProxyRule{Service: "db", Health: Unhealthy, Error: "the health check timed out"}
 	s := &adminpb.Snapshot{Self: &adminpb.Self{Network: "n", Routes: []*adminpb.ProxyRule{route}}}
-	if got := Diagnose(s, Local{}); len(got) != 1 || !strings.Contains(got[0].GetAdvice(), "may be hung") {
+	if got := Diagnose(s, Local{}); len(got) != 1 || !strings.Contains(got[0].GetAdvice(), "if it hangs") {
 		t.Errorf("got %v, want a finding about a backend that may be hung", got)
 	}
 	route.Drain = true
@@ -83,5 +85,14 @@ func TestAdviceForFounderKey(t *testing.T) {
 	got := ChecksOf("self", &adminpb.ProxyRule{Service: "db", Checks: []*adminpb.PathCheck{check}})[0].Advice
 	if want := "run on a server-mode member: " + check.RolesCommand; !strings.HasSuffix(got, want) {
 		t.Errorf("got advice %q, want it to end with %q", got, want)
+	}
+}
+
+// An isolated node that knows no provider blames its isolation, because a provider may well exist.
+func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
+	forward := &adminpb.ProxyRule{Address: "127.0.0.1:0", Checks: []*adminpb.PathCheck{{Cause: string(CauseNoProvider)}}}
+	got := ChecksIn(&adminpb.Snapshot{Self: &adminpb.Self{Isolated: true}}, forward)[0]
+	if !strings.Contains(got.Message, "cannot connect to any member") {
+		t.Errorf("got %+v, want a message that the node cannot connect to any member", got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // The health of a service's backend.
@@ -60,4 +61,40 @@ func OwnOffers(self *adminpb.Self) []*adminpb.Offer {
 		}
 	}
 	return offers
+}
+
+// BackendAdvice returns what to do about a route whose backend fails.
+func BackendAdvice(route *adminpb.ProxyRule) string {
+	is := func(code reason.Code) bool { return code.Explains(reason.Code(route.GetReason()), route.GetError()) }
+	switch {
+	case is(reason.NotServing):
+		return "the backend is running, but reports that it is not ready; check its log"
+	case is(reason.NotGRPC):
+		// A port mapping whose container is down also accepts connections and closes them.
+		return "the backend does not speak plaintext gRPC; if it should, check its address and its log; " + tcpAdvice(route)
+	case is(reason.CheckTimeout):
+		return "the backend does not answer; check its load and its log, and restart it if it hangs"
+	case is(reason.ConnectTimeout):
+		const advice = "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
+		if route.GetProtocol() == "tcp" {
+			return advice
+		}
+		return advice + "; " + tcpAdvice(route) // a server of another protocol may be waiting for more input
+	}
+	return "start the backend or correct its address"
+}
+
+// tcpAdvice returns how to make a gRPC route carry any protocol.
+func tcpAdvice(route *adminpb.ProxyRule) string {
+	advice := "for TLS or a protocol other than gRPC, run g2g route add " + route.GetService() + " --protocol tcp --replace"
+	if mayLackAllowList(route) {
+		advice += " --allow MEMBER"
+	}
+	return advice
+}
+
+// mayLackAllowList reports whether a change of a rule's protocol may need --allow. Only grpc works without an allow
+// list, and a rule without one reports "*".
+func mayLackAllowList(rule *adminpb.ProxyRule) bool {
+	return rule.GetProtocol() == "grpc" && slices.Equal(rule.GetAllow(), []string{"*"})
 }

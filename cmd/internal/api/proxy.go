@@ -7,10 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // RouteView is one row of g2g route list.
@@ -29,6 +32,8 @@ type RouteView struct {
 	Drain         bool     `json:"drain"`
 	Skipped       bool     `json:"skipped,omitempty"` // g2g route drain --all has left it open
 	MostlyErrors  bool     `json:"mostly_errors"`     // over half of at least ten recent calls ended with an error
+
+	rule *adminpb.ProxyRule // nil if the node is too old to report its routes
 }
 
 // Words that tables show in place of a health. JSON output keeps the health.
@@ -51,16 +56,14 @@ func conditionOf(state string, drain, mostlyErrors bool) string {
 }
 
 // BackendAdvice returns what to do about the route's Error.
-func (r RouteView) BackendAdvice() string {
-	switch {
-	case strings.Contains(r.Error, "NOT_SERVING"):
-		return "the backend is running, but reports that it is not ready; check its log"
-	case strings.Contains(r.Error, "health check timed out"):
-		return "the backend does not answer; check its load and its log, and restart it if it hangs"
-	case strings.Contains(r.Error, "timed out"):
-		return "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
-	}
-	return "start the backend or correct its address"
+func (r RouteView) BackendAdvice() string { return health.BackendAdvice(r.rule) }
+
+// Down reports whether the route's backend is known to be down.
+func (r RouteView) Down() bool { return health.Down(r.rule) }
+
+// NotGRPC reports whether the route's backend accepts connections, but does not speak gRPC.
+func (r RouteView) NotGRPC() bool {
+	return reason.NotGRPC.Explains(reason.Code(r.rule.GetReason()), r.Error)
 }
 
 // ForwardView is one row of g2g forward list.
@@ -118,7 +121,7 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 		route := RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
-			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(),
+			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(), rule: r,
 		}
 		for _, stats := range s.GetServiceStats() {
 			if route.Drain && stats.GetService() == route.Service && stats.GetSide() == SideServer {
@@ -130,12 +133,25 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 	return routes
 }
 
-func forwardsOf(s *adminpb.Self) (forwards []ForwardView) {
-	for _, r := range s.GetForwards() {
+// Explain converts the check of a connection to a service that no forward has made.
+func (p Picture) Explain(service string, check *adminpb.PathCheck) health.Check {
+	return health.ChecksIn(p.snapshot, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{check}})[0]
+}
+
+// ForwardsAmong returns the forwards in a result of [Client.CheckService], with advice that considers all forwards of
+// an earlier snapshot. The result itself lists only those that were tested.
+func (p Picture) ForwardsAmong(earlier Picture) []ForwardView {
+	s := proto.CloneOf(p.snapshot)
+	s.Self.Forwards = earlier.snapshot.GetSelf().GetForwards()
+	return forwardsOf(s, p.snapshot.GetSelf().GetForwards())
+}
+
+func forwardsOf(s *adminpb.Snapshot, rules []*adminpb.ProxyRule) (forwards []ForwardView) {
+	for _, r := range rules {
 		forwards = append(forwards, ForwardView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Listen: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			Pick: cmp.Or(r.GetPick(), config.PickNear), Wait: r.GetWait(), Providers: r.GetProviders(), Running: r.GetRunning(),
-			Checks: cli.NonNil(health.ChecksOf(s.GetId(), r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
+			Checks: cli.NonNil(health.ChecksIn(s, r)), Sources: r.GetSources(), SocketMode: r.GetSocketMode(),
 			Balance: r.GetBalance(), Fallback: r.GetFallback(), InUse: r.GetInUse(), Local: r.GetLocal(),
 			MostlyErrors: r.GetMostlyErrors(),
 		})

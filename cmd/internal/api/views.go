@@ -24,6 +24,8 @@ type Picture struct {
 	Order     []PlaceView
 
 	ProvisionalGroups bool
+
+	snapshot *adminpb.Snapshot
 }
 
 type selfView struct {
@@ -257,7 +259,8 @@ func viewsOf[T, V any](list []T, convert func(T) V) []V { return cli.NonNil(cli.
 func PictureOf(s *adminpb.Snapshot) Picture {
 	p := Picture{Taken: time.UnixMilli(s.GetTimeMs()).UTC(), Peers: viewsOf(s.GetPeers(), PeerOf)}
 	p.Self = selfOf(s.GetSelf(), p.Peers)
-	p.keepExclusions()
+	p.snapshot = s
+	p.Self.Forwards = forwardsOf(s, s.GetSelf().GetForwards())
 	findings := health.Of(s)
 	p.Self.Status.Ready = health.Blocking(findings) == nil
 	p.Self.Status.Findings = viewsOf(findings, findingOf)
@@ -284,7 +287,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 		ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),
 		Leaf: cert, Chain: viewsOf(s.GetChain(), linkOf), Converged: s.GetConverged(), Disagree: s.GetDisagree(),
 		PartialView: s.GetPartialView(), RolesState: s.GetRolesState(), DataSync: s.GetDataSync(),
-		HasRules: s.GetHasRules(), Routes: routesOf(s), Forwards: forwardsOf(s), asPeer: selfAsPeer(s),
+		HasRules: s.GetHasRules(), Routes: routesOf(s), asPeer: selfAsPeer(s),
 		Balancers: balancersOf(s, peers), ServiceStats: viewsOf(s.GetServiceStats(), serviceStatsOf),
 		Status: StatusView{
 			ID: s.GetId(), Name: s.GetName(), Network: s.GetNetwork(), NetworkName: s.GetNetworkName(), Mode: s.GetMode(),

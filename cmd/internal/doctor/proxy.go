@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -15,6 +16,13 @@ import (
 // connects to the backends and counts the providers. If the node does not even report its routes and forwards,
 // doctor uses those in the configuration c.
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
+	// The node's finding explains only the first backend that is down, and the others may need another fix.
+	var explained string
+	down := api.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Down() && !r.Drain })
+	if len(down) > 0 && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
+		explained = down[0].Service
+	}
+
 	if tested, err := node.CheckService(ctx, ""); err == nil && p.Self.Status.Evicted == "" {
 		d.found = slices.DeleteFunc(d.found, func(f Finding) bool { return f.Kind == health.Forward }) // the test is newer
 		p = tested
@@ -40,7 +48,7 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 		d.warn("route", "remove the routes, or rejoin with a server-mode token",
 			"routes have no effect because a client-mode node cannot serve calls")
 	} else {
-		d.routes(ctx, routes, caveat)
+		d.routes(ctx, routes, explained, caveat)
 	}
 
 	if p.Self.Status.Evicted == "" { // no peer is available to a non-member
@@ -49,8 +57,8 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 }
 
 // routes reports whether the backend of each route works. It connects to the backends unless the node has just
-// tested them. It appends caveat to each finding that is ok.
-func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat string) {
+// tested them. It appends caveat to each finding that is ok, and skips the service explained while that is unhealthy.
+func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained, caveat string) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 
@@ -61,7 +69,7 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, caveat stri
 		}
 
 		advice := r.BackendAdvice()
-		if r.Health == health.Unhealthy && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
+		if r.Health == health.Unhealthy && r.Service == explained {
 			continue // the node has reported it
 		}
 
@@ -120,8 +128,8 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 			d.warn("forward", "compare g2g forward list with g2g catalog",
 				"the forward's allow list or protocol excludes every provider of %s", f.Service)
 		default:
-			d.warn("forward", "run g2g catalog; to provide the service, run g2g route add on the node next to its backend",
-				"no available peer serves %s", f.Service)
+			missing := p.Explain(f.Service, &adminpb.PathCheck{Cause: string(health.CauseNoProvider)})
+			d.warn("forward", missing.Advice, "no available peer serves %s", f.Service)
 		}
 	}
 }

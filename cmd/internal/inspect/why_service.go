@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A whyServiceView is the JSON output of g2g why SERVICE.
@@ -55,7 +56,7 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		}
 	}
 
-	configured := p.Self.Forwards
+	configured := p
 	if err == nil {
 		p, err = node.CheckService(ctx, service)
 	}
@@ -63,19 +64,19 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		return cmp.Or(noPeer, err)
 	}
 
+	p.Self.Forwards = p.ForwardsAmong(configured)
 	fields, failures := routeFields(p.Self.Routes)
 	for _, f := range p.Self.Forwards {
 		if p.Self.Status.Isolated {
 			blameIsolation(f)
 		}
-		byWildcard := adviseForWildcard(f, configured)
-		adviseToUndo(p, f)
+		byWildcard := standsForWildcard(f, configured.Self.Forwards)
 
 		check, failed := f.Failure()
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
 		unnamed := f.Listen == "" || (byWildcard && !hasRule)
 		// If only the tags match no member, the argument does name a service.
-		meantPeer := noPeer != nil && !strings.Contains(check.Message, "none has the tags")
+		meantPeer := noPeer != nil && check.Reason != reason.MissingTags
 		switch {
 		case unnamed && meantPeer && check.Cause == health.CauseNoProvider:
 			return noPeer
@@ -128,35 +129,22 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + left + " left"},
 				cli.Field{Label: "  undo", Value: "g2g route drain " + r.Service + " --undo"})
 		}
-		if r.Error != "" {
+		if r.NotGRPC() {
+			failures = append(failures, unhealthy("the backend of "+r.Service+" fails its test", r.BackendAdvice()))
+		} else if r.Error != "" {
 			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", r.BackendAdvice()))
 		}
 	}
 	return fields, failures
 }
 
-// adviseToUndo corrects the advice for a forward that cannot use this node's own route because that is draining.
-func adviseToUndo(p api.Picture, f api.ForwardView) {
-	for _, r := range p.Self.Routes {
-		for i, c := range f.Checks {
-			if r.Drain && c.Provider == p.Self.ID && c.Cause == health.CauseBackend {
-				f.Checks[i].Advice = "this node's own route is draining; to accept calls, run g2g route drain " + r.Service + " --undo"
-			}
-		}
-	}
-}
-
-// blameIsolation corrects the checks in which a provider is missing or lacks a role. An isolated node
-// cannot fetch member records or grants, so both may well exist.
+// blameIsolation corrects the step at which a provider that lacks a role fails. An isolated node cannot fetch grants,
+// so the provider may well have the role.
 func blameIsolation(f api.ForwardView) {
 	for i, c := range f.Checks {
 		if c.Cause == health.CauseExcluded && slices.ContainsFunc(f.Allow, api.IsRole) {
-			c.Cause, c.Message = health.CauseUnreachable, "this node cannot connect to any member, so it may not know the provider's roles"
-			c.Advice = "on this node, run g2g doctor; g2g why " + c.Provider + " shows each address and relay that failed"
-		} else if c.Cause == health.CauseNoProvider && f.Listen != "" {
-			c.Message, c.Advice = "this node cannot connect to any member, so it may not know the providers", "on this node, run g2g doctor"
+			f.Checks[i].Cause = health.CauseUnreachable
 		}
-		f.Checks[i] = c
 	}
 }
 
@@ -174,20 +162,10 @@ func hasRuleFor(p api.Picture, service string) bool {
 		slices.ContainsFunc(p.Self.Forwards, func(f api.ForwardView) bool { return strings.HasPrefix(f.Service+"?", service+"?") })
 }
 
-// adviseForWildcard reports whether the tested forward f stands for an HTTP proxy's rule for all services. If so, it
-// corrects the advice that would edit a rule with the service's name, because there is none.
-func adviseForWildcard(f api.ForwardView, configured []api.ForwardView) bool {
+// standsForWildcard reports whether the tested forward f stands for an HTTP proxy's rule for all services.
+func standsForWildcard(f api.ForwardView, configured []api.ForwardView) bool {
 	isConfigured := slices.ContainsFunc(configured, func(c api.ForwardView) bool { return c.Service == f.Service && c.Listen == f.Listen })
-	if f.Protocol != config.ProtocolHTTPProxy || isConfigured {
-		return false
-	}
-	for i, c := range f.Checks {
-		if c.Cause == health.CauseExcluded && strings.Contains(c.Advice, "g2g forward allow") {
-			f.Checks[i].Advice = fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s --listen %s",
-				c.Name, cli.ShellWord("*"), c.Provider, cli.ShellWord(f.Listen))
-		}
-	}
-	return true
+	return f.Protocol == config.ProtocolHTTPProxy && !isConfigured
 }
 
 func unhealthy(why, hint string) error {

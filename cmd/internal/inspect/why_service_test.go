@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
@@ -17,16 +16,5 @@ func TestIsolatedNodeDoesNotBlameARole(t *testing.T) {
 		if f.Checks[0].Cause != want {
 			t.Errorf("with %s in the allow list: got %+v, want cause %q", entry, f.Checks[0], want)
 		}
-	}
-}
-
-// An isolated node that knows no provider blames its isolation, because a provider may well exist.
-func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
-	var f api.ForwardView
-	f.Listen = "127.0.0.1:0"
-	f.Checks = []health.Check{{Cause: health.CauseNoProvider, Message: "no member provides the service"}}
-	blameIsolation(f)
-	if !strings.Contains(f.Checks[0].Message, "cannot connect to any member") {
-		t.Errorf("got %+v, want a message that the node cannot connect to any member", f.Checks[0])
 	}
 }

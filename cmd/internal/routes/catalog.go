@@ -63,7 +63,7 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	if err != nil {
 		return err
 	}
-	blameEviction(a, p)
+	warnOfEviction(a, p)
 
 	members := api.MembersView{Peers: p.Peers, Complete: true}
 	if p.Self.PartialView {

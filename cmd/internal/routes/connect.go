@@ -8,7 +8,6 @@ import (
 	"io"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -68,7 +67,7 @@ it uses the nearest provider, which can be any member.`,
 func connect(ctx context.Context, a *cli.App, node *api.Client, service string, peer []string) error {
 	p, err := node.Picture(ctx)
 	if evicted := p.Self.Status.Evicted; evicted != "" {
-		return &cli.Failure{Why: errors.New("this node is no longer a member: " + evicted), Hint: "run g2g status", Code: cli.ExitRefused}
+		return &cli.Failure{Why: errors.New("this node is no longer a member: " + evicted), Hint: "on this node, run g2g doctor", Code: cli.ExitRefused}
 	}
 
 	request := &adminpb.ConnectRequest{Service: service, Allow: slices.Clone(peer)}
@@ -93,7 +92,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 	}
 
 	// The first reply says which provider the node has reached, or why it reached none.
-	check := health.ChecksOf(p.Self.ID, &adminpb.ProxyRule{Service: service, Checks: []*adminpb.PathCheck{first.GetPath()}})[0]
+	check := p.Explain(service, first.GetPath())
 	// If this node is isolated, that is the real reason why it finds or reaches no provider.
 	isolation := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
 	isolationSymptoms := []health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}
@@ -102,7 +101,7 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return &cli.Failure{Why: fmt.Errorf("%s: this node is isolated: %s", service, f.Detail), Hint: f.Advice, Code: cli.ExitUnreachable}
 	}
 	if check.Cause != "" {
-		return connectFailure(p, check, service, peer)
+		return connectFailure(check, service, peer)
 	}
 
 	if len(peer) == 0 {
@@ -139,7 +138,7 @@ func explainLoss(ctx context.Context, node *api.Client, check health.Check, caus
 }
 
 // connectFailure returns the error for a check that has failed.
-func connectFailure(p api.Picture, c health.Check, service string, peer []string) error {
+func connectFailure(c health.Check, service string, peer []string) error {
 	f := &cli.Failure{Why: fmt.Errorf("%s: %s", service, c), Hint: c.Advice, Code: cli.ExitUnreachable}
 	switch named := len(peer) > 0; {
 	case c.Cause == health.CauseNoProvider && named:
@@ -151,7 +150,7 @@ func connectFailure(p api.Picture, c health.Check, service string, peer []string
 	case c.Cause == health.CauseProtocol:
 		f.Why = fmt.Errorf("%s provides %s over gRPC, not TCP", c.Name, service)
 		f.Hint = "call it through a forward; see g2g forward add"
-		if offersApplication(p, c.Provider, service) {
+		if c.OfferedProtocol == config.ProtocolGRPCApp {
 			f.Why = fmt.Errorf("%s provides %s as a gRPC application, not over TCP", c.Name, service)
 			f.Hint = "call it through a forward; add one with g2g forward add and --protocol grpc-app"
 		}
@@ -160,23 +159,10 @@ func connectFailure(p api.Picture, c health.Check, service string, peer []string
 		f.Why = fmt.Errorf("%s was evicted and has joined again", c.Name)
 		f.Hint = "if you trust it, pass role:NAME or ID@TIME, as in an allow list"
 		f.Code = cli.ExitRefused
-	case c.Cause == health.CauseExcluded: // the intended provider may be down, which one check cannot show
-		f.Hint = "start the intended provider if it is down; otherwise run g2g why --service " + cli.ShellWord(service)
-		f.Code = cli.ExitRefused
-	case c.Cause == health.CauseDenied:
+	case c.Cause == health.CauseExcluded, c.Cause == health.CauseDenied:
 		f.Code = cli.ExitRefused
 	}
 	return f
-}
-
-// offersApplication reports whether a member offers a service, which may have tags, with the protocol grpc-app.
-func offersApplication(p api.Picture, id, service string) bool {
-	name, _, _ := strings.Cut(service, "?")
-	return slices.ContainsFunc(p.Catalog(p.Peers), func(e api.ServiceEntry) bool {
-		return e.Service == name && slices.ContainsFunc(e.Providers, func(v api.ProviderView) bool {
-			return v.ID == id && v.Protocol == config.ProtocolGRPCApp
-		})
-	})
 }
 
 // copyStreams copies between the standard streams and a connection until the connection ends. It then returns

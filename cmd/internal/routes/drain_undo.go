@@ -37,8 +37,7 @@ func reportUndo(ctx context.Context, a *cli.App, node *api.Client, before []conf
 		case errs[i] != nil:
 			a.Warn("the backend of %s was not tested: %s", r.Service, cli.Reason(errs[i]))
 		case r.Error != "":
-			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
-			a.Hint("%s", r.BackendAdvice())
+			warnOfBackend(a, r)
 		case wasDraining:
 			a.Note("%s accepts calls again", r.Service)
 		default:

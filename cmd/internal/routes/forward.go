@@ -146,23 +146,16 @@ ALLOW shows members by name, or by ID with -o wide.`,
 		if err != nil {
 			return err
 		}
-		blameEviction(a, p)
+		warnOfEviction(a, p)
 		return forwardListing(ctx, node).Write(a.Out, f.Value, p.Self.Forwards)
 	})
 	return c
 }
 
-// blameEviction warns if the node is no longer a member. It then replaces the error messages of the forwards in p
-// with that cause, because their providers are not at fault.
-func blameEviction(a *cli.App, p api.Picture) {
-	if p.Self.Status.Evicted == "" {
-		return
-	}
-	a.Warn("every provider refuses this node, because it is no longer a member: %s", p.Self.Status.Evicted)
-	for _, f := range p.Self.Forwards {
-		for i := range f.Checks {
-			f.Checks[i].Message, f.Checks[i].Advice = "this node is no longer a member", "on this node, run g2g doctor"
-		}
+// warnOfEviction warns if the node is no longer a member.
+func warnOfEviction(a *cli.App, p api.Picture) {
+	if why := p.Self.Status.Evicted; why != "" {
+		a.Warn("every provider refuses this node, because it is no longer a member: %s", why)
 	}
 }
 

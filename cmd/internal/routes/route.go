@@ -99,21 +99,28 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 		}
 
 		isListed := slices.Contains(listed, r.Service)
-		notGRPC := strings.Contains(r.Error, "server preface")
 		switch {
-		case notGRPC:
-			a.Warn("the backend of %s does not speak plaintext gRPC; for other protocols, pass --protocol tcp", r.Service)
 		case r.Error != "":
-			a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
+			warnOfBackend(a, r)
 		case len(listed) > 0 && !isListed:
 			a.Warn("the backend does not list %s among its services: %s", r.Service, cli.ListFirst(listed))
 		}
-		if !isListed && !notGRPC {
+		if !isListed && !r.NotGRPC() {
 			suggestApplication(a, config.Passage{Service: r.Service, Protocol: r.Protocol})
 		}
 	}
 
 	return routeListing(ctx, node).Write(a.Out, format, routes)
+}
+
+// warnOfBackend reports the Error of a route, and what to do about it.
+func warnOfBackend(a *cli.App, r api.RouteView) {
+	if r.NotGRPC() {
+		a.Warn("%s gets no calls: %s", r.Service, r.Error)
+	} else {
+		a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
+	}
+	a.Hint("%s", r.BackendAdvice())
 }
 
 // reflectedServices returns the services of a gRPC server, or nil if it does not support reflection.

@@ -54,6 +54,7 @@ type backendConn struct {
 	*grpc.ClientConn
 	running      atomic.Int64
 	awaitedSince atomic.Int64 // when the first call after the server's last byte began, in Unix nanoseconds; 0 if none
+	ungreeted    atomic.Bool  // the server has accepted the latest connection, but has not sent its SETTINGS frame
 }
 
 func (c *backendConn) release() { c.running.Add(-1) }
@@ -153,10 +154,11 @@ func (b *backend) options(c *backendConn) []grpc.DialOption {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := b.dial(ctx, address)
+			c.ungreeted.Store(err == nil)
 			if err != nil {
 				return nil, err
 			}
-			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince}, nil
+			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince, ungreeted: &c.ungreeted}, nil
 		}),
 		grpc.WithNoProxy(),
 		grpc.WithAuthority(b.authority()),
@@ -188,6 +190,7 @@ type settingsReader struct {
 	net.Conn
 	streams      *atomic.Uint32
 	awaitedSince *atomic.Int64 // cleared by every read
+	ungreeted    *atomic.Bool  // cleared by the frame
 	head         []byte        // of the first frame
 	done         bool
 }
@@ -216,6 +219,7 @@ func (r *settingsReader) parse() {
 			limit = math.MaxUint32
 		}
 		r.streams.Store(max(1, limit))
+		r.ungreeted.Store(false)
 	}
 	r.head, r.done = nil, true
 }

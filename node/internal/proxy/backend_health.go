@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 const (
@@ -195,9 +196,9 @@ func (r *route) checkTCP(ctx context.Context) error {
 }
 
 var (
-	errNotServing     = errors.New("the backend reports NOT_SERVING")
-	errCheckTimeout   = errors.New("the health check timed out")
-	errConnectTimeout = errors.New("the connection attempt timed out")
+	errNotServing     error = reason.NotServing
+	errCheckTimeout   error = reason.CheckTimeout
+	errConnectTimeout error = reason.ConnectTimeout
 )
 
 // timedOut reports whether a check or a connection attempt got no answer in time.
@@ -230,6 +231,9 @@ func (r *route) checkGRPC(ctx context.Context) error {
 	}
 
 	switch s := status.Convert(err); {
+	case s.Code() == codes.Unavailable && conn.ungreeted.Load():
+		// gRPC's own error depends on whether its write or its read fails first.
+		return reason.NotGRPC
 	case s.Code() == codes.Unavailable:
 		return errors.New(inflight.Truncate(attempt.DialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A portUsage records whether the clients of a gRPC port call the services that it forwards. A forward that is named
@@ -72,8 +73,8 @@ func (f *Forwards) CheckUsage(rule config.Passage) []health.Check {
 	for _, e := range *f.entries.Load() {
 		unknown, _ := e.port.usage.onlyUnknown()
 		if unknown != "" && e.upstreams.Current().Passage == rule {
-			message := "the port has received only calls to other services, such as " + unknown
-			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Message: message}}
+			message := reason.OtherServices.Error() + ", such as " + unknown
+			return []health.Check{{Time: time.Now(), Cause: health.CauseProtocol, Reason: reason.OtherServices, Message: message}}
 		}
 	}
 	return nil

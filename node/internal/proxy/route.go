@@ -25,6 +25,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // RoutesConfig is what [Routes] need of their node.
@@ -88,7 +89,8 @@ type RouteStatus struct {
 	Running int
 	Denied  string // space-separated IDs of the callers that it has recently denied
 
-	MostlyErrors bool // of its recent calls
+	MostlyErrors bool        // of its recent calls
+	Reason       reason.Code // of Error
 }
 
 // NewRoutes returns an empty table.
@@ -200,6 +202,7 @@ func (r *route) status() RouteStatus {
 	}
 	if checked != nil && checked.err != nil {
 		s.Error = checked.err.Error()
+		s.Reason = reason.Of(checked.err)
 	}
 	return s
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // checkKey is the request header that marks a call as a test of the path. A node that does not know
@@ -32,12 +33,19 @@ func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member)
 
 // Check tests the backend of a route now, and returns why it fails, or "".
 func (r *Routes) Check(ctx context.Context, service string) string {
+	message, _ := r.Diagnose(ctx, service)
+	return message
+}
+
+// Diagnose is like [Routes.Check], but also returns the reason for a failure.
+func (r *Routes) Diagnose(ctx context.Context, service string) (message string, code reason.Code) {
 	if rt := (*r.table.Load())[service]; rt != nil {
 		if err := rt.checkNow(ctx); err != nil {
-			return cmp.Or(r.loopOf(rt), err).Error()
+			err = cmp.Or(r.loopOf(rt), err)
+			return err.Error(), reason.Of(err)
 		}
 	}
-	return ""
+	return "", ""
 }
 
 // checkNow tests the backend at once, with at most maxChecks tests in progress. A gRPC route with health checks calls

@@ -13,6 +13,7 @@ func (s *Services) Describe(p *admin.Picture) {
 	for _, r := range s.Routes.Status() {
 		p.Routes = append(p.Routes, admin.Rule{
 			Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
+			Reason: r.Reason,
 		})
 	}
 	for _, f := range s.Forwards.Status() {
