@@ -109,7 +109,7 @@ func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash fun
 func (p *Publisher) ScanSamples() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	lastFailure := "" // so that a repeated error is logged once
+	var lastFailure error // so that a repeated error is logged once
 	for {
 		select {
 		case <-timer.C:
@@ -139,13 +139,10 @@ func (p *Publisher) ScanSamples() {
 			err = nil // catchUp has just published
 		}
 
-		if err != nil && err.Error() != lastFailure {
+		if err != nil && (lastFailure == nil || err.Error() != lastFailure.Error()) {
 			p.Log.Error("failed to publish heartbeat", "error", err)
 		}
-		lastFailure = ""
-		if err != nil {
-			lastFailure = err.Error()
-		}
+		lastFailure = err
 	}
 }
 
