@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A failureLines is a log that keeps the lines about failed calls.
@@ -237,6 +238,9 @@ func TestPortWithOnlyUnknownCallsFailsItsCheck(t *testing.T) {
 			t.Error("the forward does not report that every call to its port fails")
 		}
 		p.own.expectChecks(backendName, health.CauseProtocol, "")
+		if got := p.own.Node.services.Forwards.CheckUsage(p.own.cfg.Forwards[0])[0].Reason; got != reason.OtherServices {
+			t.Errorf("got the reason %q, want other_services", string(got))
+		}
 		p.own.expectChecks("", "")
 		if findings, _ := p.own.diagnosis(); len(findings) > 0 {
 			t.Errorf("got the findings %v, want none", findings)

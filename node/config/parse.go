@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-	// This is the only part of go-toml that reports the line of a key, which origins need. Its API
-	// may change in a new version of the module, which this package's tests would detect.
 
 	"github.com/pelletier/go-toml/v2"
+	// This is the only part of go-toml that reports the line of a key, which origins need. Its API
+	// may change in a new version of the module, which this package's tests would detect.
 	"github.com/pelletier/go-toml/v2/unstable"
 
 	"github.com/g2g-net/g2g/node/internal/libtext"

@@ -19,6 +19,9 @@ const (
 	NoMethodFormat  = "no method %s here"
 	TooLargeFormat  = "%s; raise proxy.max_message on both nodes, and check the backend's own limit"
 
+	// To the clients of a forward: the service, then the cause.
+	ForwardFormat = "forward %s: %s"
+
 	// The statuses that end a tunnel, which g2g connect receives unchanged.
 	ProviderStoppingFormat = "the provider is stopping"
 	CallerStoppingFormat   = "this node is stopping"

@@ -92,9 +92,9 @@ func (r *Rule) denial(m allow.Member) *status.Status {
 	case r.side == Server:
 		text = fmt.Sprintf(reason.DeniedFormat, r.service, m.ID.String()+" is not in the provider's allow list"+list.Accepts())
 	case m.ID.IsZero():
-		return status.Newf(code, "forward %s: the allow list is empty", r.service)
+		return status.Newf(code, reason.ForwardFormat, r.service, "the allow list is empty")
 	default:
-		text = fmt.Sprintf("forward %s: provider %s is not in the forward's allow list%s", r.service, m.ID, list.Accepts())
+		text = fmt.Sprintf(reason.ForwardFormat, r.service, fmt.Sprintf("provider %s is not in the forward's allow list%s", m.ID, list.Accepts()))
 	}
 
 	why := status.New(code, text)

@@ -2,6 +2,7 @@ package inflight
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -10,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/callstats"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A Side says whether this node provides a service or calls it.
@@ -122,7 +124,7 @@ func (r *Rule) checkCapacity(ctx context.Context, conn *Conn, peer pki.ID, metho
 	case r.drainRefuses(ctx, method):
 		return r.errDraining()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
-		return status.Errorf(codes.ResourceExhausted, "forward %s: too many concurrent calls (maximum %d)", r.service, MaxPerForward)
+		return status.Errorf(codes.ResourceExhausted, reason.ForwardFormat, r.service, fmt.Sprintf("too many concurrent calls (maximum %d)", MaxPerForward))
 	case r.side == Server && t.byMember[peer] >= MaxPerMember:
 		return status.Errorf(codes.ResourceExhausted, "%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
 	case r.side == Server && t.running[Server] >= MaxInbound:
@@ -154,7 +156,7 @@ func (r *Rule) Deny(peer pki.ID) error {
 	why := r.denial(r.tracker.Provider(peer))
 	r.tracker.mu.Unlock()
 	if why == nil {
-		return status.Errorf(codes.Unavailable, "forward %s: the providers have just changed; try again", r.service)
+		return status.Errorf(codes.Unavailable, reason.ForwardFormat, r.service, "the providers have just changed; try again")
 	}
 	return r.deny(peer, why)
 }

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/internal/memberaddr"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -235,7 +235,7 @@ func (r *route) checkGRPC(ctx context.Context) error {
 		// gRPC's own error depends on whether its write or its read fails first.
 		return reason.NotGRPC
 	case s.Code() == codes.Unavailable:
-		return errors.New(inflight.Truncate(attempt.DialError(err), 200))
+		return errors.New(inflight.Truncate(libtext.DialError(err), 200))
 	case s.Code() == codes.DeadlineExceeded, err != nil && ctx.Err() != nil:
 		return errCheckTimeout
 	case reply.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING && service != provider.HealthService:

@@ -18,9 +18,9 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/allow"
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 )
@@ -49,7 +49,7 @@ func (t *Tunnel) Wait() error {
 func (t *Tunnel) Read(b []byte) (int, error) {
 	n, err := t.pipe.Read(b)
 	if errors.Is(err, syscall.ECONNRESET) {
-		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, attempt.DialError(t.Wait())))
+		err = t.failure("read", fmt.Errorf("%w: %s", syscall.ECONNRESET, libtext.DialError(t.Wait())))
 	}
 	return n, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Providers of earlier releases handle a connectivity check like any other call. The forward infers the cause from
@@ -101,8 +102,9 @@ func TestChecksOfOneBackendAreLimited(t *testing.T) {
 		defer checks.Wait()
 		for range 2 * maxChecks {
 			checks.Go(func() {
-				if r.Check(t.Context(), "db") == "" {
-					t.Error("the check passed although the backend does not answer")
+				// A check that waits for its turn may time out before it dials.
+				if message, code := Diagnose(t.Context(), r, "db"); code != reason.ConnectTimeout && code != reason.CheckTimeout {
+					t.Errorf("got %q with the reason %q, want a timeout", message, string(code))
 				}
 			})
 		}

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 
@@ -52,7 +52,7 @@ func TestErrorTextsOfGRPC(t *testing.T) {
 	conn := testutil.Must(grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed })))
 	defer conn.Close()
-	if _, _, err := say(conn); attempt.DialError(err) != net.ErrClosed.Error() {
-		t.Errorf("dialError does not recognize %v", err)
+	if _, _, err := say(conn); libtext.DialError(err) != net.ErrClosed.Error() {
+		t.Errorf("DialError does not recognize %v", err)
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/http1"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // maxProxyConns is high enough that a request beyond a rule's limit gets an answer.
@@ -174,4 +174,4 @@ func tunnelStatus(err error) int {
 }
 
 // reasonOf returns the text of a tunnel's status, which a peer can have chosen.
-func reasonOf(err error) string { return inflight.Truncate(attempt.DialError(err), 500) }
+func reasonOf(err error) string { return inflight.Truncate(libtext.DialError(err), 500) }

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // tunnel runs the session of a proxy's client on a tunnel to a host, as one call of the rule f. It leaves the connection
@@ -97,7 +97,7 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	case code == codes.Unimplemented:
 		return status.Errorf(code, "member %s has no TCP route named %s", host.member, host.service)
 	case code == codes.Unavailable:
-		return status.Errorf(code, "member %s: %s", host.member, attempt.DialError(err))
+		return status.Errorf(code, "member %s: %s", host.member, libtext.DialError(err))
 	}
 	return err
 }

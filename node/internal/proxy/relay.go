@@ -17,6 +17,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/codec"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // bidiStream describes a call of any kind, because all kinds are the same on the wire.
@@ -200,15 +202,14 @@ func (r *relay) setResponseEncoding(reader *flowctl.Reader, arriving string) (de
 // explainSize adds the name of the setting to gRPC's error for a message that is too large. The
 // error does not show whether a node or the backend rejected the message.
 func explainSize(err error) error {
-	const hint = "; raise proxy.max_message on both nodes, and check the backend's own limit"
-	if status.Code(err) != codes.ResourceExhausted {
+	if !libtext.MessageTooLarge(err) {
 		return err
 	}
-	s := status.Convert(err)
+
 	// Add the hint only once, and not to a status with details, which the new error would lose.
-	if text := s.Message(); strings.HasPrefix(text, "grpc: ") && strings.Contains(text, "larger than max") &&
-		!strings.HasSuffix(text, hint) && len(s.Details()) == 0 {
-		return status.Error(codes.ResourceExhausted, text+hint)
+	s := status.Convert(err)
+	if _, explained := reason.Match(reason.TooLargeFormat, s.Message()); explained || len(s.Details()) > 0 {
+		return err
 	}
-	return err
+	return status.Errorf(codes.ResourceExhausted, reason.TooLargeFormat, s.Message())
 }

@@ -216,7 +216,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	rt := (*r.table.Load())[service]
 	if rt == nil { // the caller may not have learned yet that the route is gone
 		r.logRefusal(in, path, caller, codes.Unimplemented)
-		return unsent(in, status.Errorf(codes.Unimplemented, "no method %s here", inflight.Truncate(method, 300)))
+		return unsent(in, status.Errorf(codes.Unimplemented, reason.NoMethodFormat, inflight.Truncate(method, 300)))
 	}
 
 	// The two forms of paths must not mix. A caller that means one service would otherwise reach a whole application.

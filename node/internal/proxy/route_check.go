@@ -33,12 +33,12 @@ func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member)
 
 // Check tests the backend of a route now, and returns why it fails, or "".
 func (r *Routes) Check(ctx context.Context, service string) string {
-	message, _ := r.Diagnose(ctx, service)
+	message, _ := Diagnose(ctx, r, service)
 	return message
 }
 
-// Diagnose is like [Routes.Check], but also returns the reason for a failure.
-func (r *Routes) Diagnose(ctx context.Context, service string) (message string, code reason.Code) {
+// Diagnose is like [Routes.Check], but also returns the reason for a failure. Like [DialBy], it is not a method.
+func Diagnose(ctx context.Context, r *Routes, service string) (message string, code reason.Code) {
 	if rt := (*r.table.Load())[service]; rt != nil {
 		if err := rt.checkNow(ctx); err != nil {
 			err = cmp.Or(r.loopOf(rt), err)

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -260,7 +261,7 @@ func endStatus(err error, clientGone bool) error {
 		return nil
 	case clientGone:
 		return status.Error(codes.Canceled, "the client closed the connection")
-	case wasReset(err):
+	case libtext.StreamReset(err): // see responseStream.reset
 		return status.Error(codes.Aborted, "the connection was reset")
 	}
 	return err

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/codec"
-	"github.com/g2g-net/g2g/node/internal/libtext"
 )
 
 // resetSize is at least the limit on headers that any node announces for application calls.
@@ -41,6 +40,3 @@ func (s *responseStream) reset(abort func(*status.Status)) {
 	s.SetTrailer(metadata.Pairs(reservedPrefix+"reset", strings.Repeat("0", resetSize)))
 	abort(status.New(codes.Aborted, "the connection was reset"))
 }
-
-// wasReset reports whether a caller's stream has ended because of [responseStream.reset].
-func wasReset(err error) bool { return libtext.StreamReset(err) }

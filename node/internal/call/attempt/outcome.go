@@ -3,21 +3,14 @@ package attempt
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/pki"
 )
-
-// refusals are gRPC's error messages for a stream that the other end did not process.
-var refusals = []string{
-	"stream terminated by RST_STREAM with error code: REFUSED_STREAM",
-	"the stream is rejected because server is draining the connection",
-	"the connection is draining",
-}
 
 // Unseen reports whether a call that failed with err cannot have been processed.
 //
@@ -39,8 +32,7 @@ func (a *Attempt) wasRefused(err error) bool {
 	if a.Unsent() {
 		return true
 	}
-	s := status.Convert(err)
-	return s.Code() == codes.Unavailable && !a.Heard() && slices.Contains(refusals, s.Message())
+	return !a.Heard() && libtext.StreamRefused(err)
 }
 
 // Answered reports whether the backend has answered an attempt that ended with err, which may be nil.
@@ -90,13 +82,4 @@ func (r *Refusals) Add(a *Attempt, providers int) bool {
 	}
 	*r = append(*r, peer)
 	return len(*r) < maxTries && (len(*r) < providers || a.More.Load())
-}
-
-// DialError returns the message of a gRPC error for display, without gRPC's words before a failed dial.
-func DialError(err error) string {
-	text := status.Convert(err).Message()
-	if _, cause, ok := strings.Cut(text, "Error while dialing: "); ok {
-		return strings.TrimSuffix(cause, `"`)
-	}
-	return text
 }

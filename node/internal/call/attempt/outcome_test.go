@@ -1,23 +1,25 @@
 package attempt
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/testutil"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
-func TestRefusalTextsOfGRPC(t *testing.T) {
-	// TestForwardFailsOverOnlyUnseenCalls provokes the first two refusals. The last needs a race inside gRPC,
-	// so look for it in the source.
-	dir := testutil.Must(exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.Dir}}", "google.golang.org/grpc").Output())
-	source := testutil.Must(os.ReadFile(filepath.Join(strings.TrimSpace(string(dir)), "internal", "transport", "transport.go")))
-	for _, text := range refusals[1:] {
-		if !strings.Contains(string(source), `codes.Unavailable, "`+text+`"`) {
-			t.Errorf("gRPC no longer has the error %q", text)
+// A backend may have run a call whatever its trailers say, so only a node can declare the call unsent.
+func TestOnlyANodeDeclaresACallUnsent(t *testing.T) {
+	for _, backend := range []bool{false, true} {
+		a := &Attempt{Backend: backend}
+		ctx := NewContext(t.Context(), a)
+		StatsHandler{}.HandleRPC(ctx, &stats.OutHeader{})
+		StatsHandler{}.HandleRPC(ctx, &stats.InTrailer{Trailer: metadata.Pairs(inflight.Unsent, "true")})
+		if got := a.Unseen(status.Error(codes.Unavailable, "no")); got == backend {
+			t.Errorf("from a backend: %t; got Unseen = %t, want %t", backend, got, !backend)
 		}
 	}
 }

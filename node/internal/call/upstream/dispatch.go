@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A waiting call is tried again after a pause that doubles from firstPause up to maxPause.
@@ -74,7 +75,7 @@ func (u *Upstream) Offer(ctx context.Context, rule *inflight.Rule, call *infligh
 
 	conn, err := u.conn()
 	if err != nil {
-		return true, status.Errorf(codes.Unavailable, "forward %s: %v", u.Name(), err)
+		return true, status.Errorf(codes.Unavailable, reason.ForwardFormat, u.Name(), err)
 	}
 
 	last, again, err := u.offerToEach(ctx, conn, call, try)
@@ -120,7 +121,7 @@ func (u *Upstream) offerToEach(ctx context.Context, conn *grpc.ClientConn, call 
 			if inflight.IsDraining(refusal) { // its advertisement says only that it is unhealthy
 				why = status.Convert(refusal).Message() + ", and no other provider is available"
 			}
-			return a, true, status.Errorf(codes.Unavailable, "forward %s: %s", u.Name(), why)
+			return a, true, status.Errorf(codes.Unavailable, reason.ForwardFormat, u.Name(), why)
 		}
 
 		refusal = err

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // This file puts the reasons of package provider into words: survey for g2g why, hint for the error of a forward, and
@@ -68,7 +69,10 @@ func (u *Upstream) explain(p gossip.Place, chain pki.Chain, reasons provider.Rea
 		}
 		return c
 	case provider.WrongProtocol:
-		return checkOf(p, health.CauseProtocol, "it provides the service with another protocol: "+provider.Protocol(u.filter.Offer(p)))
+		offered := provider.Protocol(u.filter.Offer(p))
+		c := checkOf(p, health.CauseProtocol, fmt.Sprintf(reason.OtherProtocolFormat, offered))
+		c.OfferedProtocol = offered
+		return c
 	case provider.EvictedID:
 		return checkOf(p, health.CauseExcluded, "it is in the forward's allow list, but its ID is evicted")
 	case provider.Unhealthy:
@@ -94,7 +98,8 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 
 	c := health.Check{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}
 	if u.Providers().MissesByTags(peers) {
-		c.Message = "members provide the service, but none has the tags " + u.tags()
+		c.Reason = reason.MissingTags
+		c.Message = reason.MissingTags.Error() + " " + u.tags()
 	}
 	return c
 }

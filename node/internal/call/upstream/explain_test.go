@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 func oneOf[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
@@ -54,9 +55,9 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 		switch {
 		case first.Cause == health.CauseBackend:
 			want = " (the backend behind " + first.Name + " is unhealthy)"
-		case first.Cause == health.CauseProtocol:
+		case first.Cause == health.CauseProtocol && first.OfferedProtocol == config.ProtocolTCP:
 			want = " (" + first.Name + " routes it with another protocol)"
-		case strings.Contains(first.Message, "none has the tags"):
+		case first.Reason == reason.MissingTags:
 			want = " (members provide it, but none has the tags env=prod)"
 		case strings.Contains(first.Message, "only this node"):
 			want = " (only this node provides it, and the forward lacks --local)"
@@ -76,9 +77,9 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 func TestEveryReasonIsExplained(t *testing.T) {
 	u := new(fakeNode).upstream(t, config.Passage{Service: "db"})
 	general := u.explain(gossip.Place{}, pki.Chain{}, 0).Message
-	for reason := provider.NoOffer; reason <= provider.Unhealthy; reason <<= 1 {
-		if got := u.explain(gossip.Place{}, pki.Chain{}, reason).Message; got == general && !reason.Has(provider.NotMeant) {
-			t.Errorf("reason %b: got %q, want a specific message", reason, got)
+	for r := provider.NoOffer; r <= provider.Unhealthy; r <<= 1 {
+		if got := u.explain(gossip.Place{}, pki.Chain{}, r).Message; got == general && !r.Has(provider.NotMeant) {
+			t.Errorf("reason %b: got %q, want a specific message", r, got)
 		}
 	}
 }

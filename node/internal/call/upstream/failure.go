@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/libtext"
 	"github.com/g2g-net/g2g/node/internal/refusal"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -29,9 +30,9 @@ func (u *Upstream) Failure() *[]health.Check { return u.failure.Load() }
 
 // causeOf returns why the path failed for a call that was sent to a peer, or "" if it did not fail.
 func causeOf(a *attempt.Attempt, err error) health.Cause {
-	reason, _ := refusal.Of(err)
+	refused, _ := refusal.Of(err)
 	switch code, unsent := status.Code(err), a.Unsent(); {
-	case reason != refusal.None, code == codes.Unavailable && !a.Heard():
+	case refused != refusal.None, code == codes.Unavailable && !a.Heard():
 		return health.CauseUnreachable
 	case unsent && code == codes.PermissionDenied:
 		return health.CauseDenied
@@ -56,7 +57,7 @@ func checkOf(p gossip.Place, cause health.Cause, message string) health.Check {
 
 // failedAt describes the failure of a call or a test at a provider.
 func (u *Upstream) failedAt(p gossip.Place, cause health.Cause, err error) health.Check {
-	c := checkOf(p, cause, attempt.DialError(err))
+	c := checkOf(p, cause, libtext.DialError(err))
 	if role := inflight.RequiredRole(err); role != "" && cause == health.CauseDenied {
 		c.RolesCommand = u.config.RolesCommand(pki.Chain{}, role)
 	}

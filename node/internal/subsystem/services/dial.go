@@ -27,6 +27,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 const (
@@ -254,7 +255,11 @@ func (s *Services) awaitProvider(ctx context.Context, service string) {
 
 // dialFailure turns the status of a tunnel into one of the errors that package node documents.
 func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) error {
-	text := strings.TrimPrefix(nodeerr.Plain(err), "forward ") // the program has no forward
+	text := nodeerr.Plain(err)
+	_, noRoute := reason.Match(reason.NoMethodFormat, text)
+	if args, ok := reason.Match(reason.ForwardFormat, text); ok { // the program has no forward
+		text = strings.Join(args, ": ")
+	}
 	if check.Message != "" && check.Provider != "" {
 		text = fmt.Sprintf("provider %s: %s", cmp.Or(check.Name, check.Provider), check.Message)
 	}
@@ -265,7 +270,7 @@ func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) e
 		return nodeerr.Also(errors.New(text), admin.ErrRefused)
 	case code == codes.ResourceExhausted:
 		return nodeerr.Also(errors.New(text), admin.ErrBusy)
-	case code == codes.Unimplemented && strings.HasPrefix(text, "no method"):
+	case code == codes.Unimplemented && noRoute:
 		return nodeerr.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), admin.ErrUnreachable)
 	case check.Cause == health.CauseNoProvider:
 		text = fmt.Sprintf("no other member that matches provides %s", to.Service)
