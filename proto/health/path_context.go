@@ -88,19 +88,24 @@ func exclusionAdvice(s *adminpb.Snapshot, forward *adminpb.ProxyRule, c Check) s
 
 	// A listed provider is excluded only because of an eviction, so no other forward explains that.
 	excluded := find(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetId() == c.Provider })
-	owner := find(named, func(f *adminpb.ProxyRule) bool { return allows(f, excluded) })
+	owner := find(named, func(f *adminpb.ProxyRule) bool { return provides(excluded, f) && allows(f, excluded) })
 	if excluded != nil && owner != nil && !allows(forward, excluded) {
 		return fmt.Sprintf("start a provider that this forward allows, or add its route; %s belongs to the forward at %s",
 			c.Name, owner.GetAddress())
 	}
 
+	caution := ""
+	if self.GetPartialView() { // the snapshot may lack the intended provider
+		caution = "start the intended provider if it is down; otherwise, "
+	}
+
 	// A node tests an HTTP proxy's rule for all services under the name of one service, but has no such rule to edit.
 	hasRule := slices.ContainsFunc(named, func(f *adminpb.ProxyRule) bool { return f.GetAddress() == forward.GetAddress() })
 	if forward.GetProtocol() == "http-proxy" && !hasRule && c.RolesCommand == "" {
-		return fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s --listen %s",
+		return caution + fmt.Sprintf("if you trust %s with every service of this proxy, run on this node: g2g forward allow %s %s --listen %s",
 			c.Name, text.ShellWord("*"), c.Provider, text.ShellWord(forward.GetAddress()))
 	}
-	return c.advice(self.GetId(), forward)
+	return caution + c.advice(self.GetId(), forward)
 }
 
 // provides reports whether a peer offers a forward's service, healthy or not, and has the tags of its selector.

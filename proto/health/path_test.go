@@ -96,3 +96,30 @@ func TestIsolatedNodeDoesNotDenyThatProvidersExist(t *testing.T) {
 		t.Errorf("got %+v, want a message that the node cannot connect to any member", got)
 	}
 }
+
+// An excluded provider belongs to another forward only if it has that forward's tags. A partial view cannot show that the
+// forward has no intended provider.
+func TestAdviceForAnExcludedProvider(t *testing.T) {
+	for _, c := range []struct {
+		otherForward string
+		partialView  bool
+		want         string
+	}{
+		{"db", false, "start a provider that this forward allows"},
+		{"db?env=staging", false, "if you trust"},
+		{"db?env=staging", true, "start the intended provider"},
+	} {
+		excluded := []*adminpb.PathCheck{{Cause: string(CauseExcluded), ProviderId: "peer"}}
+		forwards := []*adminpb.ProxyRule{
+			{Service: "db?env=prod", Address: "unix:/a", Allow: []string{"role:db"}, Checks: excluded},
+			{Service: c.otherForward, Address: "unix:/b", Allow: []string{"*"}},
+		}
+		s := &adminpb.Snapshot{
+			Self:  &adminpb.Self{Forwards: forwards, PartialView: c.partialView},
+			Peers: []*adminpb.Peer{{Id: "peer", Tags: map[string]string{"env": "prod"}, Offers: []*adminpb.Offer{{Service: "db"}}}},
+		}
+		if got := ChecksIn(s, forwards[0])[0].Advice; !strings.HasPrefix(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
