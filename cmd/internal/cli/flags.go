@@ -106,6 +106,7 @@ func (a *App) Load(dir string, flags config.Values) (config.Loaded, error) {
 	if denied := store.CheckReadable(dir, store.Files()...); denied != nil && errors.Is(err, fs.ErrPermission) {
 		return config.Loaded{}, &Failure{Why: denied, Code: ExitFailed}
 	}
+
 	f := &Failure{What: "configuration", Why: err, Hint: "run g2g help config to see the available settings", Code: ExitFailed}
 	_, fileErr := config.LoadFile(filepath.Join(dir, config.FileName))
 	fileIsInvalid := fileErr != nil && !errors.Is(fileErr, fs.ErrNotExist)

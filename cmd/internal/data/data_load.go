@@ -65,6 +65,14 @@ type loadResultView struct {
 	Warnings    []string     `json:"warnings"`
 }
 
+// describeInput adds what the node cannot know about the input of a load.
+func (v *loadResultView) describeInput(report dataset.Report) {
+	v.Header = report.Header
+	v.Labels = report.Labels
+	v.Faults = []string{}
+	v.LeftOut = cli.NonNil(report.LeftOut)
+}
+
 type columnView struct {
 	Number int    `json:"number"`
 	Name   string `json:"name"`
@@ -241,10 +249,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	}
 
 	warnIfDisplacing(a, &result)
-	result.Header = report.Header
-	result.Labels = report.Labels
-	result.Faults = []string{}
-	result.LeftOut = cli.NonNil(report.LeftOut)
+	result.describeInput(report)
 
 	defer noteDuration(a, result.loadedView, o)
 	if o.dryRun {

@@ -124,22 +124,14 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		if len(filters) > 0 {
 			places = p.Only(func(api.PeerView) bool { return true }) // p.Peers is already filtered
 			if len(places) == 0 {
-				return &cli.Failure{
-					Why:  errors.New("no peers in the query order match the filter"),
-					Hint: "run g2g peers to see each peer's tags and roles",
-					Code: cli.ExitNobody,
-				}
+				return emptyOrder("no peers in the query order match the filter", "run g2g peers to see each peer's tags and roles")
 			}
 		}
 
 		if c.Flags().Changed("service") {
 			places = p.Serving(*service)
 			if len(places) == 0 {
-				return &cli.Failure{
-					Why:  fmt.Errorf("no peer in the query order serves %q", *service),
-					Hint: "run g2g catalog to list the services",
-					Code: cli.ExitNobody,
-				}
+				return emptyOrder(fmt.Sprintf("no peer in the query order serves %q", *service), "run g2g catalog to list the services")
 			}
 		}
 
@@ -152,6 +144,11 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		return orderListing.Write(a.Out, f.Value, places)
 	}
 	return c
+}
+
+// emptyOrder returns the failure for flags that select no peer.
+func emptyOrder(why, hint string) error {
+	return &cli.Failure{Why: errors.New(why), Hint: hint, Code: cli.ExitNobody}
 }
 
 // checkOrderFlags validates --pick, --limit and --service.

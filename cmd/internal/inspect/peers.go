@@ -64,14 +64,7 @@ members that lost access with it. The status is "enforced", or "unverified" if n
 peer's admission chain, which decides whether the eviction applies. An eviction that has no effect
 is not listed; the command prints a warning about it instead, unless a vouch has undone it.`
 
-// NewPeersCommand returns the peers command.
-func NewPeersCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:     "peers",
-		Aliases: []string{"members"},
-		Short:   "List peers and their health",
-		Long:    peersHelp,
-		Example: `  g2g peers
+const peersExample = `  g2g peers
   g2g peers --filter state:dead --allow-empty -o name
   g2g peers --filter serves:pkg.Search --filter tag:zone=eu
   g2g peers --filter role:db
@@ -79,8 +72,17 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
   g2g peers --sort -age,name --watch
   g2g peers --all --filter state:dead
   g2g peers --admitted
-  g2g peers --evicted`,
-		Args: cli.ExactArgs(0),
+  g2g peers --evicted`
+
+// NewPeersCommand returns the peers command.
+func NewPeersCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "peers",
+		Aliases: []string{"members"},
+		Short:   "List peers and their health",
+		Long:    peersHelp,
+		Example: peersExample,
+		Args:    cli.ExactArgs(0),
 	}
 
 	filters := c.Flags().StringArrayP("filter", "f", nil,

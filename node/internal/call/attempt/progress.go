@@ -68,6 +68,7 @@ func (StatsHandler) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	if a == nil {
 		return
 	}
+
 	switch event := event.(type) {
 	case *stats.Begin: // gRPC starts an attempt, perhaps a retry
 		a.handed.Store(false)
