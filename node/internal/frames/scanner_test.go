@@ -21,14 +21,14 @@ func TestScannerIgnoresHowBytesAreSplit(t *testing.T) {
 		start := data.Len()
 		framer.WriteRawFrame(kind, flags, stream, bytes.Repeat([]byte{byte(stream)}, random.IntN(20)))
 		gap := flags.Has(http2.FlagHeadersEndHeaders) || kind != http2.FrameHeaders && kind != http2.FrameContinuation
-		want = append(want, fmt.Sprint(stream, data.Bytes()[start:min(data.Len(), start+HeaderSize+8)], gap))
+		want = append(want, fmt.Sprintf("%d %x %t", stream, data.Bytes()[start:min(data.Len(), start+HeaderSize+8)], gap))
 	}
 
 	for size := 1; size <= 100; size++ {
 		s := NewScanner(true)
 		var got []string
 		for piece := range slices.Chunk(data.Bytes(), size) {
-			s.Scan(piece, func(h http2.FrameHeader) { got = append(got, fmt.Sprint(h.StreamID, s.Start(), s.AtGap())) })
+			s.Scan(piece, func(h http2.FrameHeader) { got = append(got, fmt.Sprintf("%d %x %t", h.StreamID, s.Start(), s.AtGap())) })
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("in pieces of %d bytes: got %q, want %q", size, got, want)
