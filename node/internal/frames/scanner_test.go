@@ -28,7 +28,9 @@ func TestScannerIgnoresHowBytesAreSplit(t *testing.T) {
 		s := NewScanner(true)
 		var got []string
 		for piece := range slices.Chunk(data.Bytes(), size) {
-			s.Scan(piece, func(h http2.FrameHeader) { got = append(got, fmt.Sprintf("%d %x %t", h.StreamID, s.Start(), s.AtGap())) })
+			s.Scan(piece, func(h http2.FrameHeader) {
+				got = append(got, fmt.Sprintf("%d %x %t", h.StreamID, s.Start(), s.AtGap()))
+			})
 		}
 		if !slices.Equal(got, want) {
 			t.Fatalf("in pieces of %d bytes: got %q, want %q", size, got, want)
