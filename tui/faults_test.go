@@ -74,6 +74,37 @@ func TestProvidersAsTheForwardSeesThem(t *testing.T) {
 	wantOnScreen(t, m, "demo.Greeter (grpc, lacks the role greeter)")
 }
 
+// Whatever the state of staging, it is not why the forward for production fails, even if it has a forward of its own.
+func TestStagingIsNotTheProblemOfProduction(t *testing.T) {
+	member := func(env, state, backend string, roles ...string) *adminpb.Peer {
+		return &adminpb.Peer{
+			Id: env, Name: env, State: state, Roles: roles, Tags: map[string]string{"env": env},
+			Offers: []*adminpb.Offer{{Service: "db", Health: backend}},
+		}
+	}
+	forwards := []*adminpb.ProxyRule{{Service: "db?env=prod", Allow: []string{"role:db"}}, {Service: "db?env=staging", Allow: []string{"role:db"}}}
+	for want, production := range map[string]*adminpb.Peer{
+		"no usable provider":        member("prod", "left", "healthy", "db"),
+		"backend unhealthy on prod": member("prod", "alive", "unhealthy", "db"),
+		"prod lacks the role db":    member("prod", "alive", "healthy"),
+	} {
+		for _, staging := range []*adminpb.Peer{
+			member("staging", "alive", "healthy", "db"), member("staging", "alive", "healthy"), member("staging", "alive", "unhealthy", "db"),
+		} {
+			for count := 1; count <= len(forwards); count++ {
+				s := &adminpb.Snapshot{Self: &adminpb.Self{Forwards: forwards[:count]}, Peers: []*adminpb.Peer{staging, production}}
+				svc := servicesOf(&snapshot{Snapshot: s})[0]
+				if got := svc.problem(false); got != want {
+					t.Errorf("with %d forwards and %v: got %q, want %q", count, staging, got, want)
+				}
+				if usable := svc.names(provider.usable); count == 1 && len(usable) > 0 {
+					t.Errorf("got %q as usable, want none", usable)
+				}
+			}
+		}
+	}
+}
+
 // The three peers of a region that is cut off have an unknown divergence, and do not count as in sync.
 func TestSilentPeersAreNotInSync(t *testing.T) {
 	m := replayed(t, openRecording(t, "region-cut"), Size{160, 48})

@@ -30,6 +30,7 @@ type service struct {
 
 type provider struct {
 	peer             *adminpb.Peer // nil for this node
+	member           *adminpb.Peer // peer, or what selectors and allow lists see of this node
 	id, name, health string
 	obstacle         string // why this node's forwards cannot use it, although its health is good
 	roles            []string
@@ -127,12 +128,17 @@ func (svc *service) attachLoads() {
 // addSelf adds this node's own offer. Only the forwards that include the local route can call it.
 func (svc *service) addSelf(self *adminpb.Self, o *adminpb.Offer, throttled bool) {
 	p := provider{id: self.GetId(), name: self.GetName(), health: o.GetHealth(), roles: self.GetRoles(), throttled: throttled}
+	p.member = &adminpb.Peer{Id: p.id, Roles: p.roles, Tags: map[string]string{}}
+	for _, tag := range self.GetTags() {
+		p.member.Tags[tag.GetKey()] = tag.GetValue()
+	}
+
 	p.mostlyErrors = svc.routeHasErrors()
 	if svc.route.GetDrain() {
 		p.health = draining
 	}
 	if p.available() && slices.ContainsFunc(svc.forwards, (*adminpb.ProxyRule).GetLocal) {
-		p.obstacle = svc.obstacleTo(&adminpb.Peer{Id: p.id, Roles: p.roles})
+		p.obstacle = svc.obstacleTo(p.member)
 	}
 	p.inUse = p.usable() && svc.calls(p.id)
 	svc.providers = append(svc.providers, p)
@@ -149,7 +155,7 @@ func (svc *service) isWildcard() bool { return svc.name == "*" }
 // addProvider adds a peer's offer, as the forwards of the service see it.
 func (svc *service) addProvider(peer *adminpb.Peer, o *adminpb.Offer) {
 	p := provider{
-		peer: peer, id: peer.GetId(), name: name(peer), roles: peer.GetRoles(),
+		peer: peer, member: peer, id: peer.GetId(), name: name(peer), roles: peer.GetRoles(),
 		health: health.OfProvider(peer.GetState(), peer.GetUnreachable(), o),
 	}
 	if p.available() {
@@ -168,20 +174,19 @@ var obstacles = map[health.Cause]string{
 
 // obstacleTo returns why the forwards cannot use a peer, or "".
 func (svc *service) obstacleTo(peer *adminpb.Peer) string {
-	var allowList, allowedRoles []string
-	for _, f := range svc.forwards {
-		allowList = append(allowList, f.GetAllow()...)
+	selecting := slices.DeleteFunc(slices.Clone(svc.forwards), func(f *adminpb.ProxyRule) bool { return !health.Selects(f, peer) })
+	if len(selecting) == 0 && len(svc.forwards) > 0 {
+		return "has other tags"
 	}
 
+	var allowedRoles []string
 	isAllowed := len(svc.forwards) == 0
-	for _, entry := range allowList {
-		role, isRole := strings.CutPrefix(entry, "role:")
-		if isRole && !slices.Contains(allowedRoles, role) {
-			allowedRoles = append(allowedRoles, role)
-		}
-		holdsRole := isRole && slices.Contains(peer.GetRoles(), role)
-		if entry == "*" || entry == peer.GetId() || holdsRole {
-			isAllowed = true
+	for _, f := range selecting {
+		isAllowed = isAllowed || health.Allows(f, peer)
+		for _, entry := range f.GetAllow() {
+			if role, isRole := strings.CutPrefix(entry, "role:"); isRole && !slices.Contains(allowedRoles, role) {
+				allowedRoles = append(allowedRoles, role)
+			}
 		}
 	}
 
@@ -279,6 +284,19 @@ func isBroken(f *adminpb.ProxyRule) bool {
 	return len(f.GetChecks()) > 0 && !f.GetChecks()[0].GetOpenWorks()
 }
 
+// failingForward returns the first forward that has failed, or else the first without a provider, or nil.
+func (svc *service) failingForward() (stranded *adminpb.ProxyRule) {
+	for _, f := range svc.forwards {
+		if len(f.GetChecks()) > 0 {
+			return f
+		}
+		if stranded == nil && f.GetProviders() == 0 {
+			stranded = f
+		}
+	}
+	return stranded
+}
+
 // problem describes why the service fails and on which node, or returns "". In a partial view, the lack of
 // a usable provider is no problem by itself, because one may exist that this node does not see.
 func (svc *service) problem(partialView bool) string {
@@ -286,10 +304,18 @@ func (svc *service) problem(partialView bool) string {
 	if len(svc.checks) > 0 {
 		failure = svc.checks[0]
 	}
-	unhealthy := svc.names(func(p provider) bool { return p.health == health.Unhealthy })
-	// Find a provider with an obstacle. If the failed check names a provider, only that one counts.
+
+	// If a forward fails, only the providers that it is meant for can be the reason.
+	forward := svc.failingForward()
+	unhealthy := svc.names(func(p provider) bool {
+		accepted := forward == nil || (health.Selects(forward, p.member) && health.Allows(forward, p.member))
+		return accepted && p.health == health.Unhealthy
+	})
+	// Find a provider with an obstacle. If the failed check names a provider, only that one counts. Otherwise, one that the
+	// forward accepts is the likelier reason.
 	blocked := slices.IndexFunc(svc.providers, func(p provider) bool {
-		return p.obstacle != "" && (failure.Provider == "" || failure.Provider == p.id)
+		toBlame := failure.Provider == p.id || (failure.Provider == "" && len(unhealthy) == 0)
+		return toBlame && p.obstacle != "" && health.Selects(forward, p.member)
 	})
 
 	unusable := failure.Cause != ""

@@ -44,6 +44,8 @@ func checksIn(s *adminpb.Snapshot, findings []*adminpb.Finding, forward *adminpb
 		case c.Cause == CauseNoProvider && c.Provider == "" && mayMissProviders:
 			c.Message = "this node cannot connect to any member, so it may not know the providers"
 			c.Advice = isolationAdvice
+		case c.Cause == CauseNoProvider && c.Provider == "":
+			c.Message += absentProvider(s, forward)
 		case c.Cause == CauseExcluded && mayMissRoles:
 			c.Message = "this node cannot connect to any member, so it may not know the provider's roles"
 			c.Advice = doctorAdvice + "; g2g why " + c.Provider + " shows each address and relay that failed"
@@ -56,6 +58,18 @@ func checksIn(s *adminpb.Snapshot, findings []*adminpb.Finding, forward *adminpb
 		}
 	}
 	return checks
+}
+
+// absentProvider returns a clause that names a stopped provider of a forward, or "" if the snapshot has none.
+func absentProvider(s *adminpb.Snapshot, forward *adminpb.ProxyRule) string {
+	absent := find(s.GetPeers(), func(p *adminpb.Peer) bool {
+		stopped := p.GetState() == "left" || p.GetState() == "dead"
+		return stopped && provides(p, forward) && Allows(forward, p)
+	})
+	if absent == nil {
+		return ""
+	}
+	return fmt.Sprintf("; %s did, but its state is %s", absent.GetName(), absent.GetState())
 }
 
 // exclusionAdvice returns the advice for a provider that a forward's allow list excludes. It advises allowing the
@@ -77,7 +91,7 @@ func exclusionAdvice(s *adminpb.Snapshot, forward *adminpb.ProxyRule, c Check) s
 	}
 
 	intended := find(s.GetPeers(), func(p *adminpb.Peer) bool {
-		return p.GetId() != c.Provider && p.GetState() != "evicted" && provides(p, forward) && allows(forward, p)
+		return p.GetId() != c.Provider && p.GetState() != "evicted" && provides(p, forward) && Allows(forward, p)
 	})
 	switch state := intended.GetState(); {
 	case state == "left", state == "dead":
@@ -88,8 +102,8 @@ func exclusionAdvice(s *adminpb.Snapshot, forward *adminpb.ProxyRule, c Check) s
 
 	// A listed provider is excluded only because of an eviction, so no other forward explains that.
 	excluded := find(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetId() == c.Provider })
-	owner := find(named, func(f *adminpb.ProxyRule) bool { return provides(excluded, f) && allows(f, excluded) })
-	if excluded != nil && owner != nil && !allows(forward, excluded) {
+	owner := find(named, func(f *adminpb.ProxyRule) bool { return Selects(f, excluded) && Allows(f, excluded) })
+	if excluded != nil && owner != nil && !Allows(forward, excluded) {
 		return fmt.Sprintf("start a provider that this forward allows, or add its route; %s belongs to the forward at %s",
 			c.Name, owner.GetAddress())
 	}
@@ -110,13 +124,19 @@ func exclusionAdvice(s *adminpb.Snapshot, forward *adminpb.ProxyRule, c Check) s
 
 // provides reports whether a peer offers a forward's service, healthy or not, and has the tags of its selector.
 func provides(p *adminpb.Peer, forward *adminpb.ProxyRule) bool {
-	want, _ := pki.ParseSelector(forward.GetService()) // after an error, no peer matches
-	offers := slices.ContainsFunc(Offers(p), func(o *adminpb.Offer) bool { return o.GetService() == want.Service })
-	return offers && pki.HasTags(p.GetTags(), want.Tags)
+	offers := slices.ContainsFunc(Offers(p), func(o *adminpb.Offer) bool { return o.GetService() == serviceOf(forward) })
+	return offers && Selects(forward, p)
 }
 
-// allows reports whether an entry of a forward's allow list matches a peer.
-func allows(forward *adminpb.ProxyRule, p *adminpb.Peer) bool {
+// Selects reports whether a peer has the tags of a forward's selector.
+func Selects(forward *adminpb.ProxyRule, p *adminpb.Peer) bool {
+	_, query, _ := strings.Cut(forward.GetService(), "?")
+	tags, err := pki.ParseTags(query)
+	return err == nil && pki.HasTags(p.GetTags(), tags)
+}
+
+// Allows reports whether an entry of a forward's allow list matches a peer.
+func Allows(forward *adminpb.ProxyRule, p *adminpb.Peer) bool {
 	return slices.ContainsFunc(forward.GetAllow(), func(entry string) bool {
 		if role, isRole := strings.CutPrefix(entry, "role:"); isRole {
 			return slices.Contains(p.GetRoles(), role)
