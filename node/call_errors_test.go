@@ -297,7 +297,7 @@ func TestStagingIsNotBlamedForProduction(t *testing.T) {
 		p.settle()
 		expectHint("")
 		_, forwards, _ := p.own.Node.services.Check(context.Background(), backendName)
-		if got := (*forwards[0].Checks)[0]; got.Name != "" || strings.Contains(got.Message, "tags") {
+		if got := (*forwards[0].Checks)[0]; got.Name != "" || got.Reason == reason.MissingTags {
 			t.Errorf("got %v, want no provider", got)
 		}
 	})

@@ -219,7 +219,8 @@ func tagAdvice(forward *adminpb.ProxyRule) string {
 		}
 		tags = append(tags, text.ShellWord(tag))
 	}
-	return "a selector matches tags, not the names of members: to choose a member, omit the tags and name it in the forward's " +
+	return "if the intended provider has these tags, run g2g route add there; " +
+		"a selector matches tags, not the names of members: to choose a member, omit the tags and name it in the forward's " +
 		"--allow, or run on the intended provider: g2g tags set --save " + strings.Join(tags, " ")
 }
 

@@ -123,3 +123,21 @@ func TestAdviceForAnExcludedProvider(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedProviderIsNamed(t *testing.T) {
+	stopped := func(env string) *adminpb.Peer {
+		return &adminpb.Peer{Name: env, State: "left", Tags: map[string]string{"env": env}, Offers: []*adminpb.Offer{{Service: "db"}}}
+	}
+	forward := &adminpb.ProxyRule{Service: "db?env=prod", Allow: []string{"*"}, Checks: []*adminpb.PathCheck{{Cause: string(CauseNoProvider)}}}
+	s := &adminpb.Snapshot{Peers: []*adminpb.Peer{stopped("staging"), stopped("prod")}}
+	if got, want := ChecksIn(s, forward)[0].Message, "; prod did, but its state is left"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A TCP route to a frozen gRPC server would pass every test, and still carry no call.
+func TestFrozenBackendKeepsItsProtocol(t *testing.T) {
+	if got := BackendAdvice(&adminpb.ProxyRule{Protocol: "grpc", Reason: "connect_timeout"}); strings.Contains(got, "--protocol") {
+		t.Errorf("got %q, want no change of protocol", got)
+	}
+}

@@ -75,11 +75,7 @@ func BackendAdvice(route *adminpb.ProxyRule) string {
 	case is(reason.CheckTimeout):
 		return "the backend does not answer; check its load and its log, and restart it if it hangs"
 	case is(reason.ConnectTimeout):
-		const advice = "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
-		if route.GetProtocol() == "tcp" {
-			return advice
-		}
-		return advice + "; " + tcpAdvice(route) // a server of another protocol may be waiting for more input
+		return "the backend does not answer; check its address, its host and any firewall, and restart it if it hangs"
 	}
 	return "start the backend or correct its address"
 }

@@ -76,7 +76,9 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		// A forward without a listen address is a placeholder for a service that this node has no rule for.
 		unnamed := f.Listen == "" || (byWildcard && !hasRule)
 		// If only the tags match no member, the argument does name a service.
-		meantPeer := noPeer != nil && check.Reason != reason.MissingTags
+		name, _, tagged := strings.Cut(service, "?")
+		namesService := check.Reason == reason.MissingTags || (tagged && len(p.Serving(name)) > 0)
+		meantPeer := noPeer != nil && !namesService
 		switch {
 		case unnamed && meantPeer && check.Cause == health.CauseNoProvider:
 			return noPeer

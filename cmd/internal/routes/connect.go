@@ -39,8 +39,8 @@ The command exits when both sides have closed, with status 0 only if the connect
 If standard input is a terminal, it exits as soon as the service closes.
 
 PEER is a node ID, role:NAME, or a name or ID prefix that exactly one member has. Without PEER, the
-command uses the nearest provider that this node's forwards for the service allow. If there are none,
-it uses the nearest provider, which can be any member.`,
+command uses the nearest provider that this node's forwards for the service allow, whatever their
+tags. If there are none, it uses the nearest provider, which can be any member.`,
 		Example: "  ssh -o ProxyCommand='g2g connect ssh %h' web-1\n  printf 'PING\\r\\n' | g2g connect redis role:cache",
 		Args:    cli.ExactArgs(1, "SERVICE", "PEER"),
 		ValidArgsFunction: func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {

@@ -81,7 +81,7 @@ func Of(s Source) List {
 		if m, err := ParseEntry(entry); err == nil {
 			l.ids[m.ID] = max(l.ids[m.ID], m.EvictedAt)
 		}
-		if role, ok := ParseRole(entry); ok {
+		if role, ok := ParseRole(entry); ok && !slices.Contains(l.roles, role) {
 			l.roles = append(l.roles, role)
 		}
 		l.everyone = l.everyone || entry == Everyone

@@ -97,9 +97,12 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 	}
 
 	c := health.Check{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}
-	if u.Providers().MissesByTags(peers) {
+	switch {
+	case u.missesByTags(peers):
 		c.Reason = reason.MissingTags
 		c.Message = reason.MissingTags.Error() + " " + u.tags()
+	case u.tags() != "":
+		c.Message = "no other member provides the service with the tags " + u.tags()
 	}
 	return c
 }
@@ -130,7 +133,7 @@ func (u *Upstream) hint() string {
 	if _, ok := u.unusedOwnRoute(); ok {
 		return " (only this node provides it, and the forward lacks --local)"
 	}
-	if providers.MissesByTags(providers.From.Order()) {
+	if u.missesByTags(providers.From.Order()) {
 		return " (members provide it, but none has the tags " + u.tags() + ")"
 	}
 	return ""
@@ -152,6 +155,12 @@ func whyNone(t balancer.Target, c provider.Choice) error {
 		return fmt.Errorf("no available provider of %s is in the allow list%s", t.Service, c.Allow.Accepts())
 	}
 	return nil
+}
+
+// missesByTags reports whether the selector's tags are why none of the peers is a provider. They are not if the node itself
+// provides the service and has them.
+func (u *Upstream) missesByTags(peers []gossip.Place) bool {
+	return u.Providers().MissesByTags(peers) && !slices.ContainsFunc(u.config.Network.Snapshot(true).Order(), u.filter.Selects)
 }
 
 // tags returns the tags of the selector, as the user wrote them.

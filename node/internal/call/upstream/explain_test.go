@@ -66,6 +66,9 @@ func TestErrorAgreesWithTheCheck(t *testing.T) {
 			t.Fatalf("seed %d: got the hint %q, want %q for the checks %v", seed, got, want, checks)
 		}
 
+		if first.Reason == reason.MissingTags && u.filter.Selects(u.config.Network.Snapshot(true).Order()[0]) {
+			t.Fatalf("seed %d: got %v, although the node itself has the tags", seed, first)
+		}
 		blamed := lists.Find(u.Providers().From.Order(), func(p gossip.Place) bool { return p.Name == first.Name })
 		if u.tags() != "" && blamed.Tags["env"] == "staging" {
 			t.Fatalf("seed %d: got %v, which blames a staging member", seed, first)
