@@ -188,7 +188,7 @@ func (c *paced) write(b []byte) (int, error) {
 func (c *paced) full() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.session.Direct() && c.window.full(time.Now())
+	return c.window.mayBeFull() && !c.session.Direct() && c.window.full(time.Now())
 }
 
 // await returns when the window has capacity, or when gRPC is not reading and so cannot get a receipt. gRPC stops

@@ -43,8 +43,11 @@ func (w *sendWindow) decayed(after time.Duration) float64 {
 
 // full reports whether the sender must wait. It is always false until the peer has sent a receipt.
 func (w *sendWindow) full(now time.Time) bool {
-	return !w.lastAt.IsZero() && w.inTransit() >= minSendWindow && float64(w.inTransit()) >= w.decayed(now.Sub(w.lastAt))
+	return w.mayBeFull() && float64(w.inTransit()) >= w.decayed(now.Sub(w.lastAt))
 }
+
+// mayBeFull is the part of full that needs no time, so that most writes are spared a reading of the clock.
+func (w *sendWindow) mayBeFull() bool { return !w.lastAt.IsZero() && w.inTransit() >= minSendWindow }
 
 // send records a write of n bytes, and starts to time its round trip unless a measurement is in progress.
 func (w *sendWindow) send(now time.Time, n int) {
