@@ -19,7 +19,7 @@ func (h *Holder) Current() *Upstream {
 func (h *Holder) Acquire() *Upstream {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.now.users++
+	h.now.users.Add(1)
 	return h.now
 }
 
@@ -27,8 +27,8 @@ func (h *Holder) Acquire() *Upstream {
 func (h *Holder) Release(u *Upstream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	u.users--
-	if u.users == 0 && u != h.now {
+	remaining := u.users.Add(-1)
+	if remaining == 0 && u != h.now {
 		go u.Close() // in a goroutine, because it waits for the resolver, which may be waiting for the caller
 	}
 }
@@ -46,7 +46,7 @@ func (h *Holder) Set(u *Upstream) {
 		old.drain()
 	}
 	h.now = u
-	if old != nil && old.users == 0 {
+	if old != nil && old.users.Load() == 0 {
 		go old.Close()
 	}
 }

@@ -57,7 +57,7 @@ type Upstream struct {
 
 	services serviceCache // of a proxy's rule for every service
 
-	users    int             // guarded by the lock of its Holder
+	users    atomic.Int64    // counted by its holders; the result of ForService can have several
 	replaced *atomic.Bool    // shared with the upstreams that are narrowed from this one
 	draining context.Context //nolint:containedctx // see Draining
 	drain    context.CancelFunc
