@@ -45,7 +45,7 @@ type widener interface{ Widen(service string) }
 // A pathKeeper is a Loan that arranges the addresses to dial.
 type pathKeeper interface{ KeepPaths([]string) []string }
 
-// defaults stands in for the optional methods that a Node or a Loan lacks.
+// defaults implements the optional methods that a Node or a Loan lacks.
 type defaults struct{}
 
 func (defaults) Discover(_ context.Context, _ string, ready func()) { ready() }
