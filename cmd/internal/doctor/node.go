@@ -89,6 +89,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	}
 
 	if configValid {
+		d.viewSize(c.Config.View.Size, p)
 		d.proxy(ctx, node, c.Config, p)
 	}
 	d.events(ctx, node, member)

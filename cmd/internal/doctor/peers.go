@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -130,6 +131,15 @@ func refusedLocally(ctx context.Context, advertised []string) (found []string) {
 		}
 	}
 	return found
+}
+
+// viewSize warns if view.size was raised, presumably to track every member, but the view is still partial. A node
+// learns of members from its neighbors' views, so its own setting is not enough.
+func (d *doctor) viewSize(size int, p api.Picture) {
+	if size > config.Default().View.Size && p.Self.PartialView {
+		d.warn("peers", "to track every member, set view.size above the number of members on every node",
+			"view.size is %d, but this node may lack members because its view or that of a peer is full", size)
+	}
 }
 
 // peers checks whether this node can reach its peers.

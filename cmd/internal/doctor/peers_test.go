@@ -23,3 +23,19 @@ func TestDimensionSuspects(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestWarnsOfRaisedViewThatIsPartial(t *testing.T) {
+	for _, c := range []struct {
+		size    int
+		partial bool
+		want    int
+	}{{256, true, 0}, {3500, false, 0}, {3500, true, 1}} {
+		var d doctor
+		var p api.Picture
+		p.Self.PartialView = c.partial
+		d.viewSize(c.size, p)
+		if len(d.found) != c.want {
+			t.Errorf("view.size %d, partial %t: got %+v, want %d warnings", c.size, c.partial, d.found, c.want)
+		}
+	}
+}
