@@ -35,6 +35,7 @@ var userLimits = []limitGroup{
 	{"Network", []limit{
 		{"Clock skew between nodes", pki.Tolerance, ""},
 		{"Server-mode members in a node's view (default `view.size`)", view.MaxServers, ""},
+		{"Randomly sampled members in a full view", view.MaxSampled, ""},
 		{"Client-mode members connected to one node", view.MaxClients, ""},
 		{"Dead, departed or evicted members that a node remembers", view.MaxFallen, ""},
 		{"Time that a dead member is remembered, unless `dead.keep` is longer", view.Forget, ""},

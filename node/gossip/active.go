@@ -95,6 +95,7 @@ func (m *Machine) pruneLinks() {
 func (m *Machine) suspendLink(e *view.Entry) {
 	if m.Active(e.ID) {
 		m.peerState(e.ID).lost = e.Incarnation
+		e.Sampled = false // the network relies on a member's active peers to report its death
 	}
 	m.deactivate(e.ID)
 }
@@ -123,6 +124,11 @@ func (m *Machine) resumeLink(now time.Time, e *view.Entry) {
 func (m *Machine) dropLink(now time.Time, id pki.ID) {
 	m.deactivate(id)
 	m.send(now, id, PushRequest{Parted: true})
+}
+
+// dropRandomLink drops one of the active peers. There must be one.
+func (m *Machine) dropRandomLink(now time.Time) {
+	m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
 }
 
 // linkDropped handles a peer's notification that it dropped the link, and backs off from that peer.

@@ -59,7 +59,7 @@ func (m *Machine) wantActive(now time.Time) int {
 // joining returns the number of joins in flight to peers in the view.
 func (m *Machine) joining() (n int) {
 	for _, c := range m.calls {
-		if _, join := c.req.(JoinRequest); join && m.view.Get(c.to) != nil {
+		if req, join := c.req.(JoinRequest); join && !req.Sample && m.view.Get(c.to) != nil {
 			n++
 		}
 	}
@@ -117,19 +117,40 @@ func (m *Machine) drawCandidates(now time.Time) {
 	}
 	m.scratch.indexes = candidates
 	m.cfg.Random.Shuffle(len(candidates), func(i, j int) { candidates[i], candidates[j] = candidates[j], candidates[i] })
-	if len(m.active.ids) >= fewActive { // prefer those connected for RTT probes, which are random too and need no handshake
-		connected := 0
-		for k, i := range candidates {
-			if m.distances.Connected(now, ids[i]) {
-				candidates[connected], candidates[k] = i, candidates[connected]
-				connected++
-			}
-		}
-	}
+
 	entries := m.view.Entries()
+	sampled := func(i int) bool { return entries[i].Sampled }
+	if len(m.active.ids) >= fewActive {
+		// Peers that are connected for RTT probes are random too, and need no handshake.
+		moveToFront(candidates, func(i int) bool { return m.distances.Connected(now, ids[i]) })
+	}
+	if m.prefersSample(now) {
+		moveToFront(candidates, sampled)
+	}
 	slices.SortStableFunc(candidates, func(a, b int) int { return cmp.Compare(entries[a].QuietPace(), entries[b].QuietPace()) })
 	m.active.candidates = lists.Map(candidates[:min(len(candidates), candidatesAtOnce)], func(i int) pki.ID { return ids[i] })
 	m.active.drawnAt = now
+}
+
+// prefersSample reports whether to draw the next candidates from the sample, because most other peers in a full view
+// are the oldest members. A node that has lost its links cannot know which of the two groups has failed, so it tries
+// both.
+func (m *Machine) prefersSample(now time.Time) bool {
+	if m.Whole(now) {
+		return false
+	}
+	return len(m.active.ids) >= soonActive || m.cfg.Random.IntN(2) == 0
+}
+
+// moveToFront moves the preferred elements to the front, and keeps their order.
+func moveToFront(indexes []int, preferred func(int) bool) {
+	front := 0
+	for k, i := range indexes {
+		if preferred(i) {
+			indexes[front], indexes[k] = i, indexes[front]
+			front++
+		}
+	}
 }
 
 // shuffleActive periodically drops an active peer if all slots are taken and the view is full.
@@ -137,12 +158,12 @@ func (m *Machine) drawCandidates(now time.Time) {
 func (m *Machine) shuffleActive(now time.Time) {
 	switch {
 	case len(m.active.ids) > m.maxActive(): // it has become quiet
-		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
+		m.dropRandomLink(now)
 	case len(m.active.ids) < MaxActive || !m.view.Full():
 	case m.active.nextShuffle.IsZero():
 		m.active.nextShuffle = now.Add(jittered(m.cfg.Random, shuffleEvery))
 	case !now.Before(m.active.nextShuffle):
 		m.active.nextShuffle = now.Add(jittered(m.cfg.Random, shuffleEvery))
-		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
+		m.dropRandomLink(now)
 	}
 }

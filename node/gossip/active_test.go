@@ -75,6 +75,7 @@ func TestJoinedPeerIsNotifiedIfViewIsFull(t *testing.T) {
 	a.view.Drop(b.ID())
 	a.forget(nw.now, b.ID())
 	a.fillView()
+	a.active.nextDisplace = nw.now.Add(urgentSpacing) // it has just made space for another member
 	b.deactivate(a.ID())
 	a.step(func() { a.join(nw.now, b.ID()) })
 	nw.advance(15 * time.Millisecond) // the request, the response and a's notification take 10 ms each

@@ -18,6 +18,7 @@ type addressCache struct {
 	saved    int      // number of entries at the last save
 	prefixes []uint64 // of the entries' IDs, for fast search
 	dirty    bool
+	failed   map[pki.ID]bool // the cached members whose last call failed; not saved
 
 	nextSave  time.Time
 	nextDial  time.Time // while there are active peers
@@ -29,7 +30,7 @@ type addressCache struct {
 // ReserveLife before the most recent one. It does not measure that age from now alone, because a node whose clock is
 // far ahead of the true time, or that was off for a year, would forget every address.
 func newAddressCache(saved []Address, now time.Time) addressCache {
-	var cache addressCache
+	cache := addressCache{failed: map[pki.ID]bool{}}
 	var lastHeard int64
 	for _, a := range saved {
 		lastHeard = max(lastHeard, a.Heard)
@@ -90,17 +91,29 @@ func (r *addressCache) heard(now time.Time, c *view.Contact, v *view.View) {
 		r.evict(v)
 	}
 	r.keep(now, c)
+	r.noteSuccess(c.ID)
 	if i, ok := r.find(c.ID); ok {
 		r.entries[i].Heard = now.Unix()
 		r.dirty = true
 	}
 }
 
+// noteFailure records that a call to a member has failed. Unlike the peer's state, this outlives its view entry.
+func (r *addressCache) noteFailure(id pki.ID) {
+	if r.has(id) {
+		r.failed[id] = true
+	}
+}
+
+// noteSuccess undoes noteFailure.
+func (r *addressCache) noteSuccess(id pki.ID) { delete(r.failed, id) }
+
 // drop removes a member, unless its entry is needed to reject its revoked certificates.
 func (r *addressCache) drop(id pki.ID) {
 	if i, ok := r.find(id); ok && r.entries[i].MinEpoch == 0 {
 		r.entries = slices.Delete(slices.Clone(r.entries), i, i+1)
 		r.prefixes = slices.Delete(r.prefixes, i, i+1)
+		delete(r.failed, id)
 		r.dirty = true
 	}
 }
@@ -118,6 +131,7 @@ func (r *addressCache) evict(v *view.View) {
 		}
 	}
 	if oldest >= 0 {
+		delete(r.failed, r.entries[oldest].ID)
 		r.entries = slices.Delete(r.entries, oldest, oldest+1)
 		r.prefixes = slices.Delete(r.prefixes, oldest, oldest+1)
 	}

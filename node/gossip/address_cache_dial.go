@@ -43,8 +43,29 @@ func (m *Machine) dialCache(now time.Time) {
 	}
 
 	for _, id := range candidates {
-		m.join(now, id)
+		if m.cache.failed[id] && m.view.Full() && m.mode() == pki.Server && !m.quiet() {
+			m.bridge(now, id)
+		} else {
+			m.join(now, id)
+		}
 	}
+}
+
+// bridge joins a member that may be on the other side of a partition. Both sides have filled their views and their
+// slots for active peers meanwhile, so the join is urgent, and each end gives up another link for this one.
+func (m *Machine) bridge(now time.Time, id pki.ID) {
+	req := m.Greeting(now)
+	req.Urgent = true
+	m.sendJoin(now, id, req).bridges = true
+}
+
+// bridged makes space for a member that has accepted a bridge. It also extends the walk, because the sides have
+// dropped each other from their samples.
+func (m *Machine) bridged(now time.Time, id pki.ID) {
+	if !m.Active(id) && len(m.active.ids) >= m.maxActive() {
+		m.dropRandomLink(now)
+	}
+	m.addSteps(1)
 }
 
 // A candidate is a member in the address cache that this node may dial.

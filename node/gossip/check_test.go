@@ -154,8 +154,8 @@ func (tn *testNode) checkInvariants() {
 			t.Fatalf("%s: the version of %s decreased from %+v to %+v", tn.name, e.Name, old, current)
 		}
 		tn.seen[e.ID] = current
-		if e.BeatSequence == 0 || e.State == view.Unheard || !nw.strict {
-			continue // an unheard peer's age is that of its member record, and is never passed on
+		if e.BeatSequence == 0 || e.State == view.Unheard || e.Left || !nw.strict {
+			continue // the age of a peer that is unheard or has left may be that of its member record
 		}
 		produced, ok := nw.heartbeatTimes[heartbeatKey{e.ID, e.Incarnation, e.BeatSequence}]
 		if age, trueAge := e.Age(nw.now), nw.now.Sub(produced); !ok || age > trueAge || age < trueAge-20*time.Second {

@@ -42,6 +42,7 @@ type testNetwork struct {
 	trace          hash.Hash
 	heartbeatTimes map[heartbeatKey]time.Time // when each heartbeat was produced
 	strict         bool                       // fail the test if a node reports misbehavior or a clone
+	viewSize       int                        // see Settings
 	tableLimit     int                        // see Config
 	afterStep      func(*testNode)            // checks a further invariant, if set
 
@@ -155,6 +156,7 @@ func (tn *testNode) start() {
 		LeafLife: 24 * time.Hour, TableLimit: nw.tableLimit,
 		Random: rand.New(rand.NewPCG(nw.random.Uint64(), 2)), Secrets: randomReader{nw.random}, Seal: tn.sign,
 	}
+	cfg.ViewSize = nw.viewSize
 	if tn.chain.Mode() == pki.Server {
 		cfg.Addresses = []string{tn.name + ":7401"}
 	}

@@ -103,6 +103,9 @@ func (m *Machine) revive(now time.Time, e *view.Entry) {
 		if formerState == view.Dead || !e.Instead {
 			m.queue(now, e.ID)
 		}
+		if formerState == view.Dead && !m.Whole(now) {
+			m.addSteps(1) // a partition may have ended, and its sides have dropped each other from their samples
+		}
 		m.resumeLink(now, e)
 	}
 }

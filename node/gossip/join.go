@@ -27,6 +27,9 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 	if verdict == view.Full && (req.Urgent || fillsFreeSlot) {
 		m.admitToFullView(now, from, req.Contact)
 	}
+	if req.Sample {
+		resp.Contacts = m.receiveStep(now, req.Contact, verdict)
+	}
 
 	if req.Beat.Sequence > 0 {
 		m.applyHeartbeat(now, from, false, m.view.Get(from), indexed(0, req.Contact, req.Beat))
@@ -55,7 +58,7 @@ func (m *Machine) admitActive(now time.Time, id pki.ID, urgent bool) bool {
 	case m.Active(id) || len(m.active.ids) < m.maxActive():
 	case urgent && !now.Before(m.active.nextUrgent):
 		m.active.nextUrgent = now.Add(urgentSpacing) // so that newcomers cannot displace everyone
-		m.dropLink(now, m.active.ids[m.cfg.Random.IntN(len(m.active.ids))])
+		m.dropRandomLink(now)
 	default:
 		return false
 	}
@@ -82,13 +85,16 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	}
 
 	m.reach.observe(c.to, resp.Observed)
-	m.learn(now, c.to, resp.Contact)
-	if resp.Beat.Sequence > 0 {
-		m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.Contact, resp.Beat))
-		if !m.detector.Outdated(now, c.begun) {
-			m.met(now, c.to, resp.Beat)
-		}
+	if c.bridges && resp.Active {
+		m.bridged(now, c.to)
 	}
+
+	verdict := m.learn(now, c.to, resp.Contact)
+	fillsFreeSlot := resp.Active && len(m.active.ids) < m.maxActive()
+	if verdict == view.Full && fillsFreeSlot {
+		m.admitToFullView(now, c.to, resp.Contact)
+	}
+	m.takeJoinHeartbeat(now, c, resp)
 
 	queuedBefore := len(m.outbox.pending)
 	m.learnAll(now, c.to, resp.Contacts)
@@ -121,21 +127,38 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 		state.next = now.Add(jittered(m.cfg.Random, lastRetry)) // the peer has enough active peers; ask again later
 	}
 
-	m.scheduleExchange(now, c.to)
+	if m.Active(c.to) || !m.calm(now) { // a calm view needs nothing from a peer that has declined
+		m.scheduleExchange(now, c.to)
+	}
 	if len(m.active.ids) < soonActive {
 		m.seekActive(now) // without waiting for the next check
 	}
 }
 
+// takeJoinHeartbeat applies the responder's heartbeat in the response to a join.
+func (m *Machine) takeJoinHeartbeat(now time.Time, c *call, resp JoinResponse) {
+	if resp.Beat.Sequence == 0 {
+		return
+	}
+	m.applyHeartbeat(now, c.to, true, m.view.Get(c.to), indexed(0, resp.Contact, resp.Beat))
+	if !m.detector.Outdated(now, c.begun) {
+		m.met(now, c.to, resp.Beat)
+	}
+}
+
 // join introduces this node to a peer.
-func (m *Machine) join(now time.Time, id pki.ID) {
+func (m *Machine) join(now time.Time, id pki.ID) { m.sendJoin(now, id, m.Greeting(now)) }
+
+// sendJoin sends a request to become an active peer.
+func (m *Machine) sendJoin(now time.Time, id pki.ID, req JoinRequest) *call {
 	state := m.peerState(id)
 	state.joining = true
 	state.tried = now
-	m.send(now, id, m.Greeting(now))
+	c := m.send(now, id, req)
 	if m.busy(now) {
 		m.effects.lastSend().Timeout = busyTimeout
 	}
+	return c
 }
 
 // Introduce stores the member records that an acceptor gave this joining node. They are saved at

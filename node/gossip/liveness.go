@@ -223,6 +223,21 @@ func (m *Machine) metIn(now time.Time, partner pki.ID, heartbeats []IndexedBeat,
 	}
 }
 
+// takeSighting handles a member's report that it has reached a peer.
+//
+// Members pass such reports on, so one from just before a death keeps circulating until the peer is overdue. In a
+// partial view, that takes minutes. A report therefore counts there only together with a recent heartbeat.
+func (m *Machine) takeSighting(now time.Time, id pki.ID) {
+	e := m.view.Get(id)
+	if e == nil {
+		return
+	}
+	recent := e.Age(now) <= e.Period+max(e.Interval, calmAtMost) // a running peer has called someone since
+	if recent || m.Whole(now) {
+		m.detector.SignOfLife(now, e, false)
+	}
+}
+
 // receiveHint refutes the hints that it can, and passes the others to the failure detector.
 func (m *Machine) receiveHint(now time.Time, from pki.ID, hints []Hint, inExchange bool) (resp HintResponse) {
 	for i, h := range hints {

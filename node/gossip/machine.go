@@ -138,6 +138,7 @@ type Machine struct {
 	lastCall   uint64
 	cache      addressCache
 	newcomers  []newcomer
+	walk       walk
 
 	outbox  outbox
 	early   earlyExchanges
@@ -173,6 +174,8 @@ type call struct {
 	begun time.Time
 	held  []*view.Entry // for an exchange, the peer at each index of the digest; nil for this node
 	again bool          // it repeats a push that failed
+
+	bridges bool // see Machine.bridge
 }
 
 // New returns the machine of a member that starts now. Its first Effects save the new incarnation.
@@ -205,6 +208,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
+	m.startWalk()
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)

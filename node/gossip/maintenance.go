@@ -28,6 +28,7 @@ func (m *Machine) maintain(now time.Time) {
 	if m.view.Full() {
 		m.crowded = now
 	}
+	m.detector.Partial = !m.Whole(now)
 
 	m.reportForgotten(now)
 	m.pinRelays(now)
@@ -36,6 +37,7 @@ func (m *Machine) maintain(now time.Time) {
 	m.sweep()
 
 	if m.mayDial(now) {
+		m.tendSample(now)
 		m.seekActive(now)
 		m.keepCarrier(now)
 		m.askUnreachable(now)

@@ -131,7 +131,9 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	}
 
 	if c.Left && !hadLeft {
-		m.markChanged(now)
+		if before != nil || !m.view.Full() { // otherwise, the view has lost nothing
+			m.markChanged(now)
+		}
 		m.deactivate(c.ID)
 		m.absent.noteLeave(now, c.ID)
 		m.emit(KindLeft, Info, c.ID, "shut down gracefully")

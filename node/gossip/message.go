@@ -42,6 +42,7 @@ type JoinRequest struct {
 	Beat     view.Beat // Sequence 0 for none
 	Active   bool      // asks to be an active peer
 	Urgent   bool      // the caller has too few active peers
+	Sample   bool      // a step of the walk that fills the caller's sample
 	Observed string    // the caller's host as seen by transport; not on the wire
 }
 

@@ -27,7 +27,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
 			for _, c := range req.Contacts {
-				m.detector.SignOfLife(now, m.view.Get(c.ID), false)
+				m.takeSighting(now, c.ID)
 			}
 		}
 		m.absent.takeAbsences(now, from, req.Absences)
@@ -78,10 +78,15 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 	}
 	state.backlog = backlog{}
 	state.warm = true
+	m.cache.noteSuccess(c.to)
 	m.reached(now, c.to)
 
 	switch resp := resp.(type) {
 	case JoinResponse:
+		if c.req.(JoinRequest).Sample {
+			m.stepped(now, c, resp)
+			break
+		}
 		state.joining = false
 		m.joined(now, c, resp)
 	case ExchangeResponse:
@@ -120,7 +125,11 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	state := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:
-		state.joining = false
+		if req.Sample {
+			m.endStep()
+		} else {
+			state.joining = false
+		}
 	case ExchangeRequest:
 		state.exchanging = false
 		state.broughtNothing()
@@ -157,6 +166,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	if how == Absent {
 		m.records.noteStopped(now, c.to)
 	}
+	m.cache.noteFailure(c.to)
 	state.failures++
 	state.lastFailure = how
 	state.delay = min(max(m.firstRetry(how), 2*state.delay), lastRetry)

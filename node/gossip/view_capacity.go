@@ -16,7 +16,7 @@ func (m *Machine) makeSpace(now time.Time, c *view.Contact) bool {
 	return ok
 }
 
-// admitToFullView adds a member that asks to be an active peer, because in a large network some
+// admitToFullView adds a member that asks or agrees to be an active peer, because in a large network some
 // view must hold it. It does so at most once per urgentSpacing.
 func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.Contact) {
 	if now.Before(m.active.nextDisplace) || m.mode() != pki.Server {

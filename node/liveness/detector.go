@@ -90,6 +90,7 @@ type Detector struct {
 	Recipients func(active []pki.ID) []pki.ID      // if set, orders or extends the peers that may receive a report
 	Backlogged func(now time.Time, id pki.ID) bool // if set, reports whether a peer's unfinished handshakes postpone its probes
 	Quiet      time.Duration                       // the time between this node's routine calls if it is quiet, or 0
+	Partial    bool                                // the network is larger than the view
 
 	cfg         Config
 	detector    *stale.Detector
@@ -102,6 +103,7 @@ type Detector struct {
 	suspects    []*suspicion // sorted by ID
 	histories   map[pki.ID]*history
 	nextTurn    time.Time // when the next round-robin probe of a full view is due
+	nextSampled time.Time // the same for its sample
 	control     time.Time // when the next control probe is due; zero if none is
 	lastControl time.Time // when the last control probe was sent
 	lastFailed  time.Time // when a timeout last counted against any peer

@@ -140,6 +140,12 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 		j.sendControl(now, s.id)
 		return
 	}
+
+	// A sampled peer may only be unreachable, with no neighbor of this node to say so. Its own neighbors decide.
+	if s.entry.OnlySampled() && !s.gone() {
+		j.cfg.Node.Drop(now, s.entry)
+		return
+	}
 	j.declareDead(now, s, stale.Silent)
 }
 

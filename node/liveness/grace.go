@@ -21,7 +21,7 @@ func (j *Detector) startGrace(now time.Time, s *suspicion, c Call) {
 	if s.reporters > 0 {
 		start = latest(s.since, c.Begun)
 	}
-	s.grace = grace{start: start, far: j.cfg.View.Full() || c.Hidden}
+	s.grace = grace{start: start, far: j.viewIsFull() || c.Hidden}
 	s.indirect = OneWay(s.entry) || len(s.entry.Relays) > 0 || c.Hidden
 }
 

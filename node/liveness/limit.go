@@ -22,6 +22,13 @@ const (
 	activeSilence = 5 * time.Second // an active peer that has not reported for this long is probed
 	turnEvery     = time.Second     // interval between round-robin probes
 
+	massFailurePart = 32 // losing more than one in this many peers of a full view at once is a mass failure
+
+	// Each probe of a sampled peer costs a handshake, so they take turns of their own, at a slower pace.
+	// sampledLimit replaces farLimit as their threshold, and allows for a whole round.
+	sampledTurnEvery = 6 * time.Second
+	sampledLimit     = farLimit + view.MaxSampled*sampledTurnEvery
+
 	// A heartbeat reaches every member within slackRounds exchanges, and one more for every peersPerRound peers.
 	slackRounds   = 6
 	peersPerRound = 12
@@ -29,7 +36,21 @@ const (
 )
 
 // usesThreshold reports whether the adaptive threshold applies to the peer's gossiped heartbeats.
-func (j *Detector) usesThreshold(e *view.Entry) bool { return e.Active || !j.cfg.View.Full() }
+func (j *Detector) usesThreshold(e *view.Entry) bool {
+	if e.Active {
+		return true
+	}
+	return !e.Sampled && !j.viewIsFull()
+}
+
+// viewIsFull reports whether the view is full, or has a few free slots that other members are about to take. A free
+// slot does not make heartbeats travel faster, so applying the threshold would make suspects of most peers. After a
+// mass failure, that is wanted.
+func (j *Detector) viewIsFull() bool {
+	v := j.cfg.View
+	refilling := j.Partial && v.FreeSlots() <= v.Bound()/massFailurePart
+	return v.Full() || refilling
+}
 
 // limitOf returns the threshold for the peer's gossiped heartbeats, or 0 before the first check.
 func (j *Detector) limitOf(e *view.Entry) time.Duration {
@@ -46,7 +67,12 @@ func (j *Detector) limitOf(e *view.Entry) time.Duration {
 }
 
 // farLimitOf returns the threshold for a peer in a full view that is not active.
-func farLimitOf(e *view.Entry) time.Duration { return max(farLimit, 2*e.Period) }
+func farLimitOf(e *view.Entry) time.Duration {
+	if e.Sampled {
+		return max(sampledLimit, 2*e.Period)
+	}
+	return max(farLimit, 2*e.Period)
+}
 
 // Relax raises the threshold because members exchange only once per interval. The detector learns
 // nothing from the ages meanwhile, so the usual threshold is back soon after the last call.
@@ -145,9 +171,13 @@ func (j *Detector) Check(now, published time.Time) time.Duration {
 		}
 	}
 
-	if j.cfg.View.Full() && !now.Before(j.nextTurn) {
+	if j.viewIsFull() && !now.Before(j.nextTurn) {
 		j.nextTurn = now.Add(turnEvery)
-		j.probeNext(now)
+		j.probeNext(now, false)
+	}
+	if !now.Before(j.nextSampled) {
+		j.nextSampled = now.Add(sampledTurnEvery)
+		j.probeNext(now, true)
 	}
 
 	if len(j.suspects) > 0 && !j.Overloaded() {
@@ -167,7 +197,7 @@ func (j *Detector) recheck(now time.Time, s *suspicion) {
 		return
 	}
 	j.conclude(now, s)
-	if s.entry.State != view.Dead && !s.probing && now.Sub(s.probed) >= wait {
+	if j.suspicion(s.id) == s && !s.probing && now.Sub(s.probed) >= wait {
 		j.probe(now, s)
 	}
 }
@@ -252,8 +282,9 @@ func extraPeriod(e *view.Entry) time.Duration {
 
 // probeNext probes one peer of a full view in round-robin order. It considers active peers that have been
 // silent for activeSilence, and other peers that have been silent for farLimit. If the chosen peer is not
-// active and has been silent for twice its threshold, it is dropped instead.
-func (j *Detector) probeNext(now time.Time) {
+// active and has been silent for twice its threshold, it is dropped instead. The turn is either for the peers
+// that are only sampled, or for all others.
+func (j *Detector) probeNext(now time.Time, sampled bool) {
 	var next *view.Entry
 	for _, e := range j.cfg.View.Entries() {
 		wait := farLimit
@@ -262,7 +293,7 @@ func (j *Detector) probeNext(now time.Time) {
 		}
 
 		// The age comes first: it rules out most peers, and needs only the entry's first cache line.
-		if !Monitored(e) || e.Age(now) < wait {
+		if e.OnlySampled() != sampled || !Monitored(e) || e.Age(now) < wait {
 			continue
 		}
 		silence := min(e.Age(now), now.Sub(e.Direct.Met))

@@ -202,7 +202,8 @@ func (c *checks) version(n, subject *node, e *view.Entry) {
 func (c *checks) age(n, subject *node, e *view.Entry) {
 	w := n.w
 	// The actual age is known only for a heartbeat of the subject's latest incarnation.
-	if e.BeatSequence == 0 || e.State == view.Unheard || e.Incarnation != subject.madeOf || w.drifts {
+	ageOfRecord := e.State == view.Unheard || e.Left // its heartbeat may come from a tombstone
+	if e.BeatSequence == 0 || ageOfRecord || e.Incarnation != subject.madeOf || w.drifts {
 		return
 	}
 	if e.BeatSequence > uint64(len(subject.made)) {

@@ -48,29 +48,28 @@ func (v *View) victimFor(c *Contact) *Entry {
 // toward t until it finds an unprotected entry. It returns nil if every entry of t is protected.
 func (t *branch) pickVictim() *Entry {
 	for searched := t.deepest(); ; searched = searched.parent {
-		if victim := searched.firstToDrop(nil); victim != nil || searched == t {
+		if victim := searched.firstToDrop(); victim != nil || searched == t {
 			return victim
 		}
 	}
 }
 
-// firstToDrop returns the best entry to drop among victim, which may be nil, and those in t. It
-// skips active and pinned peers.
-func (t *branch) firstToDrop(victim *Entry) *Entry {
-	for e := t.first; e != nil; e = e.book.admission.sibling {
+// firstToDrop returns the best entry to drop from t, or nil. It skips active and pinned peers.
+func (t *branch) firstToDrop() (victim *Entry) {
+	t.each(func(e *Entry) {
 		if !e.protected() && (victim == nil || dropsBefore(e, victim)) {
 			victim = e
 		}
-	}
-	for child := t.firstChild; child != nil; child = child.sibling {
-		victim = child.firstToDrop(victim)
-	}
+	})
 	return victim
 }
 
-// dropsBefore reports whether a should be dropped before b. Unheard peers go first, and then those
-// with the oldest heartbeat.
+// dropsBefore reports whether a should be dropped before b. Sampled peers go last, although their heartbeats are the
+// oldest. Otherwise, unheard peers go first, and then those with the oldest heartbeat.
 func dropsBefore(a, b *Entry) bool {
+	if a.Sampled != b.Sampled {
+		return b.Sampled
+	}
 	if (a.State == Unheard) != (b.State == Unheard) {
 		return a.State == Unheard
 	}
@@ -102,15 +101,7 @@ func (v *View) nearest(c *Contact) *Entry {
 	// Protected peers cannot be dropped, so they are left out of the branch sizes during the search.
 	v.adjustProtected(-1)
 	defer v.adjustProtected(1)
-	own, p := &v.tree, pathOf(c)
-	for _, key := range p.keys[:p.depth] {
-		next := own.child(key)
-		if next.count() == 0 {
-			break
-		}
-		own = next
-	}
-	return own.deepest().firstToDrop(nil)
+	return v.tree.closest(pathOf(c)).deepest().firstToDrop()
 }
 
 // adjustProtected adds delta to the size of every branch on the path of each active or pinned peer.
@@ -213,6 +204,28 @@ func (t *branch) child(key uint64) *branch {
 		}
 	}
 	return nil
+}
+
+// closest returns the deepest branch on the path p below t that has entries, or t itself.
+func (t *branch) closest(p path) *branch {
+	for _, key := range p.keys[:p.depth] {
+		next := t.child(key)
+		if next.count() == 0 {
+			break
+		}
+		t = next
+	}
+	return t
+}
+
+// each calls visit for every entry in t.
+func (t *branch) each(visit func(*Entry)) {
+	for e := t.first; e != nil; e = e.book.admission.sibling {
+		visit(e)
+	}
+	for child := t.firstChild; child != nil; child = child.sibling {
+		child.each(visit)
+	}
 }
 
 // count returns t.size, or 0 if t is nil.

@@ -94,7 +94,7 @@ func referenceNearest(v *View, c *Contact) *Entry {
 	for depth := 0; depth < p.depth && own.child(p.keys[depth]) != nil; depth++ {
 		own = own.child(p.keys[depth])
 	}
-	if entry := own.deepest().firstToDrop(nil); entry != nil {
+	if entry := own.deepest().firstToDrop(); entry != nil {
 		return v.Get(entry.ID)
 	}
 	return nil

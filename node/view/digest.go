@@ -264,6 +264,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 		newerRecord := listed && int32(e.listing.low-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		switch {
 		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
+		case !listed && e.OnlySampled(): // this node could not keep supplying its heartbeats
 		case !listed, newerRecord, isSender && !sameRecord:
 			if len(d.Contacts) < maxContacts && len(d.Beats) < maxBeats && bytesLeft >= e.Size() {
 				d.add(now, e, len(r.digest)+len(d.Contacts))

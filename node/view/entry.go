@@ -40,6 +40,7 @@ type Entry struct {
 	Active       bool       // an active peer, which is never dropped for another peer
 	Pinned       bool       // in use after a lookup, so it is not dropped for another peer
 	Instead      bool       // it replaced a peer in a full view, and has sent no newer record since
+	Sampled      bool       // part of the sample of a full view; see MaxSampled
 	heartbeats   heartbeats // its first field ends the cache line
 
 	Place        int // Deprecated: it is always 0.

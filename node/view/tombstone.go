@@ -60,6 +60,12 @@ func (v *View) Drop(id pki.ID) {
 	}
 }
 
+// Dropped reports whether the view has a tombstone for the peer.
+func (v *View) Dropped(id pki.ID) bool {
+	_, ok := v.tombstones[id]
+	return ok
+}
+
 // queue returns the queue for long-lived or short-lived tombstones. Those of long-lived peers are
 // displaced only by their own kind, so a member cannot flush them by admitting thousands of
 // short-lived nodes.

@@ -245,6 +245,7 @@ func (v *View) setState(e *Entry, s State) {
 	}
 	v.account(e, -1)
 	e.State = s
+	e.Sampled = false
 	v.account(e, 1)
 }
 

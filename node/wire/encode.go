@@ -17,7 +17,7 @@ func Encode(m gossip.Message) proto.Message {
 	switch m := m.(type) {
 	case gossip.JoinRequest:
 		return &gossippb.JoinRequest{
-			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent,
+			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent, Sample: m.Sample,
 		}
 	case gossip.JoinResponse:
 		return &gossippb.JoinResponse{

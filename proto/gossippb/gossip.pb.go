@@ -1080,7 +1080,9 @@ type JoinRequest struct {
 	// Set by a server-mode caller that asks to become an active peer.
 	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
 	// Set if the caller has fewer than 2 active peers.
-	Urgent        bool `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// Set in a step of the walk that fills the caller's sample. A responder may ignore it.
+	Sample        bool `protobuf:"varint,5,opt,name=sample,proto3" json:"sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1143,6 +1145,13 @@ func (x *JoinRequest) GetUrgent() bool {
 	return false
 }
 
+func (x *JoinRequest) GetSample() bool {
+	if x != nil {
+		return x.Sample
+	}
+	return false
+}
+
 type JoinResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The responder's member record and latest heartbeat.
@@ -1153,7 +1162,7 @@ type JoinResponse struct {
 	// Set if the responder accepted the caller as an active peer.
 	Active bool `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
 	// If the request was `urgent`, the member records of up to 8 other live server-mode peers, chosen at
-	// random.
+	// random. If it set `sample`, the records with which the caller continues; see "Sampling".
 	Contacts      []*Envelope `protobuf:"bytes,5,rep,name=contacts,proto3" json:"contacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4631,12 +4640,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\rRegisterReady\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"6\n" +
 	"\fRegisterDone\x12&\n" +
-	"\x0fdial_back_error\x18\x01 \x01(\tR\rdialBackError\"\x84\x01\n" +
+	"\x0fdial_back_error\x18\x01 \x01(\tR\rdialBackError\"\x9c\x01\n" +
 	"\vJoinRequest\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12\x16\n" +
 	"\x06active\x18\x03 \x01(\bR\x06active\x12\x16\n" +
-	"\x06urgent\x18\x04 \x01(\bR\x06urgent\"\xcd\x01\n" +
+	"\x06urgent\x18\x04 \x01(\bR\x06urgent\x12\x16\n" +
+	"\x06sample\x18\x05 \x01(\bR\x06sample\"\xcd\x01\n" +
 	"\fJoinResponse\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
