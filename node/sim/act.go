@@ -37,7 +37,7 @@ func (w *world) act(a Action) {
 		// A node without a machine is not running. If its life is 0, it has never started.
 		w.each(w.choose(a.Who, func(n *node) bool { return n.machine == nil && n.life > 0 }), w.restart)
 	case "join":
-		w.grow(a.Count)
+		w.join(a)
 	case "split":
 		w.each(w.choose(a.Who, always), func(n *node) { n.side = 1 })
 	case "cut":
@@ -70,7 +70,7 @@ func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 	count := len(eligible)
 	switch {
 	case s.Share > 0:
-		count = max(1, int(math.Round(s.Share*float64(len(eligible)))))
+		count = portion(s.Share, len(eligible))
 	case s.Count > 0:
 		count = s.Count
 	case s.Region < 0 && !s.All:
@@ -79,11 +79,18 @@ func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 	if count >= len(eligible) {
 		return eligible
 	}
+	if s.Oldest {
+		return eligible[:count]
+	}
+
 	w.r.Shuffle(len(eligible), func(i, j int) { eligible[i], eligible[j] = eligible[j], eligible[i] })
 	eligible = eligible[:count]
 	slices.SortFunc(eligible, func(a, b *node) int { return a.index - b.index })
 	return eligible
 }
+
+// portion returns a positive share of total, rounded to at least 1.
+func portion(share float64, total int) int { return max(1, int(math.Round(share*float64(total)))) }
 
 // applyFailure calls fail on each of the nodes, and starts measuring how their peers detect the
 // failure.
@@ -164,16 +171,36 @@ func (w *world) restart(n *node) {
 	w.start(n)
 }
 
-// grow admits and starts new members.
-func (w *world) grow(count int) {
-	for range count {
-		n, err := w.admit()
-		if err != nil {
-			w.checks.fail(n, "could not be admitted: %v", err)
-			return
-		}
-		w.start(n)
+// join adds the members of a join action, at once or evenly spaced over its period.
+func (w *world) join(a Action) {
+	count := a.Count
+	if a.Growth > 0 {
+		count = portion(a.Growth, w.plan.Nodes)
 	}
+
+	for i := range count {
+		if a.Over == 0 {
+			w.addMember(a.Into)
+			continue
+		}
+		startAt := w.now + int64(a.Over)/int64(count)*int64(i)
+		w.at(startAt, func() { w.addMember(a.Into) })
+		w.settled.notBefore = max(w.settled.notBefore, startAt)
+	}
+}
+
+// addMember admits and starts a member in the named region, or in a random one if the name is empty.
+func (w *world) addMember(region string) {
+	n, err := w.admit()
+	if err != nil {
+		w.checks.fail(n, "could not be admitted: %v", err)
+		return
+	}
+
+	if i := w.plan.regionNamed(region); i >= 0 {
+		n.region = i
+	}
+	w.start(n)
 }
 
 // heal ends all partitions, port cuts and added loss. It does not restart or resume any node.

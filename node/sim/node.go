@@ -142,7 +142,7 @@ func (n *node) admitBelow() (err error) {
 	return err
 }
 
-// admitByToken admits the node with the first node's standing token, through a random member.
+// admitByToken admits the node with the first node's standing token.
 func (n *node) admitByToken() (err error) {
 	w, root := n.w, n.w.nodes[0]
 	if n.index == 1 { // the first node to need the token
@@ -152,16 +152,27 @@ func (n *node) admitByToken() (err error) {
 			return err
 		}
 	}
-	n.parent = w.nodes[w.r.IntN(n.index)]
-	// Prefer a parent that is up, within a limited number of draws. At time 0, no node is up yet.
-	for range n.index {
-		if w.now == 0 || n.parent.up() {
-			break
-		}
-		n.parent = w.nodes[w.r.IntN(n.index)]
+
+	n.parent = root
+	if !w.plan.Issuer {
+		n.parent = n.drawParent()
 	}
 	n.chain, err = w.token.Admit(w.genesis, n.identity.Key(), epoch)
 	return err
+}
+
+// drawParent returns a random earlier member. It prefers one that is up, within a limited number of
+// draws. At time 0, no node is up yet.
+func (n *node) drawParent() *node {
+	w := n.w
+	parent := w.nodes[w.r.IntN(n.index)]
+	for range n.index {
+		if w.now == 0 || parent.up() {
+			break
+		}
+		parent = w.nodes[w.r.IntN(n.index)]
+	}
+	return parent
 }
 
 // secrets adapts a seeded generator to io.Reader. Simulated nodes need no real secrets.

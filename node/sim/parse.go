@@ -27,12 +27,14 @@ any order:
   length 5m           simulated duration
   start 30s           period over which the nodes start; each joins through its nominator
   joined              skip joining: nodes start within 1 s, with random views and active links
-  token               all nodes join with one standing token, each through a random member
+  token [issuer]      all nodes join with one standing token, each through a random member; with
+                      "issuer", through the first node, or the oldest running one if that is down
   interval 1s         value of gossip.interval
   period 1s           value of signature.period
   strict              enable stale.strict (failure threshold of mean + 2 standard deviations)
   view 256            value of view.size, the number of peers that a node tracks
   region a 0.5        define a region and its share of the nodes; replaces the default a, b and c
+                      (a region with a share of 0 is empty until nodes join it)
   rtt a b 30ms        round-trip time between two regions, or within a region (default 1ms)
   jitter 10%          mean extra latency, exponentially distributed
   loss 0.1%           percentage of messages to drop
@@ -49,7 +51,7 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 2m continue WHO       resume stopped, blocked or stalled nodes and cancel any repetition
   at 2m restart WHO        restart nodes that were killed or left, using their saved state
   at 2m leave WHO          shut the nodes down gracefully
-  at 1m join 10            add 10 new nodes
+  at 1m join 10            add 10 new nodes; a percentage is relative to the "nodes" setting
   at 1m split WHO          partition the nodes, as a group, from the rest of the network
   at 1m cut WHO            isolate each of the nodes from every other node
   at 2m heal               undo all split, cut, close, reject and loss actions
@@ -60,7 +62,14 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 1m measure            add a row to the OVERLAY table
 
 WHO is a node selector: a percentage (10%), a count (5), "all" or "region NAME". The simulator uses
-the seed to choose among the nodes to which the action can apply.
+the seed to choose among the nodes to which the action can apply. With "oldest" before a percentage
+or a count, it chooses those that joined first.
+
+To simulate a power loss, use stop: connections stay open and calls time out.
+
+The join action accepts a region and a period over which the nodes start:
+
+  at 1m join 25% region c over 40s
 
 The stop, block, close and reject actions accept a duration and a repeat interval. For example, this
 line suspends five nodes for 3 out of every 4 seconds:
@@ -262,7 +271,7 @@ func (p *parser) settings() map[string]func() {
 		"strict":   func() { s.Strict = true },
 		"view":     func() { s.View = p.number(view.MaxServers, view.MostServers) },
 		"joined":   p.joined,
-		"token":    func() { s.Token = true },
+		"token":    p.token,
 		"jitter":   func() { s.Jitter = p.share() },
 		"loss":     func() { s.Loss = p.share() },
 	}
@@ -275,6 +284,12 @@ func (p *parser) joined() {
 	if !p.seen["start"] {
 		p.plan.Join = time.Second
 	}
+}
+
+// token parses the "token" setting.
+func (p *parser) token() {
+	p.plan.Token = true
+	p.plan.Issuer = p.has("issuer")
 }
 
 // number consumes an integer between least and most, inclusive.
@@ -326,7 +341,7 @@ func (p *parser) region() {
 
 	plan := &p.plan
 	name := p.take("a name")
-	if slices.ContainsFunc(plan.Regions, func(r Region) bool { return r.Name == name.text }) {
+	if plan.regionNamed(name.text) >= 0 {
 		p.fail(name, "duplicate region %q", name.text)
 	}
 	if len(plan.Regions) == maxRegions {
@@ -335,8 +350,8 @@ func (p *parser) region() {
 
 	weightWord := p.take("a weight")
 	weight, err := strconv.ParseFloat(weightWord.text, 64)
-	if err != nil || !(weight > 0 && weight <= 1e6) {
-		p.fail(weightWord, "invalid weight %q: must be greater than 0 and at most 1000000", weightWord.text)
+	if err != nil || !(weight >= 0 && weight <= 1e6) {
+		p.fail(weightWord, "invalid weight %q: must be between 0 and 1000000", weightWord.text)
 	}
 	plan.Regions = append(plan.Regions, Region{name.text, weight})
 
@@ -351,7 +366,7 @@ func (p *parser) region() {
 // regionIndex consumes the name of a region, and returns its index in the plan.
 func (p *parser) regionIndex() int {
 	w := p.take("a region")
-	i := slices.IndexFunc(p.plan.Regions, func(r Region) bool { return r.Name == w.text })
+	i := p.plan.regionNamed(w.text)
 	if i < 0 {
 		p.fail(w, "unknown region %q", w.text)
 	}
@@ -376,6 +391,9 @@ func (p *parser) check() (errs []error) {
 			}
 		}
 	}
+	if !slices.ContainsFunc(p.plan.Regions, func(r Region) bool { return r.Weight > 0 }) {
+		errs = append(errs, fmt.Errorf("%s: at least one region must have a weight greater than 0", p.file))
+	}
 	if err := p.plan.Check(); err != nil {
 		errs = append(errs, fmt.Errorf("%s: %w", p.file, err))
 	}
@@ -386,8 +404,11 @@ func (p *parser) check() (errs []error) {
 // modifying a plan returned by [Parse].
 func (p *Plan) Check() error {
 	last := p.Join
+	if len(p.Actions) > 0 {
+		last = 0 // a scenario with actions may end while its nodes are still starting
+	}
 	for _, a := range p.Actions {
-		last = a.At
+		last = max(last, a.At+a.Over)
 	}
 	if last >= p.Length {
 		return fmt.Errorf("the simulation length (%s) must extend past the last scheduled event (at %s)", p.Length, last)

@@ -33,7 +33,7 @@ func (p *parser) verbs(a *Action) map[string]func() {
 	return map[string]func(){
 		"broadcast": who, "kill": who, "stall": who, "continue": who, "restart": who, "leave": who, "split": who, "cut": who,
 		"heal": func() {}, "measure": func() {},
-		"join":   func() { a.Count = p.number(1, MaxNodes) },
+		"join":   func() { p.join(a) },
 		"stop":   func() { who(); p.timing(a) },
 		"block":  func() { who(); p.timing(a) },
 		"close":  func() { who(); p.timing(a) },
@@ -54,6 +54,25 @@ func (p *parser) verbs(a *Action) map[string]func() {
 			}
 		},
 	}
+}
+
+// join parses the arguments of a join action.
+func (p *parser) join(a *Action) {
+	a.Count, a.Growth = p.quantity()
+	if p.has("region") {
+		a.Into = p.plan.Regions[p.regionIndex()].Name
+	}
+	if p.has("over") {
+		a.Over = p.duration(0, MaxLength)
+	}
+}
+
+// quantity consumes a number of nodes or a percentage. The other result is 0.
+func (p *parser) quantity() (count int, share float64) {
+	if len(p.line) > 0 && strings.HasSuffix(p.line[0].text, "%") {
+		return 0, p.share()
+	}
+	return p.number(1, MaxNodes), 0
 }
 
 // timing parses an action's duration and repeat interval.
@@ -80,12 +99,15 @@ func (p *parser) who() Selection {
 		s.All = true
 	case w.text == "region":
 		s.Region = p.regionIndex()
+	case w.text == "oldest":
+		s.Oldest = true
+		s.Count, s.Share = p.quantity()
 	case isShare:
 		s.Share = share
 	case err == nil && count > 0:
 		s.Count = count
 	default:
-		p.fail(w, "invalid node selector %q: expected a percentage, a count, all or region NAME", w.text)
+		p.fail(w, "invalid node selector %q: expected a percentage, a count, all, oldest N or region NAME", w.text)
 	}
 	return s
 }

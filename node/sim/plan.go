@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
@@ -23,6 +24,7 @@ type Plan struct {
 	Join     time.Duration // period over which the nodes start
 	Joined   bool          // start with an established network instead of simulating joins
 	Token    bool          // all nodes join with one standing token of the first node
+	Issuer   bool          // with Token, nodes join through the first node, or the oldest that is up
 	Interval time.Duration // gossip.interval
 	Period   time.Duration // signature.period
 	Strict   bool          // stale.strict
@@ -35,7 +37,7 @@ type Plan struct {
 }
 
 // A Region is a simulated location. Nodes are assigned to regions at random, in proportion to
-// Weight.
+// Weight. A region of weight 0 has only the nodes that a join action adds to it.
 type Region struct {
 	Name   string
 	Weight float64
@@ -52,6 +54,9 @@ type Action struct {
 	Amount float64       // fraction of messages dropped (loss), or clock drift in seconds per second (skew)
 	Offset time.Duration // clock offset for skew
 	Count  int           // number of nodes that join adds
+	Growth float64       // replaces Count with a fraction of Plan.Nodes
+	Into   string        // name of the region to which join adds nodes; empty for random regions
+	Over   time.Duration // period over which join starts the nodes
 }
 
 // A Selection chooses the nodes that an action applies to: a fraction of the eligible nodes, a
@@ -60,7 +65,8 @@ type Selection struct {
 	Share  float64
 	Count  int
 	All    bool
-	Region int // index into Plan.Regions, or -1 for any region
+	Region int  // index into Plan.Regions, or -1 for any region
+	Oldest bool // Share or Count takes the nodes that joined first, instead of random ones
 }
 
 // quietPlan returns the defaults that a scenario modifies: three regions and no actions.
@@ -74,6 +80,11 @@ func quietPlan() Plan {
 	const near, ab, ac, bc = time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond, 90 * time.Millisecond
 	p.RTT = [][]time.Duration{{near, ab, ac}, {ab, near, bc}, {ac, bc, near}}
 	return p
+}
+
+// regionNamed returns the index of a region, or -1 if there is none with that name.
+func (p *Plan) regionNamed(name string) int {
+	return slices.IndexFunc(p.Regions, func(r Region) bool { return r.Name == name })
 }
 
 // drawRegion returns the index of a random region, chosen in proportion to the weights.

@@ -24,9 +24,10 @@ func (p *Plan) enoughPeers() int { return min(p.viewSize(), view.MaxServers) * 3
 
 // settling tracks how long the network takes to converge after each action.
 type settling struct {
-	since   int64
-	waiting bool
-	rows    []Settled
+	since     int64
+	notBefore int64 // when the last node of a gradual join starts
+	waiting   bool
+	rows      []Settled
 }
 
 // A Settled reports how long the network took to converge after an action.
@@ -108,7 +109,7 @@ func (w *world) inspect() {
 	w.pollHoldings()
 	w.checks.inspect(w)
 	s := &w.settled
-	if !s.waiting || w.now < w.joined {
+	if !s.waiting || w.now < max(w.joined, s.notBefore) {
 		return
 	}
 	row := &s.rows[len(s.rows)-1]
