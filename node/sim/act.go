@@ -52,7 +52,7 @@ func (w *world) act(a Action) {
 	case "broadcast":
 		w.each(w.choose(a.Who, (*node).working), (*node).broadcast)
 	case "measure":
-		w.overlays = append(w.overlays, w.overlay())
+		w.measure()
 	}
 }
 

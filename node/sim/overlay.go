@@ -21,6 +21,7 @@ type Overlay struct {
 	MaxHops          int     `json:"max_hops"`          // longest path length
 	ActiveComponents int     `json:"active_components"` // connected components formed by active links
 	ActiveLargest    float64 `json:"active_largest"`    // fraction of nodes in the largest active component
+	MutualComponents int     `json:"mutual_components"` // like ActiveComponents, but without one-sided links
 	ViewComponents   int     `json:"view_components"`   // connected components formed by alive and late view entries
 	ViewLargest      float64 `json:"view_largest"`      // fraction of nodes in the largest view component
 	KnownComponents  int     `json:"known_components"`  // like ViewComponents, but including address caches
@@ -35,6 +36,12 @@ type Overlay struct {
 // A graph is an adjacency list of the running nodes, which are identified by their index in up.
 type graph [][]int32
 
+// measure adds the current gossip graph and query orders to the report.
+func (w *world) measure() {
+	w.overlays = append(w.overlays, w.overlay())
+	w.orders = append(w.orders, w.presences()...)
+}
+
 // overlay measures the current gossip graph.
 func (w *world) overlay() Overlay {
 	up, indexOf := w.upNodes()
@@ -44,6 +51,7 @@ func (w *world) overlay() Overlay {
 	}
 	active, held, known := w.graphs(up, indexOf)
 	o.ActiveComponents, o.ActiveLargest = active.components()
+	o.MutualComponents, _ = active.mutual().components()
 	o.ViewComponents, o.ViewLargest = held.components()
 	o.KnownComponents, _ = known.components()
 	o.degrees(active, held)
@@ -113,6 +121,19 @@ func (g graph) components() (count int, largest float64) {
 		largestSize = max(largestSize, sizes[root])
 	}
 	return count, float64(largestSize) / float64(len(g))
+}
+
+// mutual returns the graph of the links that have a reverse link.
+func (g graph) mutual() graph {
+	both := make(graph, len(g))
+	for i, links := range g {
+		for _, j := range links {
+			if slices.Contains(g[j], int32(i)) {
+				both[i] = append(both[i], j)
+			}
+		}
+	}
+	return both
 }
 
 // oneSided counts the links that have no reverse link.

@@ -20,6 +20,9 @@ func TestGraph(t *testing.T) {
 	if n := g.oneSided(); n != 2 {
 		t.Errorf("%d links are one-sided, want 2", n)
 	}
+	if count, _ := g.mutual().components(); count != 5 {
+		t.Errorf("got %d components without the one-sided links, want 5", count)
+	}
 	o.degrees(g, g)
 	if o.ActiveMin != 0 || o.ActiveMean != 4.0/6 || o.InMax != 1 || o.InMean != 4.0/6 {
 		t.Errorf("got degrees %+v, want an active minimum of 0, an inbound maximum of 1 and means of 4/6", o)

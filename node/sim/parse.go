@@ -59,7 +59,7 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 0s skew WHO 90s [1%]  set the nodes' clocks 90 s ahead (-90s for behind) and optionally run
                            them 1% fast; takes effect when each node next starts
   at 1m broadcast WHO      send a broadcast from each of the nodes
-  at 1m measure            add a row to the OVERLAY table
+  at 1m measure            add rows to the OVERLAY and QUERY ORDERS tables
 
 WHO is a node selector: a percentage (10%), a count (5), "all" or "region NAME". The simulator uses
 the seed to choose among the nodes to which the action can apply. With "oldest" before a percentage

@@ -43,6 +43,7 @@ type Report struct {
 	False     False       `json:"false"`
 	Cost      []Cost      `json:"cost"`
 	Overlay   []Overlay   `json:"overlay"`
+	Orders    []Presence  `json:"orders"`
 	Checks    Checks      `json:"checks"`
 }
 
@@ -96,14 +97,14 @@ type Checks struct {
 	Failures []string `json:"failures"` // descriptions of the first ten failures
 }
 
-// report returns the results of the run so far. It first adds a final measurement of the overlay.
+// report returns the results of the run so far. It first adds a final measurement.
 func (w *world) report(seed uint64) *Report {
-	w.overlays = append(w.overlays, w.overlay())
+	w.measure()
 	r := &Report{
 		Label: w.plan.Label, Seed: seed, Nodes: w.plan.Nodes, LengthS: w.plan.Length.Seconds(), Settled: w.settled.rows,
 		False:   w.mistakes,
 		Overlay: w.overlays, Checks: Checks{w.checks.done, w.checks.failed, append([]string{}, w.checks.failures...)},
-		Detection: []Detection{},
+		Detection: []Detection{}, Orders: w.orders,
 	}
 	for i, p := range w.phases {
 		to := w.now

@@ -78,6 +78,7 @@ type world struct {
 	phases     []phase
 	checks     checks
 	overlays   []Overlay
+	orders     []Presence
 	settled    settling
 	deliveries []*delivery
 }

@@ -24,6 +24,11 @@ The report contains these tables:
                    knows about. IN-DEGREE is the number of views that contain a node.
                    COMPONENTS counts the connected components of three graphs: the gossip graph,
                    the graph of views, and the graph of views plus cached member addresses.
+                   MUTUAL COMPONENTS counts those of the gossip graph without its one-sided links.
+                   It is 1 if the running nodes are one network.
+  QUERY ORDERS     For each region, its running nodes, the percentage of query orders that contain
+                   any of its members, and how many of them an order contains. A failed member
+                   counts until it is removed from the order.
   CHECKS           Invariant checks on versions, heartbeat ages and size limits. If any check
                    fails, the command exits with status 1.
 

@@ -26,12 +26,13 @@ func simSections(v simView) []section {
 		{header: []string{"FALSE POSITIVES", "DEAD", "BY HEALTHY", "LATE", "BY HEALTHY"}},
 		{header: []string{"COST PER NODE", "FROM", "TO", "MESSAGES/S", "BYTES/S", "STEPS/S"}},
 		{header: []string{"OVERLAY AT", "NODES", "REACH", "HOPS", "COMPONENTS ACTIVE/VIEW/KNOWN",
-			"LARGEST ACTIVE/VIEW", "ACTIVE MEAN/MIN", "ONE-SIDED", "IN-DEGREE MEAN/P99/MAX"}},
+			"LARGEST ACTIVE/VIEW", "ACTIVE MEAN/MIN", "ONE-SIDED", "IN-DEGREE MEAN/P99/MAX", "MUTUAL COMPONENTS"}},
+		{header: []string{"QUERY ORDERS AT", "REGION", "NODES", "IN ORDERS", "MEMBERS MIN/MEDIAN"}},
 		{header: []string{"CHECKS", "FAILED"}},
 	}
 
 	for _, r := range v.Runs {
-		for i, rows := range [][][]string{settledRows(r), detectionRows(r), falseRows(r), costRows(r), overlayRows(r), checkRows(r)} {
+		for i, rows := range [][][]string{settledRows(r), detectionRows(r), falseRows(r), costRows(r), overlayRows(r), orderRows(r), checkRows(r)} {
 			for _, row := range rows {
 				if v.labeled() {
 					row = append([]string{r.Label}, row...)
@@ -146,7 +147,16 @@ func overlayRows(r *sim.Report) (rows [][]string) {
 			simTime(o.AtS), fmt.Sprint(o.Nodes), fmt.Sprintf("%.2f %%", 100*o.Reach), fmt.Sprintf("%.2f, at most %d", o.Hops, o.MaxHops),
 			fmt.Sprintf("%d/%d/%d", o.ActiveComponents, o.ViewComponents, o.KnownComponents),
 			fmt.Sprintf("%.2f/%.2f %%", 100*o.ActiveLargest, 100*o.ViewLargest), fmt.Sprintf("%.1f/%d", o.ActiveMean, o.ActiveMin), fmt.Sprint(o.OneSided),
-			fmt.Sprintf("%.0f/%d/%d", o.InMean, o.InP99, o.InMax),
+			fmt.Sprintf("%.0f/%d/%d", o.InMean, o.InP99, o.InMax), fmt.Sprint(o.MutualComponents),
+		})
+	}
+	return rows
+}
+
+func orderRows(r *sim.Report) (rows [][]string) {
+	for _, p := range r.Orders {
+		rows = append(rows, []string{
+			simTime(p.AtS), p.Region, fmt.Sprint(p.Nodes), fmt.Sprintf("%.2f %%", 100*p.InOrders), fmt.Sprintf("%d/%d", p.MembersMin, p.MembersMedian),
 		})
 	}
 	return rows
