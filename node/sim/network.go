@@ -56,7 +56,7 @@ func (f *flight) transmit() {
 	n := f.from
 	s := f.send
 	w := f.from.w
-	w.currentPhase().sent(s.Request)
+	f.count(s.Request)
 	switch {
 	case f.to == nil, len(s.Addresses) == 0:
 		f.scheduleOutcome(w.now+int64(time.Millisecond), refused)
@@ -70,6 +70,17 @@ func (f *flight) transmit() {
 			legs = 5 // two round trips for the handshakes, and one way for the request
 		}
 		w.queue.put(event{at: w.now + legs*w.travel(n, f.to), kind: request, call: f})
+	}
+}
+
+// count adds the call's request or response to the traffic of the current phase.
+func (f *flight) count(m gossip.Message) {
+	w := f.from.w
+	p := w.currentPhase()
+	before := p.bytes
+	p.sent(m)
+	if w.observeTraffic != nil {
+		w.observeTraffic(f, p.bytes-before)
 	}
 }
 
@@ -114,7 +125,7 @@ func (f *flight) arrive() {
 	f.answer = to.machine.Receive(to.clock(), f.from.id, req)
 	to.flush()
 	w.checks.message(to, f.answer)
-	w.currentPhase().sent(f.answer)
+	f.count(f.answer)
 
 	if w.lost(to, f.from) {
 		f.scheduleOutcome(f.deadline, timeout)
@@ -138,7 +149,7 @@ func (w *world) answerPing(f *flight, count int) (took int64) {
 		f.to.flush()
 	}
 	f.answer = resp
-	w.currentPhase().sent(resp)
+	f.count(resp)
 	return took
 }
 

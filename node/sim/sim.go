@@ -67,6 +67,7 @@ type world struct {
 	network        pki.NetworkID
 	token          pki.Token                   // of a plan with Token set
 	observe        func(*node, gossip.Effects) // called with the effects of every step, for tests
+	observeTraffic func(f *flight, size int)   // called with the size of every request and response, for tests
 	loss           float64
 	healed         int64         // when the last split or cut ended
 	joined         int64         // when the plan starts its last node
