@@ -1,6 +1,7 @@
 package nodetest_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,6 +77,8 @@ type fleet struct {
 	added   int
 	configs map[*node.Node]config.Config
 	nodes   []*node.Node // that are running
+
+	viewLimit int // replaces viewSize, unless it is 0
 }
 
 func newFleet(t *testing.T) *fleet {
@@ -103,7 +106,7 @@ func (f *fleet) start(name, dir string, opt node.Options) *node.Node {
 	cfg := node.DefaultConfig()
 	cfg.Name = name
 	cfg.Gossip.Listen, cfg.Register.Listen = ip+":0", ip+":0"
-	cfg.View.Size = viewSize()
+	cfg.View.Size = cmp.Or(f.viewLimit, viewSize())
 	if name == relayedStock {
 		cfg.Gossip.Advertise = []string{"192.168.0.2:7401"}
 	}
