@@ -60,7 +60,7 @@ func TestTokenNetworkMergesItsHalves(t *testing.T) {
 
 // A fifth of the members join a settled network as a new region.
 func TestTokenNetworkOrdersANewRegion(t *testing.T) {
-	members, viewSize := trialSize(100, 32)
+	members, viewSize := trialSize(160, 80)
 	tr := newTokenTrial(t, "region", members*4/5, viewSize)
 	tr.advance(5 * time.Minute)
 
