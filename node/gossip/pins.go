@@ -75,8 +75,7 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		p = m.pins[i]
 		m.pins = slices.Delete(m.pins, i, i+1)
 	} else if len(m.pins) == MaxPinned {
-		m.unpin(m.pins[0].id)
-		m.pins = slices.Delete(m.pins, 0, 1)
+		m.releaseOldestPin()
 	}
 	e.Pinned = true
 	p.until = now.Add(PinLife)
@@ -90,10 +89,31 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.sendProbe(now, e)
 	}
 	m.pins = append(m.pins, p)
+
+	// A member that returns to the view before its next heartbeat can only repeat the one in its tombstone, which counts
+	// as a replay. Its own answer cannot be a replay.
+	if e.State == view.Unheard && e.BeatSequence > 0 && now.Sub(e.Direct.Answered) < probeSpacing {
+		m.revive(now, e)
+		m.Doubt(now, c.ID) // the failure detector ignored that answer, and needs another to notice a stall
+	}
+}
+
+// releaseOldestPin releases the least recently used pin. It spares the node's relays and the members that it relays for,
+// whose pins are renewed by a timer and not by their use.
+func (m *Machine) releaseOldestPin() {
+	edges := m.reach.relays.edges
+	spared := append(m.reach.wantedRelays(), edges[:min(len(edges), maxPinnedEdges)]...)
+	oldest := max(0, slices.IndexFunc(m.pins, func(p pin) bool {
+		return !slices.ContainsFunc(spared, func(c *view.Contact) bool { return c.ID == p.id })
+	}))
+
+	m.unpin(m.pins[oldest].id)
+	m.pins = slices.Delete(m.pins, oldest, oldest+1)
 }
 
 // makeSpaceForPin is like makeSpace, but gives up an active peer if the view holds only active and pinned
-// ones. Any member can replace an active peer, whereas calls need that particular pinned one.
+// ones. Any member can replace an active peer, whereas calls need that particular pinned one. If too few active
+// peers are left, it releases pins.
 func (m *Machine) makeSpaceForPin(now time.Time, c *view.Contact) bool {
 	if m.makeSpace(now, c) {
 		return true
@@ -104,7 +124,12 @@ func (m *Machine) makeSpaceForPin(now time.Time, c *view.Contact) bool {
 			return m.makeSpace(now, c)
 		}
 	}
-	return false
+
+	if len(m.pins) == 0 {
+		return false
+	}
+	m.releaseOldestPin()
+	return m.makeSpaceForPin(now, c)
 }
 
 func (m *Machine) unpin(id pki.ID) {

@@ -70,6 +70,7 @@ func TestPinProbesNewPaths(t *testing.T) {
 }
 
 // If the view holds only pinned and active peers, a new pin displaces an active peer, as long as soonActive remain.
+// After that, it displaces another pin.
 func TestPinDisplacesAnActivePeer(t *testing.T) {
 	nw, a, b := convergedPair(t)
 	// Fill the view with soonActive+1 active peers, and pinned ones in all other slots.
@@ -82,12 +83,12 @@ func TestPinDisplacesAnActivePeer(t *testing.T) {
 			a.view.Get(c.ID).Pinned = true
 		}
 	}
-	for i, fits := range []bool{true, false} {
+	for i := range 2 {
 		c := b.fakeMember(1000 + i)
 		a.Pin(nw.now, c)
-		if (a.Held(c.ID) != nil) != fits || len(a.active.ids) != soonActive {
-			t.Errorf("pin %d: got %d active peers and the entry %v, want %d and an entry: %t",
-				i, len(a.active.ids), a.Held(c.ID), soonActive, fits)
+		if a.Held(c.ID) == nil || len(a.active.ids) != soonActive {
+			t.Errorf("pin %d: got %d active peers and the entry %v, want %d and an entry",
+				i, len(a.active.ids), a.Held(c.ID), soonActive)
 		}
 	}
 }
@@ -108,5 +109,40 @@ func TestRelayedPeersDoNotDisplacePinnedProviders(t *testing.T) {
 	})
 	if e := a.Held(provider.ID); e == nil || !e.Pinned {
 		t.Error("the provider is no longer pinned after the edges attached")
+	}
+}
+
+// However many members a relay looks up, its edges stay pinned.
+func TestLookupsDoNotDisplacePinnedEdges(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	for i := 0; !a.view.Full(); i++ {
+		a.putMember(b.fakeMember(i), view.Alive)
+	}
+
+	edge := b.fakeMember(1000)
+	a.EdgeAttached(nw.now, edge)
+	for i := range 2 * MaxPinned {
+		a.Pin(nw.now, b.fakeMember(2000+i))
+	}
+	if e := a.Held(edge.ID); e == nil || !e.Pinned {
+		t.Error("the edge is no longer pinned after the lookups")
+	}
+}
+
+// A member that is pinned again before its next heartbeat is alive once it has answered, and not before.
+func TestPinAcceptsTheHeartbeatOfATombstone(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	a.drop(nw.now, b.ID())
+	a.Pin(nw.now, b.Contact())
+	probe := a.effects.lastSend().Call
+	a.Pin(nw.now, b.Contact())
+	if state := a.Held(b.ID()).State; state != view.Unheard {
+		t.Fatalf("before the answer: got %s, want unheard", state)
+	}
+
+	a.Reply(nw.now, probe, ProbeResponse{Beat: indexed(0, b.Contact(), a.Held(b.ID()).Beat(nw.now))})
+	a.Pin(nw.now, b.Contact())
+	if !a.Responsive(nw.now, b.ID()) {
+		t.Errorf("after the answer: got %s, want a responsive peer", a.Held(b.ID()).State)
 	}
 }
