@@ -27,7 +27,7 @@ const (
 func (f *Finder) Widen(l wire.Lookup) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.targets[key(l)]
+	t := f.laneOf(l).targets[key(l)]
 	if t == nil || l.Peer != "" {
 		return // the view holds the whole network, or only one member can match
 	}
@@ -53,12 +53,12 @@ func (t *target) busy() bool { return time.Since(t.widened) < busyLife }
 func (f *Finder) quota(l wire.Lookup) (int, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := f.target(key(l))
+	t := f.target(l)
 	if t == nil || !t.busy() {
 		return MaxProviders, f.raised
 	}
 	busyTargets := 1
-	for _, other := range f.targets {
+	for _, other := range f.services.targets {
 		if other != t && other.busy() {
 			busyTargets++
 		}

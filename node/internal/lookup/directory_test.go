@@ -106,7 +106,7 @@ func TestFailedSearchesAreCached(t *testing.T) {
 		f := NewFinder(nil, nil, nil) // it has no network, so a real search would panic
 		l := wire.Lookup{Peer: "nobody"}
 		for range 10 {
-			f.target(key(l)).record(ErrNotFound, 0)
+			f.target(l).record(ErrNotFound, 0)
 		}
 		next, err := f.extend(t.Context(), l, 0)
 		if pause := time.Until(next); !errors.Is(err, ErrNotFound) || pause > MissPause || pause < MissPause/2 {
@@ -116,12 +116,12 @@ func TestFailedSearchesAreCached(t *testing.T) {
 
 		// Fill the table with targets whose searches seem to be running.
 		for i := range 2 * MaxTargets {
-			if target := f.target(fmt.Sprint(i)); target != nil {
+			if target := f.target(wire.Lookup{Peer: fmt.Sprint(i)}); target != nil {
 				target.done = make(chan struct{})
 			}
 		}
-		if _, err := f.extend(t.Context(), l, 0); !errors.Is(err, ErrBusy) || len(f.targets) > MaxTargets {
-			t.Errorf("got %v with %d targets, want ErrBusy with at most %d", err, len(f.targets), MaxTargets)
+		if _, err := f.extend(t.Context(), l, 0); !errors.Is(err, ErrBusy) || len(f.members.targets) > MaxTargets {
+			t.Errorf("got %v with %d targets, want ErrBusy with at most %d", err, len(f.members.targets), MaxTargets)
 		}
 	})
 }

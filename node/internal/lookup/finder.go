@@ -22,7 +22,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Limits on the searches that a node starts.
+// Limits on the searches that a node starts. Searches for members and for services each have their own.
 const (
 	SearchRate  = 10 // per second
 	SearchBurst = 32
@@ -51,11 +51,33 @@ type Finder struct {
 	directory *Directory
 	engine    *fanout.Engine
 	loop      overlay.Loop
-	starts    *rate.Limiter
 
-	mu      sync.Mutex
-	targets map[string]*target
-	raised  chan struct{} // closed and replaced when Widen raises a quota
+	remembered remembered
+	recalling  chan struct{} // holds a value for each running recall
+	inUse      inUse
+
+	mu                sync.Mutex
+	members, services lane
+	raised            chan struct{} // closed and replaced when Widen raises a quota
+}
+
+// A lane holds the limits and the state of one kind of search, so that a node that looks up thousands of names still
+// finds its services at once.
+type lane struct {
+	starts  *rate.Limiter
+	targets map[string]*target // guarded by Finder.mu
+}
+
+func newLane() lane {
+	return lane{starts: rate.NewLimiter(SearchRate, SearchBurst), targets: map[string]*target{}}
+}
+
+// laneOf returns the lane for a lookup.
+func (f *Finder) laneOf(l wire.Lookup) lane {
+	if l.Service == "" {
+		return f.members
+	}
+	return f.services
 }
 
 // A target is the state that all searches for the same thing share.
@@ -74,18 +96,22 @@ type target struct {
 func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
 	return &Finder{
 		directory: d, engine: engine, loop: loop,
-		starts: rate.NewLimiter(SearchRate, SearchBurst), targets: map[string]*target{}, raised: make(chan struct{}),
+		members: newLane(), services: newLane(), recalling: make(chan struct{}, maxRecalling), raised: make(chan struct{}),
 	}
 }
 
 // Find returns server-mode members that match l and respond, and pins them in the view. It searches
-// the network only if the view has none. A failed search is cached, and concurrent calls share one.
+// the network only if the view has none, and the last match for a name or ID does not respond. A failed search is
+// cached, and concurrent calls share one.
 func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
 	var searchErr error
 	for {
 		// Check the view even after a failed search, because gossip may have brought a match.
-		found, err := f.listed(ctx, l, MaxProviders)
+		found, err := f.listed(ctx, l)
 		if len(found) > 0 {
+			if l.Peer != "" {
+				f.remembered.put(l.Peer, found[0])
+			}
 			return found, nil
 		}
 		if err := cmp.Or(searchErr, err); err != nil {
@@ -99,6 +125,7 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 // Widen. It calls ready as soon as there is one, or when it is clear that there is none. Changed must
 // return a channel that is closed when the node's peers next change.
 func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-chan struct{}, ready func()) {
+	defer f.inUse.set(&l, nil)
 	nearer := exploration{lookup: l, pause: firstFarPause, last: time.Now()}
 	for ctx.Err() == nil {
 		var raised <-chan struct{}
@@ -109,10 +136,17 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
 			var quota int
 			quota, raised = f.quota(l)
-			found, _ := f.listed(ctx, l, quota) // an error means that the node has stopped or ctx is done
+			nearest := f.nearest(s, l, quota)
+			if len(nearest) > 0 { // otherwise, the previous ones may return
+				f.inUse.set(&l, nearest)
+			}
+
+			live, _ := f.confirm(ctx, nearest) // an error means that the node has stopped or ctx is done
+			found := f.matching(l, live)
 			if len(found) > 0 {
 				ready()
 			}
+
 			if len(found) < quota {
 				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
 				wait = min(wait, time.Until(next))
@@ -131,18 +165,29 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 	}
 }
 
-// listed pins up to limit matches in the view, nearest group first, and returns those that respond.
-func (f *Finder) listed(ctx context.Context, l wire.Lookup, limit int) ([]*view.Contact, error) {
+// listed pins up to MaxProviders matches in the view, and returns those that respond.
+func (f *Finder) listed(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
 	s, err := f.directory.peers.Get(ctx)
 	if err != nil {
 		return nil, err
 	}
+	live, err := f.confirm(ctx, f.nearest(s, l, MaxProviders))
+	return f.matching(l, live), err
+}
+
+// matching returns the member records that match l.
+func (f *Finder) matching(l wire.Lookup, records []*view.Contact) []*view.Contact {
+	return lists.Filter(records, func(c *view.Contact) bool { return f.directory.matches(l, c) })
+}
+
+// nearest returns up to limit live matches in the view, nearest group first.
+func (f *Finder) nearest(s *overlay.Snapshot, l wire.Lookup, limit int) []*view.Contact {
 	members := lists.Map(f.directory.candidates(s, l), func(e overlay.Entry) *view.Contact { return e.Contact })
 	if len(members) > 1 {
 		peers := peersOf(s)
 		members = order.Nearest(members, func(c *view.Contact) int { return peers[c.ID].Rank })
 	}
-	return f.confirm(ctx, members[:min(len(members), limit)])
+	return members[:min(len(members), limit)]
 }
 
 // peersOf returns the peers of a snapshot, which have RTTs and ranks, by ID.
@@ -159,7 +204,7 @@ func peersOf(s *overlay.Snapshot) map[pki.ID]fanout.Peer {
 // should check the view again.
 func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time.Time, err error) {
 	f.mu.Lock()
-	t := f.target(key(l))
+	t := f.target(l)
 	switch {
 	case t == nil:
 		f.mu.Unlock()
@@ -212,23 +257,24 @@ func (t *target) record(err error, have int) {
 	t.next = time.Now().Add(t.pause - rand.N(t.pause/4))
 }
 
-// target returns the state for a key, or nil if the table is full. The caller holds the lock.
-func (f *Finder) target(key string) *target {
-	t := f.targets[key]
+// target returns the state for a lookup, or nil if its lane is full. The caller holds the lock.
+func (f *Finder) target(l wire.Lookup) *target {
+	targets := f.laneOf(l).targets
+	t := targets[key(l)]
 	if t != nil {
 		if t.done == nil && time.Since(t.next) > refreshPause {
 			t.pause = 0 // nobody has asked for a long time
 		}
 		return t
 	}
-	if len(f.targets) >= MaxTargets {
-		maps.DeleteFunc(f.targets, func(_ string, t *target) bool { return t.done == nil })
+	if len(targets) >= MaxTargets {
+		maps.DeleteFunc(targets, func(_ string, t *target) bool { return t.done == nil })
 	}
-	if len(f.targets) >= MaxTargets {
+	if len(targets) >= MaxTargets {
 		return nil
 	}
 	t = &target{}
-	f.targets[key] = t
+	targets[key(l)] = t
 	return t
 }
 

@@ -43,9 +43,14 @@ const (
 // search looks for a match that is not in the view yet, and pins it. With optional set, the node can do without one.
 // With retry set, a search that is not optional is repeated for up to retryTime while relays throttle it.
 func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool) error {
-	if f.starts.Wait(ctx) != nil {
+	if !optional && f.recall(ctx, l) {
+		return nil
+	}
+
+	if !f.laneOf(l).awaitTurn(ctx) {
 		return ErrBusy
 	}
+
 	began := time.Now()
 	for pause := retryPause; ; pause *= 2 {
 		err := f.widen(ctx, l, optional)
@@ -56,6 +61,17 @@ func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool
 			return ctx.Err()
 		}
 	}
+}
+
+// awaitTurn waits until a search may start. It reports false at once if that would take over half of the time that ctx
+// has left, because a search that starts just before its deadline uses up a turn and still fails.
+func (ln lane) awaitTurn(ctx context.Context) bool {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	return ln.starts.Wait(ctx) == nil
 }
 
 // errThrottled is a search that a relay throttled or that missed a node.
@@ -72,9 +88,12 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 	l.Signed = true
 	known := []*view.Contact{s.Self.Contact}
 	for _, e := range s.Entries {
-		known = append(known, e.Contact)
+		// A named member that has not answered may be found again, so that the error does not deny that it exists.
+		if l.Peer == "" || e.State != view.Unheard {
+			known = append(known, e.Contact)
+		}
 	}
-	known = slices.DeleteFunc(known, func(c *view.Contact) bool { return !f.directory.matches(l, c) })
+	known = f.matching(l, known)
 
 	var silent *view.Contact // a match that did not respond
 	var coverage fanout.Coverage
@@ -101,10 +120,11 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 			return listed && e.Sequence > c.Sequence
 		})
 
-		if live, err := f.confirm(ctx, found); len(live) > 0 || err != nil {
+		live, err := f.confirm(ctx, found)
+		if len(f.matching(l, live)) > 0 || err != nil {
 			return err
 		}
-		if len(found) > 0 {
+		if len(found) > 0 && len(live) == 0 {
 			silent = found[0]
 		}
 	}
@@ -150,19 +170,19 @@ func exclude(l *wire.Lookup, records ...*view.Contact) {
 	l.Known = known[max(0, len(known)-wire.MaxKnown):]
 }
 
-// confirm pins the members, waits for their probes, and returns those that respond. Views can list
-// a member for minutes after it has stopped.
+// confirm pins the members, waits for their probes, and returns the current records of those that respond. Views can
+// list a member for minutes after it has stopped, changed its name or withdrawn a service.
 func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*view.Contact, err error) {
 	began := time.Now()
 	for pinned, pending := false, len(members) > 0; pending; pinned = true {
 		live, pending = nil, false
 		err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
 			for _, c := range members {
-				if !pinned {
-					m.Pin(now, c)
+				if !pinned || answeredUnheard(m.Held(c.ID)) {
+					f.inUse.pin(now, m, c)
 				}
 				if m.Responsive(now, c.ID) {
-					live = append(live, c)
+					live = append(live, m.Held(c.ID).Contact)
 				} else {
 					pending = pending || m.Probing(c.ID)
 				}
@@ -179,6 +199,12 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		}
 	}
 	return live, nil
+}
+
+// answeredUnheard reports whether a peer has answered without a new heartbeat. Pinning it again accepts the old one.
+// e may be nil.
+func answeredUnheard(e *view.Entry) bool {
+	return e != nil && e.State == view.Unheard && !e.Direct.Answered.IsZero()
 }
 
 // sleep reports false if ctx is done before d has passed.

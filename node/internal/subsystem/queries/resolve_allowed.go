@@ -73,7 +73,9 @@ func (q *Queries) candidates(ctx context.Context, text string) (found []candidat
 			found = append(found, candidate{Peer: Peer{ID: own.ID, Name: own.Name, State: view.Alive}, record: own, responsive: true})
 		}
 		for _, e := range m.Entries() {
-			if e.State != view.Evicted && matches(e.Contact) {
+			// A record that a lookup has tried in vain must not make the name of its successor ambiguous.
+			onlyTried := e.State == view.Unheard && e.Instead
+			if e.State != view.Evicted && !onlyTried && matches(e.Contact) {
 				peer := Peer{ID: e.ID, Name: e.Name, State: e.State, Age: now.Sub(e.Seen)}
 				found = append(found, candidate{Peer: peer, record: e.Contact, responsive: e.State == view.Alive && !e.Unreachable})
 			}
