@@ -67,7 +67,8 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	n.services = services.New(services.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Dir: n.dir.Path(),
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
-		Advertise: n.advertise, Maintain: n.queries.Maintain, Widen: n.queries.Widen, ListsChanged: func() { n.evictor.ListsChanged() },
+		Advertise: n.advertise, ListsChanged: func() { n.evictor.ListsChanged() },
+		Maintain: n.queries.Maintain, Widen: n.queries.Widen, Replace: n.queries.Replace, Partial: n.queries.Partial,
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
 		AddressesOf: n.queries.AddressesOf,
 	})

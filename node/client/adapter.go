@@ -129,6 +129,11 @@ func (s *source) Discover(ctx context.Context, ready func()) {
 
 func (s *source) Widen() { s.widener.Widen(s.service) }
 
+// A program's Node decides in Discover when to search.
+
+func (*source) Partial() bool           { return false }
+func (*source) Replace(context.Context) {}
+
 // A program cannot supply these methods, because it cannot name their types.
 
 func (*source) Caller() patience.Caller                      { return patience.Impatient }

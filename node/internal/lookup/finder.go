@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -51,6 +52,7 @@ type Finder struct {
 	directory *Directory
 	engine    *fanout.Engine
 	loop      overlay.Loop
+	partial   atomic.Bool // see Partial
 
 	remembered remembered
 	recalling  chan struct{} // holds a value for each running recall
@@ -132,8 +134,13 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 		change := changed()
 		wait := pinRefresh
 
+		s, err := f.directory.peers.Get(ctx)
+		if err == nil {
+			f.partial.Store(!s.Whole)
+		}
+
 		// A view that holds the whole network already has every match.
-		if s, err := f.directory.peers.Get(ctx); err == nil && !s.Whole {
+		if err == nil && !s.Whole {
 			var quota int
 			quota, raised = f.quota(l)
 			nearest := f.nearest(s, l, quota)
@@ -145,6 +152,8 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 			found := f.matching(l, live)
 			if len(found) > 0 {
 				ready()
+			} else if f.probeLost(ctx, s, l) {
+				wait = lostProbe
 			}
 
 			if len(found) < quota {

@@ -18,7 +18,7 @@ import (
 //
 //  1. link and peer change with both of the policy's locks held, so either lock is enough to read
 //     them.
-//  2. generation is guarded by policy.calls, and provider, drains, outcomes, picker and err by policy.mu.
+//  2. generation is guarded by policy.calls, and provider, drains, outcomes, picker, err and causedSearch by policy.mu.
 //  3. Without a link the state is Idle, Connecting until the next reconcile, or Down if the pool had no free slot.
 type branch struct {
 	policy     *policy
@@ -31,6 +31,8 @@ type branch struct {
 	outcomes callstats.Recent // for reports; it does not affect balancing
 	picker   balancer.Picker  // of the link's pick_first
 	err      error            // why the connection failed
+
+	causedSearch time.Time // see refusalPause
 }
 
 // setState records the state and the picker of the connection, and why it failed if it is down. The caller holds

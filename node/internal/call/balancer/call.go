@@ -58,6 +58,9 @@ func (c *call) end(info balancer.DoneInfo) {
 	if c.attempt != nil && outcome == balance.Unavailable {
 		c.attempt.Failed = c.link.peer
 	}
+	if c.attempt != nil && outcome == balance.Refused && status.Code(info.Err) == codes.Unavailable {
+		p.retryAfterSearch(now, c.attempt, c.link.peer)
+	}
 	if outcome != balance.Unsent {
 		c.link.branch.outcomes.Add(now, c.reportedMethod(), inflight.CodeOf(c.ctx, c.Began(), info.Err))
 	}

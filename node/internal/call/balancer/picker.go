@@ -46,6 +46,10 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	defer p.mu.Unlock()
 
 	now := time.Now()
+	if p.awaitsReplacement(info.Ctx, now, c) {
+		return r, balancer.ErrNoSubConnAvailable
+	}
+
 	a := c.attempt
 	if a != nil {
 		c.Refused = a.Refused

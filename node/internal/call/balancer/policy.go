@@ -50,6 +50,7 @@ type policy struct {
 	order       []*branch
 	none        error // why order has no healthy peer
 	doubt       Doubt
+	replacement replacement
 	reconciling bool // a goroutine is about to call reconcile
 	timer       *time.Timer
 	wake        time.Time // when timer fires; zero if it is not set
@@ -119,6 +120,8 @@ func (p *policy) setPeers(resolved *resolution) (removed []*branch) {
 	p.mu.Lock()
 	p.branches, p.order = next, order
 	p.none, p.doubt = resolved.none, resolved.doubt
+	p.replacement.request = resolved.replace
+	p.replacement.ended = resolved.replacements
 	p.rules.Set(time.Now(), lists.Map(order, func(b *branch) *balance.Provider {
 		b.provider.Target = b.peer.Target
 		return &b.provider
@@ -207,11 +210,19 @@ var grpcStates = [...]connectivity.State{
 	balance.Ready: connectivity.Ready, balance.Down: connectivity.TransientFailure,
 }
 
-// publish gives gRPC the current state, which makes waiting calls pick again. The caller holds p.mu.
+// publish gives gRPC the current state, which makes waiting calls pick again. If the last provider was lost, it
+// first starts a search. The caller holds p.mu.
 func (p *policy) publish() {
-	if !p.closed {
-		p.cc.UpdateState(balancer.State{ConnectivityState: grpcStates[p.rules.State()], Picker: p})
+	if p.closed {
+		return
 	}
+
+	state := p.rules.State()
+	searching := p.seekReplacement(time.Now(), nil)
+	if searching && state == balance.Down {
+		state = balance.Connecting
+	}
+	p.cc.UpdateState(balancer.State{ConnectivityState: grpcStates[state], Picker: p})
 }
 
 // wakeAt schedules a reconcile for no later than at, unless that is zero. The caller holds p.mu.

@@ -150,6 +150,7 @@ func (fakeLease) KeepPaths(paths []string) []string { return paths }
 func (*channel) Caller() patience.Caller            { return patience.Impatient }
 func (*channel) Credentials() (string, []byte)      { return "", nil }
 func (*channel) Track(func() balance.Report) func() { return func() {} }
+func (*channel) Partial() bool                      { return false }
 func (*channel) Widen()                             {}
 
 func (*channel) Settled() <-chan struct{} {

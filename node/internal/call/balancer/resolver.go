@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -38,7 +39,7 @@ func (b Builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	pr := &peerResolver{source: b(parsed), target: parsed, cc: cc, cancel: cancel}
+	pr := &peerResolver{source: b(parsed), target: parsed, cc: cc, cancel: cancel, lost: make(chan struct{}, 1)}
 
 	searched := make(chan struct{})
 	ready := sync.OnceFunc(func() { close(searched) })
@@ -54,12 +55,17 @@ type peerResolver struct {
 	cc      resolver.ClientConn
 	cancel  context.CancelFunc
 	watched sync.WaitGroup
+
+	lost         chan struct{} // holds the balancer's request for a replacement
+	replacements int           // searches for one that have ended; only watch uses it
 }
 
 // watch reports the providers whenever the order changes. It does not report an empty list, which
-// fails calls, before the node has settled and searched is closed.
+// fails calls, before the node has settled and searched is closed. It also runs the searches that the balancer requests, so
+// that one update carries both the end of a search and its result.
 func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	settled := pr.source.Settled() // like searched, nil once there is no need to wait for it
+	var replacing chan struct{}    // closed when the running search ends
 	for {
 		replaced := pr.source.OrderReplaced()
 		set := pr.source.Providers()
@@ -76,7 +82,13 @@ func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 			settled = nil
 		case <-searched:
 			searched = nil
+		case <-pr.lost:
+			replacing = pr.replace(ctx)
+		case <-replacing:
+			replacing = nil
+			pr.replacements++
 		case <-pr.source.Stopped():
+			pr.replacements = math.MaxInt // no call may wait for a search any more
 			pr.update(Providers{WhyNone: errStopped})
 			return
 		case <-ctx.Done():
@@ -85,10 +97,28 @@ func (pr *peerResolver) watch(ctx context.Context, searched <-chan struct{}) {
 	}
 }
 
+// replace starts a search for another provider, and returns a channel that is closed when it has ended.
+func (pr *peerResolver) replace(ctx context.Context) chan struct{} {
+	ended := make(chan struct{})
+	pr.watched.Go(func() {
+		defer close(ended)
+		pr.source.Replace(ctx)
+	})
+	return ended
+}
+
+// requestReplacement makes watch start a search. It does not block.
+func (pr *peerResolver) requestReplacement() {
+	select {
+	case pr.lost <- struct{}{}:
+	default: // watch has returned, because the balancer otherwise requests one search at a time
+	}
+}
+
 // update sends the usable providers to gRPC, followed by those on standby. It ignores gRPC's error, because the next
 // change of the order sends another update anyway.
 func (pr *peerResolver) update(set Providers) {
-	r := &resolution{source: pr.source, target: pr.target, doubt: set.Doubt}
+	r := &resolution{source: pr.source, target: pr.target, doubt: set.Doubt, replace: pr.requestReplacement, replacements: pr.replacements}
 	if !set.available() {
 		r.none = cmp.Or(set.WhyNone, fmt.Errorf("no available peer serves %s", pr.target.Service))
 	}
@@ -144,6 +174,9 @@ type resolution struct {
 	peers  []peer // in the order to try
 	none   error  // why no peer is healthy
 	doubt  Doubt
+
+	replace      func() // requests a search for another provider
+	replacements int    // how many of those have ended
 }
 
 // A peer is a provider to call.

@@ -30,6 +30,10 @@ type Source interface {
 	// Widen makes Discover look for more providers, because the known ones are busy. It must not block.
 	Widen()
 
+	// Replace searches for another provider, because the known ones take no calls. When it returns, Providers has any
+	// that it has found.
+	Replace(ctx context.Context)
+
 	// Caller returns the kind of caller that the connection is for.
 	Caller() patience.Caller
 
@@ -65,6 +69,9 @@ type Node interface {
 
 	// Stopped returns a channel that is closed when the node has stopped.
 	Stopped() <-chan struct{}
+
+	// Partial reports whether there may be providers beyond the view. It must not block.
+	Partial() bool
 
 	// Lend reserves a slot in the connection pool. The node calls reconnect, which does not block, when the connection
 	// must be reestablished with current certificates.

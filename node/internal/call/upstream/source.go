@@ -42,6 +42,9 @@ type Node interface {
 	// SearchMore makes Search keep more members for a while. It must not block.
 	SearchMore([]provider.Search)
 
+	// SearchNow looks for one more member for each search, and returns when all have found one or given up.
+	SearchNow(ctx context.Context, searches []provider.Search)
+
 	// Measure has the RTTs to the peers measured ahead of others.
 	Measure(ctx context.Context, peers []pki.ID)
 
@@ -126,6 +129,9 @@ func (s *Source) Track(report func() balance.Report) (untrack func()) {
 
 // Widen implements [balancer.Source].
 func (s *Source) Widen() { s.SearchMore(s.searches) }
+
+// Replace implements [balancer.Source].
+func (s *Source) Replace(ctx context.Context) { s.SearchNow(ctx, s.searches) }
 
 // Discover implements [balancer.Source]. It also keeps the RTTs to the providers measured.
 func (s *Source) Discover(ctx context.Context, ready func()) {

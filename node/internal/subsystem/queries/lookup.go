@@ -113,6 +113,12 @@ func (q *Queries) Maintain(ctx context.Context, l wire.Lookup, ready func()) {
 // Widen makes Maintain keep more members that match l for a while. It does not block.
 func (q *Queries) Widen(l wire.Lookup) { q.finder.Widen(l) }
 
+// Replace searches for another member that matches l, and returns when the search has ended.
+func (q *Queries) Replace(ctx context.Context, l wire.Lookup) { q.finder.Replace(ctx, l) }
+
+// Partial reports whether Maintain has found the network to be larger than the view. It does not block.
+func (q *Queries) Partial() bool { return q.finder.Partial() }
+
 // List asks every member for the members that match l.
 func (q *Queries) List(ctx context.Context, l wire.Lookup) (listing lookup.Listing, err error) {
 	err = q.asMember(ctx, lookupPatience, func(ctx context.Context) (int, []fanout.Member, error) {

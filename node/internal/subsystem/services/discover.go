@@ -45,6 +45,21 @@ func (n network) SearchMore(searches []provider.Search) {
 	}
 }
 
+// SearchNow looks for one more member for each search, and returns when all have found one or given up.
+func (n network) SearchNow(ctx context.Context, searches []provider.Search) {
+	ctx, cancel := n.services.Life.Bind(ctx)
+	defer cancel()
+
+	var running sync.WaitGroup
+	for _, l := range n.lookups(searches) {
+		running.Go(func() { n.services.Replace(ctx, l) })
+	}
+	running.Wait()
+}
+
+// Partial reports whether there may be providers beyond the view.
+func (n network) Partial() bool { return n.services.Partial() }
+
 // lookups returns the lookups for the searches.
 func (n network) lookups(searches []provider.Search) []wire.Lookup {
 	// No search is needed for the node itself.

@@ -87,6 +87,12 @@ type Config struct {
 
 	// Widen makes Maintain keep more members for a while. It must not block.
 	Widen func(wire.Lookup)
+
+	// Replace searches for another member that matches l, and returns when the search has ended.
+	Replace func(ctx context.Context, l wire.Lookup)
+
+	// Partial reports whether Maintain has found the network to be larger than the view. It must not block.
+	Partial func() bool
 }
 
 // Services holds what a node provides to members and calls on behalf of local programs.
