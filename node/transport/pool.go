@@ -27,8 +27,9 @@ const (
 	// MaxPool is the maximum number of peers in a pool.
 	MaxPool = 512
 
-	// minIdleToEvict is how long a peer must be unused before a full pool replaces it.
-	minIdleToEvict = 10 * time.Second
+	// minIdleToEvict is how long a peer must be unused before a full pool replaces it. A node can call at most MaxPool
+	// different peers in this time, which must suffice for one that scrapes thousands of members.
+	minIdleToEvict = 2 * time.Second
 
 	// failedIdle is how long an unused gossip connection is kept after it fails. gRPC keeps
 	// redialing it, at a cost of four goroutines.
