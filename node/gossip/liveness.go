@@ -171,6 +171,8 @@ func (m *Machine) probed(now time.Time, c *call, resp ProbeResponse) {
 	}
 	switch e := m.view.Get(c.to); {
 	case e == nil:
+	case repeatsTombstone(e, resp.Beat.Beat):
+		m.revive(now, e)
 	case e.State == view.Dead:
 		m.noteDeadAnswer(now, e, resp.Beat.Beat)
 	case m.detector.Suspects(c.to):

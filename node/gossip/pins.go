@@ -89,13 +89,13 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 		m.sendProbe(now, e)
 	}
 	m.pins = append(m.pins, p)
+}
 
-	// A member that returns to the view before its next heartbeat can only repeat the one in its tombstone, which counts
-	// as a replay. Its own answer cannot be a replay.
-	if e.State == view.Unheard && e.BeatSequence > 0 && now.Sub(e.Direct.Answered) < probeSpacing {
-		m.revive(now, e)
-		m.Doubt(now, c.ID) // the failure detector ignored that answer, and needs another to notice a stall
-	}
+// repeatsTombstone reports whether a pinned member has answered with the heartbeat in its tombstone only because its
+// next one is not due yet. That happens if it is looked up again soon after it was dropped, and is no replay.
+func repeatsTombstone(e *view.Entry, reported view.Beat) bool {
+	repeated := reported.Sequence > 0 && reported.Sequence == e.BeatSequence
+	return e.Pinned && e.State == view.Unheard && repeated && reported.Age <= e.Period
 }
 
 // releaseOldestPin releases the least recently used pin. It spares the node's relays and the members that it relays for,

@@ -129,20 +129,18 @@ func TestLookupsDoNotDisplacePinnedEdges(t *testing.T) {
 	}
 }
 
-// A member that is pinned again before its next heartbeat is alive once it has answered, and not before.
+// A member that is pinned again before its next heartbeat is alive once it has answered, unless it has stalled.
 func TestPinAcceptsTheHeartbeatOfATombstone(t *testing.T) {
-	nw, a, b := convergedPair(t)
-	a.drop(nw.now, b.ID())
-	a.Pin(nw.now, b.Contact())
-	probe := a.effects.lastSend().Call
-	a.Pin(nw.now, b.Contact())
-	if state := a.Held(b.ID()).State; state != view.Unheard {
-		t.Fatalf("before the answer: got %s, want unheard", state)
-	}
+	for age, want := range map[time.Duration]view.State{time.Second / 2: view.Alive, time.Minute: view.Unheard} {
+		nw, a, b := convergedPair(t)
+		a.drop(nw.now, b.ID())
+		a.Pin(nw.now, b.Contact())
 
-	a.Reply(nw.now, probe, ProbeResponse{Beat: indexed(0, b.Contact(), a.Held(b.ID()).Beat(nw.now))})
-	a.Pin(nw.now, b.Contact())
-	if !a.Responsive(nw.now, b.ID()) {
-		t.Errorf("after the answer: got %s, want a responsive peer", a.Held(b.ID()).State)
+		heartbeat := a.Held(b.ID()).Beat(nw.now)
+		heartbeat.Age = age
+		a.Reply(nw.now, a.effects.lastSend().Call, ProbeResponse{Beat: indexed(0, b.Contact(), heartbeat)})
+		if got := a.Held(b.ID()).State; got != want {
+			t.Errorf("after an answer with the age %s: got %s, want %s", age, got, want)
+		}
 	}
 }

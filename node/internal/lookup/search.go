@@ -178,7 +178,7 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		live, pending = nil, false
 		err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
 			for _, c := range members {
-				if !pinned || answeredUnheard(m.Held(c.ID)) {
+				if !pinned {
 					f.inUse.pin(now, m, c)
 				}
 				if m.Responsive(now, c.ID) {
@@ -199,12 +199,6 @@ func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*
 		}
 	}
 	return live, nil
-}
-
-// answeredUnheard reports whether a peer has answered without a new heartbeat. Pinning it again accepts the old one.
-// e may be nil.
-func answeredUnheard(e *view.Entry) bool {
-	return e != nil && e.State == view.Unheard && !e.Direct.Answered.IsZero()
 }
 
 // sleep reports false if ctx is done before d has passed.
