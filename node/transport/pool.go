@@ -103,6 +103,7 @@ type pooled struct {
 	gossip    [2]*peerConn     // the two that swapFallback exchanges in conns; constant, so it needs no lock
 	latency   latency.Estimate // as last passed to Pool.Note
 	leases    map[*Loan]struct{}
+	wanted    bool // at the last Pool.Sweep
 }
 
 func newPooled(addresses []string) *pooled {
@@ -233,23 +234,31 @@ func (p *pooled) take(wanted func(use, *peerConn) bool) (taken []*grpc.ClientCon
 // nothing is the argument of pooled.take that wants no connection.
 func nothing(use, *peerConn) bool { return false }
 
-// evictIdle removes the least recently used peer if it has been idle for minIdleToEvict, and
-// returns its connections. p.mu must be held.
+// evictIdle removes the least recently used peer if it has been idle for minIdleToEvict, and returns its connections.
+// Wanted peers go last, because the timeouts of their gossip calls allow for no handshake. p.mu must be held.
 func (p *Pool) evictIdle() []*grpc.ClientConn {
-	now := time.Now()
-	var victim pki.ID
-	var longestIdle time.Duration
-	for id, peer := range p.peers { // iteration order only breaks ties
-		if idle := peer.idle(now); idle >= max(longestIdle, minIdleToEvict) && len(peer.leases) == 0 {
-			victim, longestIdle = id, idle
-		}
+	victim := p.longestIdle(false)
+	if victim.IsZero() {
+		victim = p.longestIdle(true)
 	}
-	if longestIdle == 0 {
+	if victim.IsZero() {
 		return nil
 	}
 	taken, _ := p.peers[victim].take(nothing)
 	delete(p.peers, victim)
 	return taken
+}
+
+// longestIdle returns the peer to evict among the wanted or the unwanted ones, or zero. p.mu must be held.
+func (p *Pool) longestIdle(wanted bool) (victim pki.ID) {
+	now := time.Now()
+	longest := minIdleToEvict
+	for id, peer := range p.peers { // iteration order only breaks ties
+		if idle := peer.idle(now); idle >= longest && peer.wanted == wanted && len(peer.leases) == 0 {
+			victim, longest = id, idle
+		}
+	}
+	return victim
 }
 
 // open creates the peer's gRPC client for use u. The client connects on demand. p.mu must be held.
@@ -445,7 +454,9 @@ func (p *Pool) Sweep(idle time.Duration, wanted func(pki.ID) bool) {
 		if l.conn.GetState() == connectivity.TransientFailure {
 			return unused < failedIdle
 		}
-		return unused < idle || wanted(id)
+		peer := p.peers[id]
+		peer.wanted = wanted(id)
+		return unused < idle || peer.wanted
 	})
 }
 

@@ -466,3 +466,21 @@ func TestBrokenCallbackDoesNotBlockPool(t *testing.T) {
 		pool.Close()
 	})
 }
+
+// A node that calls more members than the pool holds keeps the connections to its active peers.
+func TestFullPoolEvictsWantedPeersLast(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		n := newNetwork(t).newMember("10.0.0.2", pki.Server)
+		addresses := []string{"10.0.0.9:1"}
+		wanted := testutil.Must(n.pool.Conn(pki.ID{2}, addresses))
+		n.pool.Sweep(time.Minute, func(pki.ID) bool { return true })
+
+		for i := range MaxPool {
+			advance(2 * minIdleToEvict / MaxPool)
+			testutil.Must(n.pool.Conn(pki.ID{1, byte(i >> 8), byte(i)}, addresses))
+		}
+		if testutil.Must(n.pool.Conn(pki.ID{2}, addresses)) != wanted {
+			t.Error("the wanted peer was evicted before the others")
+		}
+	})
+}
