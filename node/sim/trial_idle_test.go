@@ -12,19 +12,26 @@ import (
 
 // A trialLoad describes the activity of a network during a period. Traffic is payload in and out, in bytes per second.
 type trialLoad struct {
-	mean, busiest float64
-	newEntries    float64 // per node and minute
+	mean, busiest   float64
+	newEntries      float64 // per node and minute
+	calls, unlinked float64 // the same; a call to a peer that is not active usually needs a handshake
 }
 
 // load advances by the period, and returns the activity during it.
 func (tr *tokenTrial) load(period time.Duration) trialLoad {
 	up := tr.survivors()
 	traffic := make([]int, len(tr.nodes))
-	total, newEntries := 0, 0
+	total, newEntries, calls, unlinked := 0, 0, 0, 0
 	tr.observeTraffic = func(f *flight, size int) {
 		traffic[f.from.index] += size
 		traffic[f.to.index] += size
 		total += 2 * size
+		if isRequest := f.answer == nil; isRequest {
+			calls++
+			if !f.from.machine.Connected(f.to.id) {
+				unlinked++
+			}
+		}
 	}
 	defer func() { tr.observeTraffic = nil }()
 
@@ -37,10 +44,13 @@ func (tr *tokenTrial) load(period time.Duration) trialLoad {
 		}
 	}
 
+	perMinute := func(count int) float64 { return float64(count) / float64(len(up)) / period.Minutes() }
 	return trialLoad{
 		mean:       float64(total) / float64(len(up)) / period.Seconds(),
 		busiest:    float64(slices.Max(traffic)) / period.Seconds(),
-		newEntries: float64(newEntries) / float64(len(up)) / period.Minutes(),
+		newEntries: perMinute(newEntries),
+		calls:      perMinute(calls),
+		unlinked:   perMinute(unlinked),
 	}
 }
 
@@ -67,6 +77,7 @@ func TestTokenNetworkSettles(t *testing.T) {
 	idle := tr.load(2 * time.Minute)
 	t.Logf("idle: mean %.0f B/s in and out, busiest %.0f; %.2f new entries per node and minute; views that list a member: %s",
 		idle.mean, idle.busiest, idle.newEntries, summarize(tr.listings()))
+	t.Logf("idle: %.0f calls per node and minute, %.1f of them without a link", idle.calls, idle.unlinked)
 	if idle.newEntries >= 1 {
 		t.Errorf("a node gains %.2f view entries a minute, want less than 1", idle.newEntries)
 	}
