@@ -233,3 +233,18 @@ func TestDeathFoundByACheckBringsTheNextCheckForward(t *testing.T) {
 		t.Errorf("the next check is in %s, want at most %s", got, roundSlack)
 	}
 }
+
+// A node with a full view whose active peers have stopped calling sends them all its heartbeat, but not forever.
+func TestUncalledNodeShowsThatItRuns(t *testing.T) {
+	nw := convergedNetwork(t, 5, 5, 20*time.Second)
+	a := nw.nodes[0]
+	a.fillView()
+	for silence, want := range map[time.Duration]int{time.Second: 0, linkSilence / 2: 4, 2 * linkSilence: 0} {
+		clear(a.calls)
+		a.pace.calledAt = nw.now.Add(-silence)
+		a.answerSilence(nw.now)
+		if got := len(a.Effects().Sends); got != want {
+			t.Errorf("after %s without a call: got %d probes, want %d", silence, got, want)
+		}
+	}
+}

@@ -12,6 +12,9 @@ import (
 const (
 	probeSpacing  = time.Second // between probes of a peer that may have recovered
 	refuteSpacing = time.Second // between refutations of a suspicion of this node
+
+	// In a full view, an active peer calls a few times within linkSilence.
+	linkSilence = time.Minute
 )
 
 // Failure is how a call to a peer failed.
@@ -279,6 +282,25 @@ func (r *HintResponse) refute(now time.Time, hintIndex, hintCount int, h Hint, e
 		r.Contacts = append(r.Contacts, e.Contact)
 	}
 	r.Beats = append(r.Beats, b)
+}
+
+// answerSilence sends this node's heartbeat to all of its active peers if their calls have stopped. Its port may be
+// blocked. In a partial view, they cannot refute each other's suspicions, because few of their own neighbors list this
+// node. After linkSilence, all of them know that it runs although it is unreachable.
+func (m *Machine) answerSilence(now time.Time) {
+	if !m.view.Full() || m.mode() != pki.Server || m.quiet() || m.busy(now) {
+		return
+	}
+
+	silence := now.Sub(m.pace.calledAt)
+	if silence > linkSilence || silence*time.Duration(len(m.active.ids)) < linkSilence {
+		return
+	}
+	for i, id := range m.active.ids {
+		if e := m.linked(i); e != nil && e.QuietPace() == 0 && !m.Probing(id) {
+			m.sendProbe(now, e)
+		}
+	}
 }
 
 // answeredHints handles the hints in a response. If they name this node, peers may be unable to

@@ -54,6 +54,7 @@ func (m *Machine) maintain(now time.Time) {
 
 	m.records.crossCheck(now)
 	m.checkPace(now)
+	m.answerSilence(now)
 	m.reach.tendRelays(now)
 	m.reportOrder()
 

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/lists"
@@ -98,12 +99,7 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 		return
 	}
 
-	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != except && j.suspicion(e.ID) == nil }
-	// Active peers are preferred, because calling them needs no handshake.
-	candidates := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
-	if len(candidates) == 0 {
-		candidates = lists.Filter(j.cfg.View.Entries(), usable)
-	}
+	candidates := j.controlCandidates(except)
 	if len(candidates) == 0 {
 		return
 	}
@@ -115,6 +111,26 @@ func (j *Detector) sendControl(now time.Time, except pki.ID) {
 	} else {
 		j.cfg.Node.Probe(now, target, false)
 	}
+}
+
+// controlCandidates returns the peers that may receive a control probe on behalf of a suspect.
+func (j *Detector) controlCandidates(suspect pki.ID) []*view.Entry {
+	usable := func(e *view.Entry) bool { return Monitored(e) && e.ID != suspect && j.suspicion(e.ID) == nil }
+
+	// Active peers are preferred, because calling them needs no handshake.
+	active := lists.Filter(lists.Map(j.cfg.Node.Active(), j.cfg.View.Get), usable)
+	if len(active) == 0 {
+		return lists.Filter(j.cfg.View.Entries(), usable)
+	}
+
+	// Only a member that lists the suspect can refute. In a partial view, few may, but those that reported it do.
+	if s := j.suspicion(suspect); s != nil && j.viewIsFull() {
+		reporters := lists.Filter(active, func(e *view.Entry) bool { return slices.Contains(s.members[:s.reporters], e.ID) })
+		if len(reporters) > 0 {
+			return reporters
+		}
+	}
+	return active
 }
 
 // unanswered returns hints for the suspects that do not answer. It omits a single failed call that
