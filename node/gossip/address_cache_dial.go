@@ -95,6 +95,8 @@ func (a candidate) compare(b candidate) int {
 func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, anyDead bool) {
 	best := make([]candidate, 0, limit+1)
 	viewFull := m.view.Full()
+	// A client cannot join two parts of a network, and each server that it introduces itself to expects its calls.
+	onlyInView := m.mode() == pki.Client && len(m.active.ids) > 0 && !m.Whole(now)
 	entries, viewIDs := m.view.Entries(), m.view.IDs()
 	k := 0
 	for i := range m.cache.entries { // both are sorted, so one pass suffices
@@ -104,6 +106,9 @@ func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, a
 		}
 
 		inView := k < len(viewIDs) && viewIDs[k] == a.ID
+		if onlyInView && !inView {
+			continue
+		}
 		if inView {
 			switch e := entries[k]; {
 			case e.State == view.Dead:
