@@ -190,6 +190,7 @@ func (j *Detector) flush(now time.Time) {
 		active = j.Recipients(active)
 	}
 
+	fanOut := j.fanOutFor(hints)
 	hintsSent, sightingsSent := 0, 0
 	for _, id := range active {
 		if j.suspicion(id) != nil {
@@ -199,7 +200,7 @@ func (j *Detector) flush(now time.Time) {
 			j.cfg.Node.Refute(now, id, alive)
 			sightingsSent++
 		}
-		if hintsSent == hintFanOut {
+		if hintsSent == fanOut {
 			continue
 		}
 		if news := j.newsTo(id, hints); len(news) > 0 {
@@ -207,6 +208,15 @@ func (j *Detector) flush(now time.Time) {
 			hintsSent++
 		}
 	}
+}
+
+// fanOutFor returns how many members receive the hints. In a partial view, many recipients do not list the suspect, so a
+// stall is reported to more. Unlike silence, it fails no call, and is never just message loss.
+func (j *Detector) fanOutFor(hints []Hint) int {
+	if j.Partial && slices.ContainsFunc(hints, func(h Hint) bool { return h.Stalled }) {
+		return 2 * hintFanOut
+	}
+	return hintFanOut
 }
 
 // newsTo returns the hints that the member id does not know yet, and marks them as known to it.
