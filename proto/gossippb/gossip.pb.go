@@ -1079,7 +1079,7 @@ type JoinRequest struct {
 	Beat []byte `protobuf:"bytes,2,opt,name=beat,proto3" json:"beat,omitempty"`
 	// Set by a server-mode caller that asks to become an active peer.
 	Active bool `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`
-	// Set if the caller has fewer than 2 active peers.
+	// Set if the caller has fewer than 2 active peers, or may be calling across a healed partition.
 	Urgent bool `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	// Set in a step of the walk that fills the caller's sample. A responder may ignore it.
 	Sample        bool `protobuf:"varint,5,opt,name=sample,proto3" json:"sample,omitempty"`
