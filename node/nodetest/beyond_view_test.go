@@ -55,6 +55,9 @@ func withCrowd(t *testing.T, test func(*crowd)) {
 	})
 }
 
+// pass advances virtual time.
+func (*crowd) pass(d time.Duration) { time.Sleep(d) }
+
 func (c *crowd) delay(from, to netip.Addr) time.Duration {
 	delay := time.Millisecond / 2
 	for _, host := range []netip.Addr{from, to} {

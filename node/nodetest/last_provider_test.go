@@ -26,15 +26,15 @@ func TestLastProviderIsLost(t *testing.T) {
 		for i := range 5 {
 			spare = append(spare, c.join(fmt.Sprint("provider-", i), c.TempDir()))
 		}
-		time.Sleep(3 * time.Second)
+		c.pass(3 * time.Second)
 
 		var only *node.Node
 		addProvider := func() (previous *node.Node) {
 			previous = only
-			time.Sleep(100 * time.Millisecond) // until the callers have searched for more providers in vain
+			c.pass(100 * time.Millisecond) // until the callers have searched for more providers in vain
 			only = c.provide(spare[0])
 			spare = spare[1:]
-			time.Sleep(300 * time.Millisecond) // less than the pause before their next search
+			c.pass(300 * time.Millisecond) // less than the pause before their next search
 			return previous
 		}
 		addProvider()
@@ -45,7 +45,7 @@ func TestLastProviderIsLost(t *testing.T) {
 		c.expectCalls(calls, "after a drain", true, 3*time.Second)
 
 		c.backends[addProvider()]()
-		time.Sleep(10 * time.Millisecond) // a call that is already on the broken connection cannot be repeated
+		c.pass(10 * time.Millisecond) // a call that is already on the broken connection cannot be repeated
 		c.expectCalls(calls, "after a backend has failed", true, 3*time.Second)
 
 		c.stop(addProvider())
@@ -53,17 +53,17 @@ func TestLastProviderIsLost(t *testing.T) {
 
 		if soak := testenv.ByTier(false, false, true); soak {
 			c.cutOff(only, 20*time.Second)
-			time.Sleep(22 * time.Second)
+			c.pass(22 * time.Second)
 			c.expectCalls(calls, "2 s after an outage", true, time.Second)
 
 			c.cutOff(addProvider(), time.Minute)
-			time.Sleep(15 * time.Second) // until a probe has failed
+			c.pass(15 * time.Second) // until a probe has failed
 			c.expectCalls(calls, "after a death", true, 3*time.Second)
 			return // without a provider, tunnels would now wait for the silent one, as in a small network
 		}
 
 		c.stop(only)
-		time.Sleep(4 * time.Second)
+		c.pass(4 * time.Second)
 		delete(calls, "DialContext") // it waits for a provider that restarts
 		c.expectCalls(calls, "without a provider", false, time.Second)
 	})

@@ -52,7 +52,7 @@ func TestRememberedMemberHasChanged(t *testing.T) {
 			dirs[name] = c.TempDir()
 			members[name] = c.provide(c.join(name, dirs[name]))
 		}
-		time.Sleep(3 * time.Second)
+		c.pass(3 * time.Second)
 
 		callers, ports := map[string]*node.Node{}, map[string]string{}
 		unused := slices.Clone(c.nodes[1 : len(c.nodes)-len(changes)])
@@ -68,7 +68,7 @@ func TestRememberedMemberHasChanged(t *testing.T) {
 		for name, n := range members {
 			members[name] = changes[name](n, strings.TrimSuffix(c.configs[n].Gossip.Listen, ":7401"), dirs[name])
 		}
-		time.Sleep(3 * time.Second)
+		c.pass(3 * time.Second)
 		for name, n := range members {
 			c.expectHolder(ports[name], name, n)
 		}
