@@ -19,6 +19,7 @@ var differs = map[string]string{
 	"fanout.MaxQuestion":          "a bound that may rise",
 	"fanout.MaxAnswer":            "a bound that may rise",
 	"view.Features":               "has the flag of every feature that this version supports",
+	"sim.Language":                "is help text, which describes every statement that this version supports",
 	"adminpb.AdminClient":         "has every call of the service; programs get theirs from NewAdminClient",
 	"gossippb.GossipClient":       "has every call of the service; programs get theirs from NewGossipClient",
 	"gossippb.RegistrationClient": "has every call of the service; programs get theirs from NewRegistrationClient",
