@@ -29,7 +29,8 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 		return pki.ID{}, false
 	}
 
-	m.active.inTurn = !m.active.inTurn
+	// A client takes its servers strictly in turn, because each assesses it by the time since its last call.
+	m.active.inTurn = !m.active.inTurn || m.mode() == pki.Client
 	if m.active.inTurn {
 		var oldest time.Time
 		for k, i := range free {

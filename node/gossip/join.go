@@ -89,10 +89,8 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 		m.bridged(now, c.to)
 	}
 
-	verdict := m.learn(now, c.to, resp.Contact)
-	fillsFreeSlot := resp.Active && len(m.active.ids) < m.maxActive()
-	if verdict == view.Full && fillsFreeSlot {
-		m.admitToFullView(now, c.to, resp.Contact)
+	if m.learn(now, c.to, resp.Contact) == view.Full {
+		m.admitResponder(now, resp)
 	}
 	m.takeJoinHeartbeat(now, c, resp)
 

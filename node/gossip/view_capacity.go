@@ -28,6 +28,21 @@ func (m *Machine) admitToFullView(now time.Time, from pki.ID, c *view.Contact) {
 	}
 }
 
+// admitResponder adds a server that has answered a join to a full view, if it can become an active peer.
+func (m *Machine) admitResponder(now time.Time, resp JoinResponse) {
+	c := resp.Contact
+	switch {
+	case len(m.active.ids) >= m.maxActive():
+	case m.mode() == pki.Client:
+		// The server now lists this node, and would declare it dead without further calls.
+		if m.makeSpace(now, c) {
+			m.learn(now, c.ID, c)
+		}
+	case resp.Active:
+		m.admitToFullView(now, c.ID, c)
+	}
+}
+
 // resurrect restores a dead peer that has recovered. If the view has filled up, a peer from the
 // same branch is dropped. If none can be, the peer is forgotten rather than wrongly listed as dead.
 // A flapping member thus displaces only peers that its own nominators admitted, and stale.Past
