@@ -49,8 +49,9 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 
 	d.running(p)
 	d.diagnosis(ctx, node, p)
+	running, _ := node.Config(ctx) // empty if the node is too old to report its settings
 	if configValid {
-		d.settings(ctx, node, c, p.Self.Status)
+		d.settings(ctx, node, c, running, p.Self.Status)
 	}
 
 	if p.Self.Network == "" {
@@ -88,8 +89,8 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 		d.problem("peers", "fix the membership problem above", "peers reject this node because it is no longer a member")
 	}
 
+	d.viewSize(running, p)
 	if configValid {
-		d.viewSize(c.Config.View.Size, p)
 		d.proxy(ctx, node, c.Config, p)
 	}
 	d.events(ctx, node, member)
@@ -143,8 +144,8 @@ func (d *doctor) configModified() bool {
 
 // settings warns of settings in g2g.toml that are not in effect. For an older or embedded node, it
 // infers a few settings from the node's state.
-func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, s api.StatusView) {
-	if running, err := node.Config(ctx); err == nil && running.Reloadable {
+func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, running api.ConfigView, s api.StatusView) {
+	if running.Reloadable {
 		d.pending(running)
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -135,7 +136,13 @@ func refusedLocally(ctx context.Context, advertised []string) (found []string) {
 
 // viewSize warns if view.size was raised, presumably to track every member, but the view is still partial. A node
 // learns of members from its neighbors' views, so its own setting is not enough.
-func (d *doctor) viewSize(size int, p api.Picture) {
+func (d *doctor) viewSize(running api.ConfigView, p api.Picture) {
+	setting, _ := running.Setting("view.size")
+	size, err := strconv.Atoi(setting.Value)
+	if err != nil {
+		return // the node is too old to report its settings
+	}
+
 	if size > config.Default().View.Size && p.Self.PartialView {
 		d.warn("peers", "to track every member, set view.size above the number of members on every node",
 			"view.size is %d, but this node may lack members because its view or that of a peer is full", size)

@@ -26,16 +26,16 @@ func TestDimensionSuspects(t *testing.T) {
 
 func TestWarnsOfRaisedViewThatIsPartial(t *testing.T) {
 	for _, c := range []struct {
-		size    int
+		size    string
 		partial bool
 		want    int
-	}{{256, true, 0}, {3500, false, 0}, {3500, true, 1}} {
+	}{{"256", true, 0}, {"3500", false, 0}, {"3500", true, 1}, {"", true, 0}} {
 		var d doctor
 		var p api.Picture
 		p.Self.PartialView = c.partial
-		d.viewSize(c.size, p)
+		d.viewSize(api.ConfigView{Settings: []api.SettingView{{Key: "view.size", Value: c.size}}}, p)
 		if len(d.found) != c.want {
-			t.Errorf("view.size %d, partial %t: got %+v, want %d warnings", c.size, c.partial, d.found, c.want)
+			t.Errorf("view.size %q, partial %t: got %+v, want %d warnings", c.size, c.partial, d.found, c.want)
 		}
 	}
 }
