@@ -29,12 +29,17 @@ func trialSize(fewMembers, smallerView int) (members, viewSize int) {
 	return fewMembers, smallerView
 }
 
+// builtinPlan returns the plan of a built-in scenario.
+func builtinPlan(name string) Plan {
+	return plan(string(testutil.Must(scenarios.ReadFile("scenarios/" + name + ".txt"))))
+}
+
 // newTokenTrial starts ten members a second in the regions of a built-in scenario, whose actions it leaves to the test.
 // It returns after the last start. The test fails if a check fails or a healthy member is reported dead.
 func newTokenTrial(t *testing.T, scenario string, members, viewSize int) *tokenTrial {
 	testenv.Long(t)
 	t.Logf("%d members, view %d, seed %d", members, viewSize, *scaleSeed)
-	p := plan(string(testutil.Must(scenarios.ReadFile("scenarios/" + scenario + ".txt"))))
+	p := builtinPlan(scenario)
 	p.Nodes = members
 	p.View = viewSize
 	p.Join = time.Duration(members) * time.Second / 10
