@@ -35,7 +35,7 @@ any order:
   view 256            value of view.size, the number of peers that a node tracks
   region a 0.5        define a region and its share of the nodes; replaces the default a, b and c
                       (a region with a share of 0 is empty until nodes join it)
-  rtt a b 30ms        round-trip time between two regions, or within a region (default 1ms)
+  rtt a b 30ms        round-trip time between two regions (required), or within one (default 1ms)
   jitter 10%          mean extra latency, exponentially distributed
   loss 0.1%           percentage of messages to drop
   each P 10% 50% 90%  run the scenario once per value, substituting the value for $P
