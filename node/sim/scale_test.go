@@ -35,7 +35,7 @@ const lateService = "shop.Stock"
 //
 // The simulation runs the real gossip, query and lookup code, and accounts for handshakes. The members that are looked
 // up join last. The log also has the calls per query, the cost of looking for a missing service, and how many views
-// list each node. The test takes 3 minutes with -nodes 1000 -churn 60, and 17 minutes with -nodes 10000.
+// list each node. The test takes 3 minutes with -nodes 1000 -churn 60, and 20 minutes with -nodes 10000.
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
