@@ -99,6 +99,8 @@ var userLimits = []limitGroup{
 		{"Authenticated connections", transport.MaxProven, ""},
 		{"Authenticated connections from one member", transport.MaxInboundPerPeer, ""},
 		{"Authenticated connections from one member, on a node with services", transport.MaxServingPerPeer, ""},
+		{"Connections from one member that are held beyond 70 s", 16, ""},
+		{"Longest hold", 12 * time.Hour, ""},
 		{"Concurrent calls per connection, on a node without services", transport.MaxStreams, ""},
 		{"Members in the outbound connection pool", transport.MaxPool, ""},
 	}},

@@ -22,6 +22,8 @@ var modelFaults = map[string]func(*removalModel, modelRemoval){
 	"suspension":           (*removalModel).suspend,
 	"restart":              (*removalModel).restart,
 	"outage":               (*removalModel).outage,
+	"detachment":           (*removalModel).detach,
+	"sleep":                (*removalModel).sleep,
 }
 
 // withoutFault applies a removal, and checks that a random member enforces it as soon as it has reported it.
@@ -209,6 +211,60 @@ func (m *removalModel) outage(r modelRemoval) {
 	m.note("the outage ends")
 	endOutage()
 	m.checkRefused("after an outage", lists.Filter(m.members, (*removalMember).holds)...)
+}
+
+// detach applies a removal while the victims have lost their sockets, so that the sessions of patient callers wait for new
+// ones. The victims have not heard of the removal when they return.
+func (m *removalModel) detach(r modelRemoval) {
+	m.isolate(r.victims...)
+	m.advance(time.Duration(1+m.random.IntN(10)) * time.Second)
+	r.apply()
+	m.converge(r.victims...)
+
+	holders := lists.Filter(m.members, (*removalMember).holds)
+	for _, x := range holders {
+		for _, w := range x.adminSnapshot().Waiting {
+			if slices.ContainsFunc(r.victims, func(victim *removalMember) bool { return victim.id == w.Peer && !victim.holds() }) {
+				m.t.Fatalf("%s keeps its sessions with the detached %s", x, w.Name)
+			}
+		}
+	}
+	m.note("the victims return")
+	m.reconnect(r.victims...)
+	m.checkRefused("after a detachment", holders...)
+}
+
+// sleep applies a removal while one end of the victims' sessions is asleep and loses its sockets. When it wakes, it
+// reaches only the victims at first, and must not resume their sessions before it has caught up.
+func (m *removalModel) sleep(r modelRemoval) {
+	hasSession := func(x *removalMember) bool {
+		return slices.ContainsFunc(m.sessions, func(s modelSession) bool { return s.from == x || s.to == x })
+	}
+	x := m.pick(hasSession, append(r.victims, m.first)...)
+	if x == nil || !m.first.isMember() || (x.isServer() && len(lists.Filter(m.members, isLiveServer)) < 3) {
+		m.detach(r)
+		return
+	}
+
+	wake := m.freeze(x.testNode)
+	defer wake()
+	m.isolate(x)
+	m.isolate(r.victims...)
+	m.note("%s sleeps", x)
+	m.advance(8 * time.Second)
+	r.apply()
+	m.converge(append(r.victims, x)...)
+
+	m.note("%s wakes", x)
+	m.isolate(append(r.victims, x)...)
+	wake()
+	m.advance(2 * time.Second)
+	for _, s := range m.sessions {
+		removed := !s.from.holds() || !s.to.holds()
+		if (s.from == x || s.to == x) && removed && s.carriesData() {
+			m.t.Fatalf("before %s has caught up, the session from %s to %s carries data", x, s.from, s.to)
+		}
+	}
 }
 
 // padGrants signs more grants than one pull returns, so that fetching them takes longer than a broadcast.

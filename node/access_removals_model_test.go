@@ -27,6 +27,7 @@ import (
 //   - a restored node stops once it meets any member that holds the record;
 //   - a node that resumes runs the broadcasts of the new holder, and not those of the former one;
 //   - a session that outlasts an outage ends when its caller learns of the removal;
+//   - a session that has lost its socket does not resume after a removal, even if one end has slept through that;
 //   - a node that restarts does not wait for an evicted peer;
 //   - once the network has settled, exactly the members that the operator intended hold the role.
 //
@@ -94,6 +95,9 @@ var modelOpenings = []struct {
 	{3, "remove the role", "suspension"},
 	{3, "evict a server", "outage"},
 	{2, "narrow", "outage"},
+	{3, "remove the role", "detachment"},
+	{4, "remove the role", "sleep"},
+	{4, "evict a server", "sleep"},
 }
 
 // runRemovalModel builds a network and runs four random steps on it. A seed that has an entry in modelOpenings starts
@@ -102,7 +106,7 @@ func runRemovalModel(nw *testNetwork, seed uint64) {
 	m := &removalModel{testNetwork: nw, modelLinks: newModelLinks(), backend: nw.backend(), random: rand.New(rand.NewPCG(seed, 74))}
 	defer m.close()
 	hasOpening := seed < uint64(len(modelOpenings))
-	m.patient = seed%3 == 0 || (hasOpening && modelOpenings[seed].fault == "outage")
+	m.patient = seed%3 == 0 || (hasOpening && slices.Contains([]string{"outage", "detachment", "sleep"}, modelOpenings[seed].fault))
 	if hasOpening {
 		opening := modelOpenings[seed]
 		m.build(opening.servers)

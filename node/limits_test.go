@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/lookup"
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/relay"
 	"github.com/g2g-net/g2g/node/internal/replay"
 	"github.com/g2g-net/g2g/node/internal/revocations"
@@ -37,13 +38,15 @@ func TestInternalLimitsAreDocumented(t *testing.T) {
 		"Burst of searches that a node relays for all targets":                      lookup.RelayBurstAll,
 		"Audit entries a minute per member and service":                             audit.MaxPerKey,
 		"Repeated audit entries a minute in all":                                    audit.MaxRepeats,
-		"Members per relay":                                                         relay.MaxEdges,
-		"Relayed connections per relay":                                             relay.MaxConnections,
-		"Of those, connections to one member":                                       relay.MaxEdgeConnections,
-		"New relayed connections to one member, per second":                         relay.NewRate,
-		"New relayed connections to one member, in a burst":                         relay.NewBurst,
+		"Connections from one member that are held beyond 70 s":                     patience.MaxHeld,
+		"Longest hold":                                      patience.MaxHold.Hours(),
+		"Members per relay":                                 relay.MaxEdges,
+		"Relayed connections per relay":                     relay.MaxConnections,
+		"Of those, connections to one member":               relay.MaxEdgeConnections,
+		"New relayed connections to one member, per second": relay.NewRate,
+		"New relayed connections to one member, in a burst": relay.NewBurst,
 	} {
-		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( s)? \|`, regexp.QuoteMeta(row), value)).Match(page) {
+		if !regexp.MustCompile(fmt.Sprintf(`\| %s \| %g( [sh])? \|`, regexp.QuoteMeta(row), value)).Match(page) {
 			t.Errorf("limits.md does not give %g for %q", value, row)
 		}
 	}

@@ -84,6 +84,9 @@ func (n *Node) startMember(
 	now := time.Now()
 	m.Registry.RolesOf = n.self.CurrentRoles
 	m.Registry.Direct = &n.relays.Direct
+	if !n.opt.noResume {
+		m.Registry.Resumer = n.services.Resumer()
+	}
 
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {

@@ -76,10 +76,10 @@ type Options struct {
 	// registers, including refused ones. It sees no other calls, and no connection events.
 	StatsHandler stats.Handler
 
-	// Patient makes the program's calls and connections outlast an outage as TCP does. If a peer falls silent
-	// and no other provider could take its calls, they continue for 70 seconds, even if the peer is declared
-	// dead, and new calls wait up to 10 seconds for its return. Otherwise, calls fail when their peer is
-	// declared dead. It applies to [Node.NewClient], [Node.Dial], [Node.DialContext] and their variants.
+	// Patient makes the program's calls and connections outlast an outage or a change of networks. If a peer
+	// falls silent and no other provider could take its calls, they wait 70 seconds for any path to it, even if it
+	// is declared dead, and new calls wait up to 10 seconds. Otherwise, calls fail when their socket does, or their
+	// peer is declared dead. It applies to [Node.NewClient], [Node.Dial], [Node.DialContext] and their variants.
 	// Forwards follow the setting proxy.patient instead.
 	Patient bool
 
@@ -131,7 +131,8 @@ type Options struct {
 	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
 	Random io.Reader
 
-	tableLimit int // lets tests fill the tables of revocation records and grants
+	noResume   bool // lets tests stand in for a released node, whose connections end with their sockets
+	tableLimit int  // lets tests fill the tables of revocation records and grants
 
 	// This and the remaining fields serve the g2g command.
 	//

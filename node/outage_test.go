@@ -28,7 +28,7 @@ import (
 func TestSessionsOutlastAnOutage(t *testing.T) {
 	parallel(t)
 	for _, end := range []string{"provider", "caller"} {
-		t.Run(end, func(t *testing.T) {
+		withAndWithoutResume(t, end, func(t *testing.T, version func(*testNode)) {
 			runOutage(t, func(n *outageNetwork) {
 				sessions := n.openAll()
 				attempts := n.attempts()
@@ -37,7 +37,7 @@ func TestSessionsOutlastAnOutage(t *testing.T) {
 				n.advance(34 * time.Second)
 				n.expectSuccess("after the outage", attempts, 2*time.Second)
 				n.expectWorking(sessions)
-			}, func(tn *testNode) { tn.cfg.Dead.Keep = 0 })
+			}, version, func(tn *testNode) { tn.cfg.Dead.Keep = 0 })
 		})
 	}
 }
@@ -46,12 +46,14 @@ func TestSessionsOutlastAnOutage(t *testing.T) {
 // TCP's backoff, that ping gets through more than 70 s after the last byte.
 func TestIdleSessionOutlastsAnOutage(t *testing.T) {
 	testenv.Long(t)
-	runOutage(t, func(n *outageNetwork) {
-		s := n.open("forward", n.tunnels(n.caller)["forward"], never) // it sends only its first byte
-		n.advance(patience.Ping - time.Second)
-		n.cut(30*time.Second, n.provider)
-		n.advance(80 * time.Second)
-		n.expectWorking([]*session{s})
+	withAndWithoutResume(t, "forward", func(t *testing.T, version func(*testNode)) {
+		runOutage(t, func(n *outageNetwork) {
+			s := n.open("forward", n.tunnels(n.caller)["forward"], never) // it sends only its first byte
+			n.advance(patience.Ping - time.Second)
+			n.cut(30*time.Second, n.provider)
+			n.advance(80 * time.Second)
+			n.expectWorking([]*session{s})
+		}, version)
 	})
 }
 
@@ -60,6 +62,10 @@ func TestIdleSessionOutlastsAnOutage(t *testing.T) {
 // ends, and new calls no longer wait.
 func TestWorkOnAVanishedHostEnds(t *testing.T) {
 	testenv.Medium(t)
+	withAndWithoutResume(t, "provider", checkWorkOnAVanishedHost)
+}
+
+func checkWorkOnAVanishedHost(t *testing.T, version func(*testNode)) {
 	runOutage(t, func(n *outageNetwork) {
 		sessions := n.openAll()
 		attempts := n.attempts()
@@ -95,7 +101,7 @@ func TestWorkOnAVanishedHostEnds(t *testing.T) {
 				n.t.Errorf("%s after the limit: got %v after %s, want a quick failure", name, err, took)
 			}
 		})
-	})
+	}, version)
 }
 
 // providerWaitLimit is the longest that a dial takes to fail if the node does not expect the provider back.
@@ -293,8 +299,21 @@ func TestRemovedCallerEndsItsSessionsWithASilentProvider(t *testing.T) {
 	}
 }
 
-// A NAT forgets the connection that carries the sessions, while gossip keeps working. New calls succeed on a new
-// connection after 14 s, and the sessions on the old one end after about 30 s.
+// A NAT forgets the connection that carries the sessions, while gossip keeps working. The sessions continue within 6 s.
+func TestSilentCarrierIsReplaced(t *testing.T) {
+	runOutage(t, func(n *outageNetwork) {
+		var sessions []*session
+		n.openedBy(func() { sessions = n.openAll() })()
+		n.advance(6 * time.Second)
+		if got := n.caller.resumed(); got != uint64(len(sessions)) {
+			n.t.Errorf("%d of %d connections have resumed", got, len(sessions))
+		}
+		n.expectWorking(sessions)
+	})
+}
+
+// A NAT forgets the connection that carries the sessions, while gossip keeps working. If it cannot be resumed, new calls
+// succeed on a new connection after 14 s, and the sessions on the old one end after about 30 s.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	testenv.Long(t)
 	runOutage(t, func(n *outageNetwork) {
@@ -309,16 +328,18 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 		n.advance(13 * time.Second)
 		n.expectSuccess("after 14 s", attempts, time.Second)
 		n.expectEnded(sessions, 28*time.Second-time.Since(began), 33*time.Second-time.Since(began))
-	})
+	}, unresumable)
 }
 
 // The provider is behind a NAT, and the relay that carries a session is down for 20 s. The session survives if that is the
-// provider's only relay. If there is a second relay, the session ends when the first is declared dead.
+// provider's only relay. If there is a second relay, the session moves there. One that cannot be resumed ends instead, when
+// the first relay is declared dead.
 func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 	testenv.Long(t)
 	parallel(t)
-	for relays := 1; relays <= 2; relays++ {
-		t.Run(fmt.Sprint(relays, " relays"), func(t *testing.T) {
+	for i := range 4 {
+		relays, resumable := 1+i%2, i < 2
+		t.Run(fmt.Sprint(relays, " relays, resumable ", resumable), func(t *testing.T) {
 			runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 				n := newOutageNetwork(nw, 0)
 				defer n.close()
@@ -327,7 +348,11 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 					relayNames = append(relayNames, n.add().name)
 				}
 				n.provider = n.addProvider(behindNAT, func(tn *testNode) { tn.cfg.Relay.Use = relayNames })
-				n.caller = n.addCaller()
+				n.caller = n.addCaller(func(tn *testNode) {
+					if !resumable {
+						unresumable(tn)
+					}
+				})
 				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.self.Contact().Relays) == relays })
 				n.converge()
 				sessions := n.openAll("forward")
@@ -336,11 +361,17 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 				n.cut(20*time.Second, relay)
 				if relays == 2 {
 					n.awaitDead(relay)
-					n.expectEnded(sessions, -time.Second, time.Second)
-					return
 				}
-				n.advance(20 * time.Second)
-				n.expectWorking(sessions)
+				switch {
+				case relays == 1:
+					n.advance(20 * time.Second)
+					n.expectWorking(sessions)
+				case resumable:
+					n.waitFor(5*time.Second, "the session moves", func() bool { return n.caller.resumed() > 0 })
+					n.expectWorking(sessions)
+				default:
+					n.expectEnded(sessions, -time.Second, time.Second)
+				}
 			})
 		})
 	}

@@ -89,6 +89,7 @@ func (n *Node) Counters() []admin.Counter {
 		admin.Counter{Name: "contacts_verified", Value: verified.Contacts},
 		admin.Counter{Name: "contacts_known", Value: verified.Known},
 		admin.Counter{Name: "chains_verified", Value: verified.Chains},
+		admin.Counter{Name: "connections_resumed", Value: traffic.Resumed},
 		admin.Counter{Name: "handshakes_dialled", Value: traffic.Dialled},
 		admin.Counter{Name: "handshakes_accepted", Value: traffic.Accepted},
 		admin.Counter{Name: "handshakes_failed", Value: traffic.Failed},

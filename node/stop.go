@@ -29,19 +29,30 @@ func (n *Node) drain() error {
 		cancel()
 	}).Stop()
 
+	abandonedBefore := calls.Abandoned()
+	m := n.self.Member()
+	if m != nil {
+		n.loop.Go(func() { m.Pool.ReviewWhileStopping(n.life.Stopped) })
+	}
+
 	lost := inflight.Losses{Timeout: timeout}
-	if m := n.self.Member(); m != nil && m.Listening() {
+	if m != nil && m.Listening() {
 		lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
 	}
 	n.replicator.Close(ctx)
 	ports.Linger(lingerDeadline, calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 	lost.Relayed = n.relays.Hub.Stats().Programs
+	abandoned := calls.Abandoned()
+	lost.Absent = abandoned.Calls - abandonedBefore.Calls
 
 	n.losses = lost
 	n.logLosses()
 	if count := undelivered.Load(); count > 0 {
 		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered and confirmed; closed connections affected: %d", timeout, count)
+	}
+	if count := abandoned.Closed - abandonedBefore.Closed; count > 0 {
+		return fmt.Errorf("a peer was lost before all data was delivered and confirmed; closed connections affected: %d", count)
 	}
 	return nil
 }
@@ -76,6 +87,9 @@ func (n *Node) logLosses() {
 	}
 	if lost.Unconfirmed > 0 {
 		n.log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", lost.Unconfirmed)
+	}
+	if lost.Absent > 0 {
+		n.log.Warn("ended the sessions that were waiting for their callers to return", "sessions", lost.Absent)
 	}
 	if lost.Relayed > 0 {
 		n.log.Warn("closed the relayed connections of other members, with any calls on them", "connections", lost.Relayed)

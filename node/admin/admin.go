@@ -167,6 +167,8 @@ type Picture struct {
 	Relaying        Relaying                  // what this node relays for other members
 	Dials           map[pki.ID]Dials          // the latest connection attempts to peers
 
+	Waiting []WaitingSessions // the longest wait first
+
 	DataOverCapacity bool // whether this node and a peer are both full and hold different samples
 
 	DataAdvice      string // what to do about DataError, if that is known

@@ -89,6 +89,7 @@ func rulesOf(rules []Rule) (out []*adminpb.ProxyRule) {
 			Sources: strings.Fields(r.Sources), SocketMode: r.SocketMode, Balance: r.Balance, Fallback: r.Fallback,
 			InUse: strings.Fields(r.InUse), Denied: strings.Fields(r.Denied), Local: r.Local,
 			Drain: r.Drain, MostlyErrors: r.MostlyErrors, MemberAddress: r.MemberAddress, Reason: string(r.Reason),
+			HoldMs: millis(r.Hold),
 		}
 		if everyone {
 			rule.Allow = []string{config.AnyMember}

@@ -3,6 +3,7 @@ package admin
 import (
 	"reflect"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,6 +14,7 @@ import (
 func TestEveryFieldOfARuleReachesTheAPI(t *testing.T) {
 	samples := map[reflect.Type]any{
 		reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[config.AllowList](): config.Allow("role:x"),
+		reflect.TypeFor[time.Duration](): time.Hour,
 	}
 	empty := rulesOf([]Rule{{}})[0]
 	for field := range reflect.TypeFor[config.Passage]().Fields() {

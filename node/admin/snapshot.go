@@ -119,6 +119,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Routes = rulesOf(p.Routes)
 	self.Forwards = forwardsOf(p.Forwards)
 	self.ServiceStats = statsOf(p.ServiceStats)
+	self.WaitingSessions = waitingOf(p.Now, p.Waiting)
 
 	g := p.Gossip
 	if g == nil {

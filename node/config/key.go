@@ -267,14 +267,14 @@ var table = []Key{
 	{
 		Path: "proxy.patient", Type: Switch, Rule: "true or false",
 		Doc: "Whether forwards and \"g2g connect\" outlast an outage when no other provider could take their calls. Open " +
-			"calls and tunnels then continue through 70 s of silence, and new ones wait up to 10 s for the provider. " +
-			"If false, they fail as soon as the provider is declared dead.",
+			"calls and tunnels then continue by any path that is found within 70 s, and new ones wait up to 10 s for the provider. " +
+			"If false, they fail as soon as their socket does, or the provider is declared dead.",
 		field: func(c *Config) any { return &c.Proxy.Patient }, check: oneOf("true", "false"),
 	},
 	{
 		Path: "relay.direct", Type: Switch, Live: true, Rule: "true or false",
 		Doc: "Whether this node's connections leave their relay for a direct path, where the NATs of both ends allow it. " +
-			"Turning it off closes the connections that have done so.",
+			"Turning it off closes the connections that have done so, and patient callers continue through the relay.",
 		field: func(c *Config) any { return &c.Relay.Direct }, check: oneOf("true", "false"),
 	},
 	{
@@ -315,6 +315,7 @@ var table = []Key{
 			"every member can. With protocol = \"grpc-app\", they can call every service of the backend. With health_check = false, the node advertises the service even while the backend " +
 			"is down. With proxy_protocol = true, it sends a TCP backend the caller's ID in a PROXY v2 header. With " +
 			"member_address = true, it connects to a TCP backend on IPv4 loopback from a separate address for each caller. With " +
+			"hold, the sessions of a TCP route outlast that much silence instead of 70s, as when a laptop sleeps. With " +
 			"balance = \"connection\", a gRPC route also accepts whole connections from forwards. With " +
 			"drain = true, the route refuses new calls and lets those in flight finish. The " +
 			"environment variable accepts comma-separated entries such as pkg.Service=127.0.0.1:9000 or " +

@@ -8,7 +8,9 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -90,6 +92,11 @@ type Passage struct {
 	// ID, instead of from 127.0.0.1. The address does not authenticate the caller. The backend must have an IPv4
 	// loopback address, and the node must not have a custom dialer.
 	MemberAddress bool
+
+	// Hold is how long the sessions of a TCP route wait for a caller that has fallen silent, such as a sleeping laptop,
+	// and how long that caller waits for the route. Zero selects 70 seconds, which is also the least. The most is 12
+	// hours. The backend's connection stays open meanwhile, together with any locks that it holds.
+	Hold time.Duration
 }
 
 // TCP reports whether the rule has [ProtocolTCP].
@@ -109,7 +116,7 @@ const (
 		`and is optional only for "grpc". "balance" (gRPC only) is "call" (the default) or "connection". `
 
 	routeRule = passageRule + `Each service can have only one route. "proxy_protocol", "member_address" (both TCP only) ` +
-		`and "health_check" are true or false. "backend" is unix:/path or a host:port address. ` + addressRule
+		`and "health_check" are true or false. "hold" (TCP only) is a duration from "70s" to "12h". "backend" is unix:/path or a host:port address. ` + addressRule
 
 	forwardRule = passageRule + `A forward can also have the protocol "http-proxy", with the service "*" or the lowercase ` +
 		`name of a TCP service without dots. To select peers by tag, write pkg.Service?zone=eu. "listen" is unix:/path, or an ` +
@@ -163,7 +170,20 @@ func (p Passage) checkOptions(valid []string) error {
 			return fmt.Errorf("%s does not apply to this kind of rule", o.name)
 		}
 	}
-	return cmp.Or(p.checkProtocol(), p.checkMemberAddress(), p.Allow.Validate())
+	return cmp.Or(p.checkProtocol(), p.checkMemberAddress(), p.checkHold(), p.Allow.Validate())
+}
+
+// checkHold returns an error if p has a hold that is out of range, or that its protocol cannot use.
+func (p Passage) checkHold() error {
+	switch {
+	case p.Hold == 0:
+		return nil
+	case !p.TCP():
+		return errors.New("hold requires TCP; gRPC calls wait 70s for a silent peer")
+	case p.Hold < patience.Limit || p.Hold > patience.MaxHold:
+		return fmt.Errorf("hold must be from 70s to %s, or 0 for the default of 70s, not %s", formatDuration(patience.MaxHold), formatDuration(p.Hold))
+	}
+	return nil
 }
 
 // checkMemberAddress returns an error if p asks for a member address, and could not connect from one.

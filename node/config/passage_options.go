@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Keys of [[route]] and [[forward]] tables that other code refers to.
@@ -57,6 +58,17 @@ var optionSpecs = []optionSpec{
 	},
 	boolOption("proxy_protocol", Route, false, func(p *Passage) *bool { return &p.ProxyProtocol }),
 	boolOption("member_address", Route, false, func(p *Passage) *bool { return &p.MemberAddress }),
+	{
+		name: "hold", only: Route, valueType: stringValue,
+		get: func(p Passage) ([]string, bool) { return []string{formatDuration(p.Hold)}, p.Hold != 0 },
+		set: func(p *Passage, values []string) (err error) {
+			text := strings.Join(values, " ")
+			if p.Hold, err = time.ParseDuration(text); err != nil {
+				return errors.New("hold must be a duration such as 15m or 8h, not " + quoted(text))
+			}
+			return nil
+		},
+	},
 	boolOption("health_check", Route, true, func(p *Passage) *bool { return &p.NoHealthCheck }),
 	boolOption("wait", Forward, false, func(p *Passage) *bool { return &p.Wait }),
 	{

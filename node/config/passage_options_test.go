@@ -3,11 +3,13 @@ package config
 import (
 	"reflect"
 	"testing"
+	"time"
 )
 
 // Each field of a Passage survives both of its text forms. A field that optionSpecs lacks would be lost.
 func TestEveryFieldOfARuleIsAnOption(t *testing.T) {
 	samples := map[reflect.Type]any{reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[AllowList](): Allow("role:x")}
+	samples[reflect.TypeFor[time.Duration]()] = 90 * time.Minute
 	for field := range reflect.TypeFor[Passage]().Fields() {
 		if field.Name == "Service" || field.Name == "Address" {
 			continue

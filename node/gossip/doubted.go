@@ -40,7 +40,8 @@ func (m *Machine) Doubted(now time.Time, e *view.Entry) (d patience.Doubt, ok bo
 
 	verdict := m.detector.Verdict(e)
 	if d.Dead {
-		silent := verdict != nil && verdict.Cause != liveness.CauseExited && verdict.Cause != liveness.CauseStalled
+		d.Gone = verdict != nil && (verdict.Cause == liveness.CauseExited || verdict.Cause == liveness.CauseStalled)
+		silent := verdict != nil && !d.Gone
 		stalledSinceDeath := state.stalled.After(e.Since)
 		return d, silent && d.Recent && !stalledSinceDeath
 	}

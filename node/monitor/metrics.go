@@ -22,6 +22,7 @@ var (
 	calls        = describe("g2g_calls_total", "Number of RPCs between nodes, by method and side (client for outgoing, server for incoming).", "method", "side")
 	readBytes    = describe("g2g_socket_read_bytes_total", "Bytes read from connections between nodes.")
 	writtenBytes = describe("g2g_socket_written_bytes_total", "Bytes written to connections between nodes.")
+	resumed      = describe("g2g_connections_resumed_total", "Times that a connection with sessions has continued on a new socket, as caller or provider.")
 
 	ready    = describe("g2g_ready", "1 if the node passes its readiness check, otherwise 0.")
 	findings = describe("g2g_finding",
@@ -212,6 +213,8 @@ func (m metrics) addCounters(counters []admin.Counter) {
 		case side != "":
 			method := c.Method[strings.LastIndex(c.Method, "/")+1:] // without the name of its service
 			m.add(calls, prometheus.CounterValue, float64(c.Value), method, side)
+		case c.Name == "connections_resumed":
+			m.add(resumed, prometheus.CounterValue, float64(c.Value))
 		case c.Name == "socket_read_bytes" || c.Name == "handshake_read_bytes":
 			read += c.Value
 		case c.Name == "socket_written_bytes" || c.Name == "handshake_written_bytes":

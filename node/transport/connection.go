@@ -42,6 +42,7 @@ type connection struct {
 
 	info      credentials.TLSInfo // what gRPC passes to calls
 	handshake time.Duration       // how long the handshake took
+	opened    time.Time           // when it ended
 
 	load     *inflight.Conn // nil unless it is inbound and the server has services or routes
 	ownCalls atomic.Int32   // calls of g2g's own methods in flight
@@ -52,11 +53,20 @@ type connection struct {
 
 	pingedUntil time.Time // if inbound, when gRPC may stop pinging it because of its age
 
-	// Used if it has an owner, and acknowledged also if it is direct. Only Pool.Review accesses acknowledged and watch.
+	// Used if it has an owner, and acknowledged also if it is direct. Only Pool.Review accesses watch.
 	sent         sentCalls
 	aborted      atomic.Pointer[error] // see abort
-	acknowledged time.Time             // see lastProgress
+	acknowledged atomic.Int64          // Unix nanoseconds; see lastProgress
 	watch        patience.Watch
+
+	// See resumable.go.
+	resumable    *resumable                // set if it has carriers instead of a socket
+	renewedUntil atomic.Pointer[time.Time] // the expiry of its newest carrier's certificate; nil on the first
+	isCarrier    bool
+	attaches     bool                      // it is a later carrier
+	carries      atomic.Pointer[resumable] // set once it is attached
+	readError    atomic.Pointer[error]     // the socket's first, beneath TLS
+	wasReset     atomic.Bool
 
 	announced sync.Once // calls ServerConfig.Accepted once per connection
 }
@@ -64,6 +74,7 @@ type connection struct {
 // established records a handshake that has just succeeded.
 func (c *connection) established(conn *tls.Conn, began time.Time) (err error) {
 	c.info, c.handshake = tlsInfo(conn), time.Since(began)
+	c.opened = time.Now()
 	c.key, err = keyOf(c.info)
 	return err
 }
@@ -96,8 +107,12 @@ func (c *connection) verifyMember(trust *pki.Trust, now time.Time) (pki.Member, 
 	if err := pki.Over(v.member.Ends, now); err != nil {
 		return pki.Member{}, fmt.Errorf("%w: %w", pki.ErrStranger, err)
 	}
-	if now.Add(-pki.Tolerance).After(c.claims.NotAfter) {
-		return pki.Member{}, fmt.Errorf("the connection's leaf expired at %s: connect anew", c.claims.NotAfter.UTC().Format(time.DateTime+" UTC"))
+	notAfter := c.claims.NotAfter
+	if renewed := c.renewedUntil.Load(); renewed != nil {
+		notAfter = *renewed
+	}
+	if now.Add(-pki.Tolerance).After(notAfter) {
+		return pki.Member{}, fmt.Errorf("the connection's leaf expired at %s: connect anew", notAfter.UTC().Format(time.DateTime+" UTC"))
 	}
 	return v.member, nil
 }
@@ -140,11 +155,16 @@ func (c *connection) end() { _ = c.raw.Close() }
 func (c *connection) abort(reason error) {
 	if c.owner != nil {
 		c.aborted.Store(&reason)
-		if tcp, ok := c.socket().(interface{ SetLinger(int) error }); ok {
-			_ = tcp.SetLinger(0) // fails only for a closed socket
-		}
+		c.onPath().dropUnsent()
 	}
 	c.end()
+}
+
+// dropUnsent makes the socket discard the data that it has not sent when it is closed.
+func (c *connection) dropUnsent() {
+	if tcp, ok := c.socket().(interface{ SetLinger(int) error }); ok {
+		_ = tcp.SetLinger(0) // fails only for a closed socket
+	}
 }
 
 // untrack removes a closed connection from the tracker of calls.

@@ -6,17 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/credentials"
 
 	"github.com/g2g-net/g2g/node/internal/direct"
 	"github.com/g2g-net/g2g/node/internal/inflight"
-	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/relay"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
-	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // http2Protocol is the ALPN protocol of every connection (RFC 7301, RFC 9113).
@@ -52,7 +50,7 @@ func checkState(s tls.ConnectionState) error {
 		return errors.New("TLS session resumption is not allowed")
 	case s.Version != tls.VersionTLS13:
 		return fmt.Errorf("connection uses %s, but TLS 1.3 is required", tls.VersionName(s.Version))
-	case s.NegotiatedProtocol != http2Protocol && s.NegotiatedProtocol != direct.Protocol:
+	case s.NegotiatedProtocol != http2Protocol && s.NegotiatedProtocol != direct.Protocol && !resumes(s):
 		return fmt.Errorf("negotiated application protocol %q, expected %q", s.NegotiatedProtocol, http2Protocol)
 	}
 	return nil
@@ -130,6 +128,7 @@ type serverCredentials struct {
 	port     portKind
 	calls    *inflight.Tracker // nil unless the server has services or routes
 	maxAge   time.Duration     // see ServerConfig.MaxConnectionAge
+	limits   Limits
 }
 
 func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
@@ -170,6 +169,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 	info, err := c.runHandshake(conn, open)
 	if err != nil {
 		c.registry.traffic.failed.Add(1)
+		open.calls().end()
 		open.end()
 		open.untrack()
 		return nil, nil, err
@@ -181,10 +181,19 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		return nil, nil, credentials.ErrConnDispatched
 	}
 
-	// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for pacing
-	// too.
+	if open.isCarrier && open.attaches {
+		if err := c.attach(conn, open); err != nil {
+			return nil, nil, err
+		}
+		return nil, nil, credentials.ErrConnDispatched
+	}
+
 	var secured net.Conn = conn
-	if open.via != "" || c.calls != nil {
+	if s := open.carries.Load(); s != nil {
+		secured = s.paced
+	} else if open.via != "" || c.calls != nil {
+		// A server of applications cannot know whether the caller uses a proxy, so its connections must be ready for
+		// pacing too.
 		open.paced.Store(pace(conn, false, open.via != "", open.session))
 		secured = open.paced.Load()
 	}
@@ -204,7 +213,9 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 	if err := open.established(conn, began); err != nil {
 		return nil, err
 	}
-	c.registry.add(open)
+	if err := c.register(conn, open); err != nil {
+		return nil, err
+	}
 	memberID, err := c.admitIfMember(open)
 	if err != nil {
 		return nil, err
@@ -212,12 +223,35 @@ func (c serverCredentials) runHandshake(conn *tls.Conn, open *connection) (crede
 	return open.info, open.session.Start(context.Background(), conn, memberID, relay.ForPrograms(open.info.State.ServerName))
 }
 
+// register adds a connection to the registry, and with a first carrier also its resumable connection. Only a member gets
+// one, because the gate cannot limit what has no socket. Any other client is refused in HTTP/2 directly on TLS.
+func (c serverCredentials) register(conn *tls.Conn, open *connection) error {
+	defer c.registry.add(open)
+	if open.claims.ID.IsZero() || !resumes(open.info.State) {
+		return nil
+	}
+
+	_, notMember := open.verifyMember(c.source.Trust(), time.Now())
+	open.isCarrier = open.attaches || notMember == nil
+	if !open.isCarrier || open.attaches {
+		return nil
+	}
+	_, err := c.registry.newResumable(&carrier{Conn: conn, entry: open}, nil, c.calls, c.limits)
+	return err
+}
+
 // config returns the TLS configuration for one inbound connection. The handshake stores the client's verified
 // certificate, if there is one, in open.claims.
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	open.session.Negotiate(config, false)
-	config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return currentCert(c.source) }
+	if c.calls != nil && c.registry.Resumer != nil {
+		offerResume(config)
+	}
+	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		open.attaches = slices.Contains(hello.SupportedProtos, attachMarker)
+		return currentCert(c.source)
+	}
 	if c.port == portRegistration {
 		config.ClientAuth = tls.NoClientCert
 		config.VerifyConnection = checkState
@@ -248,135 +282,4 @@ func (c serverCredentials) admitIfMember(open *connection) (pki.ID, error) {
 	}
 	c.registry.remember(open.claims)
 	return open.claims.ID, prove(open.raw, false)
-}
-
-// peerCredentials are the credentials for connections to one peer.
-type peerCredentials struct {
-	baseCredentials
-	source   Source
-	registry *Registry
-	expected pki.ID // zero accepts any member, as when dialing a seed address
-	programs bool   // the connection is for the calls of applications
-	via      string // the address of the relay that was dialed, if any
-	session  *direct.Session
-
-	allow  func(pki.Chain) error // must accept the peer; may be nil
-	owner  patience.Owner        // nil unless the caller is patient
-	result *handshakeResult      // receives the outcome of each handshake; may be nil
-}
-
-func (c peerCredentials) Clone() credentials.TransportCredentials { return c }
-
-// ClientHandshake rejects any node but the expected one, before this node sends its own
-// certificate.
-func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	route, _ := dialled.(routed) // zero if the connection has no recorded path
-	if address, relayed := view.SplitPath(route.path); relayed {
-		c.via, c.session = address, route.session
-	}
-
-	began := time.Now()
-	conn, open, err := c.connectTLS(ctx, dialled)
-	if err != nil && c.via != "" {
-		err = fmt.Errorf("through relay %s: %w", c.via, err)
-	}
-	if c.result != nil {
-		c.result.set(err)
-	}
-	if err != nil {
-		if route.path != "" {
-			c.registry.dials.failed(ctx, c.expected, route.path, began, err)
-		}
-		return nil, nil, err
-	}
-
-	route.watch.endHandshake()
-	c.registry.dials.connected(c.expected, route.path, c.via, c.session)
-	proxiedCalls := c.programs && route.proxied
-	// A relay or proxy buffers data, so the connection needs pacing from the start.
-	if c.via != "" || proxiedCalls {
-		open.paced.Store(pace(conn, true, true, c.session))
-		return open.paced.Load(), open.info, nil
-	}
-	return conn, open.info, nil
-}
-
-// connectTLS runs the client's handshake on a dialed connection and counts its traffic. It closes the connection if the
-// handshake fails.
-func (c peerCredentials) connectTLS(ctx context.Context, dialled net.Conn) (*tls.Conn, *connection, error) {
-	open := &connection{
-		raw: hook(dialled), programs: c.programs, via: c.via, session: c.session,
-		verify: c.registry.VerifyChain, allow: c.allow, owner: c.owner,
-	}
-	counted := c.registry.traffic.count(open, &c.registry.traffic.dialled)
-	conn := tls.Client(counted, c.config(open))
-	if err := c.runHandshake(ctx, conn, open); err != nil {
-		c.registry.traffic.failed.Add(1)
-		open.end()
-		return nil, nil, err
-	}
-	counted.endHandshake()
-	return conn, open, nil
-}
-
-// config returns the TLS configuration for one outbound connection. The handshake stores the peer's certificate in
-// open.claims, and fails unless verifyMember accepts the peer.
-func (c peerCredentials) config(open *connection) *tls.Config {
-	config := tlsConfig()
-	if c.via != "" {
-		config.ServerName = relay.ServerName(c.expected, c.programs)
-		c.session.Expect(c.expected)
-		c.session.Negotiate(config, c.programs)
-	}
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return currentCert(c.source) }
-	config.VerifyConnection = func(s tls.ConnectionState) (err error) {
-		if open.claims, err = c.registry.verifyCert(s); err != nil {
-			return err
-		}
-		return c.verifyMember(open)
-	}
-	return config
-}
-
-// runHandshake completes the client's side of the TLS handshake, registers the connection and starts its direct
-// session, if it has one.
-func (c peerCredentials) runHandshake(ctx context.Context, conn *tls.Conn, open *connection) error {
-	began := time.Now()
-	if err := handshake(ctx, conn); err != nil {
-		return err
-	}
-	if err := open.established(conn, began); err != nil {
-		return err
-	}
-	c.registry.add(open)
-	// Check again, in case the trust data changed before the connection was registered.
-	if err := c.verifyMember(open); err != nil {
-		return err
-	}
-	c.registry.remember(open.claims)
-	return c.session.Start(ctx, conn, open.claims.ID, c.programs)
-}
-
-// verifyMember checks that the peer is a server-mode member, and is the expected node if one is
-// set.
-func (c peerCredentials) verifyMember(open *connection) error {
-	found := open.claims.ID
-	if !c.expected.IsZero() && found != c.expected {
-		if c.via != "" { // a relay serves the connections that are not for one of its edges
-			return fmt.Errorf("node %s is not connected to this relay", c.expected.Short())
-		}
-		return fmt.Errorf(reason.WrongNodeFormat, c.expected, found)
-	}
-	member, err := open.verifyMember(c.source.Trust(), time.Now())
-	if err != nil {
-		return fmt.Errorf("node %s: %w", found, err)
-	}
-	if member.Mode() != pki.Server {
-		return fmt.Errorf("node %s: the peer is in %s mode, but only %s-mode members accept connections",
-			found, member.Mode(), pki.Server)
-	}
-	if c.allow != nil {
-		return c.allow(member.Chain)
-	}
-	return nil
 }

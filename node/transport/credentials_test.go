@@ -177,7 +177,7 @@ func TestClientVerifiesAgainAfterHandshake(t *testing.T) {
 			nw.root.registry.CloseBelow(n.ID(), 2)
 			return err
 		}
-		err := creds.runHandshake(context.Background(), tls.Client(open.raw, clientConfig), open)
+		err := creds.runHandshake(context.Background(), &carrier{Conn: tls.Client(open.raw, clientConfig), entry: open})
 		if err == nil || !strings.Contains(err.Error(), "leaf epoch 1 is revoked") {
 			t.Errorf("got error %v, want a revoked epoch", err)
 		}

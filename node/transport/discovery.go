@@ -29,14 +29,14 @@ func (c peerCredentials) find(ctx context.Context, dial Dialer, address string) 
 		return err
 	}
 	defer func() { _ = raw.Close() }()
-	conn, _, err := c.connectTLS(ctx, raw)
+	secured, err := c.connectTLS(ctx, raw)
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrHandshakeTimeout) {
 		return slowHandshake{err}
 	}
 	if err != nil {
 		return err
 	}
-	return conn.Close()
+	return secured.Conn.Close()
 }
 
 // slowHandshake is the error of a connection that was established, but whose handshake timed out.
@@ -54,7 +54,7 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 	if err != nil {
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w: %w", address, ErrUnreachable, err)
 	}
-	conn, open, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
+	secured, err := peerCredentials{source: c.Source, registry: c.Registry}.connectTLS(ctx, raw)
 	if err != nil {
 		_ = raw.Close()
 		// A non-member that answers is reachable, so its error is not marked as ErrUnreachable.
@@ -63,10 +63,10 @@ func Visit(ctx context.Context, c PoolConfig, address string) (*grpc.ClientConn,
 		}
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
-	client, err := singleConnClient(ctx, conn)
+	client, err := singleConnClient(ctx, secured.Conn)
 	if err != nil {
-		_ = conn.Close()
+		_ = secured.Conn.Close()
 		return nil, pki.ID{}, fmt.Errorf("connect to %s: %w", address, err)
 	}
-	return client, open.claims.ID, nil
+	return client, secured.entry.claims.ID, nil
 }

@@ -84,7 +84,7 @@ func (l *Loan) End(err error, sent bool) { l.peer.conns[forServices].endIfSent(e
 func (p *Pool) ServiceOptions(allow func(pki.Chain) error) []grpc.DialOption {
 	return append(p.programDialOptions(),
 		grpc.WithIdleTimeout(programIdle),
-		grpc.WithTransportCredentials(expectedCredentials{source: p.config.Source, registry: p.config.Registry, allow: allow}),
+		grpc.WithTransportCredentials(expectedCredentials{pool: p, allow: allow}),
 		grpc.WithContextDialer(p.dialLeased),
 		grpc.WithChainUnaryInterceptor(p.config.Registry.traffic.asked),
 		connectParams(false),
@@ -120,20 +120,25 @@ func (p *Pool) dialLeased(ctx context.Context, address string) (net.Conn, error)
 	}
 
 	conn, err := p.connect(ctx, to.Peer, address, peer.connectLimit(to.Owner != nil))
-	if _, relayed := view.SplitPath(address); err == nil && (relayed || proxied(conn)) {
-		return p.route(conn, address), nil
+	if err != nil {
+		return nil, err
 	}
 	limitUnsent(conn)
-	return conn, err // unwrapped, so that gRPC can set its TCP options
+
+	// On a bare socket, gRPC makes its keepalive timeout the TCP_USER_TIMEOUT. With a patient caller's, TCP would resend
+	// the data of a closed connection for hours.
+	if _, relayed := view.SplitPath(address); relayed || proxied(conn) || to.Owner != nil {
+		return p.route(conn, address), nil
+	}
+	return conn, nil
 }
 
 // expectedCredentials are the credentials for connections to many peers. The attributes of each
 // address identify the expected node.
 type expectedCredentials struct {
 	baseCredentials
-	source   Source
-	registry *Registry
-	allow    func(pki.Chain) error
+	pool  *Pool
+	allow func(pki.Chain) error
 }
 
 func (c expectedCredentials) Clone() credentials.TransportCredentials { return c }
@@ -150,7 +155,8 @@ func (c expectedCredentials) ClientHandshake(ctx context.Context, name string, d
 			dialled.RemoteAddr())
 	}
 
-	creds := peerCredentials{source: c.source, registry: c.registry, expected: to.Peer, programs: true, allow: c.allow, owner: to.Owner}
+	config := c.pool.config
+	creds := peerCredentials{source: config.Source, registry: config.Registry, pool: c.pool, expected: to.Peer, programs: true, allow: c.allow, owner: to.Owner}
 	conn, info, err := creds.ClientHandshake(ctx, name, dialled)
 	if to.Drains != nil && err == nil {
 		conn = drain.Watch(conn, to.Drains)

@@ -75,11 +75,11 @@ func TestReceiptsKeepFramesIntact(t *testing.T) {
 				conn.sendReceipt()
 			}
 		}
-		// Cut the receipts out of the output. Six bytes follow the prefix of each. The rest must be the original
+		// Cut the receipts out of the output. Seven bytes follow the prefix of each. The rest must be the original
 		// stream.
 		parts := bytes.Split(out.Bytes(), receiptPrefix)
 		for i := 1; i < len(parts); i++ {
-			parts[i] = parts[i][6:]
+			parts[i] = parts[i][7:]
 		}
 		if !bytes.Equal(bytes.Join(parts, nil), stream) || len(parts) < 20 {
 			t.Fatalf("seed %d: the stream has changed, or has only %d receipts", seed, len(parts)-1)

@@ -84,6 +84,8 @@ func (p *Pool) connect(ctx context.Context, id pki.ID, path string, limit time.D
 
 // Move gives a peer in the pool new paths. Connections by a path that is gone finish their calls.
 func (p *Pool) Move(id pki.ID, paths []string) {
+	p.config.Registry.RetryWaiting(id)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if peer := p.peers[id]; peer != nil && !p.closed {
@@ -232,5 +234,5 @@ func (r *Registry) CloseVia(addresses []string, all bool) int {
 
 // CloseRelayedInbound closes the connections that have arrived through any relay, even if they are direct now.
 func (r *Registry) CloseRelayedInbound() int {
-	return r.end(func(c *connection) bool { return c.inbound && c.via != "" })
+	return r.endCalls(func(c *connection) bool { return c.inbound && c.via != "" })
 }

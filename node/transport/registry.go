@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/g2g-net/g2g/node/internal/direct"
+	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -38,7 +39,7 @@ const (
 //
 //   - A connection is in peers, under the ID in its verified certificate, from before its
 //     membership is checked until it closes.
-//   - A connection is in calls, under a unique key, for the same time.
+//   - A connection is in calls, under a unique key, for the same time. A resumable one has the key of its first carrier.
 //   - order holds exactly the keys of certs, most recently seen last. owners holds exactly the
 //     hashes of its values.
 type Registry struct {
@@ -48,6 +49,8 @@ type Registry struct {
 	RolesOf func(pki.Chain) pki.Roles
 	// Direct moves connections off their relays. Set it before the first connection.
 	Direct *direct.Manager
+	// Resumer makes the connections of patient callers resumable, unless it is nil. Set it before the first connection.
+	Resumer Resumer
 
 	mu     sync.Mutex
 	peers  map[pki.ID][]*connection // in order of arrival
@@ -57,9 +60,10 @@ type Registry struct {
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 
-	refused atomic.Uint64 // calls
-	traffic *traffic
-	dials   dialLog
+	stopping atomic.Bool   // see Pool.ReviewWhileStopping
+	refused  atomic.Uint64 // calls
+	traffic  *traffic
+	dials    dialLog
 }
 
 // NewRegistry returns an empty registry.
@@ -82,7 +86,7 @@ func NewRegistry() *Registry {
 // CloseCalls closes the connections that carry application calls to a node, which fails those calls
 // immediately. The gossip connection stays open.
 func (r *Registry) CloseCalls(id pki.ID) int {
-	return r.end(func(c *connection) bool { return c.claims.ID == id && c.programs })
+	return r.endCalls(func(c *connection) bool { return c.claims.ID == id && c.programs })
 }
 
 // CloseBelow closes a node's connections whose certificate epoch is below minEpoch. Publish the
@@ -108,13 +112,6 @@ func (r *Registry) CloseDisallowed() int {
 	return r.revoke(func(c *connection) bool { return c.allow != nil && c.allow(c.verdict.Load().member.Chain) != nil })
 }
 
-// CloseSilent closes the inbound connections that have had calls in flight but no traffic during the last count
-// invocations of CloseSilent. Callers ping while they have calls, so such a caller is gone. gRPC does not notice that,
-// because a server stops sending its own pings when a connection reaches its maximum age.
-func (r *Registry) CloseSilent(count int32) int {
-	return r.end(func(c *connection) bool { return c.busy() && c.silent.Add(1) > count })
-}
-
 // CloseFrom closes the connections whose local address is one of the given ones, which this host has lost. No packet
 // can notify the other end, so each [RelayLink] reports its lost connections to its relay, and r.Direct reports the
 // direct ones.
@@ -128,13 +125,13 @@ func (r *Registry) CloseFrom(lost []netip.Addr) int {
 // CloseImpatientFrom is like CloseFrom for addresses that may work again. It spares the outbound connections with calls
 // of patient callers, and all inbound connections with calls, because a remote caller may be patient too.
 func (r *Registry) CloseImpatientFrom(down []netip.Addr) int {
-	return r.closeFrom(down, func(c *connection) bool { return !c.sent.busy() && !c.busy() })
+	return r.closeFrom(down, func(c *connection) bool { return !c.calls().sent.busy() && !c.calls().busy() })
 }
 
 // closeFrom closes the matching connections whose local address is in lost, and queues them to be reported.
 func (r *Registry) closeFrom(lost []netip.Addr, matches func(*connection) bool) int {
 	return r.end(func(c *connection) bool {
-		gone := slices.Contains(lost, hostOf(c.raw.LocalAddr())) && matches(c)
+		gone := c.resumable == nil && slices.Contains(lost, hostOf(c.raw.LocalAddr())) && matches(c)
 		if g, ok := c.raw.(*gated); ok && gone && c.relayed() {
 			// Drop the oldest entries beyond maxLost. r.end holds the lock.
 			r.lost = append(r.lost[max(0, len(r.lost)-maxLost):], g)
@@ -179,9 +176,16 @@ func lostMembership(err error) bool {
 	return is
 }
 
-// CloseAll closes every connection, including those of registrations.
+// CloseAll closes every connection, including those of registrations. It blocks for a moment if a resumable one cannot
+// tell its peer at once.
 func (r *Registry) CloseAll() int {
-	return r.end(func(*connection) bool { return true })
+	resumables := r.resumables(pki.ID{})
+	closed := r.endCalls(func(*connection) bool { return true })
+	for _, s := range resumables {
+		s.entry.end()
+		<-s.Done()
+	}
+	return closed
 }
 
 // Leaf returns the certificate that a member most recently presented.
@@ -242,7 +246,10 @@ func (r *Registry) overBound(added *connection) *connection {
 	if added.claims.ID.IsZero() || !added.inbound {
 		return nil // registrations have no ID; the gate bounds them
 	}
-	others := slices.DeleteFunc(slices.Clone(r.peers[added.claims.ID]), func(c *connection) bool { return !c.inbound || c == added })
+	// Attached carriers are limited by their connections. Those that await their attach have a limit of their own.
+	others := lists.Filter(r.peers[added.claims.ID], func(c *connection) bool {
+		return c.inbound && c != added && c.isCarrier == added.isCarrier && c.carries.Load() == nil
+	})
 	switch {
 	case added.load == nil && len(others) >= MaxInboundPerPeer: // the node has no services or routes
 		return others[0]
@@ -294,11 +301,20 @@ func (r *Registry) end(which func(*connection) bool) int {
 	return len(ended)
 }
 
-// revoke is like end for the connections of peers that have lost access.
+// endCalls is like end, but a carrier takes its resumable connection with it.
+func (r *Registry) endCalls(which func(*connection) bool) int {
+	ended := r.take(which)
+	for _, c := range ended {
+		c.calls().end()
+	}
+	return len(ended)
+}
+
+// revoke is like endCalls for the connections of peers that have lost access.
 func (r *Registry) revoke(which func(*connection) bool) int {
 	ended := r.take(which)
 	for _, c := range ended {
-		c.abort(errRemoved)
+		c.calls().abort(errRemoved)
 	}
 	return len(ended)
 }
@@ -372,7 +388,7 @@ func (r *Registry) handshakeTime(ctx context.Context) time.Duration {
 	if err != nil {
 		return 0
 	}
-	return c.handshake
+	return c.onPath().handshake
 }
 
 // keyOf returns a key that is unique to the connection: the pointer to its own copy of the peer's

@@ -241,10 +241,11 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		relaxKeepalive(raw)
-		conn, _, err := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: to.ID}.connectTLS(ctx, raw)
+		secured, err := peerCredentials{source: l.Config.Source, registry: l.Config.Registry, expected: to.ID}.connectTLS(ctx, raw)
 		if err != nil {
 			return relayConn{}, err
 		}
+		conn := secured.Conn
 		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: relayPing, Timeout: relayPingTimeout}))
 		if err != nil {
 			_ = conn.Close()

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 )
 
 // sentCalls tracks the open calls of an outbound connection. It is safe for concurrent use.
@@ -47,9 +48,12 @@ func (s *sentCalls) state() (busy bool, last time.Time) {
 	return s.open > 0, s.last
 }
 
-func (s *sentCalls) busy() bool {
-	busy, _ := s.state()
-	return busy
+func (s *sentCalls) busy() bool { return s.count() > 0 }
+
+func (s *sentCalls) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open
 }
 
 // restart asks each restartable call, once, to start over. A call that has had a response ignores the request.
@@ -66,7 +70,7 @@ func (s *sentCalls) restart() {
 // A sentCall is the context of one attempt of a call.
 type sentCall struct {
 	context.Context
-	on *sentCalls // nil until the call is sent
+	on *connection // nil until the call is sent
 }
 
 type sentCallKey struct{}
@@ -86,17 +90,30 @@ func (callCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Cont
 }
 
 func (h callCounter) HandleRPC(ctx context.Context, event stats.RPCStats) {
-	switch event.(type) {
+	switch event := event.(type) {
 	case *stats.OutHeader: // the first event at which the call's connection is known
 		call, ok := ctx.Value(sentCallKey{}).(*sentCall)
 		if c, err := h.registry.find(ctx); ok && err == nil {
-			call.on = &c.sent
+			call.on = c
 			c.sent.begin(call)
+		}
+	case *stats.InHeader:
+		if stated := event.Header[inflight.Hold]; len(stated) > 0 {
+			noteHold(ctx, stated[0])
 		}
 	case *stats.End:
 		if call, ok := ctx.Value(sentCallKey{}).(*sentCall); ok && call.on != nil {
-			call.on.end(call)
+			call.on.sent.end(call)
 		}
+	}
+}
+
+// noteHold gives the connection of a call the hold that the provider has stated, if the call has asked for it.
+func noteHold(ctx context.Context, stated string) {
+	call, _ := ctx.Value(sentCallKey{}).(*sentCall)
+	a := attempt.FromContext(ctx)
+	if asked := a != nil && a.Holdable; asked && call != nil && call.on != nil && call.on.resumable != nil {
+		call.on.resumable.hold.Store(int64(inflight.ParseHold(stated)))
 	}
 }
 

@@ -122,11 +122,11 @@ func NewGossipServer(c ServerConfig) *grpc.Server {
 	authorizer := newAuthorizer(c)
 	recoverer := recoverer{panics.New(c.Log)}
 
-	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge}
+	creds := serverCredentials{source: c.Source, registry: c.Registry, port: portGossip, maxAge: c.MaxConnectionAge, limits: c.Limits}
 	pingTimeout := keepaliveTimeout
 	if c.servesPrograms() {
 		creds.calls = c.Calls
-		pingTimeout = patience.ResumeLimit - keepaliveTime // Pool.Review closes most connections earlier
+		pingTimeout = patience.MaxHold // Pool.Review closes most connections much earlier
 	}
 
 	options := gossipOptions(c)

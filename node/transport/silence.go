@@ -26,8 +26,7 @@ var (
 // must carry a patience.Owner.
 func (p *Pool) PatientOptions() []grpc.DialOption {
 	return []grpc.DialOption{
-		// gRPC also makes the timeout the socket's TCP_USER_TIMEOUT, which counts from the first lost segment.
-		programKeepalive(patience.ResumeLimit),
+		programKeepalive(patience.MaxHold),
 		grpc.WithStatsHandler(callCounter{p.config.Registry}),
 		connectParams(true),
 	}
@@ -39,17 +38,20 @@ type channelOwner struct {
 	id   pki.ID
 }
 
-func (channelOwner) HasAlternative() bool { return false }
+func (channelOwner) Service() string { return "" }
+
+func (channelOwner) Alternative() pki.ID { return pki.ID{} }
 
 func (o channelOwner) Redial() { (&Channel{pool: o.pool, id: o.id, use: forPatient}).Reset() }
 
 // Review closes or replaces the silent connections of patient callers, and closes the inbound connections of callers
 // that have vanished. path describes the path to a peer through the given relay, or the direct path if relay is empty.
-// Review also looks for stalled direct connections.
+// Review also looks for stalled direct connections, and steps the resumable ones.
 // It returns the peers to probe. Only one goroutine may call it, about once a second.
 func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience.Path) (probe []pki.ID) {
 	r := p.config.Registry
 	r.closeAbandoned(now)
+	r.reviewResumables(now, path)
 	probe = p.reviewDirect(now, path)
 	for _, conns := range r.byOwner() {
 		for i, c := range conns {
@@ -67,11 +69,13 @@ func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience
 // sole say whether c is its owner's latest connection, and its only one. Only the newest gets new calls, so only that
 // one is redialed.
 func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) patience.Path, newest, sole bool) (probe bool) {
-	id, relay := c.claims.ID, ""
-	if c.relayed() {
-		relay = c.via
+	id, socket, relay := c.claims.ID, c.onPath(), ""
+	if socket.relayed() {
+		relay = socket.via
 	}
-	facts := patience.Facts{Path: path(id, relay), LastRead: c.lastProgress(now), Alternative: c.owner.HasAlternative(), Sole: sole}
+	facts := patience.Facts{
+		Path: path(id, relay), LastRead: socket.lastProgress(now), Alternative: !c.owner.Alternative().IsZero(), Sole: sole, Resumable: c.resumable != nil,
+	}
 	facts.Busy, facts.LastCall = c.sent.state()
 	answered, replaceable := p.gossipState(id)
 	facts.Answered = answered
@@ -112,12 +116,9 @@ func (p *Pool) gossipState(id pki.ID) (answered time.Time, replaceable bool) {
 func (c *connection) lastProgress(now time.Time) time.Time {
 	read := time.Unix(0, c.lastRead.Load())
 	if now.Sub(read) > patience.Heard && sinceAcknowledged(c.socket()) < patience.Heard {
-		c.acknowledged = now
+		c.acknowledged.Store(now.UnixNano())
 	}
-	if c.acknowledged.After(read) {
-		return c.acknowledged
-	}
-	return read
+	return time.Unix(0, max(read.UnixNano(), c.acknowledged.Load()))
 }
 
 // byOwner returns the connections of patient callers, oldest first.
@@ -127,26 +128,12 @@ func (r *Registry) byOwner() map[patience.Owner][]*connection {
 	owned := map[patience.Owner][]*connection{}
 	for _, conns := range r.peers {
 		for _, c := range conns {
-			if c.owner != nil {
+			if c.owner != nil && !c.isCarrier {
 				owned[c.owner] = append(owned[c.owner], c)
 			}
 		}
 	}
 	return owned
-}
-
-// closeAbandoned closes the inbound connections that have not answered gRPC's ping by patience.Limit. It spares
-// those of a caller that has been heard long after they fell silent, because TCP may still be backing off
-// after an outage.
-func (r *Registry) closeAbandoned(now time.Time) {
-	r.end(func(c *connection) bool {
-		silentSince := time.Unix(0, c.lastRead.Load())
-		// Only a server of applications needs this check, and silence proves nothing once gRPC has stopped pinging.
-		if c.load == nil || now.Sub(silentSince) < patience.Limit || now.After(c.pingedUntil) {
-			return false
-		}
-		return lastRead(r.peers[c.claims.ID]).Sub(silentSince) < patience.Ping+patience.PingTimeout
-	})
 }
 
 // lastRead returns when any of the connections last received data.
@@ -182,7 +169,7 @@ func (r *Registry) SinceData(id pki.ID) time.Duration {
 	since := time.Duration(math.MaxInt64)
 	for _, c := range conns {
 		since = min(since, time.Since(time.Unix(0, c.lastData.Load())))
-		if c.programs || c.busy() {
+		if c.programs || c.calls().busy() {
 			since = min(since, sinceAcknowledged(c.socket()))
 		}
 	}
@@ -197,7 +184,11 @@ func (r *Registry) CloseImpatient(id pki.ID) int {
 // AbortPatient closes the connections of patient callers to a node that is not expected back, and discards
 // what they have not sent yet.
 func (r *Registry) AbortPatient(id pki.ID) {
-	for _, c := range r.take(func(c *connection) bool { return c.claims.ID == id && c.owner != nil }) {
+	r.abortPatient(id, func(*connection) bool { return true })
+}
+
+func (r *Registry) abortPatient(id pki.ID, matches func(*connection) bool) {
+	for _, c := range r.take(func(c *connection) bool { return c.claims.ID == id && c.owner != nil && !c.isCarrier && matches(c) }) {
 		c.abort(errSilent)
 	}
 }

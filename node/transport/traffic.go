@@ -20,6 +20,7 @@ type Traffic struct {
 	Dialled   uint64          // outbound handshakes started
 	Accepted  uint64          // inbound handshakes started
 	Failed    uint64          // handshakes that failed, in either direction
+	Resumed   uint64          // times that a connection has continued on a new socket, in either direction
 	Handshake Flow            // socket traffic during handshakes
 	Socket    Flow            // socket traffic after handshakes
 }
@@ -43,6 +44,7 @@ type traffic struct {
 	dialled   atomic.Uint64
 	accepted  atomic.Uint64
 	failed    atomic.Uint64
+	resumed   atomic.Uint64
 	handshake flow
 	socket    flow
 }
@@ -73,7 +75,7 @@ func (t *traffic) method(name string) *methodTraffic {
 func (r *Registry) Traffic() Traffic {
 	t := r.traffic
 	out := Traffic{
-		Dialled: t.dialled.Load(), Accepted: t.accepted.Load(), Failed: t.failed.Load(),
+		Dialled: t.dialled.Load(), Accepted: t.accepted.Load(), Failed: t.failed.Load(), Resumed: t.resumed.Load(),
 		Handshake: t.handshake.load(), Socket: t.socket.load(),
 	}
 	for _, name := range append(lists.Map(Table(), func(r Rule) string { return r.Method }), Programs) {
@@ -127,7 +129,7 @@ func sizeOf(message any) uint64 {
 type counted struct {
 	raw
 	traffic *traffic
-	flow    *flow // switched after the handshake, before any concurrent use
+	flow    atomic.Pointer[flow] // switched after the handshake
 	open    *connection
 }
 
@@ -135,43 +137,71 @@ type counted struct {
 // connection that counts its bytes.
 func (t *traffic) count(c *connection, direction *atomic.Uint64) *counted {
 	direction.Add(1)
-	return &counted{raw: c.raw, open: c, traffic: t, flow: &t.handshake}
+	wrapper := &counted{raw: c.raw, open: c, traffic: t}
+	wrapper.flow.Store(&t.handshake)
+	return wrapper
 }
 
 // endHandshake counts all further bytes as socket traffic.
-func (c *counted) endHandshake() { c.flow = &c.traffic.socket }
+func (c *counted) endHandshake() { c.flow.Store(&c.traffic.socket) }
 
 // Read counts the bytes and records the activity on the connection. After an abort, it returns the abort's reason in
 // place of the socket's error.
 func (c *counted) Read(b []byte) (int, error) {
 	n, err := c.raw.Read(b)
 	if n > 0 {
-		c.flow.reads.Add(1)
-		c.flow.read.Add(uint64(n))
 		now := time.Now().UnixNano()
+		if c.open.stale(now) {
+			return 0, c.failStale()
+		}
+
+		flow := c.flow.Load()
+		flow.reads.Add(1)
+		flow.read.Add(uint64(n))
 		c.open.lastRead.Store(now)
-		if c.open.programs || c.open.busy() {
+		if c.open.programs || c.open.calls().busy() {
 			c.open.lastData.Store(now)
 		}
 		if c.open.load != nil {
 			c.open.silent.Store(0)
 		}
 	}
-	if reason := c.open.aborted.Load(); err != nil && reason != nil {
+	if err == nil {
+		return n, nil
+	}
+
+	c.open.noteFailure(err, true)
+	if reason := c.open.aborted.Load(); reason != nil {
 		err = *reason
 	}
 	return n, err
 }
 
 func (c *counted) Write(b []byte) (int, error) {
+	if c.open.isCarrier && c.open.stale(time.Now().UnixNano()) {
+		return 0, c.failStale()
+	}
+
 	n, err := c.raw.Write(b)
 	if n > 0 {
-		c.flow.writes.Add(1)
-		c.flow.written.Add(uint64(n))
-		if c.open.load != nil {
-			c.open.load.Written(n)
+		flow := c.flow.Load()
+		flow.writes.Add(1)
+		flow.written.Add(uint64(n))
+		if load := c.open.calls().load; load != nil {
+			load.Written(n)
 			c.open.silent.Store(0)
 		}
 	}
+	if err != nil {
+		c.open.noteFailure(err, false)
+	}
 	return n, err
+}
+
+// failStale discards a stale carrier, and returns the error for its reads and writes.
+func (c *counted) failStale() error {
+	c.open.noteFailure(errStale, true)
+	c.open.dropUnsent()
+	c.open.end()
+	return errStale
 }

@@ -47,9 +47,10 @@ not running, only the file is changed. Routes from G2G_ROUTE or from flags canno
 had no other provider to choose, as with "g2g connect ssh NAME". That may be your own login, which a
 drain would keep you from repeating. In JSON, such a route has "skipped": true. To drain it, name it.
 
-The command never ends a call. If some are left after --timeout, it exits with status 6 and the routes
-keep draining; repeat it to wait longer. It exits with status 5, and changes nothing, if a service has
-no route in the file, and with status 3 if the node stops during the wait or does not answer.`,
+A draining route has no hold, so a session ends once its caller has been silent for 70 s. The command
+ends no other call. If some are left after --timeout, it exits with status 6 and the routes keep
+draining; repeat it to wait longer. It exits with status 5, and changes nothing, if a service has no
+route in the file, and with status 3 if the node stops during the wait or does not answer.`,
 		Example: "  g2g route drain postgres --timeout 10m\n  g2g route drain --all\n  g2g route drain --all --undo",
 	}
 	var r drainRequest

@@ -3,6 +3,7 @@ package routes
 import (
 	"reflect"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +18,7 @@ type ruleOption struct {
 	usage   string
 	choices []string // for completion
 
-	// field returns the field of p: a *string, *bool, *wordList or *config.AllowList.
+	// field returns the field of p: a *string, *bool, *time.Duration, *wordList or *config.AllowList.
 	field func(p *config.Passage) any
 }
 
@@ -53,6 +54,10 @@ var ruleOptions = []ruleOption{
 	{
 		flag: "member-address", only: config.Route, usage: "connect to a TCP backend from a separate loopback address for each caller",
 		field: func(p *config.Passage) any { return &p.MemberAddress },
+	},
+	{
+		flag: "hold", only: config.Route, usage: "how long new TCP sessions outlast sleep or an outage, up to 12h; 0 means 70s",
+		field: func(p *config.Passage) any { return &p.Hold },
 	},
 	{
 		flag: "no-health-check", only: config.Route, usage: "advertise the service even while the backend is down",
@@ -115,6 +120,8 @@ func (o ruleOption) define(c *cobra.Command) {
 		c.Flags().String(o.flag, "", o.usage)
 	case *bool:
 		c.Flags().Bool(o.flag, false, o.usage)
+	case *time.Duration:
+		c.Flags().Duration(o.flag, 0, o.usage)
 	default:
 		c.Flags().StringSlice(o.flag, nil, o.usage)
 	}
@@ -132,6 +139,8 @@ func (o ruleOption) read(c *cobra.Command, p *config.Passage) {
 		*field, _ = c.Flags().GetString(o.flag)
 	case *bool:
 		*field, _ = c.Flags().GetBool(o.flag)
+	case *time.Duration:
+		*field, _ = c.Flags().GetDuration(o.flag)
 	case *wordList:
 		words, _ := c.Flags().GetStringSlice(o.flag)
 		*field = wordList(strings.Join(words, " "))
@@ -156,6 +165,10 @@ func (o ruleOption) arguments(p config.Passage) []string {
 	case *bool:
 		if *field {
 			return []string{"--" + o.flag}
+		}
+	case *time.Duration:
+		if *field != 0 {
+			value = field.String()
 		}
 	case *wordList:
 		value = strings.ReplaceAll(string(*field), " ", ",")

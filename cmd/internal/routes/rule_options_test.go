@@ -4,12 +4,14 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/g2g-net/g2g/node/config"
 )
 
 var sampleValues = map[reflect.Type]any{
 	reflect.TypeFor[string](): "x", reflect.TypeFor[bool](): true, reflect.TypeFor[config.AllowList](): config.Allow("role:x"),
+	reflect.TypeFor[time.Duration](): time.Hour,
 }
 
 // A field without an option would have no flag, and --replace would reset it. Drain has a command of its own, whose

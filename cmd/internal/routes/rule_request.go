@@ -145,6 +145,7 @@ func withoutUnfitOptions(p config.Passage, protocol string) config.Passage {
 	} else {
 		p.ProxyProtocol = false
 		p.MemberAddress = false
+		p.Hold = 0
 	}
 	if alwaysLocal(protocol) {
 		p.Local = false

@@ -79,6 +79,13 @@ func (m *Manager) recordStall(s *Session) bool {
 	return true
 }
 
+// Suspect starts the backoff after a stall if s is direct, for a connection that detects its stalls by itself. It reports
+// whether that backoff is new. s may be nil.
+func (s *Session) Suspect() bool { return s.Direct() && s.manager.recordStall(s) }
+
+// Acquit undoes [Session.Suspect].
+func (s *Session) Acquit() { s.manager.retractStall(s) }
+
 // retractStall ends the backoff that s has started, because s works after all.
 func (m *Manager) retractStall(s *Session) {
 	m.mu.Lock()

@@ -23,6 +23,9 @@ const (
 	Protocol      = "g2g-direct1"
 	exporterLabel = "EXPORTER-g2g-direct1"
 
+	// ResumeProtocol is like Protocol for a carrier of a resumable connection.
+	ResumeProtocol = Protocol + "+resume1"
+
 	// AttemptTime and maxDials limit the dials of one attempt.
 	AttemptTime = 5 * time.Second
 	maxDials    = 32
@@ -134,7 +137,7 @@ func (s *Session) Start(ctx context.Context, conn *tls.Conn, peer pki.ID, progra
 	s.key = secret[:sha256.Size]
 	s.id = binary.BigEndian.Uint64(secret[sha256.Size:])
 	switch {
-	case state.NegotiatedProtocol != Protocol:
+	case state.NegotiatedProtocol != Protocol && state.NegotiatedProtocol != ResumeProtocol:
 		s.manager.start(s, Unsupported, netip.AddrPort{})
 		return nil
 	case s.inbound():

@@ -20,7 +20,7 @@ const (
 
 	// Each of these is a divisor of the memory limit.
 	initialShare = 1024 // the initial window of one stream
-	messageShare = 8    // the messages that a proxy holds whole; those that it keeps for a retry get as much again
+	messageShare = 8    // the messages that a proxy holds whole; those kept for a retry, and unconfirmed data, each get as much again
 
 	// Windows may grow by half of the memory less overhead, or by an eighth if that is more. The overhead
 	// is for the heap of the node itself and for the fixed buffers of streams, which do not scale down.
@@ -41,6 +41,7 @@ type Budget struct {
 	growth   atomic.Int64 // bytes by which windows exceed their initial size
 	messages atomic.Int64 // bytes of large messages that are being passed on, and those passed to Queue
 	kept     atomic.Int64 // bytes passed to Keep
+	retained atomic.Int64 // bytes passed to Retain
 }
 
 // NewBudget returns a budget of the given number of bytes; 0 selects 1 GiB.
@@ -67,6 +68,16 @@ func (b *Budget) Keep(n int64) { b.kept.Add(n) }
 
 // CanKeep reports whether n more bytes of kept requests are within the budget.
 func (b *Budget) CanKeep(n int64) bool { return b.kept.Load()+n <= b.memory.Load()/messageShare }
+
+// Retain adds n, which may be negative, to the bytes that resumable connections keep until their peers confirm them.
+func (b *Budget) Retain(n int64) { b.retained.Add(n) }
+
+// RetainLimit returns how many bytes a connection may retain that has own bytes already. Like a window's growth, that is
+// half of what the others leave.
+func (b *Budget) RetainLimit(own int64) int64 {
+	usedByOthers := b.retained.Load() - own
+	return max(0, b.memory.Load()/messageShare-usedByOthers) / 2
+}
 
 // growthFor returns by how many bytes the window of a stream may exceed its initial size. own is the growth that the
 // stream already has. The result is half of what the other streams leave, so that busy streams converge on equal

@@ -76,14 +76,20 @@ func (t *Tracker) Undelivered() (unconfirmed, closed int) {
 		if conn.unconfirmed(now) {
 			unconfirmed++
 		}
-		if mayBeInTransit(now, conn.arrival) {
-			closed++
-		}
-		for c := range conn.tracked {
-			if c.undelivered != nil && c.undelivered() {
-				closed++
-			}
-		}
+		closed += conn.closedUndelivered(now)
 	}
 	return unconfirmed, closed
+}
+
+// closedUndelivered is the second count of [Tracker.Undelivered] for one connection. The caller holds the lock.
+func (c *Conn) closedUndelivered(now time.Time) (closed int) {
+	if mayBeInTransit(now, c.arrival) {
+		closed++
+	}
+	for call := range c.tracked {
+		if call.undelivered != nil && call.undelivered() {
+			closed++
+		}
+	}
+	return closed
 }

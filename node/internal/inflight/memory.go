@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -17,6 +19,9 @@ const (
 
 	// leastHeld spares a call that holds less than it takes to run one, because ending it would free nothing.
 	leastHeld = 4 << 10
+
+	// leastWaiting likewise spares an idle session that waits for its caller.
+	leastWaiting = 32 << 10
 
 	// callOverhead is about what a call takes without any data, in its streams and the stacks of its goroutines.
 	callOverhead = 32 << 10
@@ -98,6 +103,8 @@ type holder struct {
 	stalled []stall // the oldest first
 	held    int64   // by the stalls, and by the backlog if it is blamed
 	blamed  bool    // see blameBacklogs
+
+	waiting time.Time // see Conn.SetWaiting; zero unless it also holds data
 }
 
 type stall struct {
@@ -119,7 +126,6 @@ func (t *Tracker) estimate() (e estimate) {
 	cutoff := time.Now().Add(-stallTime).UnixNano()
 	for conn := range t.conns {
 		h := &holder{conn: conn, calls: conn.calls.Load(), backlog: conn.backlog.Load()}
-		e.backlog += h.backlog
 
 		for c := range conn.tracked {
 			s := stall{call: c, since: c.began.UnixNano(), held: c.kept.Load()}
@@ -134,6 +140,14 @@ func (t *Tracker) estimate() (e estimate) {
 				h.stalled = append(h.stalled, s)
 				h.held += s.held
 			}
+		}
+
+		// Nothing that a waiting connection holds can move, and only closing it frees that.
+		if total := h.held + h.backlog + conn.retained; !conn.waiting.IsZero() && total >= leastWaiting {
+			h.waiting = conn.waiting
+			h.held = total
+		} else {
+			e.backlog += h.backlog + conn.retained
 		}
 
 		slices.SortFunc(h.stalled, func(a, b stall) int { return cmp.Compare(a.since, b.since) })
@@ -216,6 +230,14 @@ func (t *Tracker) enforce(limit int64) bool {
 	if t.unexplained < maxUnexplained {
 		return true
 	}
+	t.mu.Lock()
+	displaced := t.displaceWaiting(pki.ID{})
+	t.mu.Unlock()
+	if displaced {
+		t.config.Shed(0, 1)
+		return true
+	}
+
 	// Close the connection with the largest backlog or, if backlogs are small, with the most calls. Only closing frees
 	// the responses that gRPC has queued, and the incomplete messages that a caller has sent.
 	weight := func(h *holder) int64 { return h.calls }
@@ -234,7 +256,7 @@ func (t *Tracker) shed(all []*holder, excess int64) (calls, conns int) {
 	for excess > 0 {
 		h := slices.MaxFunc(all, compareHolders)
 		mostlyBacklog := h.blamed && h.backlog > h.held/2
-		if len(h.stalled) == 0 || mostlyBacklog {
+		if len(h.stalled) == 0 || mostlyBacklog || !h.waiting.IsZero() {
 			h.conn.close()
 			excess -= h.held
 			*h = holder{}
@@ -265,14 +287,20 @@ func (h *holder) priority() int {
 		return 0
 	case h.conn.kind == Loopback:
 		return 1
+	case !h.waiting.IsZero():
+		return 3
 	default:
 		return 2
 	}
 }
 
-// compareHolders orders holders by priority, then by their estimates, and then by how long they have been stalled.
+// compareHolders orders holders by priority, then by how long they have waited for their callers, then by their estimates,
+// and then by how long they have been stalled.
 func compareHolders(a, b *holder) int {
 	if order := cmp.Compare(a.priority(), b.priority()); order != 0 {
+		return order
+	}
+	if order := b.waiting.Compare(a.waiting); order != 0 {
 		return order
 	}
 	if order := cmp.Compare(a.held, b.held); order != 0 || len(a.stalled) == 0 || len(b.stalled) == 0 {

@@ -116,7 +116,8 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 	return c, nil
 }
 
-// checkCapacity returns an error if the rule cannot take another call. The caller holds the lock.
+// checkCapacity returns an error if the rule cannot take another call. A new call takes precedence over those whose
+// caller may never return. The caller holds the lock.
 func (r *Rule) checkCapacity(ctx context.Context, conn *Conn, peer pki.ID, method string) error {
 	switch t := r.tracker; {
 	case r.retired:
@@ -125,9 +126,9 @@ func (r *Rule) checkCapacity(ctx context.Context, conn *Conn, peer pki.ID, metho
 		return r.errDraining()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
 		return status.Errorf(codes.ResourceExhausted, reason.ForwardFormat, r.service, fmt.Sprintf("too many concurrent calls (maximum %d)", MaxPerForward))
-	case r.side == Server && t.byMember[peer] >= MaxPerMember:
+	case r.side == Server && t.byMember[peer] >= MaxPerMember && !t.displaceWaiting(peer):
 		return status.Errorf(codes.ResourceExhausted, "%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
-	case r.side == Server && t.running[Server] >= MaxInbound:
+	case r.side == Server && t.running[Server] >= MaxInbound && !t.displaceWaiting(pki.ID{}):
 		return status.Errorf(codes.ResourceExhausted, "%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
 	case r.side == Server && usesLoopbackTunnel(conn, method) && t.loopbackTunnels >= t.maxLoopbackTunnels():
 		return status.Errorf(codes.ResourceExhausted,

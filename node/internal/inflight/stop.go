@@ -98,6 +98,7 @@ type Losses struct {
 	Timeout     time.Duration // the stop.timeout that applied
 	Calls       int           // and tunnels
 	Unconfirmed int           // see Tracker.CutInbound
+	Absent      int           // calls that were waiting for their callers, and ended before the timeout
 	Relayed     int           // connections between other members, which may have carried calls
 }
 

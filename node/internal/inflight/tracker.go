@@ -88,6 +88,7 @@ type Tracker struct {
 	lastUsed time.Time // when a call through a forward last ended
 
 	loopbackTunnels int64
+	abandoned       Abandoned
 }
 
 // NewTracker returns a tracker without a memory limit.
@@ -197,6 +198,13 @@ type Conn struct {
 	arrival time.Time // see Call.InTransit
 
 	responseArrival time.Time // see Call.responsesInTransit
+
+	// See waiting.go.
+	hold        time.Duration
+	heldService string
+	waiting     time.Time
+	retained    int64
+	displaced   bool
 }
 
 // Open registers a connection until [Conn.Closed] is called. The tracker calls end to close it.

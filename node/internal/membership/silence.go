@@ -97,10 +97,13 @@ func (s *Self) findLastResorts(now time.Time, machine *gossip.Machine) (resorts 
 func giveUp(now time.Time, machine *gossip.Machine, registry *transport.Registry, former []*LastResort) {
 	for _, r := range former {
 		e := machine.Held(r.ID)
-		_, stillDoubted := machine.Doubted(now, e)
-		dead := e != nil && e.State == view.Dead
-		if dead && !stillDoubted {
+		d, stillDoubted := machine.Doubted(now, e)
+		switch {
+		case !d.Dead || stillDoubted:
+		case d.Recent:
 			registry.AbortPatient(r.ID)
+		default:
+			registry.AbortUnresumable(r.ID)
 		}
 	}
 }
@@ -108,12 +111,17 @@ func giveUp(now time.Time, machine *gossip.Machine, registry *transport.Registry
 // declaredDead ends the calls to a peer that has just been declared dead. If the peer hangs, nothing else would end
 // them. If the peer may still return, only the impatient calls end, and a review becomes due.
 func (s *Self) declaredDead(now time.Time, machine *gossip.Machine, id pki.ID) {
-	if _, doubted := machine.Doubted(now, machine.Held(id)); !doubted {
-		s.Member().Registry.CloseCalls(id)
-		return
+	registry := s.Member().Registry
+	switch d, doubted := machine.Doubted(now, machine.Held(id)); {
+	case doubted:
+		registry.CloseImpatient(id)
+		s.silence.next = now
+	case d.Dead && !d.Recent: // it was unreachable for long before the verdict
+		registry.CloseImpatient(id)
+		registry.AbortUnresumable(id)
+	default:
+		registry.CloseCalls(id)
 	}
-	s.Member().Registry.CloseImpatient(id)
-	s.silence.next = now
 }
 
 // noteCall records the time of a failed gossip call.
@@ -138,6 +146,7 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 		path := s.pathTo(now, machine, id, relay)
 		path.Deaf = paused || cutOff
 		path.Removed = removed
+		path.Evicted = removed && machine.Evicted(now) != ""
 		return path
 	})
 
@@ -186,6 +195,9 @@ func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay s
 	}
 	d, doubted := s.doubt(now, machine, e)
 	path.Left = e.State == view.Left
+	if path.Left || d.Gone {
+		path.GoneAt = e.Since
+	}
 	path.Doubted = doubted
 	path.Awaited = doubted && d.Recent
 	if doubted && d.Dead {

@@ -3,6 +3,7 @@ package patience
 // A Doubt is what a node knows about a peer that is out of the query order only because calls to it fail.
 type Doubt struct {
 	Dead   bool
+	Gone   bool // the verdict was that it has exited or stalled
 	Alive  bool // its bytes or its heartbeats still arrive
 	Recent bool // it has been doubted for less than Limit
 	Closed bool // its host refuses connections, so a direct caller would fail at once too

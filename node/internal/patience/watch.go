@@ -1,6 +1,10 @@
 package patience
 
-import "time"
+import (
+	"time"
+
+	"github.com/g2g-net/g2g/pki"
+)
 
 const (
 	// overtake is how much later than the last byte a gossip call must begin, so that its answer shows that
@@ -15,8 +19,11 @@ const (
 // An Owner is the caller that connections to one peer are opened for. It must be comparable, and its methods
 // must not block.
 type Owner interface {
-	// HasAlternative reports whether another allowed, healthy provider could take its calls.
-	HasAlternative() bool
+	// Service returns the name of the service that it calls, or "" if it may call any.
+	Service() string
+
+	// Alternative returns another allowed, healthy provider that could take its calls, or zero.
+	Alternative() pki.ID
 
 	// Redial makes its new calls to the peer use a new connection. Open calls stay on the old one.
 	Redial()
@@ -28,9 +35,11 @@ type Path struct {
 	Doubted  bool      // it is unreachable or dead, or the relay of the connection is dead
 	Awaited  bool      // it has been doubted for less than Limit
 	DiedAt   time.Time // when it or that relay was declared dead; zero unless one of them is
+	GoneAt   time.Time // when it left, exited or stalled; zero unless it has
 	Vanished bool      // it is dead, and nothing arrives from it
 	Detour   bool      // only the relay is dead, and the peer has another
 	Removed  bool      // this node has recently lost its membership or a role, which a silent peer cannot know
+	Evicted  bool      // this node has lost its membership
 	Deaf     bool      // this node has lost its own link, or was paused
 }
 
@@ -42,7 +51,8 @@ type Facts struct {
 	Busy     bool      // it has open calls
 	Answered time.Time // when the latest gossip call began that the peer has answered
 
-	Alternative bool // see Owner.HasAlternative
+	Alternative bool // see Owner.Alternative
+	Resumable   bool // it can continue on another socket, so a [Session] limits its silence
 	Sole        bool // its owner has no other connection to the peer
 }
 
@@ -128,10 +138,14 @@ func (w *Watch) observe(now time.Time, f Facts) {
 func (w *Watch) ends(now time.Time, f Facts) bool {
 	s := &w.silence
 	otherProvider := f.Alternative && now.Sub(w.alone) >= settle
-	canGoElsewhere := f.Detour || otherProvider
-	failsOver := canGoElsewhere && f.DiedAt.After(s.began) // a connection that has worked since the verdict stays
+	canGoElsewhere := otherProvider || (f.Detour && !f.Resumable) // a resumable connection takes the detour itself
+	failsOver := canGoElsewhere && f.DiedAt.After(s.began)        // a connection that has worked since the verdict stays
 	lostAccess := f.Removed && !f.DiedAt.IsZero()
 	if lostAccess || failsOver {
+		return true
+	}
+
+	if !f.Resumable && s.outlasted(now) {
 		return true
 	}
 
@@ -146,13 +160,9 @@ func (w *Watch) ends(now time.Time, f Facts) bool {
 	case f.Doubted && canGoElsewhere && now.Sub(s.deaf) >= settle:
 		return true
 	case s.outage.IsZero() && f.Answered.After(s.pinged):
-		return true // only this connection is broken
-	case !s.over.IsZero():
-		// The outage is over, so wait for TCP to retransmit. It doubles its pauses, so two more retransmissions take
-		// up to three times as long as the outage did.
-		return now.Sub(s.over) >= 3*s.over.Sub(s.began) || now.Sub(s.pinged) >= ResumeLimit-Ping
+		return !f.Resumable || otherProvider // only this connection is broken
 	}
-	return now.Sub(s.pinged) >= Limit-Ping
+	return false
 }
 
 // stuckSince returns a time if the connection may be stuck, and zero otherwise. It counts as stuck if the peer

@@ -57,13 +57,14 @@ type Routes struct {
 	listeners map[string]*Listener
 }
 
-// A route is one backend. Its embedded Passage lacks Allow, Drain and MemberAddress, because those can change; see
-// the fields allow, draining and perMember.
+// A route is one backend. Its embedded Passage lacks Allow, Drain, MemberAddress and Hold, because those can change; see
+// the fields allow, draining, perMember and hold.
 type route struct {
 	config.Passage
 	allow      atomic.Pointer[config.AllowList]
 	draining   atomic.Bool
 	perMember  atomic.Bool
+	hold       atomic.Int64 // a time.Duration
 	rule       *inflight.Rule
 	backend    *backend
 	listener   *Listener                   // replaces the backend if it is set
@@ -122,6 +123,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		fixed.Allow = config.AllowList{}
 		fixed.Drain = false
 		fixed.MemberAddress = false
+		fixed.Hold = 0
 
 		rt := old[rule.Service]
 		if rt == nil || rt.Passage != fixed {
@@ -129,6 +131,7 @@ func (r *Routes) Apply(rules []config.Passage, grace time.Duration) {
 		}
 		rt.allow.Store(&rule.Allow)
 		rt.perMember.Store(rule.MemberAddress)
+		rt.hold.Store(int64(rule.Hold))
 		rt.setDraining(rule.Drain, old[rule.Service])
 		next[rule.Service] = rt
 	}
@@ -196,6 +199,7 @@ func (r *route) status() RouteStatus {
 	s := RouteStatus{Passage: r.Passage, Health: checked.health(), Running: r.rule.Running(), Denied: strings.Join(r.rule.RecentPeers(), " ")}
 	s.Drain = r.draining.Load()
 	s.MemberAddress = r.perMember.Load()
+	s.Hold = time.Duration(r.hold.Load())
 	s.MostlyErrors = r.rule.MostlyErrors()
 	if list := r.allow.Load(); list != nil {
 		s.Allow = *list

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
@@ -172,6 +173,11 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	}
 
 	seen.Tunnel = true
+	seen.Holdable = !seen.SharesConnection() && !f.application()
+	if seen.Holdable {
+		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Hold, "true")
+	}
+
 	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
 	out, err := conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)

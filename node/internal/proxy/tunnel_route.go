@@ -55,7 +55,7 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 		}
 	}
 
-	if err := in.SendHeader(nil); err != nil {
+	if err := in.SendHeader(call.OfferHold(ctx, time.Duration(rt.hold.Load()))); err != nil {
 		return err
 	}
 	call.Connected()

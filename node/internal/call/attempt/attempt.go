@@ -19,13 +19,14 @@ import (
 // An Attempt is one try of a call. The zero value is for a program's unary call.
 type Attempt struct {
 	// The caller sets these before the call.
-	Refused Refusals
-	Forward Forward // nil unless the call came through a forward
-	Waits   bool    // the call waits for a healthy provider instead of trying unhealthy ones
-	Stream  bool    // the method is known not to be unary
-	Tunnel  bool
-	Test    bool // the call only tests the path, so its result does not affect balancing
-	Backend bool // the call goes to a route's backend, so no peer is chosen
+	Refused  Refusals
+	Forward  Forward // nil unless the call came through a forward
+	Waits    bool    // the call waits for a healthy provider instead of trying unhealthy ones
+	Stream   bool    // the method is known not to be unary
+	Tunnel   bool
+	Holdable bool // it is a tunnel whose connection carries no other service; see inflight.Hold
+	Test     bool // the call only tests the path, so its result does not affect balancing
+	Backend  bool // the call goes to a route's backend, so no peer is chosen
 
 	// DialDeadline is when a tunnel must be open. Its context cannot have that deadline, because the tunnel outlives it.
 	DialDeadline time.Time

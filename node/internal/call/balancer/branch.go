@@ -78,7 +78,7 @@ func (b *branch) Responded() {
 	b.provider.Restore()
 }
 
-// Service implements drain.Watcher.
+// Service implements drain.Watcher and patience.Owner.
 func (b *branch) Service() string { return b.policy.service }
 
 // CountDrains implements drain.Watcher.

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/balance"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // minConnect is how long a patient call waits for a connection even if its deadline is near. The dial of any
@@ -51,14 +52,16 @@ func (p *policy) hold(ctx context.Context, now time.Time, c *call, d balance.Dec
 	return d
 }
 
-// HasAlternative implements [patience.Owner].
-func (b *branch) HasAlternative() bool {
+// Alternative implements [patience.Owner].
+func (b *branch) Alternative() pki.ID {
 	p := b.policy
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.doubt.LastResort && slices.ContainsFunc(p.order, func(other *branch) bool {
-		return other.peer.ID != b.peer.ID && other.provider.Usable()
-	})
+	i := slices.IndexFunc(p.order, func(other *branch) bool { return other.peer.ID != b.peer.ID && other.provider.Usable() })
+	if i < 0 || p.doubt.LastResort {
+		return pki.ID{}
+	}
+	return p.order[i].peer.ID
 }
 
 // Redial implements [patience.Owner].

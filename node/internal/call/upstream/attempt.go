@@ -28,6 +28,9 @@ func (u *Upstream) newAttempt(call *inflight.Call) *Attempt {
 	return a
 }
 
+// SharesConnection reports whether the attempt's connection also carries the calls of other services.
+func (a *Attempt) SharesConnection() bool { return a.up.only.Conn != nil }
+
 // Accepts implements [attempt.Forward]. It checks the allow list again, because a reload may have excluded the peer
 // just before the balancer chose it.
 func (a *Attempt) Accepts(peer pki.ID) bool {

@@ -117,6 +117,9 @@ func (d *Dialer) checkAddresses(now time.Time, machine *gossip.Machine) {
 	if len(hosts) == 0 {
 		return
 	}
+	if slices.ContainsFunc(hosts, func(a netip.Addr) bool { return !slices.Contains(own.hosts, a) }) {
+		m.Registry.RetryWaiting(pki.ID{})
+	}
 	d.dropLost(now, m, hosts)
 
 	if !m.Listening() || len(cfg.Gossip.Advertise) > 0 {

@@ -85,6 +85,10 @@ func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, err
 		for id := range slices.Chunk(payload, size) {
 			forgot, err := m.Forget(now, pki.ID(id), sender, mode)
 			refusal = cmp.Or(refusal, err)
+			// A held connection can outlast its peer's entry in the view.
+			if mayForget := sender == q.Self.ID() || mode == pki.Server; mayForget && err == nil {
+				forgot = q.Self.Member().Registry.AbortWaiting(pki.ID(id)) || forgot
+			}
 			if forgot {
 				flags |= forgotFlag
 			}

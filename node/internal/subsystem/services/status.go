@@ -22,6 +22,7 @@ func (s *Services) Describe(p *admin.Picture) {
 			MostlyErrors: f.MostlyErrors,
 		})
 	}
+	p.Waiting = s.waitingSessions()
 	// The statistics are read last, so that they count every call that a route accepted before it was listed as draining.
 	for _, stats := range s.Calls.Stats() {
 		p.ServiceStats = append(p.ServiceStats, serviceStats(stats))
