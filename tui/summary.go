@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -56,7 +57,7 @@ func drawSummary(a area, s *scene) {
 // Without any problem or alert, the line starts by saying that all peers are alive. Otherwise the extra
 // phrases are subdued, so that the line does not look healthy.
 func healthVerdicts(s *scene, extra ...phrase) []phrase {
-	verdicts := slices.DeleteFunc([]phrase{peersVerdict(s), serviceVerdict(s), relayVerdict(s), tokenVerdict(s)}, func(p phrase) bool { return p == nil })
+	verdicts := slices.DeleteFunc([]phrase{peersVerdict(s), waitingVerdict(s), serviceVerdict(s), relayVerdict(s), tokenVerdict(s)}, func(p phrase) bool { return p == nil })
 	long, brief := count(s.snap.alive, "peer")+" alive", fmt.Sprintf("%d alive", s.snap.alive)
 	if len(verdicts)+len(s.snap.alerts) == 0 {
 		all := word{bold | good, "● " + long}
@@ -175,6 +176,33 @@ func peersVerdict(s *scene) phrase {
 		out = append(out, say(rank, words...))
 	}
 	return out
+}
+
+// waitingVerdict counts the sessions that have no path, and names the peer that they have waited for longest. It returns
+// nil if there are none.
+func waitingVerdict(s *scene) phrase {
+	waiting := s.snap.GetSelf().GetWaitingSessions()
+	if len(waiting) == 0 {
+		return nil
+	}
+
+	sessions := 0
+	peers := map[string]bool{}
+	for _, w := range waiting {
+		sessions += int(w.GetSessions())
+		peers[w.GetPeer()] = true
+	}
+
+	longest := waiting[0]
+	who := fit(cmp.Or(longest.GetName(), s.snap.named(longest.GetPeer())), 16) + andMore(len(peers)-1)
+	silent := seconds(millis(longest.GetSilentMs()))
+	full := count(sessions, "session") + " waiting " + silent + " for " + who
+	return phrase{
+		say(7, word{bold | warn, full + ", " + seconds(millis(longest.GetLeftMs())) + " left"}),
+		say(2, word{bold | warn, full}),
+		say(1, word{bold | warn, fmt.Sprintf("%d waiting %s for %s", sessions, silent, who)}),
+		say(0, word{bold | warn, fmt.Sprintf("%d waiting", sessions)}),
+	}
 }
 
 // farVerdict names the latency group of the farthest reachable peer, or the peer itself if it has no group.

@@ -24,6 +24,7 @@ type RouteView struct {
 	Allow         []string `json:"allow"` // ["*"] for every member
 	ProxyProtocol bool     `json:"proxy_protocol"`
 	MemberAddress bool     `json:"member_address"`
+	HoldMS        int64    `json:"hold_ms"` // 0 for the default
 	Health        string   `json:"health"`
 	Error         string   `json:"error"` // of the last health check
 	Running       uint32   `json:"running"`
@@ -121,7 +122,8 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 		route := RouteView{
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
-			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(), rule: r,
+			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(),
+			HoldMS: r.GetHoldMs(), rule: r,
 		}
 		for _, stats := range s.GetServiceStats() {
 			if route.Drain && stats.GetService() == route.Service && stats.GetSide() == SideServer {

@@ -93,6 +93,8 @@ type StatusView struct {
 	Ready    bool          `json:"ready"`
 	Findings []FindingView `json:"findings"`
 
+	Waiting []WaitingView `json:"waiting_sessions"`
+
 	Relay    RelayUseView `json:"relay"`
 	Relaying RelayingView `json:"relaying"`
 	RolesView
@@ -295,7 +297,7 @@ func selfOf(s *adminpb.Self, peers []PeerView) selfView {
 			GossipAddress: s.GetGossipAddress(), RegisterAddress: s.GetRegisterAddress(), AdminAddress: s.GetAdminAddress(),
 			Advertised: cli.NonNil(s.GetAdvertised()), Observed: cli.NonNil(s.GetObserved()),
 			Peers: countsOf(peers), Clients: s.GetClients(), Active: s.GetActive(), Depth: s.GetDepth(),
-			Groups: len(s.GetGroups()), OrderLength: len(s.GetOrder()),
+			Waiting: waitingOf(s), Groups: len(s.GetGroups()), OrderLength: len(s.GetOrder()),
 			LimitMS: s.GetLimitMs(), LimitN: s.GetLimitN(), MeanMS: s.GetMeanMs(), SdMS: s.GetSdMs(),
 			Signature: signatureOf(s.GetSignature()),
 			Data: TransferView{

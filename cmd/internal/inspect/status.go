@@ -75,6 +75,8 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
 
+	fields = append(fields, api.WaitingFields(s.Waiting)...)
+
 	var draining []string
 	for _, r := range p.Self.Routes {
 		if r.Drain {

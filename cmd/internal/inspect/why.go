@@ -33,6 +33,8 @@ type whyView struct {
 	Connection    connectionView `json:"connection"`
 	MemberAddress string         `json:"member_address"`
 
+	Waiting []api.WaitingView `json:"waiting_sessions"`
+
 	DataSync string `json:"data_sync"`
 	whyData  string // explains DataSync
 }
@@ -108,7 +110,8 @@ func NewWhyCommand(a *cli.App) *cobra.Command {
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
 threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
 why this node declared it dead, with the measurements from that moment. It also lists the
-peer's relays, and each address at which the latest attempt to connect to the peer failed.
+peer's relays, and each address at which the latest attempt to connect to the peer failed. If open
+sessions with the peer or service are waiting for a path, it says for how long, and when they fail.
 
 The command also explains the peer's position in the query order, or why it is excluded. It shows
 the recent round-trip times (RTTs) to the peer, the resulting estimate, and the range of RTTs in its
@@ -192,6 +195,9 @@ func (v whyView) reasons() []string {
 		}
 	}
 	reasons := []string{state}
+	if len(v.Waiting) > 0 {
+		reasons = append(reasons, "waiting: "+v.Waiting[0].String())
+	}
 	if failures := v.Connection.Failures; len(failures) > 0 {
 		reasons = append(reasons, "dial failed: "+failures[0].Address+": "+failures[0].Error)
 	}
@@ -214,6 +220,7 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		Position:   whyPlaceView{Position: peer.Position, Of: len(p.Order), Why: whyPlace(peer)},
 		Connection: connectionOf(peer), MemberAddress: peer.MemberAddress,
 		DataSync: peer.DataSync, whyData: whyDataSync(p, peer),
+		Waiting: cli.NonNil(api.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Peer == peer.ID })),
 	}
 	for _, s := range reply.GetRoundTrips() {
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
@@ -397,6 +404,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 
 	fields := slices.Concat([]cli.Field{
 		{Label: "name", Value: v.Name}, {Label: "id", Value: v.ID}, {Label: "state", Value: v.State},
+	}, api.WaitingFields(v.Waiting), []cli.Field{
 		{Label: "age", Value: age},
 		{Label: "", Value: v.Age.Why},
 	}, evidenceFields(v, now), connectionFields(v.Connection, now), []cli.Field{

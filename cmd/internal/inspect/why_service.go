@@ -25,6 +25,7 @@ type whyServiceView struct {
 
 	Balancers    []api.BalancerView     `json:"balancers"`
 	ServiceStats []api.ServiceStatsView `json:"service_stats"`
+	Waiting      []api.WaitingView      `json:"waiting_sessions"`
 }
 
 // stepOfCause names the step of a call at which each cause stops it.
@@ -102,8 +103,9 @@ func writeService(a *cli.App, p api.Picture, service, format string, fields []cl
 	view := whyServiceView{
 		Service: service, OK: ok, Routes: cli.NonNil(p.Self.Routes), Forwards: cli.NonNil(p.Self.Forwards), Balancers: p.Self.Balancers,
 		ServiceStats: cli.NonNil(api.Matching(p.Self.ServiceStats, func(s api.ServiceStatsView) bool { return s.Service == name })),
+		Waiting:      cli.NonNil(api.Matching(p.Self.Status.Waiting, func(w api.WaitingView) bool { return w.Service == name || api.IsWildcard(name) })),
 	}
-	err := cli.WriteObject(a.Out, format, view, service, fields)
+	err := cli.WriteObject(a.Out, format, view, service, append(fields, api.WaitingFields(view.Waiting)...))
 	if err == nil && cli.IsTable(format) {
 		err = writeCalls(a.Out, p, view.ServiceStats, format)
 	}
@@ -126,6 +128,9 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 		}
 		fields = append(fields, cli.Field{Label: "route", Value: r.Service + " over " + r.Protocol + " to " + r.Backend},
 			cli.Field{Label: "  backend", Value: cmp.Or(r.Error, backend)})
+		if r.HoldMS > 0 {
+			fields = append(fields, cli.Field{Label: "  hold", Value: "new sessions outlast " + cli.Milliseconds(r.HoldMS) + " of silence"})
+		}
 		if r.Drain {
 			left := cli.Count(int(r.Running), "call")
 			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + left + " left"},

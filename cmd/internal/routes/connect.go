@@ -125,6 +125,8 @@ func explainLoss(ctx context.Context, node *api.Client, check health.Check, caus
 
 	var which string
 	switch {
+	case p.Self.Status.Evicted != "":
+		return &cli.Failure{Why: fmt.Errorf("the connection ended because this node is no longer a member: %s", p.Self.Status.Evicted), Code: cli.ExitRefused}
 	case providerStopping, left:
 		which = "the node " + cmp.Or(check.Name, check.Provider)
 	case callerStopping, hasStopped(err):

@@ -54,6 +54,9 @@ func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
 		a.Warn("stop.timeout (%s) passed before callers confirmed the responses on %s, so their calls may have failed",
 			timeout, cli.Count(n, "connection"))
 	}
+	if n := int(r.GetAbsent()); n > 0 {
+		a.Warn("the node ended %s that had no path to the caller", cli.Count(n, "session"))
+	}
 	if n := int(r.GetRelayed()); n > 0 {
 		a.Warn("the node closed %s between other members, with any calls in flight", cli.Count(n, "relayed connection"))
 	}
