@@ -102,6 +102,7 @@ func printNATFigures(ours, theirs []natFigures) {
 // returns the edge's overlay address. Only one port is open, or g2g would connect over Nebula.
 func (n *twoNATs) startNebula(port string) string {
 	dir := n.t.TempDir()
+	n.nebulas = map[*host]nebula{}
 	n.relayHost.sh("cd " + dir + "; nebula-cert ca -name lab")
 	for i, h := range []*host{n.relayHost, n.edge.host, n.caller.host} {
 		discovery := "lighthouse: {am_lighthouse: true}\nrelay: {am_relay: true}"
@@ -109,7 +110,7 @@ func (n *twoNATs) startNebula(port string) string {
 			discovery = "lighthouse: {hosts: [10.88.0.1]}\nrelay: {relays: [10.88.0.1]}\n" +
 				"static_host_map: {10.88.0.1: ['" + n.relayHost.ip + ":4242']}"
 		}
-		h.background(fmt.Sprintf(`cd %[1]s
+		h.sh(fmt.Sprintf(`cd %[1]s
 			nebula-cert sign -name n%[2]d -ip 10.88.0.%[2]d/24
 			cat >n%[2]d.yml <<-END
 				%[3]s
@@ -117,8 +118,9 @@ func (n *twoNATs) startNebula(port string) string {
 				listen: {host: 0.0.0.0, port: 4242}
 				punchy: {punch: true, respond: true}
 				firewall: {inbound: &all [{host: any, proto: tcp, port: %[4]s}], outbound: *all}
-			END
-			exec nebula -config n%[2]d.yml`, dir, i+1, discovery, port))
+			END`, dir, i+1, discovery, port))
+		script := fmt.Sprintf("cd %s; exec nebula -config n%d.yml", dir, i+1)
+		n.nebulas[h] = nebula{script, h.background(script)}
 		pollUntil(n.t, clitest.Timeout, func() error { return h.shell("ip route | grep -q 10.88.0.0/24").Run() })
 	}
 	return "10.88.0.2"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -30,6 +31,14 @@ type twoNATs struct {
 	relayHost    *host
 	caller, edge natSite
 	callerMode   string
+
+	nebulas map[*host]nebula // see startNebula
+}
+
+// A nebula is a running Nebula, and the script that has started it.
+type nebula struct {
+	script  string
+	process *os.Process
 }
 
 // newTwoNATs creates the hosts of a public relay, and of a caller and an edge that are each behind a NAT. A test can change

@@ -217,21 +217,23 @@ func TestSlowReadersWithinAMemoryLimit(t *testing.T) {
 		t.Skip("the race detector multiplies the memory of a node")
 	}
 	kinds := []string{"tunnel", "64KiB", "1MB", "3MB"}
-	t.Run("mixed", func(t *testing.T) { transferToSlowReaders(t, kinds...) })
+	t.Run("mixed", func(t *testing.T) { transferToSlowReaders(t, false, kinds...) })
+	t.Run("cut off", func(t *testing.T) { transferToSlowReaders(t, true, kinds...) })
 	for _, kind := range testenv.ByTier(nil, nil, append(kinds, "connection")) {
-		t.Run(kind, func(t *testing.T) { transferToSlowReaders(t, kind) })
+		t.Run(kind, func(t *testing.T) { transferToSlowReaders(t, false, kind) })
 	}
 }
 
 // transferToSlowReaders runs 200 transfers of the given kinds between two nodes with limited memory. A kind is "tunnel" for
-// TCP, a message size for gRPC, or "connection" for gRPC that is balanced per connection.
-func transferToSlowReaders(t *testing.T, kinds ...string) {
+// TCP, a message size for gRPC, or "connection" for gRPC that is balanced per connection. If cut is set, the nodes
+// then lose their connections for some time.
+func transferToSlowReaders(t *testing.T, cut bool, kinds ...string) {
 	const transfers = 200
 	x := &slowTransfers{content: make([]byte, testenv.ByTier(0, 4_000_000, 12_000_000))}
 	x.start, x.resume = make(chan struct{}), make(chan struct{})
 	_, _ = rand.NewChaCha8([32]byte{}).Read(x.content)
 	far, near := newSite(t, "far"), newSite(t, "near")
-	distantPair(t, far, near, 25*time.Millisecond, func(s *site) {
+	link := distantPair(t, far, near, 25*time.Millisecond, func(s *site) {
 		defer s.limitMemory()()
 		s.start()
 	})
@@ -267,6 +269,9 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 		<-ticker.C
 	}
 	close(x.resume)
+	if cut {
+		cutAtFullSpeed(t, x, link, near)
+	}
 	var failures []error
 	for range transfers {
 		if err := <-results; err != nil {
@@ -283,4 +288,23 @@ func transferToSlowReaders(t *testing.T, kinds ...string) {
 			t.Errorf("%s used %d MiB, want at most %d", s.name, peak, containerMiB)
 		}
 	}
+}
+
+// cutAtFullSpeed cuts the link once the transfers have resumed, and restores it when the caller has noticed that.
+func cutAtFullSpeed(t *testing.T, x *slowTransfers, link *cuttable, caller *site) {
+	paused := x.sent.Load()
+	pollUntil(t, clitest.Timeout, func() error {
+		if x.sent.Load() < paused+100 {
+			return errors.New("the transfers have not resumed")
+		}
+		return nil
+	})
+
+	defer link.cut()()
+	pollUntil(t, clitest.Timeout, func() error {
+		if len(caller.snapshot().Self.Status.Waiting) == 0 {
+			return errors.New("no session is waiting")
+		}
+		return nil
+	})
 }

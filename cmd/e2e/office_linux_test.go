@@ -14,7 +14,7 @@ import (
 )
 
 // background runs a script on the host until the test ends. The script must end with exec.
-func (h *host) background(script string) {
+func (h *host) background(script string) *os.Process {
 	h.t.Helper()
 	c := (&site{t: h.t, enter: h.enter()}).command("sh", "-ec", script)
 	var log bytes.Buffer
@@ -30,6 +30,7 @@ func (h *host) background(script string) {
 			h.t.Logf("%s:\n%s", script, &log)
 		}
 	})
+	return c.Process
 }
 
 // startSSH runs sshd on port 22 of one of the host's addresses until the test ends. Once it listens, startSSH

@@ -78,13 +78,14 @@ type outageNetwork struct {
 	path                    outagePath
 	db                      sharedDatabase
 	third, caller, provider *site
+	hosts                   map[string]*host  // by node name
 	uplinks                 map[string]*host  // by node name: the host or router that has its public address
 	ssh                     string            // the command that logs in to the provider's host
 	forwards                map[string]string // by service: the port on the caller's host
 }
 
 func startOutageNetwork(t *testing.T, path outagePath, db sharedDatabase) *outageNetwork {
-	n := &outageNetwork{t: t, lab: newLab(t, 0), path: path, db: db, uplinks: map[string]*host{}, forwards: map[string]string{}}
+	n := &outageNetwork{t: t, lab: newLab(t, 0), path: path, db: db, hosts: map[string]*host{}, uplinks: map[string]*host{}, forwards: map[string]string{}}
 	n.lab.public = true
 	logs := t.ArtifactDir()
 	n.third = n.lab.add().site("third")
@@ -126,12 +127,18 @@ func (n *outageNetwork) addHost(name, subnet string) *host {
 		n.uplinks[name] = n.lab.add()
 		return n.uplinks[name]
 	}
+	router := n.addRouter(subnet)
+	n.uplinks[name], n.hosts[name] = router.host, router.addHost()
+	return n.hosts[name]
+}
+
+// addRouter adds a NAT of the kind that the path needs.
+func (n *outageNetwork) addRouter(subnet string) *natRouter {
 	router := n.lab.addNAT(subnet)
 	if n.path == pathRelay {
 		router.sh("nft insert rule ip nat post oifname wan0 masquerade fully-random")
 	}
-	n.uplinks[name] = router.host
-	return router.addHost()
+	return router
 }
 
 // An outageSession is a client that is connected before the outage, and never reconnects.
@@ -285,7 +292,17 @@ func (n *outageNetwork) checkOutage(victim string, outage time.Duration, session
 	cli.Pause(n.t.Context(), outage-time.Since(began))
 	n.lab.heal()
 
-	// TCP's backoff can delay the data until twice the outage has passed.
+	n.finishAll(sessions, began)
+	if outage >= promisedOutage {
+		n.checkDeclaredDead(victim, began)
+	}
+	if !n.t.Failed() {
+		n.checkNewSessions()
+	}
+}
+
+// finishAll checks that all sessions continue, and logs when they did.
+func (n *outageNetwork) finishAll(sessions []outageSession, began time.Time) {
 	var resumed sync.WaitGroup
 	for _, s := range sessions {
 		resumed.Go(func() {
@@ -293,16 +310,10 @@ func (n *outageNetwork) checkOutage(victim string, outage time.Duration, session
 				n.t.Errorf("%s did not survive: %v", s.name, err)
 				return
 			}
-			n.t.Logf("%s finished %s after the outage began", s.name, time.Since(began).Round(time.Second))
+			n.t.Logf("%s finished %s later", s.name, time.Since(began).Round(time.Second))
 		})
 	}
 	resumed.Wait()
-	if outage >= promisedOutage {
-		n.checkDeclaredDead(victim, began)
-	}
-	if !n.t.Failed() {
-		n.checkNewSessions()
-	}
 }
 
 // checkDeclaredDead checks that the other end has marked the victim dead, so that the sessions outlasted a verdict.

@@ -215,9 +215,9 @@ func relayDelayed(l net.Listener, target string, delay time.Duration) {
 }
 
 // distantPair makes a network of two nodes, whose connections to far have a delay in each direction. The function start must
-// start the node that it is given.
-func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(*site)) {
-	link := listenLoopback(t)
+// start the node that it is given. The result can cut those connections.
+func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(*site)) *cuttable {
+	link := &cuttable{Listener: listenLoopback(t), done: t.Context().Done()}
 	far.env = append(far.env, "G2G_GOSSIP_ADVERTISE="+link.Addr().String())
 	far.found()
 	start(far)
@@ -225,6 +225,54 @@ func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(
 	near.join(far)
 	start(near)
 	await(t, []*site{far, near}, "alive==1")
+	return link
+}
+
+// A cuttable is a listener whose connections can fall silent for good.
+type cuttable struct {
+	net.Listener
+	done <-chan struct{}
+	cuts atomic.Int32
+	down atomic.Bool // new connections are closed at once
+}
+
+// cut silences the open connections, and refuses new ones until the returned function is called.
+func (l *cuttable) cut() (restore func()) {
+	l.down.Store(true)
+	l.cuts.Add(1)
+	return func() { l.down.Store(false) }
+}
+
+func (l *cuttable) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	if l.down.Load() {
+		_ = conn.Close()
+	}
+	return cuttableConn{conn, l, l.cuts.Load()}, nil
+}
+
+type cuttableConn struct {
+	net.Conn
+	listener *cuttable
+	cuts     int32 // before it was opened
+}
+
+func (c cuttableConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.listener.cuts.Load() > c.cuts {
+		<-c.listener.done
+	}
+	return n, err
+}
+
+func (c cuttableConn) Write(b []byte) (int, error) {
+	if c.listener.cuts.Load() > c.cuts {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
 }
 
 // BenchmarkDistantStream measures one stream and one tunnel between nodes that are 100 ms apart. The
