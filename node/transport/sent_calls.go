@@ -70,7 +70,7 @@ func (s *sentCalls) restart() {
 // A sentCall is the context of one attempt of a call.
 type sentCall struct {
 	context.Context
-	on *connection // nil until the call is sent
+	on *sentCalls // nil until the call is sent
 }
 
 type sentCallKey struct{}
@@ -94,26 +94,29 @@ func (h callCounter) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.OutHeader: // the first event at which the call's connection is known
 		call, ok := ctx.Value(sentCallKey{}).(*sentCall)
 		if c, err := h.registry.find(ctx); ok && err == nil {
-			call.on = c
+			call.on = &c.sent
 			c.sent.begin(call)
 		}
 	case *stats.InHeader:
 		if stated := event.Header[inflight.Hold]; len(stated) > 0 {
-			noteHold(ctx, stated[0])
+			h.noteHold(ctx, stated[0])
 		}
 	case *stats.End:
 		if call, ok := ctx.Value(sentCallKey{}).(*sentCall); ok && call.on != nil {
-			call.on.sent.end(call)
+			call.on.end(call)
 		}
 	}
 }
 
 // noteHold gives the connection of a call the hold that the provider has stated, if the call has asked for it.
-func noteHold(ctx context.Context, stated string) {
-	call, _ := ctx.Value(sentCallKey{}).(*sentCall)
-	a := attempt.FromContext(ctx)
-	if asked := a != nil && a.Holdable; asked && call != nil && call.on != nil && call.on.resumable != nil {
-		call.on.resumable.hold.Store(int64(inflight.ParseHold(stated)))
+func (h callCounter) noteHold(ctx context.Context, stated string) {
+	if a := attempt.FromContext(ctx); a == nil || !a.Holdable {
+		return
+	}
+
+	// sentCall.on may not be set yet, because gRPC can report a response's header before that of its request.
+	if c, err := h.registry.find(ctx); err == nil && c.resumable != nil {
+		c.resumable.hold.Store(int64(inflight.ParseHold(stated)))
 	}
 }
 
