@@ -32,7 +32,8 @@ func (n *Node) drain() error {
 	abandonedBefore := calls.Abandoned()
 	m := n.self.Member()
 	if m != nil {
-		n.loop.Go(func() { m.Pool.ReviewWhileStopping(n.life.Stopped) })
+		m.Registry.EndHolds()
+		n.loop.Go(func() { n.self.KeepReviewing(ctx) })
 	}
 
 	lost := inflight.Losses{Timeout: timeout}

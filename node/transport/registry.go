@@ -60,7 +60,7 @@ type Registry struct {
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 
-	stopping atomic.Bool   // see Pool.ReviewWhileStopping
+	stopping atomic.Bool   // see EndHolds
 	refused  atomic.Uint64 // calls
 	traffic  *traffic
 	dials    dialLog

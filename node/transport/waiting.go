@@ -159,17 +159,6 @@ func (r *Registry) heardFrom(id pki.ID, onlyInbound bool) time.Time {
 	return lastRead(lists.Filter(r.peers[id], func(c *connection) bool { return c.inbound || !onlyInbound }))
 }
 
-// ReviewWhileStopping replaces [Pool.Review] from the end of the event loop until stopped is closed. No connection is held then,
-// so that a caller that does not return cannot delay the stop.
-func (p *Pool) ReviewWhileStopping(stopped <-chan struct{}) {
-	p.config.Registry.stopping.Store(true)
-	unknown := func(pki.ID, string) patience.Path { return patience.Path{} }
-	for {
-		p.Review(time.Now(), unknown)
-		select {
-		case <-time.After(time.Second):
-		case <-stopped:
-			return
-		}
-	}
-}
+// EndHolds makes all connections wait no longer than without a hold, so that a caller that does not return cannot delay
+// the node's stop.
+func (r *Registry) EndHolds() { r.stopping.Store(true) }

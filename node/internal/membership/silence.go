@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -171,6 +172,19 @@ func (s *Self) review(now time.Time, machine *gossip.Machine) {
 		machine.Await(now, id)
 	}
 	s.Loop.Commit()
+}
+
+// KeepReviewing makes the reviews go on until ctx ends. A node that stops needs it, because its event loop no longer has
+// timer turns, while the connections that it drains can still lose their paths.
+func (s *Self) KeepReviewing(ctx context.Context) {
+	for {
+		s.Loop.Offer(func(time.Time, *gossip.Machine) {}) // each turn ends with a review that is due
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // recentlyRemoved reports whether this node has lost its membership or a role within patience.Limit, which is how long
