@@ -52,13 +52,19 @@ func (e echoTunnel) relayedShare(session net.Conn) float64 {
 func (e echoTunnel) openDirect() net.Conn {
 	e.t.Helper()
 	session := e.openEcho(e.address)
+	e.awaitDirect(session)
+	return session
+}
+
+// awaitDirect uses a session until its bytes bypass the relay.
+func (e echoTunnel) awaitDirect(session net.Conn) {
+	e.t.Helper()
 	pollUntil(e.t, clitest.Timeout, func() error {
 		if share := e.relayedShare(session); share > 0.05 {
 			return fmt.Errorf("%.0f%% of the bytes are relayed:\n%s", 100*share, e.caller.run("why", e.edge.name))
 		}
 		return nil
 	})
-	return session
 }
 
 // awaitWhy waits until the caller's g2g why prints a text about the edge, ignoring the layout.
@@ -150,8 +156,8 @@ func TestDirectSessionEndsWithEviction(t *testing.T) {
 	t.Logf("the session ended %s after g2g evict began", time.Since(began).Round(time.Millisecond))
 }
 
-// When either host moves behind another NAT, both ends close the direct session, and a new session becomes direct again.
-func TestDirectSessionEndsWhenAHostMoves(t *testing.T) {
+// When either host moves behind another NAT, a direct session continues, and becomes direct again.
+func TestDirectSessionFollowsAHostThatMoves(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	for _, mode := range []string{"server", "client"} {
@@ -165,13 +171,12 @@ func TestDirectSessionEndsWhenAHostMoves(t *testing.T) {
 				router, began := n.addNAT(fmt.Sprint("192.168.", 3+i)), time.Now()
 				mover.host.sh("ip link delete eth0")
 				router.attach(mover.host)
-				awaitClosed(t, session)
-				n.edge.host.awaitNoSessions()
-				ended := time.Since(began)
-				session = e.openDirect()
-				t.Logf("the %s moved: both ends closed after %s, and a new session was direct after %s",
-					mover.name, ended.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
+				e.awaitDirect(session)
+				t.Logf("the %s moved: the session was direct again after %s", mover.name, time.Since(began).Round(time.Millisecond))
 			}
+
+			_ = session.Close()
+			n.edge.host.awaitNoSessions()
 		})
 	}
 }
