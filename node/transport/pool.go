@@ -194,6 +194,12 @@ func (p *Pool) move(id pki.ID, peer *pooled, addresses []string) {
 	if len(addresses) == 0 || unchanged {
 		return
 	}
+
+	isNew := func(address string) bool { return !slices.Contains(peer.listed, address) }
+	if slices.ContainsFunc(ownAddresses(addresses), isNew) {
+		p.config.Registry.Direct.Moved(id)
+	}
+
 	peer.listed = slices.Clone(addresses)
 	if kept := p.config.Registry.Direct.KeepPaths(id, peer.listed); !slices.Equal(kept, peer.addresses) {
 		peer.addresses = kept

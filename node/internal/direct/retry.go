@@ -80,8 +80,10 @@ func (m *Manager) recordStall(s *Session) bool {
 }
 
 // Suspect starts the backoff after a stall if s is direct, for a connection that detects its stalls by itself. It reports
-// whether that backoff is new. s may be nil.
-func (s *Session) Suspect() bool { return s.Direct() && s.manager.recordStall(s) }
+// whether that backoff is new. It does nothing if the peer has moved, which explains the silence. s may be nil.
+func (s *Session) Suspect() bool {
+	return s.Direct() && !s.peerMoved.Load() && s.manager.recordStall(s)
+}
 
 // Acquit undoes [Session.Suspect].
 func (s *Session) Acquit() { s.manager.retractStall(s) }
@@ -98,6 +100,10 @@ func (m *Manager) retractStall(s *Session) {
 func (m *Manager) Moved(peer pki.ID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	for _, s := range m.sessions[peer] {
+		s.peerMoved.Store(true)
+	}
+
 	now := time.Now()
 	for i, st := range m.stalls {
 		if st.peer == peer && st.until.After(now) {

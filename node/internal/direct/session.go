@@ -51,10 +51,11 @@ type Session struct {
 	heard   atomic.Int64 // the time from began to the latest read
 
 	// For detecting a stall.
-	traffic  atomic.Uint64 // bytes in both directions
-	asked    atomic.Int64  // the time from began to the first write since the latest read; 0 if there is none
-	answered atomic.Bool
-	watch    watch
+	traffic   atomic.Uint64 // bytes in both directions
+	asked     atomic.Int64  // the time from began to the first write since the latest read; 0 if there is none
+	answered  atomic.Bool
+	peerMoved atomic.Bool // since the session began
+	watch     watch
 
 	// Constant once the manager tracks the session.
 	peer     pki.ID

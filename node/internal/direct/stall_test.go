@@ -162,6 +162,24 @@ func TestStallBackoffEndsEarly(t *testing.T) {
 	})
 }
 
+// The silence of a peer that has moved starts no backoff, whether the caller learns of the move before or after it.
+func TestMoveIsNoStall(t *testing.T) {
+	for _, newsFirst := range []bool{true, false} {
+		m := newRefusing()
+		s := m.direct(t, false, true)
+		if newsFirst {
+			m.Moved(s.peer)
+			s.Suspect()
+		} else {
+			s.Suspect()
+			m.Moved(s.peer)
+		}
+		if state := m.negotiate(t); state != Trying {
+			t.Errorf("news first %t: got state %d, want Trying", newsFirst, state)
+		}
+	}
+}
+
 // A caller learns of the edge's backoff from the offer, and retries once when it ends.
 func TestCallerFollowsTheStallOfTheEdge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -8,9 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/chans"
 	"github.com/g2g-net/g2g/node/internal/direct"
-	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/outbound"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -32,9 +30,6 @@ func (r *Relays) obstacle() direct.State {
 // peer's paths change, it also tries the peer's own addresses.
 func (r *Relays) retryDirect(now time.Time, id pki.ID, peer *relayedPeer, paths []string) {
 	pool := r.Self.Member().Pool
-	if !slices.Equal(ownPaths(peer.paths), ownPaths(paths)) {
-		r.Direct.Moved(id)
-	}
 	due := !now.Before(peer.directAt) || !slices.Equal(peer.paths, paths)
 	if r.Direct.Retry(id, due) {
 		pool.Redial(id)
@@ -49,14 +44,6 @@ func (r *Relays) retryDirect(now time.Time, id pki.ID, peer *relayedPeer, paths 
 		ctx, cancel := context.WithTimeout(r.Life.Context(), directTimeout)
 		defer cancel()
 		pool.PreferDirect(ctx, id, paths)
-	})
-}
-
-// ownPaths returns the paths that do not lead through a relay.
-func ownPaths(paths []string) []string {
-	return lists.Filter(paths, func(path string) bool {
-		_, relayed := view.SplitPath(path)
-		return !relayed
 	})
 }
 
