@@ -228,7 +228,7 @@ func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(
 	return link
 }
 
-// A cuttable is a listener whose connections can fall silent for good.
+// A cuttable is a listener whose connections can fall silent permanently.
 type cuttable struct {
 	net.Listener
 	done <-chan struct{}

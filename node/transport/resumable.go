@@ -130,7 +130,7 @@ func (s *resumable) SetDeadline(time.Time) error      { return nil }
 func (s *resumable) SetReadDeadline(time.Time) error  { return nil }
 func (s *resumable) SetWriteDeadline(time.Time) error { return nil }
 
-// aborting is the raw connection of a resumable's entry, whose Close ends it for good.
+// aborting is the raw connection of a resumable's entry, whose Close ends it permanently.
 type aborting struct{ *resumable }
 
 func (a aborting) Close() error {

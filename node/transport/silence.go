@@ -69,7 +69,9 @@ func (p *Pool) Review(now time.Time, path func(id pki.ID, relay string) patience
 // sole say whether c is its owner's latest connection, and its only one. Only the newest gets new calls, so only that
 // one is redialed.
 func (p *Pool) review(now time.Time, c *connection, path func(pki.ID, string) patience.Path, newest, sole bool) (probe bool) {
-	id, socket, relay := c.claims.ID, c.onPath(), ""
+	id := c.claims.ID
+	socket := c.onPath()
+	relay := ""
 	if socket.relayed() {
 		relay = socket.via
 	}
