@@ -100,6 +100,23 @@ func (m *Machine) suspendLink(e *view.Entry) {
 	m.deactivate(e.ID)
 }
 
+// unresolvedLinks returns the suspended peers whose fate is still open: they have not answered, are not dead, and have
+// sent no heartbeat that shows them to be merely unreachable. They are still listed as running, so a verdict on the
+// active peers must include them. Otherwise, a failed call would turn that verdict into a success.
+func (m *Machine) unresolvedLinks() (ids []pki.ID) {
+	for _, e := range m.view.Entries() {
+		if !e.Unreachable || !liveness.Monitored(e) || liveness.OneWay(e) {
+			continue
+		}
+
+		state := m.peerStates[e.ID]
+		if state != nil && state.lost != 0 && !m.Active(e.ID) {
+			ids = append(ids, e.ID)
+		}
+	}
+	return ids
+}
+
 // resumeLink reactivates a suspended peer that responds again. If no slot is free, it notifies the peer that the link
 // is dropped. It does neither if the peer has restarted, because that peer knows nothing of the link.
 func (m *Machine) resumeLink(now time.Time, e *view.Entry) {

@@ -72,11 +72,13 @@ func contentOf(hash uint64, s *view.Summary) summary.Content {
 	return summary.Content{Hash: hash, Count: s.Count, Counted: true}
 }
 
-// overallDataSync returns the verdict on all active peers, including those that a snapshot does not list yet.
+// overallDataSync returns the verdict on all active peers, including those that a snapshot does not list yet, and those
+// that have just stopped responding.
 func (m *Machine) overallDataSync() summary.Sync {
 	if !m.cfg.Gives || m.mode() != pki.Server {
 		return summary.Off
 	}
+
 	verdicts := make([]summary.Sync, len(m.active.ids))
 	for i := range verdicts {
 		verdicts[i] = m.dataSync(m.linked(i))
@@ -86,5 +88,9 @@ func (m *Machine) overallDataSync() summary.Sync {
 			verdicts[i] = summary.Unknown
 		}
 	}
+	if len(m.unresolvedLinks()) > 0 {
+		verdicts = append(verdicts, summary.Unknown)
+	}
+
 	return summary.Overall(verdicts)
 }

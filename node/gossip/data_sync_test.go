@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -53,6 +54,61 @@ func TestOutdatedDataReportsProveNothing(t *testing.T) {
 		if got := observer.overallDataSync(); got != summary.Unknown {
 			t.Errorf("after a peer %s, the verdict is %s, want unknown", name, got)
 		}
+	}
+}
+
+// A peer that stops responding holds up the verdict until it answers, is dead, or turns out to be merely unreachable.
+func TestSuspendedPeerIsAwaited(t *testing.T) {
+	type cut func(from, to, observer, peer *testNode) bool
+	frozen := func(from, to, _, peer *testNode) bool { return from == peer || to == peer }
+	apart := func(from, to, observer, peer *testNode) bool {
+		return from == observer && to == peer || from == peer && to == observer
+	}
+	for name, c := range map[string]struct {
+		cut     cut
+		returns bool
+		state   view.State // of the peer, once the verdict is same
+	}{
+		"dies":           {cut: frozen, state: view.Dead},
+		"answers":        {cut: frozen, returns: true, state: view.Alive},
+		"is unreachable": {cut: apart, state: view.Alive},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nw, observer, other, peer := replicatingNetwork(t)
+			nw.partitioned = func(from, to *testNode) bool { return c.cut(from, to, observer, peer) }
+			observer.Hold(8)
+			other.Hold(8)
+			observer.takeDataReport(other.ID(), true, 8)
+
+			observer.step(func() { observer.unreached(nw.now, peer.ID()) })
+			if got := observer.overallDataSync(); got != summary.Unknown {
+				t.Fatalf("after the suspension, the verdict is %s, want unknown", got)
+			}
+
+			if c.returns {
+				nw.partitioned = func(_, _ *testNode) bool { return false }
+			}
+			nw.waitFor(time.Minute, func() string {
+				if got := observer.overallDataSync(); got != summary.Same {
+					return "the verdict is " + string(got)
+				}
+				return ""
+			})
+			if got := observer.stateOf(peer.ID()); got != c.state {
+				t.Errorf("the verdict became same while the peer was %s, want %s", got, c.state)
+			}
+		})
+	}
+}
+
+// A peer that has not confirmed the set of alive members still prevents convergence after its suspension.
+func TestSuspendedPeerPreventsConvergence(t *testing.T) {
+	nw, observer, _, peer := replicatingNetwork(t)
+	observer.view.Get(peer.ID()).AliveHash++
+	observer.step(func() { observer.unreached(nw.now, peer.ID()) })
+
+	if got, want := observer.Snapshot(nw.now).Disagree, []pki.ID{peer.ID()}; !slices.Equal(got, want) {
+		t.Errorf("the peers that disagree are %v, want %v", got, want)
 	}
 }
 

@@ -35,7 +35,7 @@ type Snapshot struct {
 	Active      []pki.ID            // the peers with which this node gossips directly
 	Observed    []string            // this node's IP addresses as seen by peers
 	Converged   bool                // Disagree is empty and the node is not isolated
-	Disagree    []pki.ID            // active peers that have not confirmed the set of alive members
+	Disagree    []pki.ID            // active or just suspended peers that have not confirmed the set of alive members
 	MemberFrom  int64               // when this node was admitted, in Unix seconds
 	MemberUntil int64               // when its membership expires, in Unix seconds; 0 for never
 	Evicted     string              // why this node lost its membership; empty if it has not
@@ -144,7 +144,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	}
 
 	alive := m.aliveHash()
-	s.Disagree = lists.Filter(m.active.ids, func(id pki.ID) bool {
+	s.Disagree = lists.Filter(slices.Concat(m.active.ids, m.unresolvedLinks()), func(id pki.ID) bool {
 		e := m.view.Get(id)
 		return e != nil && e.QuietPace() == 0 && (e.AliveHash != alive || e.HashAt.Before(m.aliveSet.at))
 	})

@@ -57,6 +57,9 @@ func whyNotReplicated(s StatusView, c syncCoverage) (cause, hint string) {
 		return "this node has no peer to replicate to", "add a server-mode member with g2g nominate"
 	case c.unknownCount() > 0:
 		return "", "peers report their hashes with gossip, so try a longer --timeout; run g2g why PEER to inspect one"
+	case c.same > 0 && len(c.unreachable) > 0:
+		return "a peer has stopped responding, and may lack the data",
+			"try a longer --timeout, which lets this node find out whether the peer is dead; run g2g why PEER to inspect it"
 	case c.same > 0:
 		return "a peer that does not replicate has not confirmed that since the last change", "try a longer --timeout"
 	case c.off > 0:
@@ -74,6 +77,10 @@ type syncCoverage struct {
 	inactive  map[string]int // by state
 	clients   int
 	partial   bool // the network has members that the node does not know
+
+	// The inactive peers that are unreachable but not dead. The node waits for those that have only just stopped responding,
+	// and does not report which ones they are.
+	unreachable []PeerView
 }
 
 func coverageOf(p Picture) syncCoverage {
@@ -83,6 +90,10 @@ func coverageOf(p Picture) syncCoverage {
 		case peer.Mode == ModeClient, peer.State == StateEvicted:
 		case !peer.Active:
 			c.inactive[peer.State]++
+			running := peer.State == StateAlive || peer.State == StateLate
+			if running && peer.Unreachable {
+				c.unreachable = append(c.unreachable, peer)
+			}
 		case peer.DataSync == SyncSame:
 			c.same++
 		case peer.DataSync == SyncOff:
@@ -129,7 +140,8 @@ func (c syncCoverage) String() string {
 	return text
 }
 
-// awaited describes the active peers that keep the condition from being met, starting with those that differ.
+// awaited describes the peers that keep the condition from being met, starting with those that differ. It names
+// unreachable peers only if no active peer explains the verdict.
 func (c syncCoverage) awaited() []string {
 	who := cli.Map(c.different, func(peer PeerView) string { return peer.Name + " differs" })
 	for _, peer := range c.unknown {
@@ -138,6 +150,10 @@ func (c syncCoverage) awaited() []string {
 		} else {
 			who = append(who, peer.Name+" is "+Describe(peer))
 		}
+	}
+
+	if len(who) == 0 {
+		who = cli.Map(c.unreachable, func(peer PeerView) string { return peer.Name + " is " + Describe(peer) })
 	}
 	return cli.NonNil(who)
 }

@@ -34,6 +34,7 @@ func TestReplicated(t *testing.T) {
 	different, unknown := activePeer("d", SyncDifferent), activePeer("e", SyncUnknown)
 	late := activePeer("f", SyncUnknown)
 	late.State = StateLate
+	frozen := &adminpb.Peer{Name: "g", Mode: ModeServer, State: StateAlive, Unreachable: true, DataSync: SyncUnknown}
 	client := &adminpb.Peer{Mode: ModeClient, State: StateAlive}
 	networkOf24 := slices.Concat(slices.Repeat([]*adminpb.Peer{same}, 8), slices.Repeat([]*adminpb.Peer{inactivePeer(StateAlive)}, 15))
 	withoutData := func(s *adminpb.Self) { s.DataHash, s.Signature = "", nil }
@@ -79,6 +80,16 @@ func TestReplicated(t *testing.T) {
 			name: "an active peer is not listed yet", snapshot: nodeWithData(SyncUnknown, same),
 			edit: func(s *adminpb.Self) { s.Active++ },
 			seen: "checked 1 of 2 other members: 1 same; not checked: 1 unknown", hint: "longer --timeout",
+		},
+		{
+			name: "a peer has stopped responding", snapshot: nodeWithData(SyncUnknown, same, frozen),
+			seen: "a peer has stopped responding, and may lack the data; checked 1 of 2 other members: 1 same; " +
+				"not checked: 1 alive but not active",
+			who: []string{"g is alive, unreachable"}, hint: "g2g why PEER",
+		},
+		{
+			name: "a peer is merely unreachable", snapshot: nodeWithData(SyncSame, same, frozen), met: true,
+			seen: "checked 1 of 2 other members: 1 same; not checked: 1 alive but not active",
 		},
 		{
 			name: "over capacity", snapshot: nodeWithData(SyncDifferent, different),
