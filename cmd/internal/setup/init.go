@@ -88,8 +88,11 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		founded, err := foundAt(c.Context(), dir, loaded, o, flags.Values())
+		founded, err := foundAt(c.Context(), a, dir, loaded, o, flags.Values())
 		if err = finishKeyOut(&founded, err); err != nil {
+			if cli.HasNetwork(err) {
+				warnOfUnappliedFlags(c.Context(), a, dir, flags.Values())
+			}
 			return foundFailure(err, dir)
 		}
 
@@ -98,7 +101,9 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if !o.DryRun && writesConfig {
 			finishConfig(c.Context(), a, dir, loaded)
 		}
-		hintUnsavedFlags(a, !writesConfig, flags.Values())
+		if !writesConfig {
+			warnOfUnappliedFlags(c.Context(), a, dir, flags.Values())
+		}
 		return reportFounded(a, founded, f.Value, loaded.Config)
 	}
 	return c
@@ -111,16 +116,10 @@ func warnOfFileSystem(a *cli.App, dir string) {
 	}
 }
 
-// hintUnsavedFlags points out that settings from flags are not saved if g2g.toml was kept.
-func hintUnsavedFlags(a *cli.App, kept bool, flags config.Values) {
-	if kept && len(flags) > 0 {
-		a.Hint("%s already exists and was not changed; add the settings from your flags to it, "+
-			"or the node will not use them", config.FileName)
-	}
-}
-
 // foundAt creates a network in dir. If a node is running there, that node creates it.
-func foundAt(ctx context.Context, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values) (api.FoundedView, error) {
+func foundAt(
+	ctx context.Context, a *cli.App, dir string, loaded config.Loaded, o local.FoundOptions, flags config.Values,
+) (api.FoundedView, error) {
 	if o.Force || o.DryRun {
 		return local.Found(dir, loaded.Config, o)
 	}
@@ -133,6 +132,7 @@ func foundAt(ctx context.Context, dir string, loaded config.Loaded, o local.Foun
 	}
 	defer node.Close()
 	if len(flags) > 0 {
+		warnOfUnappliedFlags(ctx, a, dir, flags)
 		return api.FoundedView{}, flagsWhileRunning(dir)
 	}
 	return node.Found(ctx, o.Network)

@@ -34,9 +34,10 @@ Each additional node on one machine needs its own --dir, --name and ports. With 
 --register :0, the node picks free ports and reuses them when it restarts.
 
 If the node is already a member of the token's network, the command succeeds without changing
-anything. It cannot restore a membership, so it fails if the node knows that it was evicted or that
-its membership has expired. A node learns of its eviction when peers reject it, so the command
-usually cannot detect the eviction of a stopped node.
+anything, and warns of flags that differ from the node's settings. It cannot restore a membership,
+so it fails if the node knows that it was evicted or that its membership has expired. A node learns
+of its eviction when peers reject it, so the command usually cannot detect the eviction of a stopped
+node.
 
 If the node belongs to a different network, the command fails unless you pass --leave-network. The
 node then archives the old network's founder key, if it has it. Tokens that the node issued stop
@@ -75,6 +76,7 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 		if o.dir, err = a.Dir(); err != nil {
 			return err
 		}
+		o.flags = flags.Values()
 
 		if c.Flags().Changed("founder-key") {
 			if *keyFile == "" || o.at == "" || len(args) > 0 || o.leaveNetwork {
@@ -86,6 +88,7 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 			}
 		} else if o.token, err = local.JoinToken(c.Context(), a, cli.FirstArg(args)); err != nil {
 			if done, ok := tokenGone(c.Context(), a, o, args, err); ok {
+				warnOfUnappliedFlags(c.Context(), a, o.dir, o.flags)
 				return reportJoined(a, done, o, f.Value)
 			}
 			return err
@@ -95,12 +98,12 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 
-		o.flags = flags.Values()
 		joined, err := join(c.Context(), a, o)
 		if err != nil {
 			return local.JoinFailure(err)
 		}
 
+		warnOfUnappliedFlags(c.Context(), a, o.dir, o.flags)
 		hintDialBack(c.Context(), a, joined, o)
 		return reportJoined(a, joined, o, f.Value)
 	}
@@ -230,6 +233,8 @@ func joinRunning(
 		}
 	}
 	if len(o.flags) > 0 {
+		progress.End()
+		warnOfUnappliedFlags(ctx, a, o.dir, o.flags)
 		return api.JoinedView{}, flagsWhileRunning(o.dir)
 	}
 	joined, err := watchJoin(ctx, a, progress, func() (api.JoinedView, error) { return joinWith(ctx, a, o, running.Join) })
@@ -276,7 +281,7 @@ func watchJoin(
 // flagsWhileRunning returns the error for configuration flags given while the node is running.
 func flagsWhileRunning(dir string) error {
 	return cli.WrongUsage("cannot apply configuration flags: the node in "+dir+" is already running",
-		"omit the configuration flags, or stop the node first")
+		"omit the configuration flags, and change the settings with g2g config set")
 }
 
 // joinWithTempNode starts a node, joins and stops the node. If a join with the founder key fails, it
@@ -326,12 +331,8 @@ func saveAndJoin(ctx context.Context, a *cli.App, r *local.Running, o joinOption
 		return api.JoinedView{}, err
 	}
 	joined, err := joinWith(ctx, a, o, r.Join)
-	switch {
-	case created && err != nil && !r.Info().Member:
+	if created && err != nil && !r.Info().Member {
 		err = errors.Join(err, os.Remove(filepath.Join(o.dir, config.FileName)))
-	case !created && err == nil && len(o.flags) > 0:
-		a.Hint("%s already exists and was not changed; your flags applied only to this join, "+
-			"so add them to the file with g2g config set to keep them", config.FileName)
 	}
 	return joined, err
 }
