@@ -154,6 +154,9 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 		return cli.IgnoreInterrupt(ctx, err)
 	}
 
+	// A new file would hide the loss of the old one.
+	savesName := !lost && isNewNode(o.dir)
+
 	reload := newReloader(a, o, log, loaded)
 	limitHeap()
 	reload.gc = tuneGC(loaded.Config)
@@ -194,13 +197,15 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	if awaitsTokenFile {
 		joinFailed = joinLater(ctx, a, r, o, loaded.Config)
 	}
-	return supervise(ctx, a, r, reload, hangups, joinFailed)
+	return supervise(ctx, a, r, reload, hangups, joinFailed, savesName)
 }
 
 // supervise announces that a running node is ready and handles SIGHUP, until the node stops or ctx is done. An
-// error on joinFailed, from a join that continues in the background, stops the node.
+// error on joinFailed, from a join that continues in the background, stops the node. With savesName, it saves the
+// node's name once the node is a member.
 func supervise(
 	ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal, joinFailed <-chan error,
+	savesName bool,
 ) error {
 	defer watchdog(a, r)()
 	if !r.Info().Member {
@@ -214,6 +219,11 @@ func supervise(
 		select {
 		case <-entered:
 			entered = nil
+			if savesName {
+				if err := saveName(ctx, reload.dir, r.Info().Name); err != nil {
+					reload.log.Warn("failed to save the node's name; to keep it, run g2g config set name", "error", cli.Reason(err))
+				}
+			}
 			if r.Node.AwaitRoles(ctx) == nil { // otherwise, the node is stopping
 				announceReady(a, r, reload.log)
 			}
