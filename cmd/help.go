@@ -58,7 +58,7 @@ func exitCodesText() string {
 const environmentMore = `
 g2g also reads these standard variables:
 
-  HOME                                        location of the default data directory
+  HOME                                        home directory, if not that of the user's account
   NO_COLOR, TERM                              whether to use color and update progress in place
   LC_ALL, LC_CTYPE, LANG                      whether the dashboard uses Unicode or ASCII
   NOTIFY_SOCKET, WATCHDOG_USEC, WATCHDOG_PID  systemd readiness and watchdog notifications`

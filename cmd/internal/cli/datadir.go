@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"os"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"unicode"
@@ -63,7 +64,7 @@ func ExpandHome(path string) (string, error) {
 	if !ok || namesUser {
 		return path, nil
 	}
-	home, err := os.UserHomeDir()
+	home, err := homeDir()
 	if err != nil {
 		return "", &Failure{
 			Why:  fmt.Errorf("cannot resolve path: %w", err),
@@ -71,6 +72,29 @@ func ExpandHome(path string) (string, error) {
 		}
 	}
 	return filepath.Join(home, rest), nil
+}
+
+// currentUser is a variable so that tests can replace it.
+var currentUser = user.Current
+
+// homeDir returns the home directory that the environment names. Some supervisors set none, so it falls back on that of
+// the user's account, unless that is a placeholder such as /nonexistent.
+func homeDir() (string, error) {
+	home, unset := os.UserHomeDir()
+	if unset == nil {
+		return home, nil
+	}
+
+	account, err := currentUser()
+	if err != nil {
+		return "", fmt.Errorf("%w, and the user has no account", unset)
+	}
+
+	info, err := os.Stat(account.HomeDir)
+	if err != nil || !info.IsDir() {
+		return "", fmt.Errorf("%w, and the account's home directory %q is not available", unset, account.HomeDir)
+	}
+	return account.HomeDir, nil
 }
 
 // suspiciousPath returns why a path was probably not meant literally, or "".

@@ -27,8 +27,13 @@ func (a *App) usesService() bool {
 	return a.DirFlag == "" && a.Getenv("G2G_DIR") == "" && installed && !hasOwnDir() && (os.Geteuid() == 0 || os.Geteuid() == owner)
 }
 
-// hasOwnDir reports whether the user's own data directory, ~/.g2g, exists.
+// hasOwnDir reports whether the user's own data directory, ~/.g2g, exists. Without HOME it reports false, so that a
+// script that has always reached the service's node that way does not switch to another node.
 func hasOwnDir() bool {
+	if _, err := os.UserHomeDir(); err != nil {
+		return false
+	}
+
 	dir, err := ExpandHome(ownDir)
 	if err == nil {
 		_, err = os.Lstat(dir)
