@@ -24,11 +24,12 @@ const maxTokenText = pki.MaxToken
 // TokenText returns the token that given specifies: "-" for standard input, @FILE, or the token
 // itself. If given is empty, it uses G2G_TOKEN, which can also be @FILE.
 func (a *App) TokenText(ctx context.Context, given string) (string, error) {
-	text, from, err := a.readToken(ctx, given)
+	saved, from, err := a.readToken(ctx, given)
 	if err != nil {
 		return "", err
 	}
-	text = cleanPasted(text)
+
+	text := cleanPasted(saved)
 	switch {
 	case text == "":
 		return "", WrongUsage("no token found in "+from, "run g2g nominate on an existing member to issue a token")
@@ -36,7 +37,12 @@ func (a *App) TokenText(ctx context.Context, given string) (string, error) {
 		return "", BadToken(fmt.Errorf("parse token: %s exceeds the maximum token size of %d bytes", from, maxTokenText))
 	case !utf8.ValidString(text):
 		return "", BadToken(fmt.Errorf("parse token: %s is not valid UTF-8 text", from))
-	case strings.ContainsAny(text, " \t\r\n"):
+	}
+
+	if err := checkWrapping(saved, text, from); err != nil {
+		return "", err
+	}
+	if strings.ContainsAny(text, " \t\r\n") {
 		return "", BadToken(fmt.Errorf("parse token: %s contains more than one word; expected only the token", from))
 	}
 	return text, nil
@@ -64,7 +70,7 @@ func cleanPasted(given string) string {
 
 // BadToken returns the failure for a token that cannot be parsed.
 func BadToken(why error) error {
-	return &Failure{Why: why, Hint: "run g2g nominate on an existing member to issue a new token", Code: ExitRefused}
+	return &Failure{Why: why, Hint: "copy the whole token again, or run g2g nominate on an existing member to issue a new token", Code: ExitRefused}
 }
 
 // readToken returns the text and a description of its source.
