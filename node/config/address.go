@@ -3,6 +3,7 @@ package config
 import (
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -15,6 +16,8 @@ const (
 	listenRule = "The host must be an IP address or a DNS name; omit it to listen on all interfaces. " +
 		"Put IPv6 addresses in brackets. Port 0 picks a free port"
 )
+
+var urlScheme = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+]*://`)
 
 // checkListen returns why text is not a valid listen address, or "" if it is one.
 func checkListen(text string) string {
@@ -59,6 +62,10 @@ func checkAddress(text string) string {
 // splitAddress splits an address into host and port. The port must be decimal, without a sign or
 // leading zeros, so that addresses can be compared as strings.
 func splitAddress(text string) (host string, port int, reason string) {
+	if scheme := urlScheme.FindString(text); scheme != "" {
+		return "", 0, "an address has no scheme, so remove " + quoted(scheme)
+	}
+
 	host, digits, err := net.SplitHostPort(text)
 	if err != nil {
 		return "", 0, "not in host:port format"

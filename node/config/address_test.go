@@ -44,7 +44,7 @@ func TestCheckAddress(t *testing.T) {
 		{"", noHostPort, noHostPort},
 		{"7401", noHostPort, noHostPort},
 		{"host", noHostPort, noHostPort},
-		{"http://host:1", noHostPort, noHostPort},
+		{"http://host:1", `an address has no scheme, so remove "http://"`, `an address has no scheme, so remove "http://"`},
 		{"host:", badPort, badPort},
 		{"host:65536", badPort, badPort},
 		{"host:-1", badPort, badPort},

@@ -105,7 +105,7 @@ func (e Edit) editSetting(data []byte, file string) ([]byte, error) {
 	o := outlineOf(data)
 	table, _ := splitPath(e.key.Path)
 	if s, inline := o.find(func(s statement) bool { return !s.header && s.path() == table }); inline {
-		return nil, fmt.Errorf("%s:%d: %s is not a [%s] table; change it with an editor",
+		return nil, fmt.Errorf("%s:%d: %s is not a [%s] table, and commands cannot edit an inline one; change it with an editor",
 			file, lineAt(data, s.start), table, table)
 	}
 	found := slices.DeleteFunc(slices.Clone(o), func(s statement) bool { return s.header || idOf(s.path()) != e.key.id() })

@@ -122,7 +122,7 @@ func TestHandlerErrors(t *testing.T) {
 		"event = ['dead']":                                                             "f:1:3: on: missing key \"run\"; expected [[on]] tables, each with event and run",
 		"event = 'dead'\nrun = ['/a']":                                                 `f:2:1: on.event: found a string; expected a list of strings such as ["..."]`,
 		"event = ['dead']\nrun = ['/a']\ntimeout = 5":                                  "f:4:1: on.timeout: found an integer; expected a string",
-		"event = ['dead']\nrun = ['/a']\ntimeout = 'x'":                                `f:1:3: on.timeout = "x": invalid duration; expected a value such as "30s"`,
+		"event = ['dead']\nrun = ['/a']\ntimeout = 'x'":                                `f:4:1: on.timeout = "x": invalid duration; expected a value such as "30s"`,
 		"event = ['dead']\nrun = ['/a']\nshell = 'x'":                                  `f:4:1: unknown key "on.shell"`,
 		"event = []\nrun = ['/a']":                                                     "the event list is empty",
 		"event = ['handler']\nrun = ['/a']":                                            `unknown event "handler"`,

@@ -230,7 +230,7 @@ func TestSampleFilesReportEveryError(t *testing.T) {
 	for file, want := range map[string][]string{
 		"config-bom.toml":        nil,
 		"config-many.toml":       {`:1:1: unknown key "nam"`, `:3:1: gossip.interval = "90"`, `:4: gossip.listen = "x"`, `:6: log.level = "loud"`},
-		"config-route-line.toml": {`:8: route[1] = "p.B=http://x:2"`},
+		"config-route-line.toml": {`:10: route[1] = "p.B=http://x:2"`},
 	} {
 		_, err := LoadFile("testdata/" + file)
 		var got []string

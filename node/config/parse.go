@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -71,9 +72,26 @@ func syntaxError(data []byte, file string, err error) error {
 	}
 	line, column := at.Position()
 	if lines := bytes.Split(data, []byte("\n")); line <= len(lines) && column <= len(lines[line-1]) {
-		text = nameCharacter(text, lines[line-1][column-1:])
+		before := bytes.Join(lines[:line-1], []byte("\n"))
+		text = explainSyntax(text, before, lines[line-1], column)
 	}
 	return fmt.Errorf("%s:%d:%d: %s", file, line, column, printable(text))
+}
+
+// explainSyntax improves a message of the TOML parser about a column of a line. The argument before holds the lines
+// above it.
+func explainSyntax(message string, before, line []byte, column int) string {
+	rest := line[column-1:]
+	named := nameCharacter(message, rest)
+	if cause := characterCause(rest); cause != "" {
+		return named + "; " + cause
+	}
+
+	// A non-ASCII character may look like a valid one, so its name must stay.
+	if named != message {
+		return named
+	}
+	return cmp.Or(lineCause(before, string(line)), message)
 }
 
 // printable quotes a message of the TOML parser, which repeats keys as they are, if it is too long
@@ -209,6 +227,8 @@ func (w *walk) refuse(node *unstable.Node, path, found string) {
 // kind describes the TOML type that k requires.
 func (k Key) kind() string {
 	switch k.Type {
+	case Address:
+		return `a string such as "127.0.0.1:7401"`
 	case Addresses:
 		return `a list of strings such as ["192.0.2.1:7401"]`
 	case Passages, Handlers:

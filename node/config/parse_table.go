@@ -14,7 +14,8 @@ import (
 type entry struct {
 	key          Key
 	line, column int
-	values       map[string][]string // by key
+	values       map[string][]string       // by key
+	positions    map[string]unstable.Range // of each key
 	wrong        bool
 }
 
@@ -37,7 +38,7 @@ func (k Key) tableKeys() []string {
 // begin opens an entry at the position of node.
 func (w *walk) begin(k Key, node *unstable.Node) {
 	line, column := w.position(node)
-	w.open = &entry{key: k, line: line, column: column, values: map[string][]string{}}
+	w.open = &entry{key: k, line: line, column: column, values: map[string][]string{}, positions: map[string]unstable.Range{}}
 }
 
 // entryKey reads one key of the open entry.
@@ -52,15 +53,7 @@ func (w *walk) entryKey(node *unstable.Node) {
 		return
 	}
 
-	// stringsOf takes the expected type from a Key. Tags stands for any list of strings.
-	valueType, expected := Key{Type: Text}, "a string"
-	if slices.Contains(listKeys, name) {
-		valueType, expected = Key{Type: Tags, most: 1}, `a list of strings such as ["..."]`
-	}
-	if slices.Contains(switchKeys, name) {
-		valueType, expected = Key{Type: Switch}, "true or false, without quotes"
-	}
-
+	valueType, expected := tableKeyType(name)
 	texts, _, typed := w.stringsOf(valueType, value)
 	if !typed {
 		w.fail(node, fmt.Sprintf("%s: found %s; expected %s", path, kindName(value.Kind), expected))
@@ -68,6 +61,23 @@ func (w *walk) entryKey(node *unstable.Node) {
 		return
 	}
 	e.values[name] = texts
+
+	key := node.Key()
+	key.Next()
+	e.positions[name] = key.Node().Raw
+}
+
+// tableKeyType returns a Key with the type of a key within a table, and a description of that type.
+func tableKeyType(name string) (valueType Key, expected string) {
+	switch {
+	case slices.Contains(listKeys, name):
+		return Key{Type: Tags, most: 1}, `a list of strings such as ["..."]` // Tags stands for any list of strings
+	case slices.Contains(switchKeys, name):
+		return Key{Type: Switch}, "true or false, without quotes"
+	case name == "backend", name == "listen":
+		return Key{Type: Text}, `a string such as "127.0.0.1:9000"`
+	}
+	return Key{Type: Text}, "a string"
 }
 
 // end closes the open entry, if any.
@@ -83,13 +93,23 @@ func (w *walk) end() {
 			return
 		}
 	}
+
+	// An invalid table is reported at the key that is wrong, rather than at its header.
+	line, column := e.line, e.column
+	if position, ok := e.positions[e.invalidKey()]; ok {
+		start := w.parser.Shape(position).Start
+		line, column = start.Line, start.Column
+	}
+
 	text, err := e.text()
 	if err != nil {
-		w.failAt(e.line, e.column, err.Error())
+		w.failAt(line, column, err.Error())
 		return
 	}
+
 	l := w.list(e.key, e.line)
-	l.texts, l.entries = append(l.texts, text), append(l.entries, w.origin(e.line))
+	l.texts = append(l.texts, text)
+	l.entries = append(l.entries, w.origin(line))
 }
 
 // text returns the entry in environment variable syntax.

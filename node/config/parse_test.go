@@ -98,7 +98,7 @@ func TestParseErrors(t *testing.T) {
 		{"unknown", "zzz = 1", `f:1:1: unknown key "zzz"`},
 		{"unknown in table", "[gossip]\n  zzz = 1", `f:2:3: unknown key "gossip.zzz"`},
 		{"unknown table", "# head\n\n[zzz]\nname = 1\nlisten = 2\n[gossip]\nlisten = 3", `f:3:2: unknown key "zzz"` + "\n" +
-			`f:7:1: gossip.listen: found an integer; expected a string`},
+			`f:7:1: gossip.listen: found an integer; expected a string such as "127.0.0.1:7401"`},
 		{"unknown list of tables", "[[zzz]]\na = 1", `f:1:3: unknown key "zzz"`},
 		{"unknown deep table", "[gossip.zzz]\na = 1", `f:1:2: unknown key "gossip.zzz"`},
 		{"unknown inline", "gossip = { zzz = 1 }", `f:1:12: unknown key "gossip.zzz"`},
@@ -118,7 +118,7 @@ func TestParseErrors(t *testing.T) {
 		{"list", "name = ['a']", "f:1:1: name: found a list; expected a string"},
 		{"inline table", "name = {a = 1}", "f:1:1: name: found a table; expected a string"},
 		{"dotted below a key", "name.a = 1", "f:1:1: name: found a table; expected a string"},
-		{"table below a key", "[gossip.listen.a]", "f:1:2: gossip.listen: found a table; expected a string"},
+		{"table below a key", "[gossip.listen.a]", `f:1:2: gossip.listen: found a table; expected a string such as "127.0.0.1:7401"`},
 		{"table as key", "[name]\na = 1", "f:1:2: name: found a table; expected a string"},
 		{"list of tables as key", "[[services]]\na = 1", `f:1:3: services: found a list of tables; expected a list of strings such as ["192.0.2.1:7401"]`},
 		{"key as table", "gossip = 5", "f:1:1: gossip: found an integer; expected a table"},

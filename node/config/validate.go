@@ -62,8 +62,8 @@ func (k Key) violations(c Config) []violation {
 	if k.isList() && len(texts) > k.most {
 		what := "addresses"
 		switch {
-		case k.isTables():
-			what = "tables"
+		case k.isTables(): // the rule for every key would bury the reason
+			return []violation{{path: k.Path, entry: k.most, text: fmt.Sprintf("%s: too many tables (%d); the limit is %d", k.Path, len(texts), k.most)}}
 		case k.Type == Tags:
 			what = "tags"
 		case k.Type == Members:
@@ -75,6 +75,9 @@ func (k Key) violations(c Config) []violation {
 	var violations []violation
 	for i, text := range texts {
 		reason := k.check(text)
+		if reason != "" && variableReference.MatchString(text) {
+			reason += " (g2g does not expand variables)"
+		}
 		if reason == "" && slices.Contains(texts[:i], text) {
 			reason = "duplicate entry"
 		}
@@ -84,6 +87,9 @@ func (k Key) violations(c Config) []violation {
 	}
 	return violations
 }
+
+// variableReference matches what a shell or a template would have replaced.
+var variableReference = regexp.MustCompile(`\$[{(A-Z]`)
 
 // violation returns the violation for the invalid value text. If k is a list, entry is the index of that value.
 func (k Key) violation(entry int, text, reason string) violation {
@@ -96,7 +102,10 @@ func (k Key) violation(entry int, text, reason string) violation {
 	}
 
 	brief := quoted(k.show(text)) + ": " + reason
-	v := violation{path: k.Path, entry: entry, text: fmt.Sprintf("%s = %s; valid values: %s", name, brief, k.Rule)}
+	v := violation{path: k.Path, entry: entry, text: name + " = " + brief}
+	if !k.isTables() { // the rule for every key would bury the reason
+		v.text += "; valid values: " + k.Rule
+	}
 	if k.isList() {
 		v.brief = brief
 	}
