@@ -20,7 +20,7 @@ type matrix struct {
 
 // read passes the rows of m to yield, as Read does.
 func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
-	p := &reader{layout: layout{width: m.width}, yield: yield}
+	p := &reader{layout: layout{width: m.width}, yield: yield, skipsIncomplete: o.SkipIncomplete}
 	p.Format, p.Dimension = m.format, o.Dimension
 	if err := m.selectColumns(&p.layout, o); err != nil {
 		return p.Report, err
@@ -42,11 +42,7 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 			}
 		}
 
-		sample, bad := narrow(row, p.columns)
-		if bad != nil {
-			bad.Line, bad.Binary = rowNumber, true
-		}
-		if err := p.accept(sample, bad); err != nil {
+		if err := p.binaryRow(row, rowNumber); err != nil {
 			return p.Report, err
 		}
 	}
@@ -55,7 +51,24 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 		p.warnOfKeys(firstValues)
 	}
 	p.Warnings = p.warnings
-	return p.Report, nil
+
+	err := p.reportSkipped()
+	return p.Report, err
+}
+
+// binaryRow processes the row of a matrix with the given number. It returns only errors from yield.
+func (p *reader) binaryRow(row []float64, number int) error {
+	sample, bad := narrow(row, p.columns)
+	if bad == nil {
+		return p.accept(sample, nil)
+	}
+
+	bad.Line = number
+	bad.Binary = true
+	if isIncompleteRow(row, p.columns) {
+		return p.acceptIncomplete(bad)
+	}
+	return p.accept(nil, bad)
 }
 
 // selectColumns sets l.columns from the options. It refuses the options that apply only to text, and a

@@ -34,7 +34,8 @@ for the other way.
 Samples that the node already has are skipped and counted as duplicates.
 
 Loading is atomic. If any value is invalid, or the input is truncated or is not data, the command
-loads nothing, reports the problem and exits with status 1.
+loads nothing, reports the problem and exits with status 1. With --skip-incomplete, it skips
+and counts the rows that lack a value, but fails if no row remains.
 
 With --replace, the command also deletes any sample that was loaded on this node earlier and is not
 in FILE. These deletions replicate to peers too. If the dimension changes, the command warns, and on
@@ -63,12 +64,14 @@ type loadResultView struct {
 	Columns     []columnView `json:"columns"`
 	FirstSample []float32    `json:"first_sample"`
 	Warnings    []string     `json:"warnings"`
+	Incomplete  int          `json:"incomplete"` // rows that --skip-incomplete has skipped
 }
 
 // describeInput adds what the node cannot know about the input of a load.
 func (v *loadResultView) describeInput(report dataset.Report) {
 	v.Header = report.Header
 	v.Labels = report.Labels
+	v.Incomplete = report.Incomplete
 	v.Faults = []string{}
 	v.LeftOut = cli.NonNil(report.LeftOut)
 }
@@ -104,6 +107,7 @@ func dataLoadCommand(a *cli.App) *cobra.Command {
 		"decimal separator, point or comma; the other one then separates thousands (default: auto-detect)")
 	c.Flags().StringVar(&o.Columns, "columns", "",
 		"columns to load, in order, as 1-based numbers, ranges or names (for example, 2-4,x)")
+	c.Flags().BoolVar(&o.SkipIncomplete, "skip-incomplete", false, "skip rows with a missing value, such as an empty cell, NA or NaN")
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -212,7 +216,7 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	}
 	report, first, varied, err := readSamples(ctx, a, input, o.Options, load)
 	if err != nil || report.Bad > 0 {
-		return errors.Join(readFailure(err, report, o.Dimension), load.Abort())
+		return errors.Join(readFailure(err, report, o.Options), load.Abort())
 	}
 
 	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
@@ -458,8 +462,8 @@ func abbreviate(items []string) string {
 	return strings.Join(items, ", ")
 }
 
-// readFailure explains why the input was rejected. dimension is what the stored samples require, or 0.
-func readFailure(err error, r dataset.Report, dimension int) error {
+// readFailure explains why the input was rejected.
+func readFailure(err error, r dataset.Report, o dataset.Options) error {
 	if refusal, ok := errors.AsType[*dataset.Refusal](err); ok {
 		return &cli.Failure{Why: fmt.Errorf("nothing was loaded: %w", err), Hint: refusal.Hint, Code: cli.ExitFailed}
 	}
@@ -481,9 +485,18 @@ func readFailure(err error, r dataset.Report, dimension int) error {
 	}
 
 	hint := "fix these " + unit + "s and load the file again"
-	if dimension > 0 {
-		hint += fmt.Sprintf("; the existing samples have %d values each", dimension)
+	skippable := cli.Count(r.Incomplete, "incomplete row")
+	switch {
+	case o.SkipIncomplete, r.Incomplete == 0:
+	case r.Incomplete == r.Bad:
+		hint += "; to load the file without its " + skippable + ", add --skip-incomplete"
+	default:
+		hint += "; --skip-incomplete would skip only the " + skippable
 	}
+	if o.Dimension > 0 {
+		hint += fmt.Sprintf("; the existing samples have %d values each", o.Dimension)
+	}
+
 	return &cli.Failure{
 		Why:  fmt.Errorf("%s; nothing was loaded%s", cli.Count(r.Bad, "invalid "+unit), lines.String()),
 		Hint: hint,
