@@ -35,6 +35,7 @@ type RouteView struct {
 	MostlyErrors  bool     `json:"mostly_errors"`     // over half of at least ten recent calls ended with an error
 
 	rule *adminpb.ProxyRule // nil if the node is too old to report its routes
+	pid  uint32             // of the node
 }
 
 // Words that tables show in place of a health. JSON output keeps the health.
@@ -57,7 +58,12 @@ func conditionOf(state string, drain, mostlyErrors bool) string {
 }
 
 // BackendAdvice returns what to do about the route's Error.
-func (r RouteView) BackendAdvice() string { return health.BackendAdvice(r.rule) }
+func (r RouteView) BackendAdvice() string {
+	if hidden, ok := r.HiddenBackend(); ok {
+		return hidden.BackendAdvice()
+	}
+	return health.BackendAdvice(r.rule)
+}
 
 // Down reports whether the route's backend is known to be down.
 func (r RouteView) Down() bool { return health.Down(r.rule) }
@@ -123,7 +129,7 @@ func routesOf(s *adminpb.Self) (routes []RouteView) {
 			Service: r.GetService(), Protocol: r.GetProtocol(), Backend: r.GetAddress(), Allow: cli.NonNil(r.GetAllow()),
 			ProxyProtocol: r.GetProxyProtocol(), Health: r.GetHealth(), Error: r.GetError(), Running: r.GetRunning(), Balance: r.GetBalance(),
 			Denied: r.GetDenied(), Drain: r.GetDrain(), MostlyErrors: r.GetMostlyErrors(), MemberAddress: r.GetMemberAddress(),
-			HoldMS: r.GetHoldMs(), rule: r,
+			HoldMS: r.GetHoldMs(), rule: r, pid: s.GetPid(),
 		}
 		for _, stats := range s.GetServiceStats() {
 			if route.Drain && stats.GetService() == route.Service && stats.GetSide() == SideServer {

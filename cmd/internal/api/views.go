@@ -266,6 +266,7 @@ func PictureOf(s *adminpb.Snapshot) Picture {
 	findings := health.Of(s)
 	p.Self.Status.Ready = health.Blocking(findings) == nil
 	p.Self.Status.Findings = viewsOf(findings, findingOf)
+	p.explainHiddenBackend()
 	p.Self.Diagnosed = s.GetSelf().GetDiagnosed()
 	p.Staleness = stalenessOf(s)
 	p.ProvisionalGroups = health.ProvisionalGroups(s)

@@ -92,6 +92,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	d.viewSize(running, p)
 	if configValid {
 		d.proxy(ctx, node, c.Config, p)
+		d.sandbox(c.Config, p)
 	}
 	d.events(ctx, node, member)
 }

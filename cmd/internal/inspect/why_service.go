@@ -71,6 +71,10 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		if p.Self.Status.Isolated {
 			blameIsolation(f)
 		}
+		if hidden, ok := p.HiddenSocket(f.Listen); ok {
+			why := fmt.Sprintf("other programs cannot see the socket of the forward for %s: %s", f.Service, hidden)
+			failures = append(failures, unhealthy(why, hidden.ForwardAdvice()))
+		}
 		byWildcard := standsForWildcard(f, configured.Self.Forwards)
 
 		check, failed := f.Failure()
@@ -136,9 +140,13 @@ func routeFields(routes []api.RouteView) (fields []cli.Field, failures []error) 
 			fields = append(fields, cli.Field{Label: "  draining", Value: "refuses new calls; " + left + " left"},
 				cli.Field{Label: "  undo", Value: "g2g route drain " + r.Service + " --undo"})
 		}
-		if r.NotGRPC() {
+
+		switch _, hidden := r.HiddenBackend(); {
+		case hidden:
+			failures = append(failures, unhealthy("the node cannot see the socket of the backend of "+r.Service, r.BackendAdvice()))
+		case r.NotGRPC():
 			failures = append(failures, unhealthy("the backend of "+r.Service+" fails its test", r.BackendAdvice()))
-		} else if r.Error != "" {
+		case r.Error != "":
 			failures = append(failures, unhealthy("the backend of "+r.Service+" is down", r.BackendAdvice()))
 		}
 	}

@@ -109,6 +109,11 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 	})
 
 	for _, f := range forwards {
+		if hidden, ok := p.HiddenSocket(f.Listen); ok {
+			a.Warn("other programs cannot see the socket of the forward for %s: %s", f.Service, hidden)
+			a.Hint("%s", hidden.ForwardAdvice())
+		}
+
 		if c, failed := f.Failure(); failed {
 			a.Warn("the forward for %s does not work yet: %s", f.Service, c)
 			a.Hint("%s", c.Advice)

@@ -115,7 +115,7 @@ func reportRoutes(ctx context.Context, a *cli.App, node *api.Client, added []con
 
 // warnOfBackend reports the Error of a route, and what to do about it.
 func warnOfBackend(a *cli.App, r api.RouteView) {
-	if r.NotGRPC() {
+	if _, hidden := r.HiddenBackend(); hidden || r.NotGRPC() {
 		a.Warn("%s gets no calls: %s", r.Service, r.Error)
 	} else {
 		a.Warn("%s gets no calls until its backend is up: %s", r.Service, r.Error)
