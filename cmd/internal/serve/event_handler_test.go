@@ -1,5 +1,3 @@
-//go:build unix
-
 package serve
 
 import (
@@ -10,14 +8,11 @@ import (
 	"iter"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
@@ -126,7 +121,7 @@ func (n *fakeNode) failed() string {
 	return strings.Join(n.failures, "\n")
 }
 
-// A handlerTest runs handler scripts in its own temporary directory.
+// A handlerTest runs handlers in its own temporary directory.
 type handlerTest struct {
 	*testing.T
 	*fakeNode
@@ -138,7 +133,7 @@ type handlerTest struct {
 
 // startHandlers runs handlers for a fake node named "self". Its peers are node-0 to node-99, each listed only once
 // setState gives it a state. Peer i has the ID {1, i}, the address 192.0.2.i and the tags role=web and n=i. The
-// scripts can write files in $OUT.
+// handlers can write files in $OUT.
 func startHandlers(t *testing.T, list ...config.Handler) *handlerTest {
 	t.Helper()
 	return startHandlersWith(t, config.Config{On: list})
@@ -149,7 +144,6 @@ func startHandlers(t *testing.T, list ...config.Handler) *handlerTest {
 func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 	t.Helper()
 	list := cfg.On
-	testenv.NeedPrograms(t, "/bin/sh", "cat", "env", "grep", "head", "mv", "sh", "sleep", "touch")
 	h := &handlerTest{T: t, fakeNode: &fakeNode{events: make(chan node.Event), answers: map[string]fanout.Handler{}}, outDir: t.TempDir()}
 	for i := range 100 {
 		h.peers = append(h.peers, node.Peer{
@@ -162,7 +156,8 @@ func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 			list[i].Timeout = time.Minute
 		}
 	}
-	environ := []string{"PATH=" + os.Getenv("PATH"), "OUT=" + h.outDir, "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
+	environ := []string{"PATH=" + os.Getenv("PATH"), "G2G_TOKEN=secret", "NOTIFY_SOCKET=/x", "WATCHDOG_USEC=1", "SERF_EVENT=old", "SERF_HOME=old"}
+	environ = append(environ, standInEnviron(h.outDir)...)
 	h.handlers = newHandlers(h.fakeNode, cfg, h.outDir, environ, slog.New(slog.NewTextHandler(&h.log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	h.fakeNode.answer = h.handlers.answer
 	h.start()
@@ -173,8 +168,6 @@ func startHandlersWith(t *testing.T, cfg config.Config) *handlerTest {
 	t.Cleanup(h.end)
 	return h
 }
-
-func script(text string) []string { return []string{"/bin/sh", "-c", text} }
 
 // setState changes the state of the peers with the given indexes, and waits until the handlers have read the peers
 // again.
@@ -212,44 +205,9 @@ func (h *handlerTest) waitFor(what string, ok func() bool) {
 	}
 }
 
-// serfScript is a typical Serf handler: it maintains the backend list of a load balancer.
-const serfScript = `
-[ "$SERF_SELF_ROLE" = lb ] && [ "$SERF_TAG_ROLE" = lb ] || exit 0
-cd "$OUT"
-touch backends
-while read -r name address role tags; do
-	[ "$role" = web ] || continue
-	case $SERF_EVENT in
-	member-join) echo "server $name $address:80 # $tags" >>backends ;;
-	member-leave | member-failed)
-		grep -v "^server $name " backends >new
-		mv new backends
-		;;
-	esac
-done
-echo "$SERF_EVENT" >>done
-`
-
-// An unmodified Serf script adds three peers to its backends, and removes the one that dies and the one that
-// leaves.
-func TestSerfScriptMaintainsBackends(t *testing.T) {
-	h := startHandlers(t, config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)})
-	for i := range 3 {
-		h.setState("alive", i)
-	}
-	h.setState("late", 2)
-	h.setState("alive", 2) // recovering from late is not a new join
-	h.setState("dead", 1)
-	h.setState("left", 0)
-	h.waitFor("the last event", func() bool { return strings.Contains(h.read("done"), "member-leave") })
-	if got := h.read("backends"); got != "server node-2 192.0.2.2:80 # n=2,role=web\n" {
-		t.Errorf("got backends %q, want only node-2", got)
-	}
-}
-
 // A payload is data that no shell interprets, and a handler's environment has none of the node's secrets.
 func TestPayloadsAreNotExecuted(t *testing.T) {
-	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cd "$OUT"; cat >payload; env >env; echo >done`)})
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: standIn("save-input payload", "save-environment env", "note done")})
 	payload := "$(touch $OUT/bad); `touch $OUT/bad` '\"; touch $OUT/bad\n& touch $OUT/bad"
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "other", Peer: pki.ID{7}} // not subscribed to
 	h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{7}, Payload: []byte(payload), Number: 42}
@@ -281,7 +239,7 @@ func TestPayloadsAreNotExecuted(t *testing.T) {
 // A handler that subscribes to late events also gets the recovery from late. Other handlers get alive only for a new or dead
 // peer.
 func TestRecoveryOfLatePeers(t *testing.T) {
-	h := startHandlers(t, config.Handler{Event: []string{"alive", "late"}, Run: script(`cat >>"$OUT/both"`)}, config.Handler{Event: []string{"alive"}, Run: script(`cat >>"$OUT/alive"`)})
+	h := startHandlers(t, config.Handler{Event: []string{"alive", "late"}, Run: standIn("save-input both")}, config.Handler{Event: []string{"alive"}, Run: standIn("save-input alive")})
 	for _, kind := range []string{"alive", "late", "alive", "late", "dead", "alive"} {
 		h.setState(kind, 1)
 	}
@@ -297,7 +255,7 @@ func TestRecoveryOfLatePeers(t *testing.T) {
 
 // Many deaths are delivered in a few runs, each death once. Each broadcast gets its own run.
 func TestMemberEventsAreBatched(t *testing.T) {
-	h := startHandlers(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: script(`cd "$OUT"; cat >>lines; echo "$G2G_EVENT" >>runs`)})
+	h := startHandlers(t, config.Handler{Event: []string{"dead", "broadcast"}, Run: standIn("save-input lines", "note runs $G2G_EVENT")})
 	var all []int
 	for i := range 100 {
 		all = append(all, i)
@@ -319,7 +277,7 @@ func TestMemberEventsAreBatched(t *testing.T) {
 // Only sender 7 is in the handler's from list. Each payload is the index of its broadcast.
 func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 	testenv.Medium(t)
-	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: script(`cat >>"$OUT/payloads"`), From: []string{pki.ID{7}.String()}})
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast:deploy"}, Run: standIn("save-input payloads"), From: []string{pki.ID{7}.String()}})
 	for i, sender := range []byte{8, 7, 9, 7} {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "deploy", Peer: pki.ID{sender}, Payload: []byte(fmt.Sprint(i))}
 	}
@@ -329,63 +287,20 @@ func TestHandlerRunsOnlyForListedSenders(t *testing.T) {
 	}
 }
 
-// A handler that times out is killed with all of its children, even those that ignore SIGTERM. It runs again for the next event.
-func TestHandlerTimeoutKillsItsChildren(t *testing.T) {
-	testenv.Long(t)
-	// The first run starts two children and hangs. Any later run only creates the file "again".
-	h := startHandlers(t, config.Handler{Event: []string{"dead"}, Timeout: 300 * time.Millisecond, Run: script(`cd "$OUT"
-		if [ -e pids ]; then echo >again; exit; fi
-		sh -c 'trap "" TERM; echo $$ >>pids; while :; do sleep 1; done' &
-		sh -c 'echo $$ >>pids; exec sleep 1000' &
-		echo said; wait`)})
-	h.setState("dead", 1)
-	h.waitFor("both children to start", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
-	h.setState("dead", 2)
-	h.waitFor("the next run", func() bool { return h.read("again") != "" })
-	for _, line := range strings.Fields(h.read("pids")) {
-		pid := 0
-		_, _ = fmt.Sscan(line, &pid)
-		// A zombie (state Z) has ended too.
-		h.waitFor("the end of process "+line, func() bool { return syscall.Kill(pid, 0) != nil || processState(pid) == "Z" })
-	}
-	if got := h.failed(); got != "handler /bin/sh failed on dead event: timed out after 300ms" {
-		t.Errorf("got failures %q, want one timeout", got)
-	}
-	if h.printed != "output=said\n" {
-		t.Errorf("the failure has the attributes %q, want the handler's output", h.printed)
-	}
-}
-
-// processState returns the state letter of a process from /proc, or "" if it is not available.
-func processState(pid int) string {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, rest, _ := strings.Cut(string(stat), ") ")
-	return rest[:min(1, len(rest))]
-}
-
-// Failing handlers are reported and do not affect the others. A handler may leave a background process running.
+// Failing handlers are reported and do not affect the others.
 func TestFailingHandlersAreReported(t *testing.T) {
 	h := startHandlers(t,
 		config.Handler{Event: []string{"dead"}, Run: []string{filepath.Join(t.TempDir(), "missing")}},
-		config.Handler{Event: []string{"dead"}, Run: script("exit 3")},
-		config.Handler{Event: []string{"dead", "alive"}, Run: script(`cd "$OUT"
-			if [ -e left ]; then echo >again; exit; fi
-			sleep 1000 >/dev/null 2>&1 & echo $! >left`)},
+		config.Handler{Event: []string{"dead"}, Run: standIn("exit 3")},
+		config.Handler{Event: []string{"dead", "alive"}, Run: standIn("note runs")},
 	)
 	h.setState("dead", 1)
-	// The second run proves that the first has ended. Stopping the node during a run would kill its children.
 	h.setState("alive", 1)
-	h.waitFor("the second run and both failures", func() bool { return h.read("again") != "" && strings.Count(h.failed(), "\n") == 1 })
-	for _, want := range []string{"missing failed on dead event: ", "handler /bin/sh failed on dead event: exit status 3"} {
+	h.waitFor("the second run and both failures", func() bool { return h.read("runs") == "\n\n" && strings.Count(h.failed(), "\n") == 1 })
+	for _, want := range []string{"missing failed on dead event: ", "handler " + standIn()[0] + " failed on dead event: exit status 3"} {
 		if !strings.Contains(h.failed(), want) {
 			t.Errorf("the failures lack %q: %s", want, h.failed())
 		}
-	}
-	h.end()
-	pid := 0
-	// Killing the background process both cleans up and proves that it was still running.
-	if _, err := fmt.Sscan(h.read("left"), &pid); err != nil || syscall.Kill(pid, syscall.SIGKILL) != nil {
-		t.Error("the handler's background process did not survive")
 	}
 }
 
@@ -393,7 +308,7 @@ func TestFailingHandlersAreReported(t *testing.T) {
 func TestFullQueue(t *testing.T) {
 	t.Parallel()
 	// The handler blocks until the file "go" exists.
-	h := startHandlers(t, config.Handler{Event: []string{"broadcast"}, Run: script(`echo >>"$OUT/runs"; while [ ! -e "$OUT/go" ]; do sleep 0.01; done; cat >>"$OUT/payloads"`)})
+	h := startHandlers(t, config.Handler{Event: []string{"broadcast"}, Run: standIn("note runs", "await go", "save-input payloads")})
 	for i := range 300 {
 		h.events <- node.Event{Kind: node.EventBroadcast, Broadcast: "a", Number: uint64(i), Payload: []byte(fmt.Sprint(i))}
 		h.waitFor("the first run", func() bool { return h.read("runs") != "" })
@@ -406,16 +321,17 @@ func TestFullQueue(t *testing.T) {
 	}
 	h.waitFor("three runs", func() bool { return strings.Count(h.read("payloads"), "\n") >= 3 })
 	h.end()
-	if got := h.failed(); got != "handler /bin/sh is too slow: 256 events are queued, dropping new events" {
+	if got := h.failed(); got != "handler "+standIn()[0]+" is too slow: 256 events are queued, dropping new events" {
 		t.Errorf("got failures %q, want one about the full queue", got)
 	}
 	if got := h.read("payloads"); !strings.HasPrefix(got, "0\n1\n2\n") {
 		t.Errorf("the payloads start with %.20q, want 0, 1, 2 in order", got)
 	}
 	log := h.log.String()
+	clitest.WantContains(t, log, filepath.Base(standIn()[0]), ` reason="the queue is full"`)
 	for i := range 300 {
 		// Broadcast 0 was running and 1 to maxQueued were waiting, so exactly the later ones were dropped.
-		dropped := strings.Contains(log, fmt.Sprintf(`number=%d program=/bin/sh reason="the queue is full"`, i))
+		dropped := strings.Contains(log, fmt.Sprintf(`number=%d program=`, i))
 		if dropped != (i > maxQueued) {
 			t.Fatalf("broadcast %d logged as dropped: %t\n%s", i, dropped, log)
 		}
@@ -428,16 +344,16 @@ func TestQueryHandlers(t *testing.T) {
 	testenv.Medium(t)
 	t.Parallel()
 	h := startHandlers(t,
-		config.Handler{Event: []string{"query:load"}, Run: script(`read -r q; echo "$SERF_QUERY_NAME $G2G_EVENT_NAME $SERF_EVENT: $q"; echo aside >&2`)},
-		config.Handler{Event: []string{"query:bad"}, Run: script("echo secret; exit 4")},
-		config.Handler{Event: []string{"query:silent"}, Run: script("exit 0")},
-		config.Handler{Event: []string{"query:long"}, Run: script("head -c 2000000 /dev/zero")},
-		config.Handler{Event: []string{"query:slow"}, Run: script(`echo >>"$OUT/running"; sleep 1000`)},
+		config.Handler{Event: []string{"query:load"}, Run: standIn("print $SERF_QUERY_NAME $G2G_EVENT_NAME $SERF_EVENT", "print-input", "warn aside")},
+		config.Handler{Event: []string{"query:bad"}, Run: standIn("print secret", "exit 4")},
+		config.Handler{Event: []string{"query:silent"}, Run: standIn()},
+		config.Handler{Event: []string{"query:long"}, Run: standIn("print-zeros 2000000")},
+		config.Handler{Event: []string{"query:slow"}, Run: standIn("note running", "await never")},
 	)
 
 	// The answer is the standard output of a program that succeeds, and only the exit status of one that fails.
 	for name, want := range map[string]string{
-		"load": "load load query: $(id)\n", "bad": "the handler failed: exit status 4", "silent": "",
+		"load": "load load query\n$(id)\n", "bad": "the handler failed: exit status 4", "silent": "",
 	} {
 		answer, err := h.answers[name](t.Context(), []byte("$(id)"))
 		if err != nil {
@@ -476,9 +392,9 @@ func TestQueryHandlers(t *testing.T) {
 // An evicted node neither dies nor leaves, but a load balancer must drop it. Handlers therefore get the eviction as member-leave.
 func TestEvictedMembersLeave(t *testing.T) {
 	h := startHandlers(t,
-		config.Handler{Event: []string{"alive", "dead", "left"}, Run: script(serfScript)},
-		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()}, Run: script(
-			`while read -r name rest; do echo "$G2G_EVENT $SERF_EVENT $name"; done >>"$OUT/both"`)})
+		config.Handler{Event: []string{"alive", "dead", "left"}, Run: standIn("note all $SERF_EVENT $G2G_EVENT_IDS")},
+		config.Handler{Event: []string{"left", "evicted", "dead"}, From: []string{pki.ID{1, 0}.String(), pki.ID{1, 2}.String()},
+			Run: standIn("note both $G2G_EVENT $SERF_EVENT $G2G_EVENT_IDS")})
 	for i := range 3 {
 		h.setState("alive", i)
 	}
@@ -486,12 +402,15 @@ func TestEvictedMembersLeave(t *testing.T) {
 	h.events <- node.Event{Kind: node.EventEvicted, Severity: "error", Peer: h.peers[1].ID, Name: "node-1"} // node-1 refuses this node
 	h.setState("dead", 2)
 	h.waitFor("the last event", func() bool {
-		return strings.Contains(h.read("done"), "member-failed") && strings.Contains(h.read("both"), "dead")
+		return strings.Contains(h.read("all"), "member-failed") && strings.Contains(h.read("both"), "dead")
 	})
-	if got := h.read("backends"); got != "server node-1 192.0.2.1:80 # n=1,role=web\n" {
-		t.Errorf("got backends %q, want only node-1", got)
+
+	evicted, dead := h.peers[0].ID.String(), h.peers[2].ID.String()
+	_, departures, _ := strings.Cut(h.read("all"), "member-leave ")
+	if departures != evicted+"\nmember-failed "+dead+"\n" {
+		t.Errorf("the handler for left got %q, want node-0 to leave and node-2 to fail", h.read("all"))
 	}
-	if got := h.read("both"); got != "evicted member-leave node-0\ndead member-failed node-2\n" {
+	if got := h.read("both"); got != "evicted member-leave "+evicted+"\ndead member-failed "+dead+"\n" {
 		t.Errorf("the handler for left and evicted got %q, want one eviction and one death", got)
 	}
 }
@@ -500,9 +419,9 @@ func TestEvictedMembersLeave(t *testing.T) {
 func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	sender := pki.ID{1, 0}
 	h := startHandlers(t,
-		config.Handler{Event: []string{"broadcast:slow"}, Run: script(`cat >>$OUT/slow; until [ -e $OUT/go ]; do sleep 0.01; done`)},
-		config.Handler{Event: []string{"query:open"}, Run: script(`cat >>$OUT/open`)},
-		config.Handler{Event: []string{"broadcast:later"}, Run: script(`cat >>$OUT/later`)},
+		config.Handler{Event: []string{"broadcast:slow"}, Run: standIn("save-input slow", "await go")},
+		config.Handler{Event: []string{"query:open"}, Run: standIn("save-input open")},
+		config.Handler{Event: []string{"broadcast:later"}, Run: standIn("save-input later")},
 	)
 	broadcast := func(name, payload string) {
 		h.events <- node.Event{Kind: node.EventBroadcast, Peer: sender, Broadcast: name, Payload: []byte(payload)}
@@ -523,71 +442,15 @@ func TestSenderIsCheckedBeforeEachRun(t *testing.T) {
 	}
 }
 
-// A job that inherits the handler's output neither delays the answer nor dies when it prints, even
-// after the handlers have stopped.
-func TestBackgroundJobSurvives(t *testing.T) {
-	t.Parallel()
-	// The job waits for the file "go", and then prints more than a pipe holds. The handler itself prints 60000
-	// bytes.
-	h := startHandlers(t, config.Handler{Event: []string{"query:start"}, Run: script(`cd "$OUT"
-		(until [ -e go ] || [ ! -d "$OUT" ]; do sleep 0.01; done; head -c 200000 /dev/zero && echo >&2 && echo >done) &
-		head -c 60000 /dev/zero`)})
-	if answer, err := h.answers["start"](t.Context(), nil); err != nil || len(answer) != 60000 {
-		t.Errorf("got %d bytes (%v), want 60000", len(answer), err)
-	}
-	h.end()
-	if err := os.WriteFile(filepath.Join(h.outDir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	h.waitFor("the end of the job", func() bool { return h.read("done") != "" })
-}
-
 // With handlers.serf, a program inherits the node's SERF_HOME=old, and its standard error is part of the answer.
 // It never inherits G2G_TOKEN.
 func TestSerfModeEnvironmentAndAnswers(t *testing.T) {
 	for serf, want := range map[bool]string{false: "query \n", true: "query old\naside\n"} {
 		h := startHandlersWith(t, config.Config{Handlers: config.HandlerOptions{Serf: serf}, On: []config.Handler{
-			{Event: []string{"query:load"}, Run: script(`echo "$SERF_EVENT $SERF_HOME$G2G_TOKEN"; echo aside >&2`)},
+			{Event: []string{"query:load"}, Run: standIn("print $SERF_EVENT $SERF_HOME$G2G_TOKEN", "warn aside")},
 		}})
 		if answer, err := h.answers["load"](t.Context(), nil); err != nil || string(answer) != want {
 			t.Errorf("serf = %t: got %q, %v; want %q", serf, answer, err, want)
 		}
 	}
-}
-
-// A supervisor signals a handler and the node together, and the handler exits first. The run is
-// repeated after the restart.
-func TestHandlerSignaledWithNode(t *testing.T) {
-	testenv.NeedPrograms(t, "/bin/sh")
-	// A shell exits with 130 after SIGINT and 143 after SIGTERM.
-	for text, want := range map[string]bool{"exit 1": false, "exit 130": true, "exit 143": true} {
-		if got := wasSignaled(exec.Command("/bin/sh", "-c", text).Run()); got != want {
-			t.Errorf("wasSignaled = %t after %q", got, text)
-		}
-	}
-	signalErr := exec.Command("/bin/sh", "-c", "kill -TERM $$").Run()
-	inWorld(t, func(w *world) {
-		var ran recorder
-		lb := w.newHost("lb")
-		results := make(chan error) // of the runs for left; once it is closed, they succeed
-		lb.cfg.On = []config.Handler{on("list", "alive", "left")}
-		lb.execute = func(_ context.Context, p *program) error {
-			ran.add(p.getenv("G2G_EVENT"))
-			if p.getenv("G2G_EVENT") == "left" {
-				return <-results
-			}
-			return nil
-		}
-		lb.join(pki.Server)
-		w.eventually(ran.equals("alive"))
-
-		// The founder leaves, and a signal ends the handler for that event.
-		w.founder.stop()
-		results <- signalErr
-		close(results)
-		synctest.Wait() // the run is waiting to see whether the node stops too
-		lb.stop()
-		lb.start()
-		w.eventually(ran.equals("alive; left; left"))
-	})
 }

@@ -90,7 +90,8 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 func failureOutput(p *program, limit int) (text string) {
 	for _, stream := range []tailBuffer{p.stdout, p.output} {
 		if len(stream.data) > 0 {
-			text += "\n" + strings.ToValidUTF8(strings.TrimSuffix(string(stream.data), "\n"), "\uFFFD")
+			lines := strings.ReplaceAll(string(stream.data), "\r\n", "\n")
+			text += "\n" + strings.ToValidUTF8(strings.TrimSuffix(lines, "\n"), "\uFFFD")
 		}
 	}
 	const omitted = "\n[earlier output omitted]\n"

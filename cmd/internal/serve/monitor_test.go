@@ -35,7 +35,7 @@ func TestIdleConnectionsDoNotBlockHealthChecks(t *testing.T) {
 			closed <- true
 		}()
 	}
-	probe := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	probe := http.Client{Timeout: monitorIdle / 4, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := probe.Get("http://" + l.Addr().String() + "/healthz")
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("health check: got %v, %v; want status 200", resp, err)

@@ -45,25 +45,25 @@ func executeProgram(ctx context.Context, p *program) error {
 		c.Stdout = io.MultiWriter(p.answer, &p.stdout)
 	}
 
+	group, err := isolate(c)
+	if err != nil {
+		return err
+	}
+	defer group.finish()
+
 	var terminatedAt time.Time
 	c.WaitDelay = programGrace
 	c.Cancel = func() error {
-		err := terminateGroup(c.Process)
+		err := group.terminate()
 		if err == nil {
 			terminatedAt = time.Now()
 		}
 		return err
 	}
 
-	finish, err := isolate(c)
-	if err != nil {
-		return err
-	}
-	defer finish()
-
-	err = runChild(c)
+	err = group.run()
 	if !terminatedAt.IsZero() {
-		killGroup(c.Process, terminatedAt.Add(programGrace))
+		group.kill(terminatedAt.Add(programGrace))
 		return context.Cause(ctx)
 	}
 	if errors.Is(err, exec.ErrWaitDelay) {

@@ -19,9 +19,15 @@ const (
 	maxPipeSize = 1 << 20
 )
 
+// A processGroup is a program and its descendants.
+type processGroup struct {
+	cmd   *exec.Cmd
+	pipes []*outputPipe
+}
+
 // isolate gives c its own process group, and connects its output through pipes that may outlive it.
-// Call finish after c has exited; c's writers are not used once it returns.
-func isolate(c *exec.Cmd) (finish func(), err error) {
+// Call finish after c has exited.
+func isolate(c *exec.Cmd) (*processGroup, error) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdout, err := newOutputPipe(c.Stdout)
 	if err != nil {
@@ -29,15 +35,48 @@ func isolate(c *exec.Cmd) (finish func(), err error) {
 	}
 	if c.Stdout == c.Stderr {
 		c.Stdout, c.Stderr = stdout.w, stdout.w
-		return stdout.finish, nil
+		return &processGroup{cmd: c, pipes: []*outputPipe{stdout}}, nil
 	}
+
 	stderr, err := newOutputPipe(c.Stderr)
 	if err != nil {
 		stdout.finish()
 		return nil, err
 	}
 	c.Stdout, c.Stderr = stdout.w, stderr.w
-	return func() { stdout.finish(); stderr.finish() }, nil
+	return &processGroup{cmd: c, pipes: []*outputPipe{stdout, stderr}}, nil
+}
+
+// run starts the program and waits for it to exit.
+func (g *processGroup) run() error { return runChild(g.cmd) }
+
+// terminate asks the program and its descendants to exit.
+func (g *processGroup) terminate() error {
+	if syscall.Kill(-g.cmd.Process.Pid, syscall.SIGTERM) != nil {
+		return os.ErrProcessDone
+	}
+	return nil
+}
+
+// kill waits until the group is empty, and kills it at the deadline.
+func (g *processGroup) kill(deadline time.Time) {
+	pid := g.cmd.Process.Pid
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for time.Now().Before(deadline) {
+		if syscall.Kill(-pid, 0) != nil { // signal 0 only tests whether the group exists
+			return
+		}
+		<-tick.C
+	}
+	_ = syscall.Kill(-pid, syscall.SIGKILL)
+}
+
+// finish collects the rest of the output. The command's writers are not used once it returns.
+func (g *processGroup) finish() {
+	for _, pipe := range g.pipes {
+		pipe.finish()
+	}
 }
 
 // An outputPipe copies what a program prints to a writer.
@@ -94,25 +133,4 @@ func discard(r *os.File) {
 	if runChild(c) != nil {
 		_, _ = io.Copy(io.Discard, r)
 	}
-}
-
-// terminateGroup asks a program and its descendants to exit.
-func terminateGroup(p *os.Process) error {
-	if syscall.Kill(-p.Pid, syscall.SIGTERM) != nil {
-		return os.ErrProcessDone
-	}
-	return nil
-}
-
-// killGroup waits until the program's process group is empty, and kills it at the deadline.
-func killGroup(p *os.Process, deadline time.Time) {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for time.Now().Before(deadline) {
-		if syscall.Kill(-p.Pid, 0) != nil { // signal 0 only tests whether the group exists
-			return
-		}
-		<-tick.C
-	}
-	_ = syscall.Kill(-p.Pid, syscall.SIGKILL)
 }

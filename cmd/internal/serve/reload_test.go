@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -20,7 +21,11 @@ import (
 )
 
 func TestReload(t *testing.T) {
-	socket, path := clitest.ListenNotify(t)
+	var socket *net.UnixConn
+	var path string
+	if runtime.GOOS != "windows" { // it has no datagram sockets for systemd's notifications
+		socket, path = clitest.ListenNotify(t)
+	}
 	dir := t.TempDir()
 	var log bytes.Buffer
 	a := cli.NewApp(nil, nil, nil, []string{"NOTIFY_SOCKET=" + path})
@@ -43,6 +48,9 @@ func TestReload(t *testing.T) {
 		}
 		log.Reset()
 		r.onHangup(t.Context())
+		if socket == nil {
+			return log.String()
+		}
 		reloading, ready := clitest.ReadNotification(t, socket), clitest.ReadNotification(t, socket)
 		if (runtime.GOOS == "linux" && !strings.HasPrefix(reloading, "RELOADING=1\nMONOTONIC_USEC=")) || ready != "READY=1" {
 			t.Errorf("got notifications %q and %q, want RELOADING=1 and READY=1", reloading, ready)
