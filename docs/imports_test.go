@@ -41,6 +41,8 @@ var layers = map[string]int{
 	"node/internal/summary":       3,
 	"node/internal/revocations":   3,
 	"node/internal/errno":         0,
+	"node/internal/sharing":       0,
+	"node/internal/stopwatch":     0,
 	"node/internal/lists":         0,
 	"node/internal/chans":         0,
 	"node/internal/interim":       0,

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/internal/stopwatch"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -19,7 +20,7 @@ import (
 // Ping handles a ping. If the caller is measuring this node, it also measures the RTT to the
 // caller.
 func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*gossippb.PingResponse, error) {
-	now := time.Now()
+	now := stopwatch.Now()
 	member, isMember := MemberFrom(ctx)
 	c, hasConn := ctx.Value(openKey{}).(*connection)
 	if !isMember || !hasConn {
@@ -40,9 +41,9 @@ func (s *GossipService) Ping(ctx context.Context, pb *gossippb.PingRequest) (*go
 
 // Ping times one call on conn. The time includes connecting, if that is necessary.
 func Ping(ctx context.Context, conn grpc.ClientConnInterface) (time.Duration, error) {
-	began := time.Now()
+	began := stopwatch.Now()
 	_, err := gossippb.NewGossipClient(conn).Ping(ctx, &gossippb.PingRequest{})
-	return time.Since(began), err
+	return stopwatch.Since(began), err
 }
 
 // ExchangeLost exchanges the lists of lost direct connections with a peer in one ping, so that each node closes the
@@ -68,13 +69,13 @@ func (p *Pool) ExchangeLost(ctx context.Context, id pki.ID, paths []string) erro
 type pings struct {
 	mu     sync.Mutex
 	number uint64
-	sent   time.Time
+	sent   stopwatch.Reading
 	rtts   []time.Duration
 }
 
 // next records a ping that echoes echo and will be answered with number. It returns the samples
 // whenever it has collected latency.Enough of them.
-func (p *pings) next(now time.Time, echo, number uint64) (rtts []time.Duration) {
+func (p *pings) next(now stopwatch.Reading, echo, number uint64) (rtts []time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if echo == 0 || echo != p.number { // the first ping of a measurement
@@ -87,6 +88,6 @@ func (p *pings) next(now time.Time, echo, number uint64) (rtts []time.Duration) 
 		p.rtts = nil
 	}
 	p.number = number
-	p.sent = time.Now()
+	p.sent = stopwatch.Now()
 	return rtts
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/stopwatch"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/latency"
 )
@@ -18,7 +19,7 @@ func TestPingsMeasureCallerRTT(t *testing.T) {
 		// ping waits for the given time, and then receives a ping that echoes echo and is answered with number.
 		ping := func(after time.Duration, echo, number uint64) {
 			advance(after)
-			if rtts := p.next(time.Now(), echo, number); rtts != nil {
+			if rtts := p.next(stopwatch.Now(), echo, number); rtts != nil {
 				measured = append(measured, rtts...)
 				if len(rtts) != latency.Enough {
 					t.Errorf("got a batch of %d RTTs, want %d", len(rtts), latency.Enough)

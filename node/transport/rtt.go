@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/peer"
 
+	"github.com/g2g-net/g2g/node/internal/stopwatch"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -45,9 +46,9 @@ func (p *Pool) Measure(ctx context.Context, id pki.ID, addresses []string, count
 func timed(ctx context.Context, conn *grpc.ClientConn, echo uint64) (rtt time.Duration, connID string, number uint64, err error) {
 	var remotePeer peer.Peer
 	client := gossippb.NewGossipClient(conn)
-	began := time.Now()
+	began := stopwatch.Now()
 	resp, err := client.Ping(ctx, &gossippb.PingRequest{Echo: echo}, grpc.Peer(&remotePeer))
-	rtt = time.Since(began)
+	rtt = stopwatch.Since(began)
 	if err == nil && remotePeer.LocalAddr != nil && remotePeer.Addr != nil {
 		connID = remotePeer.LocalAddr.String() + " " + remotePeer.Addr.String()
 	}
