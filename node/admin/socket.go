@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/sharing"
 )
 
 const (
@@ -88,8 +89,9 @@ func CheckBackends(dir string, routes ...config.Passage) error {
 	adminPath := SocketPath(dir)
 	adminInfo, _ := os.Stat(adminPath) // it may not exist yet
 	for _, r := range routes {
-		backend, _ := os.Stat(r.Socket()) // nil for a missing file, for which SameFile is false
-		if r.Socket() == adminPath || os.SameFile(adminInfo, backend) {
+		backend, _ := os.Stat(r.Socket())                  // nil for a missing file, for which SameFile is false
+		relative, _ := filepath.Rel(adminPath, r.Socket()) // on Windows, this ignores case and the kind of slash
+		if relative == "." || os.SameFile(adminInfo, backend) {
 			return fmt.Errorf("the backend %s is this node's admin socket, which would let other members control the node", r.Address)
 		}
 	}
@@ -159,7 +161,7 @@ func replaceFile(path, text string) error {
 	if err := os.WriteFile(next, []byte(text), 0o600); err != nil {
 		return err
 	}
-	return os.Rename(next, path)
+	return sharing.Retry(func() error { return os.Rename(next, path) })
 }
 
 // A shortListener removes its socket's directory and the pointer file when it is closed.
@@ -188,7 +190,8 @@ func removeStale(dir string) error {
 		}
 		_ = os.Remove(filepath.Dir(path)) // fails if somebody put something else there
 	}
-	if err := os.Remove(filepath.Join(dir, pointerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := sharing.Retry(func() error { return os.Remove(filepath.Join(dir, pointerFile)) })
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return removeDead(filepath.Join(dir, socketFile), true)

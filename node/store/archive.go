@@ -72,7 +72,7 @@ func (d *Dir) archive(unix int64) ([]string, error) {
 			continue
 		}
 		// Many of these files are optional, so a failed rename is not an error.
-		if aside := fmt.Sprintf("%s-%d", name, unix); d.root.Rename(name, aside) == nil {
+		if aside := fmt.Sprintf("%s-%d", name, unix); d.rename(name, aside) == nil {
 			created = append(created, filepath.Join(d.path, aside))
 		}
 	}
@@ -147,7 +147,7 @@ func (d *Dir) finishArchive() error {
 		if err := d.step("remove %s", FounderFile); err != nil {
 			return err
 		}
-		if err := d.root.Remove(FounderFile); err != nil {
+		if err := d.remove(FounderFile); err != nil {
 			return err
 		}
 		if err := d.syncDir(FounderFile); err != nil {

@@ -195,10 +195,18 @@ type backupReader struct {
 	notCorrupt bool   // set if the error has another cause than damage to the archive
 }
 
+// reencodedStart is a byte order mark and the first byte of a gzip file, in UTF-16.
+const reencodedStart = "\xff\xfe\x1f\x00"
+
 // read reads a whole backup from r, passes each file to extract, and verifies the checksums and the end of the
 // archive.
 func (b *backupReader) read(r io.Reader, extract func(string, io.Reader) error) (m BackupManifest, err error) {
-	decompressed, err := gzip.NewReader(r)
+	buffered := bufio.NewReader(r)
+	if start, _ := buffered.Peek(len(reencodedStart)); string(start) == reencodedStart {
+		return m, errors.New("the archive was converted to UTF-16, as by > in Windows PowerShell 5.1, which destroys it")
+	}
+
+	decompressed, err := gzip.NewReader(buffered)
 	if errors.Is(err, gzip.ErrHeader) {
 		err = errors.New("not a gzip file")
 	}

@@ -260,6 +260,7 @@ func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 	damageSample(t, d)
 	damagedSamples := testutil.Must(d.root.ReadFile(SamplesFile))
 	return map[string][]byte{
+		"converted to UTF-16":                  []byte("\xff\xfe\x1f\x00\xef\x00"),
 		"not a gzip file":                      []byte("this is a text file"),
 		"not made by g2g backup":               edited(backupManifest, func(e *tarEntry) { e.Name = ".g2g/state.db" }),
 		"manifest.json is too large":           edited(backupManifest, func(e *tarEntry) { e.data = make([]byte, maxManifestFile+1) }),

@@ -222,5 +222,12 @@ func (d *Dir) closeState() (err error) {
 	return err
 }
 
+// staysMapped reports whether bbolt has panicked on the database, so that closeState cannot unmap it.
+func (d *Dir) staysMapped() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.file != nil && (d.db == nil || d.broken != nil)
+}
+
 // Path returns the directory's absolute path.
 func (d *Dir) Path() string { return d.path }

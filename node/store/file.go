@@ -91,20 +91,20 @@ func (d *Dir) moveIntoPlace(temporary, name string, replace bool) error {
 		return err
 	}
 	if replace {
-		return d.root.Rename(temporary, name)
+		return d.rename(temporary, name)
 	}
 	err := d.root.Link(temporary, name)
 	if err == nil {
 		if err := d.step("unlink %s", name); err != nil {
 			return err
 		}
-		return d.root.Remove(temporary)
+		return d.remove(temporary)
 	}
 	// The link failed. If the name is free, assume a file system without links and rename instead.
 	if _, statErr := d.root.Lstat(name); !errors.Is(statErr, fs.ErrNotExist) {
 		return err
 	}
-	return d.root.Rename(temporary, name)
+	return d.rename(temporary, name)
 }
 
 // syncDir makes changes to the directory's entries durable, unless the file system cannot do that. The name of the

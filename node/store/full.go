@@ -18,7 +18,7 @@ var diskErrnos = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG, 
 
 func init() {
 	if runtime.GOOS == "windows" { // ERROR_DISK_FULL, ERROR_HANDLE_DISK_FULL, ERROR_WRITE_PROTECT
-		diskErrnos = []syscall.Errno{112, 39, 19}
+		diskErrnos = append(diskErrnos, 112, 39, 19)
 	}
 }
 

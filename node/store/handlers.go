@@ -28,7 +28,7 @@ func SaveHandlerFile(path, name string, data []byte) error {
 	d := &Dir{path: path, root: root}
 	if len(data) > 0 {
 		err = d.writeAtomic(name, true, contents(data))
-	} else if err = root.Remove(name); err == nil {
+	} else if err = RetryWhileOpen(func() error { return root.Remove(name) }); err == nil {
 		err = d.syncDir(name)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = nil

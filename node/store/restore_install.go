@@ -58,10 +58,12 @@ func (r *restore) install(staging string) error {
 
 	err := r.keepPrevious(slices.Concat(added, removed))
 	if err == nil {
-		if runtime.GOOS == "windows" { // Windows cannot rename a mapped file, which also protects a running node
+		displace := false
+		if runtime.GOOS == "windows" { // Windows cannot replace a mapped file, which also protects a running node
+			displace = r.target.staysMapped()
 			_, _ = marker.closeState(), r.target.closeState()
 		}
-		err = r.placeMarker(filepath.Join(staging, markerFile))
+		err = r.placeMarker(filepath.Join(staging, markerFile), displace)
 	}
 	if err != nil {
 		if r.Previous != "" { // the originals are still in place
@@ -173,17 +175,36 @@ func copyFile(to, from *Dir, name string) error {
 }
 
 // placeMarker makes the marker the target's state.db, unless another process has put its own there.
-func (r *restore) placeMarker(marker string) error {
+func (r *restore) placeMarker(marker string, displace bool) error {
 	if r.state != nil {
 		if current, err := r.target.root.Stat(StateFile); err != nil || !os.SameFile(current, r.state) {
 			return ErrBusy
 		}
 	}
+	if displace {
+		return r.displaceState(marker)
+	}
+
 	err := r.target.moveIntoPlace(marker, StateFile, r.state != nil)
 	if errors.Is(err, fs.ErrExist) {
 		return ErrBusy
 	}
 	return err
+}
+
+// displaceState moves a damaged state.db to a temporary name, and the marker into its place. Windows can move a file
+// that is still mapped. If it cannot delete that file yet, the next Open does.
+func (r *restore) displaceState(marker string) error {
+	aside := temporaryName(StateFile)
+	if err := r.target.rename(StateFile, aside); err != nil {
+		return err
+	}
+
+	if err := r.target.moveIntoPlace(marker, StateFile, true); err != nil {
+		return errors.Join(err, r.target.rename(aside, StateFile))
+	}
+	_ = r.target.root.Remove(aside)
+	return nil
 }
 
 // replaceFiles does the work between placing the marker and replacing it with the real state.db.
@@ -197,7 +218,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 		if err := d.step("remove %s", name); err != nil {
 			return err
 		}
-		if err := d.root.Remove(name); err != nil {
+		if err := d.remove(name); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -43,7 +44,8 @@ func TestRestoreReproducesTheNode(t *testing.T) {
 		t.Errorf("got %+v, want two revoked tokens and nothing else to report", r)
 	}
 	for name, entry := range treeOf(t, path) {
-		if mode, _, _ := strings.Cut(entry, " "); mode != "-rw-------" && mode != "drwx------" {
+		mode, _, _ := strings.Cut(entry, " ")
+		if runtime.GOOS != "windows" && mode != "-rw-------" && mode != "drwx------" {
 			t.Errorf("%s has mode %s, want access for the owner only", name, mode)
 		}
 	}
@@ -220,8 +222,13 @@ func TestNothingStartsDuringARestore(t *testing.T) {
 		return nil
 	})()
 	testutil.Must(restoreTo(path, archive, replaceExisting))
-	if len(errs) != 2 || !errors.Is(errs[0], ErrBusy) || !errors.Is(errs[1], ErrBusy) {
-		t.Errorf("got %v, want ErrBusy twice", errs)
+
+	inTarget := ErrBusy
+	if runtime.GOOS == "windows" { // the restore has had to unlock the marker, which still keeps a node from starting
+		inTarget = ErrRestoreInterrupted
+	}
+	if len(errs) != 2 || !errors.Is(errs[0], ErrBusy) || !errors.Is(errs[1], inTarget) {
+		t.Errorf("got %v, want %v and %v", errs, ErrBusy, inTarget)
 	}
 }
 
@@ -248,5 +255,21 @@ func TestRestoreKeepsLaterAdmissions(t *testing.T) {
 	testutil.Must(restoreTo(d.Path(), archive, replaceExisting))
 	if got := testutil.Must(openDir(t, d.Path()).Admissions(genesis)); !reflect.DeepEqual(got, later) {
 		t.Errorf("got %+v, want %+v", got, later)
+	}
+}
+
+// A restore replaces a database on which bbolt panics, although that leaves the file mapped.
+func TestRestoreReplacesBrokenPages(t *testing.T) {
+	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
+	_, path := stoppedNode(t)
+	state := filepath.Join(path, StateFile)
+	broken := testutil.Must(os.ReadFile(state))
+	clear(broken[2*os.Getpagesize():]) // only the two meta pages remain
+	testutil.NoError(t, os.WriteFile(state, broken, 0o600))
+
+	r := testutil.Must(restoreTo(path, archive, replaceExisting))
+	testutil.Must(openDir(t, path).Load())
+	if kept := testutil.Must(os.ReadFile(filepath.Join(r.Previous, StateFile))); !bytes.HasPrefix(kept, broken) {
+		t.Errorf("%s lacks the damaged database", r.Previous)
 	}
 }

@@ -137,7 +137,7 @@ func (f *ConfigFile) Revert() error {
 	}
 	if !f.Exists() {
 		defer cli.RememberConfig(f.dir.Name())
-		return os.Remove(f.Path)
+		return store.RetryWhileOpen(func() error { return os.Remove(f.Path) })
 	}
 	return f.Write(f.Original)
 }

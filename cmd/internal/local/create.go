@@ -72,7 +72,8 @@ func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, err
 // dropConfig renames g2g.toml to g2g.toml.old, so that a new one can be written.
 func dropConfig(dir string) error {
 	file := filepath.Join(dir, config.FileName)
-	if err := os.Rename(file, file+".old"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := store.RetryWhileOpen(func() error { return os.Rename(file, file+".old") })
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("back up the previous configuration file: %w", err)
 	}
 	return nil
