@@ -13,7 +13,7 @@ import (
 func TestAllowListKeepsItsComments(t *testing.T) {
 	// In the cases, A, B and C stand for node IDs, and @ for a time after an ID.
 	expand := strings.NewReplacer("A", pki.ID{1}.String(), "B", pki.ID{2}.String(), "C", pki.ID{3}.String(), "@", "@2026-01-02T15:04:05Z").Replace
-	const table = "[[on]]\nevent = ['dead']\nrun = ['/a']\n"
+	const table = "[[on]]\nevent = ['dead']\nrun = ['//a']\n" // this path is absolute on Windows too
 	// list is the statement before the edit, entries is the new allow list, and want is the statement afterward.
 	for _, c := range []struct{ list, entries, want string }{
 		{"allow = [ # who\n\t# staff\n\t'A', # ann\n\n\t'B' # bob [x]\n] # end\n", "B C",
@@ -22,7 +22,7 @@ func TestAllowListKeepsItsComments(t *testing.T) {
 		{"allow = [\n  'A', 'B' # both\n  ,'*',\n]\n", "B", "allow = [\n  \"B\", # both\n]\n"},
 		{"allow = [\n  'A', # ann\n]\n", "", "allow = [\n]\n"},
 	} {
-		h := Handler{Event: []string{"dead"}, Run: []string{"/a"}, Timeout: handlerTimeout, Allow: Allow(strings.Fields(expand(c.entries))...)}
+		h := Handler{Event: []string{"dead"}, Run: []string{"//a"}, Timeout: handlerTimeout, Allow: Allow(strings.Fields(expand(c.entries))...)}
 		e, err := EditHandler(0, &h)
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
+// The programs in these tests start with two slashes, which makes a path absolute on Windows too.
+
 // Handlers can run for every kind of event except handler failures, which could cause a loop.
 func TestHandlersKnowEveryKind(t *testing.T) {
 	all := slices.DeleteFunc(gossip.Kinds(), func(k gossip.Kind) bool { return k == gossip.KindHandler })
@@ -30,11 +32,11 @@ func TestHandlersKnowEveryKind(t *testing.T) {
 // broadcasts.
 func TestHandlers(t *testing.T) {
 	id := pki.ID{1}.String()
-	file := "[[on]]\nevent = ['alive', 'dead']\nrun = ['/a b', '-c', 'x, \"$y\"']\ntimeout = '1m'\nfrom = ['" + id + "']\n[[on]]\nrun = ['/c']\nevent = ['query:load']\nfailure_output = true\n"
-	inline := "on = [{event = ['alive', 'dead'], run = ['/a b', '-c', 'x, \"$y\"'], timeout = '1m', from = ['" + id + "']}, {run = ['/c'], event = ['query:load'], failure_output = true}]"
+	file := "[[on]]\nevent = ['alive', 'dead']\nrun = ['//a b', '-c', 'x, \"$y\"']\ntimeout = '1m'\nfrom = ['" + id + "']\n[[on]]\nrun = ['//c']\nevent = ['query:load']\nfailure_output = true\n"
+	inline := "on = [{event = ['alive', 'dead'], run = ['//a b', '-c', 'x, \"$y\"'], timeout = '1m', from = ['" + id + "']}, {run = ['//c'], event = ['query:load'], failure_output = true}]"
 	want := []Handler{
-		{Event: []string{"alive", "dead"}, Run: []string{"/a b", "-c", `x, "$y"`}, Timeout: time.Minute, From: []string{id}},
-		{Event: []string{"query:load"}, Run: []string{"/c"}, Timeout: handlerTimeout, FailureOutput: true},
+		{Event: []string{"alive", "dead"}, Run: []string{"//a b", "-c", `x, "$y"`}, Timeout: time.Minute, From: []string{id}},
+		{Event: []string{"query:load"}, Run: []string{"//c"}, Timeout: handlerTimeout, FailureOutput: true},
 	}
 	for _, text := range []string{file, inline} {
 		layer, err := Parse([]byte(text), "f")
@@ -64,7 +66,7 @@ func TestHandlerAllowList(t *testing.T) {
 		"": {true, true}, "from = []": {true, true}, "allow = ['*']": {true, true}, "allow = []": {false, false},
 		"from = ['" + id + "']": {true, false}, "allow = ['" + id + "']": {true, false},
 	} {
-		layer, err := Parse([]byte("[[on]]\nevent = ['dead']\nrun = ['/a']\n"+list), "f")
+		layer, err := Parse([]byte("[[on]]\nevent = ['dead']\nrun = ['//a']\n"+list), "f")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +82,7 @@ func TestHandlerAllowList(t *testing.T) {
 // in place of a restricted one.
 func TestTooManyQueryNames(t *testing.T) {
 	c := Default()
-	c.On = []Handler{{Run: []string{"/a"}, Timeout: handlerTimeout}}
+	c.On = []Handler{{Run: []string{"//a"}, Timeout: handlerTimeout}}
 	for i := range fanout.MaxHandlers + 1 {
 		c.On[0].Event = append(c.On[0].Event, fmt.Sprint("query:q", i))
 		if err := c.Validate(); (err != nil) != (i == fanout.MaxHandlers) { // there are i+1 names
@@ -92,7 +94,7 @@ func TestTooManyQueryNames(t *testing.T) {
 // G2G_ON refuses the JSON form of a handler. Releases that do not know "allow" would ignore that key and run the
 // handler for everyone.
 func TestVariableCannotHoldAHandlerList(t *testing.T) {
-	text := Handler{Event: []string{"dead"}, Run: []string{"/a"}, Timeout: handlerTimeout, Allow: Allow()}.text()
+	text := Handler{Event: []string{"dead"}, Run: []string{"//a"}, Timeout: handlerTimeout, Allow: Allow()}.text()
 	if _, errs := environmentLayer(func(name string) string { return map[string]string{"G2G_ON": text}[name] }); len(errs) == 0 {
 		t.Errorf("G2G_ON=%s was accepted", text)
 	}
@@ -142,7 +144,7 @@ func TestHandlerErrors(t *testing.T) {
 		"event = ['dead']\nrun = ['/a']\nallow = []\nfrom = []":                        "from and allow cannot be combined",
 		"event = ['query:a']\nrun = ['/a']\n[[on]]\nevent = ['query:a']\nrun = ['/b']": "on[1]: query:a already has a handler",
 	} {
-		layer, err := Parse([]byte("[[on]]\n"+text), "f")
+		layer, err := Parse([]byte("[[on]]\n"+strings.ReplaceAll(text, "['/", "['//")), "f")
 		if err == nil {
 			err = layer.Apply(Default()).Validate()
 		}
@@ -164,7 +166,7 @@ func TestTagsAreNotNormalizedAsAddresses(t *testing.T) {
 // warning. It must survive being written back to a file.
 func TestEmptyFromIsReported(t *testing.T) {
 	for from, wantWarnings := range map[string]int{"": 0, "from = []": 1, "from = ['" + pki.ID{1}.String() + "']": 0} {
-		text := []byte("[[on]]\nevent = ['query:a']\nrun = ['/a']\n" + from)
+		text := []byte("[[on]]\nevent = ['query:a']\nrun = ['//a']\n" + from)
 		for range 2 { // the second round parses the file that Template wrote
 			layer, err := Parse(text, "f")
 			c := layer.Apply(Default())

@@ -81,7 +81,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 	values := map[Type][3]string{
 		Text: {"a", "b", "c"}, Address: {":1", ":2", ":3"}, Addresses: {"a:1", "b:1", "c:1"}, Duration: {"12s", "13s", "14s"}, Amount: {"100KiB", "2MiB", "0"}, Tags: {"a=1", "b=2", "c=3"}, Number: {"300", "400", "500"},
 		Members:  {"a", "none", "c"},
-		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=/a", "left=/b,broadcast:deploy=/c", ""},
+		Passages: {"a.B=127.0.0.1:1", "a.C=127.0.0.1:2", ""}, Handlers: {"dead=//a", "left=//b,broadcast:deploy=//c", ""},
 	}
 	for _, k := range Keys() {
 		t.Run(k.Path, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestLoadPrecedenceOfEveryKey(t *testing.T) {
 			case Passages:
 				text = "[[" + key + "]]\nservice = 'a.B'\n" + k.required[1] + " = '127.0.0.1:1'"
 			case Handlers:
-				text = "[[on]]\nevent = ['dead']\nrun = ['/a']"
+				text = "[[on]]\nevent = ['dead']\nrun = ['//a']"
 			}
 			file := writeConfig(t, dir, text)
 			if tableName != "" {

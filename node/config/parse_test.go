@@ -359,7 +359,8 @@ func TestTemplateTakesAdditions(t *testing.T) {
 		}
 	}
 	head, example, _ := strings.Cut(generated, "#   [[on]]")
-	layer, err := Parse([]byte(head+"[[on]]"+strings.ReplaceAll(example, "#", "")), "f")
+	example = strings.NewReplacer("#", "", `["/`, `["//`).Replace(example) // the path is then absolute on Windows too
+	layer, err := Parse([]byte(head+"[[on]]"+example), "f")
 	if c := layer.Apply(Default()); err != nil || len(c.On) != 1 || c.Validate() != nil {
 		t.Errorf("the uncommented example gives %+v, %v; want one valid handler", c.On, err)
 	}

@@ -129,7 +129,7 @@ const (
 // clean canonicalizes the address. For a forward, localhost becomes its IPv4 address.
 func (p Passage) clean(k Key) Passage {
 	p.Sources = strings.Join(slices.Sorted(strings.FieldsSeq(p.Sources)), " ")
-	if strings.HasPrefix(p.Address, "unix:/") {
+	if isAbsoluteSocket(p.Socket()) {
 		p.Address = "unix:" + p.Socket()
 	}
 	p.Address = pki.CleanAddress(p.Address)

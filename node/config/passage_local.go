@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
+	"path/filepath"
 	"regexp"
 	"strings"
 )
@@ -13,17 +14,23 @@ import (
 const maxSocketPath = 103
 
 var (
-	socketPath = regexp.MustCompile(`^/[^,=?%#:[:cntrl:]]*[^,=?%#:[:cntrl:] /]$`) // fits in G2G_FORWARD and in a gRPC target
+	socketPath = regexp.MustCompile(`^/[^,=?%#:[:cntrl:]]*[^,=?%#:[:cntrl:] /]$`)
 	socketMode = regexp.MustCompile(`^0?[67][0-7][0-7]$`)
 )
 
-// Socket returns the path in an address of the form unix:/path, or "" for a TCP address.
+// Socket returns the path in an address of the form unix:/path, or "" for a TCP address. On Windows, the path can start
+// with a drive letter, and is returned with forward slashes.
 func (p Passage) Socket() string {
 	// If only digits follow, as in unix:9000, the address is a host named unix and a port.
 	if rest, ok := strings.CutPrefix(p.Address, "unix:"); ok && strings.Trim(rest, "0123456789") != "" {
-		return path.Clean(rest)
+		return path.Clean(filepath.ToSlash(rest))
 	}
 	return ""
+}
+
+// isAbsoluteSocket reports whether the path of a socket is absolute, and fits in G2G_FORWARD and in a gRPC target.
+func isAbsoluteSocket(socket string) bool {
+	return socketPath.MatchString(socket[len(filepath.VolumeName(socket)):])
 }
 
 // Networks returns the entries of Sources. An entry that is not valid contains no address.
@@ -57,7 +64,7 @@ func (p Passage) checkLocal() error {
 		return errors.New("sources does not apply to a Unix socket; use socket_mode")
 	case len(socket) > maxSocketPath:
 		return fmt.Errorf("the socket's path is too long: %d bytes (limit %d)", len(socket), maxSocketPath)
-	case !socketPath.MatchString(socket):
+	case !isAbsoluteSocket(socket):
 		return errors.New("the socket's path must be absolute, as in unix:/run/app.sock, and must not contain any of \",=?%#:\"")
 	}
 	return nil

@@ -68,6 +68,10 @@ func checkListeners(cfg config.Config, mode pki.Mode) error {
 		}
 	}
 	for i, f := range cfg.Forwards {
+		if f.Socket() != "" && runtime.GOOS == "windows" {
+			return fmt.Errorf("the forward for %s cannot listen on a Unix socket on Windows, which ignores its mode; use a loopback port", f.Name())
+		}
+
 		// Forwards with the same address share a listener, so only the first of them counts.
 		if !slices.ContainsFunc(cfg.Forwards[:i], func(p config.Passage) bool { return p.Address == f.Address }) {
 			all = append(all, listener{"the forward for " + f.Name() + " at", f.Address})

@@ -8,7 +8,6 @@ import (
 	"math"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/flowctl"
 )
@@ -142,7 +142,7 @@ func (b *backend) take() (c *backendConn, err error) {
 
 // authority returns the :authority header of the calls to the backend.
 func (b *backend) authority() string {
-	if strings.HasPrefix(b.address, "unix:/") {
+	if (config.Passage{Address: b.address}).Socket() != "" {
 		return "localhost" // servers reject a path
 	}
 	return b.address
