@@ -124,7 +124,8 @@ func refusedLocally(ctx context.Context, advertised []string) (found []string) {
 		if !slices.ContainsFunc(localAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), host+"/") }) {
 			continue
 		}
-		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
+		// Windows takes about 2 s to report a refusal.
+		conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", address)
 		if err == nil {
 			_ = conn.Close()
 		} else if admin.ConnectionRefused(err) {

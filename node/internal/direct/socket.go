@@ -59,7 +59,7 @@ func WithOwnPort(ctx context.Context) context.Context {
 // computations, and raw calls raise the tail latency of service calls during replication.
 // BenchmarkTailLatency in cmd/e2e measures that.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
-	var d net.Dialer
+	d := net.Dialer{ControlContext: reportRefusalAtOnce}
 	if ctx.Value(ownPortKey{}) != nil {
 		d.LocalAddr = &net.TCPAddr{}
 	}
