@@ -268,11 +268,16 @@ func answerListing(links bool) cli.Listing[api.AnswerView] {
 func answerText(v api.AnswerView) string {
 	switch {
 	case v.Error != "":
-		return "error: " + v.Error
+		return "error: " + plainLines(v.Error)
 	case v.Unknown:
 		return "no handler for this query"
 	case v.Answer == nil:
 		return "base64 " + v.Base64
 	}
-	return strings.TrimSuffix(*v.Answer, "\n") // programs end their output with a newline
+	return plainLines(*v.Answer)
+}
+
+// plainLines returns a program's output without its final line break, and with LF for the CRLF of Windows.
+func plainLines(output string) string {
+	return strings.TrimSuffix(strings.ReplaceAll(output, "\r\n", "\n"), "\n")
 }
