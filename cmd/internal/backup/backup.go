@@ -168,6 +168,26 @@ func checkBackupPath(path, dir string, force bool) error {
 	return nil
 }
 
+// protectOutput restricts the file to which a shell has redirected the archive, or warns of what can happen to it.
+func protectOutput(a *cli.App, f *os.File, system string) {
+	info, err := f.Stat()
+	if err != nil {
+		return
+	}
+
+	isFile := info.Mode().IsRegular()
+	switch {
+	case system == "windows" && isFile:
+		a.Warn("the output file has the access list of its directory; to restrict it to you, name it instead: g2g backup FILE")
+	case system == "windows":
+		a.Warn("PowerShell before 7.4 corrupts binary data that passes through | or >; there, name a file instead: g2g backup FILE")
+	case isFile && info.Mode().Perm()&0o077 != 0: // a shell creates files that everyone can read
+		if f.Chmod(0o600) != nil {
+			a.Warn("other users can access the output file, which has mode %04o", info.Mode().Perm())
+		}
+	}
+}
+
 // backUpToStdout calls write to send the archive to stdout, and verifies the archive as it passes. It stores the
 // manifest in view.
 func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.Writer) error) error {
@@ -178,14 +198,8 @@ func backUpToStdout(a *cli.App, view *backupView, format string, write func(io.W
 		return cli.WrongUsage("cannot write the archive to a terminal", "name a file, or pipe stdout to another program")
 	}
 
-	// A shell creates the target of a redirection with a mode that usually lets everyone read it.
-	// Restrict the mode, and warn only if that fails.
-	if f, ok := a.Out.(*os.File); ok && runtime.GOOS != "windows" {
-		info, err := f.Stat()
-		exposed := err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o077 != 0
-		if exposed && f.Chmod(0o600) != nil {
-			a.Warn("other users can access the output file, which has mode %04o", info.Mode().Perm())
-		}
+	if f, ok := a.Out.(*os.File); ok {
+		protectOutput(a, f, runtime.GOOS)
 	}
 
 	archive, w := io.Pipe()

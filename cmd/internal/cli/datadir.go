@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"regexp"
+	"runtime"
 	"strings"
 	"unicode"
 
@@ -40,7 +42,7 @@ func (a *App) Dir() (string, error) {
 func ResolveDir(given, source string) (string, error) {
 	path := given
 	if _, err := os.Lstat(given); err != nil {
-		if why := suspiciousPath(given); why != "" {
+		if why := suspiciousPath(given, runtime.GOOS); why != "" {
 			return "", &Failure{
 				Why:  fmt.Errorf("%s %q: %s", source, given, why),
 				Hint: "use a literal path; if the name is intentional, create the directory first", Code: ExitUsage,
@@ -97,8 +99,11 @@ func homeDir() (string, error) {
 	return account.HomeDir, nil
 }
 
-// suspiciousPath returns why a path was probably not meant literally, or "".
-func suspiciousPath(path string) string {
+// percentVariable matches a variable in the syntax of cmd.exe, which PowerShell leaves alone.
+var percentVariable = regexp.MustCompile(`%[A-Za-z_][A-Za-z0-9_()]*%`)
+
+// suspiciousPath returns why a path was probably not meant literally on the given system, or "".
+func suspiciousPath(path, system string) string {
 	if path == "" {
 		return "the path is empty"
 	}
@@ -113,6 +118,8 @@ func suspiciousPath(path string) string {
 		return "the path starts or ends with a quotation mark"
 	case hasDollar && afterDollar != "" && (strings.ContainsRune("{(_", rune(afterDollar[0])) || unicode.IsLetter(rune(afterDollar[0]))):
 		return "the path contains an unexpanded variable"
+	case system == "windows" && percentVariable.MatchString(path):
+		return "the path contains an unexpanded variable; PowerShell writes %NAME% as $env:NAME"
 	case first == '~' && len(path) > 1 && !os.IsPathSeparator(path[1]):
 		return "~user paths are not supported, only ~/"
 	}

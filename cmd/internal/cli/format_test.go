@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"runtime"
 	"testing"
 	"time"
 )
@@ -42,7 +43,11 @@ func TestPrintableEscapesControlCharacters(t *testing.T) {
 }
 
 func TestShellWord(t *testing.T) {
-	for word, want := range map[string]string{"/tmp/a-b_c": "/tmp/a-b_c", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "$x": "'$x'"} {
+	cases := map[string]string{"/tmp/a-b_c": "/tmp/a-b_c", "": "''", "a b": "'a b'", "it's": `'it'\''s'`, "$x": "'$x'"}
+	if runtime.GOOS == "windows" {
+		cases = map[string]string{`C:\a-b_c`: `C:\a-b_c`, "": `""`, "a b": `"a b"`, "it's": `"it's"`, "$x": "'$x'"}
+	}
+	for word, want := range cases {
 		if got := ShellWord(word); got != want {
 			t.Errorf("ShellWord(%q) = %s, want %s", word, got, want)
 		}

@@ -19,7 +19,7 @@ func TestFindConfigLoss(t *testing.T) {
 		local   = "name = \"a\"\ndata.rate = \"0\"\n"
 		tagged  = "tags = [\"zone=eu\"]\n"
 		route   = "[[route]]\nservice = \"test.Echo\"\nbackend = \"127.0.0.1:5432\"\n"
-		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"/bin/true\"]\n# on" // a handler, cut off in a comment
+		cut     = "[[on]]\nevent = [\"broadcast\"]\nrun = [\"//bin/true\"]\n# on" // a handler, cut off in a comment
 	)
 	onlyOneMember := " = [\"" + pki.ID{1}.String() + "\"]\n"
 	handler := cut + "ly one sender\nfrom" + onlyOneMember

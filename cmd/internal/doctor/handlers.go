@@ -1,9 +1,9 @@
 package doctor
 
 import (
+	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -18,9 +18,12 @@ func (d *doctor) programs(c config.Config) {
 	}
 	passed := 0
 	for _, h := range c.On {
-		if _, err := exec.LookPath(h.Run[0]); err != nil {
-			d.problem("on", "install the program, or correct the handler's run setting in "+config.FileName,
-				"cannot run the handler for %s events: %v", cli.List(h.Event), err)
+		if _, err := cli.FindProgram(h.Run[0]); err != nil {
+			fix := "install the program, or correct the handler's run setting in " + config.FileName
+			if script, ok := errors.AsType[*cli.ScriptError](err); ok {
+				fix = "in the handler's run setting in " + config.FileName + ", " + script.Remedy()
+			}
+			d.problem("on", fix, "cannot run the handler for %s events: %v", cli.List(h.Event), err)
 			continue
 		}
 		findingsBefore := len(d.found)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -118,13 +116,16 @@ func eventsAndProgram(c *cobra.Command, args []string) (events, run []string, er
 	case !utf8.ValidString(strings.Join(run, " ")):
 		return nil, nil, cli.WrongUsage("the program and its arguments must be valid UTF-8", "")
 	case run != nil:
-		if run[0], err = exec.LookPath(run[0]); err != nil {
-			return nil, nil, &cli.Failure{Why: err, Hint: "name an executable file, and pass its arguments as separate words", Code: cli.ExitFailed}
+		if run[0], err = cli.FindProgram(run[0]); err != nil {
+			hint := "name an executable file, and pass its arguments as separate words"
+			if script, ok := errors.AsType[*cli.ScriptError](err); ok {
+				hint = script.Remedy()
+			}
+			return nil, nil, &cli.Failure{Why: err, Hint: hint, Code: cli.ExitFailed}
 		}
-		run[0], err = filepath.Abs(run[0])
 	}
 	// Each argument may be a comma-separated list of events.
-	return strings.Split(strings.Join(args, ","), ","), run, err
+	return strings.Split(strings.Join(args, ","), ","), run, nil
 }
 
 // isRepeat reports whether old already has the program, options and allowed members of given.
