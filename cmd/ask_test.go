@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -276,12 +278,11 @@ func TestWaitForANodeThatIsNotUpYet(t *testing.T) {
 		t.Errorf("no node: exit %d (want %d), stderr %s", got.code, cli.ExitTimeout, got.err)
 	}
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
-	// The command waits on a path that does not exist yet. Linking that path to the fake's directory starts the node
-	// there.
+	// The command waits on a path that does not exist yet. Linking it to the fake starts the node there.
 	later := filepath.Join(testenv.ShortTempDir(t), "later")
 	done := make(chan call)
 	go func() { done <- run(t, "", nil, "wait", "--dir", later, "--for", "joined", "--timeout", "20s") }()
-	if err := os.Symlink(f.Dir, later); err != nil {
+	if err := linkNode(f.Dir, later); err != nil {
 		t.Fatal(err)
 	}
 	if got := <-done; got.code != cli.ExitDone {
@@ -363,4 +364,9 @@ func TestCompletionIsSilentOnFailure(t *testing.T) {
 			t.Errorf("got exit %d and %q after %s, want a prompt success without candidates", got.code, got.out, took)
 		}
 	}
+}
+
+// linkNode makes the node of dir appear in a new directory too. An ordinary user of Windows can create only hard links.
+func linkNode(dir, other string) error {
+	return errors.Join(os.Mkdir(other, 0o700), os.Link(admin.SocketPath(dir), admin.SocketPath(other)))
 }

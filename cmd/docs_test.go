@@ -74,6 +74,11 @@ func TestManPagesNeedADirectory(t *testing.T) {
 
 // Every g2g command, setting and event that docs/serf.md offers as an equivalent exists.
 func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	page, err := os.ReadFile("../docs/serf.md")
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +97,9 @@ func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 				// Skip prose, which is at the even indexes, the file's name and TOML syntax.
 			case words[0] == "g2g":
 				commands++
+				if i := slices.Index(words, "/bin/sh"); i >= 0 {
+					words[i] = program // Windows has no such shell
+				}
 				c, args, err := testRoot().Find(words[1:])
 				if err == nil {
 					err = c.ParseFlags(args)
@@ -106,7 +114,7 @@ func TestSerfPageNamesOnlyWhatExists(t *testing.T) {
 				// The span must name a setting, or else an event that a handler can subscribe to.
 				isSetting := slices.ContainsFunc(config.Keys(), func(k config.Key) bool { return cli.SettingName(k.Path) == span })
 				withHandler := config.Default()
-				withHandler.On = []config.Handler{{Event: []string{span}, Run: []string{"/x"}, Timeout: time.Second}}
+				withHandler.On = []config.Handler{{Event: []string{span}, Run: []string{program}, Timeout: time.Second}}
 				if !isSetting && withHandler.Validate() != nil {
 					t.Errorf("%s is neither a setting nor an event", span)
 				}

@@ -120,8 +120,11 @@ func TestDoctorFindsDamage(t *testing.T) {
 			if err := c.damage(t, dir); err != nil {
 				t.Fatal(err)
 			}
-			if runtime.GOOS == "windows" && strings.Contains(c.want, "mode") {
+			if runtime.GOOS == "windows" && (strings.Contains(c.want, "mode") || name == "readable directory") {
 				t.Skip("Windows has no file modes")
+			}
+			if runtime.GOOS == "windows" && name == "truncated state" {
+				c.want = "state.db is damaged: " // bbolt pads the file before it maps it, and then finds empty pages
 			}
 			found, code := runDoctor(t, dir)
 			clitest.WantContains(t, found, c.want)

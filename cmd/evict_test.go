@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -141,7 +142,7 @@ func TestEvictRefuses(t *testing.T) {
 		"--token 00000000 --yes 00000000":   {cli.ExitUsage, "", `"00000000" does not match "00000000000000aa"`},
 		"--token g2gs2_secret --yes secret": {cli.ExitUsage, "", "expected a token ID, not the token itself"},
 		"node-c --yes node-c --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "the maximum is 63"},
-		"node-c --yes node-c --founder-key none":                  {cli.ExitFailed, "", "read key: open none: no such file"},
+		"node-c --yes node-c --founder-key none":                  {cli.ExitFailed, "", "read key: open none: " + syscall.ENOENT.Error()},
 	} {
 		got := run(t, "", nil, append([]string{"evict", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != want.code || got.out != "" || !strings.Contains(got.err, want.err) || len(f.Evicts) > 0 {

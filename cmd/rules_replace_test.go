@@ -3,6 +3,7 @@ package cmd
 import (
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -16,8 +17,8 @@ import (
 // When --replace would delete a forward to other members, it fails with a command that changes only the named ones.
 func TestReplaceSuggestsACommandThatKeepsOtherForwards(t *testing.T) {
 	shell, err := exec.LookPath("sh")
-	if err != nil {
-		t.Skip("no POSIX shell")
+	if err != nil || runtime.GOOS == "windows" {
+		t.Skip("the suggestion needs a POSIX shell and a forward on a Unix socket")
 	}
 	forward := func(service, listen, options string) string {
 		return "[[forward]]\nservice = '" + service + "'\nlisten = '" + listen + "'\n" + options + "\n"
@@ -69,9 +70,9 @@ func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []config.Passage{
-		{Service: "*", Address: "unix:/run/proxy", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
-		{Service: "site", Address: "unix:/run/proxy", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("role:web")},
-		{Service: "site", Address: "unix:/run/site", Protocol: config.ProtocolTCP, Allow: config.Allow("role:other")},
+		{Service: "*", Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("*")},
+		{Service: "site", Address: "127.0.0.1:1", Protocol: config.ProtocolHTTPProxy, Allow: config.Allow("role:web")},
+		{Service: "site", Address: "127.0.0.1:2", Protocol: config.ProtocolTCP, Allow: config.Allow("role:other")},
 	}
 	for _, p := range want {
 		if got := run(t, "", nil, "forward", "add", p.Service, "--listen", p.Address, "--protocol", p.Protocol, "--allow", p.Allow.Entries()[0], "--dir", dir); got.code != 0 {
@@ -92,17 +93,17 @@ func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
 func TestSuggestedCommandsChangeOneForward(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	const rule = "[[forward]]\nservice = 'db'\nprotocol = 'tcp'\nallow = ['role:db']\nlisten = "
-	if err := clitest.WriteFile(dir, config.FileName, rule+"'unix:/run/a'\n"+rule+"'unix:/run/b'\n"); err != nil {
+	if err := clitest.WriteFile(dir, config.FileName, rule+"'127.0.0.1:1'\n"+rule+"'127.0.0.1:2'\n"); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"add", "db", "--replace", "--local"}, {"allow", "db", "role:other"}} {
-		if got := run(t, "", nil, slices.Concat([]string{"forward"}, args, []string{"--listen", "unix:/run/b", "--dir", dir})...); got.code != 0 {
+		if got := run(t, "", nil, slices.Concat([]string{"forward"}, args, []string{"--listen", "127.0.0.1:2", "--dir", dir})...); got.code != 0 {
 			t.Fatalf("%q: %+v", args, got)
 		}
 	}
 	want := []config.Passage{
-		{Service: "db", Address: "unix:/run/a", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db")},
-		{Service: "db", Address: "unix:/run/b", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
+		{Service: "db", Address: "127.0.0.1:1", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db")},
+		{Service: "db", Address: "127.0.0.1:2", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
 	}
 	if after, err := config.LoadFile(filepath.Join(dir, config.FileName)); err != nil || !slices.Equal(after.Config.Forwards, want) {
 		t.Errorf("got %+v, %v; want %+v", after.Config.Forwards, err, want)

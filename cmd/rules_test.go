@@ -31,7 +31,7 @@ func ruleEdits() []ruleEdit {
 		first   = "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:1'\n"
 		second  = "[[forward]]\nservice = 'db'\nlisten = '127.0.0.1:2'\n"
 		deploy  = "[[on]]\nevent = ['broadcast:deploy']\nrun = ['$P']\n"
-		other   = "[[on]]\nevent = ['dead', 'broadcast:deploy']\nrun = ['/other']\n"
+		other   = "[[on]]\nevent = ['dead', 'broadcast:deploy']\nrun = ['//other']\n"
 		onlyA   = "allow = [\"$A\"]\n"
 		onlyB   = "allow = [\"$B\"]\n"
 		both    = "allow = [\"$A\", \"$B\"]\n"
@@ -71,7 +71,7 @@ func ruleEdits() []ruleEdit {
 		{tcp + onlyA, "route add db --replace --proxy-protocol=false", 0, strings.Replace(tcp, "proxy_protocol = true\n", "", 1) + onlyA, ""},
 		{tcp + onlyA, "route add db --replace --backend 127.0.0.1:2", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"127.0.0.1:2"`, 1) + onlyA, "$A gains"},
 		{tcp + onlyA, "route add db --replace --backend 10.0.0.1:1 --member-address", cli.ExitUsage, "", "IPv4 loopback"},
-		{tcp + onlyA, "route add db --replace --backend unix:/db", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"unix:/db"`, 1) + onlyA, "as the node's user"},
+		{tcp + onlyA, "route add db --replace --backend unix:$D/db", 0, strings.Replace(tcp, "'127.0.0.1:1'", `"unix:$D/db"`, 1) + onlyA, "as the node's user"},
 		{tcp + onlyA, "route add web --replace", cli.ExitUsage, "", "missing --backend"},
 		{first + "wait = true\npick = 'order'\n", "forward add db --replace --wait=false", 0, first + "pick = 'order'\n", ""},
 		{first + "wait = true\n", "forward add db --replace --allow $A", 0, first + "wait = true\n" + onlyA, ""},
@@ -89,17 +89,17 @@ func ruleEdits() []ruleEdit {
 		{deploy + "from = ['$A']\n", "handler add broadcast:deploy --replace --timeout 5m", 0, deploy + "from = ['$A']\ntimeout = \"5m\"\n", ""},
 		{deploy + "timeout = '5m'\n", "handler add broadcast:deploy --replace --allow $A", 0, deploy + "timeout = '5m'\n" + onlyA, ""},
 		{deploy, "handler add dead -- $P.missing", cli.ExitFailed, "", "name an executable file"},
-		{"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = ['/a']\n", "handler add query:a --replace -- $P", 0,
+		{"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = ['//a']\n", "handler add query:a --replace -- $P", 0,
 			"[[on]]\nevent = ['query:a']\nfailure_output = true\nrun = [\"$P\"]\n", "the sender gets its output"},
 		{deploy, "handler add dead $P", cli.ExitUsage, "", "missing PROGRAM"},
 		{deploy, "handler add ded -- $P", cli.ExitUsage, "", `unknown event "ded"`},
 		{deploy, "handler add dead -- $P \xff", cli.ExitUsage, "", "UTF-8"},
-		{"[[on]]\nevent = ['query:a', 'dead']\nrun = ['/a']\n", "handler add query:a -- $P", cli.ExitFailed, "", "query:a already has a handler"},
+		{"[[on]]\nevent = ['query:a', 'dead']\nrun = ['//a']\n", "handler add query:a -- $P", cli.ExitFailed, "", "query:a already has a handler"},
 		{deploy + "from = ['$A'] # ops\ntimeout = '1m'\n", "handler allow broadcast:deploy $B", 0,
 			deploy + "allow = [\"$A\", \"$B\"] # ops\ntimeout = '1m'\n", "$B gains access to the handler for broadcast:deploy"},
 		{deploy + "from = ['$A']\n", "handler allow broadcast:deploy $A --remove", 0, deploy + noOne, "$A loses"},
 		{deploy + "from = []\n", "handler allow broadcast:deploy $A --remove", cli.ExitFailed, "", "would have no effect"},
-		{deploy + other, "handler allow broadcast:deploy $A", cli.ExitUsage, "", "2: dead,broadcast:deploy (/other)"},
+		{deploy + other, "handler allow broadcast:deploy $A", cli.ExitUsage, "", "2: dead,broadcast:deploy (//other)"},
 		{deploy + other, "handler remove broadcast:deploy --number 3", cli.ExitUsage, "", "choose one with --number"},
 		{deploy + other, "handler remove broadcast:deploy --number 2", 0, deploy, "keeps access through the handler for broadcast:deploy"},
 		{deploy + other, "handler remove left", cli.ExitNobody, "", `no handler for "left"`},
@@ -158,14 +158,16 @@ func anyPortEdits() []ruleEdit {
 }
 
 // Each case edits the file of a stopped node. $A, $B and $C are node IDs, $a is a prefix of $A, $T is
-// the @TIME suffix of an entry and $P is a program. A failing command must not change the file.
+// the @TIME suffix of an entry, $P is a program and $D is its drive on Windows. Other programs start with two slashes,
+// which makes a path absolute there too. A failing command must not change the file.
 func TestRuleEdits(t *testing.T) {
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
-		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program)).Replace
+		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program),
+		"$D", filepath.VolumeName(program)).Replace
 	for _, c := range slices.Concat(ruleEdits(), protocolEdits(), drainEdits(), anyPortEdits()) {
 		dir := testenv.ShortTempDir(t)
 		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {
@@ -207,18 +209,18 @@ func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
 type oldHandlerNode struct{ *clitest.FakeNode }
 
 func (oldHandlerNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
-	return &adminpb.ConfigResponse{Reloadable: true, Settings: []*adminpb.Setting{{Key: "on", Value: "dead=/a", Origin: "file g2g.toml:1"}}}, nil
+	return &adminpb.ConfigResponse{Reloadable: true, Settings: []*adminpb.Setting{{Key: "on", Value: "dead=//a", Origin: "file g2g.toml:1"}}}, nil
 }
 
 func TestOlderNodeListsHandlersButCannotChangeThem(t *testing.T) {
-	const file = "[[on]]\nevent = ['dead']\nrun = ['/a']\n"
+	const file = "[[on]]\nevent = ['dead']\nrun = ['//a']\n"
 	node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}
 	node.Shows[0].Self.HasRules = true
 	clitest.ServeAdmin(t, node, oldHandlerNode{node})
 	if err := clitest.WriteFile(node.Dir, config.FileName, file); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WantContains(t, run(t, "", nil, "handler", "--dir", node.Dir).out, "dead   30s      *      /a")
+	clitest.WantContains(t, run(t, "", nil, "handler", "--dir", node.Dir).out, "dead   30s      *      //a")
 	clitest.WantContains(t, run(t, "", nil, "handler", "remove", "dead", "--dir", node.Dir).err, "does not support changing handlers")
 	if got, _ := os.ReadFile(filepath.Join(node.Dir, config.FileName)); string(got) != file {
 		t.Errorf("the file was changed to %q", got)

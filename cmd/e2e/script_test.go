@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,12 +32,14 @@ func TestScripts(t *testing.T) {
 		RequireExplicitExec: true,
 		UpdateScripts:       *update,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"block":  scriptBlock,
-			"exits":  scriptExits,
-			"define": scriptDefine,
-			"until":  scriptUntil,
-			"term":   signalAll(syscall.SIGTERM),
-			"hangup": signalAll(syscall.SIGHUP),
+			"block":    scriptBlock,
+			"exits":    scriptExits,
+			"define":   scriptDefine,
+			"list":     scriptList,
+			"truncate": scriptTruncate,
+			"until":    scriptUntil,
+			"term":     signalAll(syscall.SIGTERM),
+			"hangup":   signalAll(syscall.SIGHUP),
 		},
 	})
 }
@@ -45,7 +48,8 @@ func TestScripts(t *testing.T) {
 // slot, so that it starts at once and the other tests run during that wait.
 const idleScript = "regions"
 
-// quickScripts are the scripts of the quick tier.
+// quickScripts are the scripts of the quick tier. They also run on Windows, so they need a Unix tool or signal only
+// in lines that start with [unix].
 var quickScripts = []string{"backup", "config", "found", "ping", "second_node"}
 
 // setUpScript prepares one script: it applies the script's tier, takes a slot, and provides a private loopback interface and
@@ -83,12 +87,46 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptDefine implements "define NAME", which stores the last program's stdout in a variable.
+// scriptDefine implements "define NAME [REGEX]", which stores the last program's stdout in a variable. With a regular
+// expression, it stores what the first group matches.
 func scriptDefine(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 {
-		ts.Fatalf("usage: define NAME")
+	if neg || len(args) < 1 || len(args) > 2 {
+		ts.Fatalf("usage: define NAME [REGEX]")
 	}
-	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
+
+	value := strings.TrimSpace(ts.ReadFile("stdout"))
+	if len(args) == 2 {
+		match := regexp.MustCompile(args[1]).FindStringSubmatch(value)
+		if len(match) < 2 {
+			ts.Fatalf("no group of %q matches in stdout", args[1])
+		}
+		value = match[1]
+	}
+	ts.Setenv(args[0], value)
+}
+
+// scriptList implements "list DIRECTORY", which prints the names of its entries.
+func scriptList(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 1 {
+		ts.Fatalf("usage: list DIRECTORY")
+	}
+
+	entries, err := os.ReadDir(ts.MkAbs(args[0]))
+	ts.Check(err)
+	for _, entry := range entries {
+		fmt.Fprintln(ts.Stdout(), entry.Name())
+	}
+}
+
+// scriptTruncate implements "truncate FILE BYTES".
+func scriptTruncate(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: truncate FILE BYTES")
+	}
+
+	size, err := strconv.ParseInt(args[1], 10, 64)
+	ts.Check(err)
+	ts.Check(os.Truncate(ts.MkAbs(args[0]), size))
 }
 
 // untilTime limits how long a script polls for a condition.

@@ -6,6 +6,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,13 @@ var programLine = regexp.MustCompile(`(?m)^(\[\S+\] )?(! )?(exec|exits|until) .*
 // provideTools gives a script the tools that it mentions, or skips it if one is missing.
 func provideTools(env *testscript.Env) error {
 	t := env.T().(testing.TB)
+	if runtime.GOOS == "windows" {
+		if !slices.Contains(quickScripts, path.Base(t.Name())) {
+			t.Skip("the script needs the tools and signals of Unix")
+		}
+		return nil // g2g is already in PATH
+	}
+
 	script, err := os.ReadFile(filepath.Join(scriptDir, path.Base(t.Name())+".txtar"))
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -141,9 +142,14 @@ func (s *site) end(sig os.Signal) {
 	if s.process == nil {
 		return
 	}
-	if err := s.process.Process.Signal(sig); err != nil {
+
+	if runtime.GOOS == "windows" && sig != syscall.SIGKILL { // it has no other signal to send
+		s.run("stop")
+	} else if err := s.process.Process.Signal(sig); err != nil {
 		s.t.Errorf("%s: %v", s.name, err)
+		_ = s.process.Process.Kill() // or the wait would never end
 	}
+
 	_ = s.in.Close()
 	_ = s.process.Wait() // the exit status does not matter
 	s.process = nil

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/g2g-net/g2g/node/testenv"
 )
 
 // unitFor fills in the binary and the data directory, drops a sandbox rule that would hide that directory, and
@@ -43,7 +45,7 @@ func TestUnit(t *testing.T) {
 func TestSandboxRuleFollowsLinks(t *testing.T) {
 	hidden, link := t.TempDir(), filepath.Join(t.TempDir(), "g2g")
 	if err := os.Symlink(hidden, link); err != nil {
-		t.Fatal(err)
+		testenv.Missing(t, "cannot create a symbolic link: %v", err)
 	}
 	if !(sandboxRule{hidden: []string{hidden}}).hides(link) {
 		t.Error("a link into a hidden directory counts as visible")

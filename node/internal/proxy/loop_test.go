@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -26,7 +27,11 @@ func TestWhichCallsLoop(t *testing.T) {
 	if err := os.WriteFile(socket, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(socket, link); err != nil {
+	makeLink := os.Symlink
+	if runtime.GOOS == "windows" {
+		makeLink = os.Link // a symbolic link needs a privilege there
+	}
+	if err := makeLink(socket, link); err != nil {
 		t.Fatal(err)
 	}
 	at := netip.MustParseAddrPort
