@@ -258,9 +258,14 @@ func crossProxy(k Key, c Config) []violation {
 	return nil
 }
 
-// samePort reports whether two addresses are the same port on this host. Port 0 never is, because it picks a free
-// port. The order matters: only a can be "localhost", and only b counts as a wildcard that covers loopback addresses.
+// samePort reports whether two addresses are the same socket or port on this host. Port 0 never is, because it
+// picks a free port. The order matters: only a can be "localhost", and only b counts as a wildcard that covers
+// loopback addresses.
 func samePort(a, b string) bool {
+	if (Passage{Address: a}).Socket() != "" {
+		return a == b
+	}
+
 	hostA, portA, _ := net.SplitHostPort(a) // both were checked
 	hostB, portB, _ := net.SplitHostPort(b)
 	if portA != portB || portA == "0" {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -130,8 +131,17 @@ func eventsAndProgram(c *cobra.Command, args []string) (events, run []string, er
 
 // isRepeat reports whether old already has the program, options and allowed members of given.
 func isRepeat(old, given config.Handler) bool {
-	return slices.Equal(old.Run, given.Run) && old.Timeout == given.Timeout && old.FailureOutput == given.FailureOutput &&
+	return isSameRun(old.Run, given.Run) && old.Timeout == given.Timeout && old.FailureOutput == given.FailureOutput &&
 		replaceList(old.AllowList(), given.Allow) == old.AllowList()
+}
+
+// isSameRun reports whether two command lines are equal. The program's path can be written in several ways, such as
+// with either kind of slash on Windows.
+func isSameRun(a, b []string) bool {
+	if len(a) == 0 || len(b) == 0 {
+		return len(a) == len(b)
+	}
+	return filepath.Clean(a[0]) == filepath.Clean(b[0]) && slices.Equal(a[1:], b[1:])
 }
 
 // mergeHandler returns h with the settings of given that the user passed on the command line.
