@@ -44,7 +44,12 @@ func runDoctor(t *testing.T, dir string) (found string, code int) {
 // founderDir runs g2g init with ephemeral ports and returns the data directory.
 func founderDir(t *testing.T) string {
 	t.Helper()
-	dir := filepath.Join(t.TempDir(), "a")
+	return founderDirIn(t, t.TempDir())
+}
+
+func founderDirIn(t *testing.T, parent string) string {
+	t.Helper()
+	dir := filepath.Join(parent, "a")
 	got := run(t, "", nil, "init", "-q", "--dir", dir, "--name", "a", "--listen", "127.0.0.1:0", "--register", "127.0.0.1:0")
 	if got.code != cli.ExitDone {
 		t.Fatal(got.err)
@@ -116,7 +121,8 @@ func TestDoctorFindsDamage(t *testing.T) {
 		"port in use":     {takePort, "problem ports gossip.listen: listen tcp 127.0.0.1:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := founderDir(t)
+			// A damaged database stays mapped. Windows then cannot delete it, which t.TempDir would take for a failure.
+			dir := founderDirIn(t, testenv.ShortTempDir(t))
 			if err := c.damage(t, dir); err != nil {
 				t.Fatal(err)
 			}

@@ -221,7 +221,7 @@ func TestQueryRequiresAName(t *testing.T) {
 // --question - reads the payload from standard input, up to a size limit.
 func TestQueryTextAndStandardInput(t *testing.T) {
 	reply := fakeAnswers()
-	reply.Answers[0].Body, reply.Answers[1].Error = []byte("red \x1b[31m\n\nlast\r\n"), "failed\nno apples"
+	reply.Answers[0].Body, reply.Answers[1].Error = []byte("red \x1b[31m\n\nlast\r\r\n"), "failed\nno apples"
 	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: reply})
 	got := run(t, "a\x00\xff\n", nil, "query", "-q", "-o", "text", "--question", "-", "--dir", f.Dir)
 	if got.out != "node-b: base64 /w==\nnode-c: red \\x1b[31m\nnode-c: \nnode-c: last\\r\n" ||

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -167,7 +168,7 @@ func TestRuleEdits(t *testing.T) {
 	}
 	expand := strings.NewReplacer("$A", clitest.FakeID(0x10), "$B", clitest.FakeID(0x20), "$C", clitest.FakeID(0x30),
 		"$a", cli.ShortID(clitest.FakeID(0x10)), "$T", "@2026-01-02T15:04:05Z", "$P", filepath.ToSlash(program),
-		"$D", filepath.VolumeName(program)).Replace
+		`"$P"`, strconv.Quote(program), "$D", filepath.VolumeName(program)).Replace
 	for _, c := range slices.Concat(ruleEdits(), protocolEdits(), drainEdits(), anyPortEdits()) {
 		dir := testenv.ShortTempDir(t)
 		if err := clitest.WriteFile(dir, config.FileName, expand(c.file)); err != nil {

@@ -261,7 +261,8 @@ func TestRestoreKeepsLaterAdmissions(t *testing.T) {
 // A restore replaces a database on which bbolt panics, although that leaves the file mapped.
 func TestRestoreReplacesBrokenPages(t *testing.T) {
 	archive := backupOf(t, backupSource(t, 5), BackupOptions{})
-	_, path := stoppedNode(t)
+	path := testenv.ShortTempDir(t) // t.TempDir would fail on Windows, which cannot delete the mapped file
+	testutil.Must(restoreTo(path, archive, keepExisting))
 	state := filepath.Join(path, StateFile)
 	broken := testutil.Must(os.ReadFile(state))
 	clear(broken[2*os.Getpagesize():]) // only the two meta pages remain

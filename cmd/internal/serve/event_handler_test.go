@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -328,10 +329,9 @@ func TestFullQueue(t *testing.T) {
 		t.Errorf("the payloads start with %.20q, want 0, 1, 2 in order", got)
 	}
 	log := h.log.String()
-	clitest.WantContains(t, log, filepath.Base(standIn()[0]), ` reason="the queue is full"`)
 	for i := range 300 {
 		// Broadcast 0 was running and 1 to maxQueued were waiting, so exactly the later ones were dropped.
-		dropped := strings.Contains(log, fmt.Sprintf(`number=%d program=`, i))
+		dropped := regexp.MustCompile(fmt.Sprintf(`number=%d program=.+ reason="the queue is full"`, i)).MatchString(log)
 		if dropped != (i > maxQueued) {
 			t.Fatalf("broadcast %d logged as dropped: %t\n%s", i, dropped, log)
 		}
