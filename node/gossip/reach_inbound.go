@@ -76,7 +76,7 @@ func (rc *reachability) inboundTested(now time.Time, peer pki.ID, address, reaso
 	check.failures++
 	if check.failures >= min(inboundTesters, len(rc.host.ActivePeers())) {
 		check.failed = true
-		check.next = now.Add(inboundRetest)
+		check.next = now.Add(rc.retestPause(inboundRetest))
 	}
 }
 

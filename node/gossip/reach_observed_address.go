@@ -89,9 +89,11 @@ func (rc *reachability) verifyObserved(now time.Time) {
 	for i := range rc.addresses.observed {
 		o := &rc.addresses.observed[i]
 		address, ok := rc.candidate(o.host)
-		if !ok || o.asked || len(o.observers) < min(2, len(rc.host.ActivePeers())-len(rc.relayedPeers())) || now.Sub(o.tried) < reachAgain {
+		due := ok && !o.asked && now.Sub(o.tried) >= rc.retestPause(reachAgain)
+		if !due || len(o.observers) < min(2, len(rc.host.ActivePeers())-len(rc.relayedPeers())) {
 			continue
 		}
+
 		o.tried = now
 		o.asked = true
 		rc.host.send(now, rc.host.ActivePeers()[rc.cfg.Random.IntN(len(rc.host.ActivePeers()))], ReachRequest{Address: address})

@@ -50,3 +50,46 @@ func TestFailedReachTestLeadsToARelay(t *testing.T) {
 		t.Errorf("after the relay failed: got the error %q and relays %v, want %q and none", got, rc.relays.announced, want)
 	}
 }
+
+// A quiet member behind NAT repeats the tests of its addresses at its own pace, with or without relays.
+func TestQuietMemberRetestsRarely(t *testing.T) {
+	const (
+		interval = 10 * time.Minute
+		rounds   = 4
+	)
+	for name, test := range map[string]func(*reachability, time.Time){
+		"observed address": (*reachability).verifyObserved,
+		"inbound check":    (*reachability).checkInbound,
+		"reach test":       (*reachability).testReach,
+	} {
+		h := newFakeHost()
+		h.record.Interval = interval
+		h.record.Period = interval
+		h.cfg.Observe = true
+		peer := h.admit("peer", h.record)
+		peer.Addresses = []string{"198.51.100.1:1"}
+		h.connect(peer)
+		distances := distance.New(distance.Config{View: h.view, Random: h.cfg.Random, Scratch: &distance.Scratch{}}, startTime)
+		rc := newReachability(fakePart[reachHost](h), distances, startTime)
+		rc.observe(peer.ID, "198.51.100.2")
+
+		requests := map[string]int{} // by address
+		for elapsed := time.Duration(0); elapsed < rounds*quietRounds*interval; elapsed += 10 * time.Second {
+			now := startTime.Add(elapsed)
+			test(rc, now)
+			for _, c := range h.takeCalls() {
+				requests[c.req.(ReachRequest).Address]++
+				rc.dialedBack(now, c, ReachResponse{Error: "timeout"})
+			}
+		}
+
+		if len(requests) == 0 {
+			t.Errorf("%s: no address was tested", name)
+		}
+		for address, n := range requests {
+			if n > 2*rounds { // a test may confirm a failure with a second request
+				t.Errorf("%s: %s was tested %d times in %d intervals, want at most %d", name, address, n, rounds*quietRounds, 2*rounds)
+			}
+		}
+	}
+}

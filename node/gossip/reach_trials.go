@@ -134,6 +134,12 @@ func (rc *reachability) testReach(now time.Time) {
 	rc.concludeReach(now)
 }
 
+// retestPause returns how long to wait before repeating a test of this node's addresses when nothing suggests a new
+// result. That is the usual pause, or longer on a quiet node, because behind NAT the tests fail forever.
+func (rc *reachability) retestPause(usual time.Duration) time.Duration {
+	return max(usual, quietRounds*rc.host.Contact().QuietPace())
+}
+
 // doubtSpacing returns the least time between two tests that peers cause. It is shorter after a start,
 // when a false doubt would keep the node from its relays for a minute.
 func (r *reachTest) doubtSpacing() time.Duration {
@@ -340,7 +346,7 @@ func (rc *reachability) concludeReach(now time.Time) {
 
 	trials := test.trials
 	test.trials = nil
-	test.next = now.Add(reachEvery)
+	test.next = now.Add(rc.retestPause(reachEvery))
 	if slices.ContainsFunc(trials, func(t *trial) bool { return t.slow && !t.reached }) {
 		test.slow++
 	} else {
@@ -371,13 +377,13 @@ func (rc *reachability) concludeReach(now time.Time) {
 		test.failed = trials[firstFailed]
 		test.partly = reached
 		test.good = 0
-		test.next = now.Add(max(reachDoubt, quietRounds*rc.host.Contact().QuietPace()))
+		test.next = now.Add(rc.retestPause(reachDoubt))
 	case !reached || slices.ContainsFunc(trials, func(t *trial) bool { return !t.reached }): // some trial was inconclusive
 		test.decided = test.decided || reached
-		test.retry = min(max(reachFirst, 2*test.retry), reachEvery)
+		test.retry = min(max(reachFirst, 2*test.retry), rc.retestPause(reachEvery))
 		test.next = now.Add(jittered(rc.cfg.Random, test.retry))
 	case rc.awaitsFailedTester(trials):
-		test.next = now.Add(reachDoubt)
+		test.next = now.Add(rc.retestPause(reachDoubt))
 	case test.failed != nil && len(rc.relays.links) > 0 && test.good+1 < reachGood: // too early to give up the relays
 		test.good++
 		test.retry = 0
