@@ -32,6 +32,9 @@ const (
 	relayPing        = 15 * time.Second
 	relayPingTimeout = 5 * time.Second
 
+	// quietRelayPing is the longest pause between those pings, because some NATs forget a flow after 30 s.
+	quietRelayPing = 25 * time.Second
+
 	relayOpenTimeout = 3 * helloTimeout // to connect, and to test both kinds of pickup
 
 	// relayCheck is how often a link checks whether the node has a new certificate. It is also how
@@ -246,7 +249,7 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 			return relayConn{}, err
 		}
 		conn := secured.Conn
-		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: relayPing, Timeout: relayPingTimeout}))
+		client, err := singleConnClient(ctx, conn, grpc.WithKeepaliveParams(relayKeepalive(l.Contact())))
 		if err != nil {
 			_ = conn.Close()
 			return relayConn{}, err
@@ -258,6 +261,13 @@ func (l *RelayLink) connect(ctx context.Context) (relayConn, error) {
 		}
 		return c, nil
 	}, func(c relayConn) { _ = c.Close() })
+}
+
+// relayKeepalive returns the keepalive of a member's stream to its relay. A quiet member accepts that it notices a dead
+// relay later, because these pings are the largest part of its traffic.
+func relayKeepalive(self *view.Contact) keepalive.ClientParameters {
+	idle := min(max(relayPing, self.QuietPace()), quietRelayPing)
+	return keepalive.ClientParameters{Time: idle, Timeout: relayPingTimeout}
 }
 
 // queue schedules the pickup of an offered connection, unless too many are waiting.
