@@ -43,13 +43,13 @@ func (m *Machine) partner(now time.Time) (id pki.ID, ok bool) {
 	return m.active.ids[free[m.cfg.Random.IntN(len(free))]], true
 }
 
-// wantsExchange reports whether an active peer takes its turn. A quiet one calls this node itself, so it
+// wantsExchange reports whether an active peer takes its turn. A quieter one calls this node itself, so it
 // is called only if it seems to have dropped the link.
 func (m *Machine) wantsExchange(now time.Time, e *view.Entry) bool {
 	if e != nil && m.mode() == pki.Client { // nobody calls a client
 		return now.Sub(e.HashAt) >= e.QuietPace()
 	}
-	return e == nil || m.quiet() || now.Sub(e.HashAt) >= 2*quietActive*e.QuietPace()
+	return e == nil || !m.quieter(e) || now.Sub(e.HashAt) >= 2*quietActive*e.QuietPace()
 }
 
 // lastExchange returns the midpoint between two times for the active peer at index i: this node's last exchange with

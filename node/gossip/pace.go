@@ -183,6 +183,9 @@ func (m *Machine) quietPeer(id pki.ID) bool {
 	return e != nil && e.QuietPace() > 0
 }
 
+// quieter reports whether a peer has asked to be called more rarely than this node has.
+func (m *Machine) quieter(e *view.Entry) bool { return e.QuietPace() > m.ownRecord.QuietPace() }
+
 // maxActive returns how many active peers this node accepts.
 func (m *Machine) maxActive() int {
 	if m.quiet() {

@@ -221,3 +221,32 @@ func (nw *testNetwork) maxCalls(nodes []*testNode, period time.Duration) (most i
 	nw.t.Logf("at most %d calls; the first node received %d and sent %v", most, nodes[0].called, nodes[0].sent)
 	return most
 }
+
+// A quiet member calls one with a longer interval at that one's pace, and the slower one's failure is still detected.
+func TestQuietMemberRespectsASlowerOne(t *testing.T) {
+	const (
+		slowerPace = 10 * slowPace
+		intervals  = 4
+	)
+	nw := convergedNetwork(t, 1, 1, 0)
+	faster := nw.addMember(pki.Server, slowPace, 0)
+	slower := nw.addMember(pki.Server, slowerPace, 0)
+	nw.advance(slowerPace)
+	nw.waitFor(0, nw.allAlive)
+
+	calls := 0
+	nw.onResponse = func(caller, callee *testNode, _, resp Message) Message {
+		if caller == faster && callee == slower {
+			calls++
+		}
+		return resp
+	}
+	nw.advance(intervals * slowerPace)
+	if calls > 2*intervals {
+		t.Errorf("the faster member made %d calls in %d intervals of the slower, want at most %d", calls, intervals, 2*intervals)
+	}
+	nw.expectNoAlarms()
+
+	nw.split([]*testNode{slower})
+	nw.waitFor(3*slowerPace, allListAs(slower, view.Dead, nw.nodes[0], faster))
+}

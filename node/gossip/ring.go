@@ -18,7 +18,7 @@ type ring struct {
 	answered  bool      // it has answered since it became the successor
 	next      time.Time // earliest time of the next probe
 	control   time.Time // when an idle node tests its own connectivity, unless the successor has answered
-	quiet     []pki.ID  // the quiet peers before the successor, which this node watches too
+	quiet     []pki.ID  // the quieter peers before the successor, which this node watches too
 }
 
 // probeSuccessor sends the ring probe if it is due. A partial view sends none, because its
@@ -53,15 +53,15 @@ func (m *Machine) probeSuccessor(now time.Time) {
 	}
 }
 
-// successor returns the next peer by ID, or nil, and the quiet peers before it. It skips the peers that
-// are probed anyway because they are suspected or unreachable.
+// successor returns the next peer by ID, or nil, and the peers before it that are quieter than this node. It skips the
+// peers that are probed anyway because they are suspected or unreachable.
 func (m *Machine) successor() (next *view.Entry, quiet []*view.Entry) {
 	entries := m.view.Entries()
 	first, _ := slices.BinarySearchFunc(m.view.IDs(), m.id, pki.ID.Compare)
 	for i := range entries {
 		switch e := entries[(first+i)%len(entries)]; {
 		case !liveness.Monitored(e) || e.Unreachable || m.detector.Suspects(e.ID):
-		case e.QuietPace() == 0 || m.quiet():
+		case !m.quieter(e):
 			return e, quiet
 		default:
 			quiet = append(quiet, e)
