@@ -55,7 +55,24 @@ func (m *Machine) measure(now time.Time) {
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && m.peerState(id).mayDial(now) }
 	}
-	m.sendPings(now, m.distances.Pings(now, m.active.ids, m.busy(now), dialable))
+	pings := m.distances.Pings(now, m.active.ids, m.busy(now), dialable)
+	m.sendPings(now, m.skipQuieter(now, pings))
+}
+
+// skipQuieter cancels the round-robin probes of peers that are quieter than this node, and returns the others. Each
+// would cost such a peer a handshake, and it measures the RTT itself. The tracker knows only whether this node is quiet
+// at all.
+func (m *Machine) skipQuieter(now time.Time, pings []distance.Ping) []distance.Ping {
+	kept := pings[:0]
+	for _, p := range pings {
+		e := m.view.Get(p.To)
+		if e.Active || e.Unreachable || !m.quieter(e) {
+			kept = append(kept, p)
+		} else {
+			m.distances.Answered(now, p.To, nil)
+		}
+	}
+	return kept
 }
 
 // MeasureProviders probes those providers of a service in use that lack RTT samples. It does so even

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/distance"
 	"github.com/g2g-net/g2g/node/internal/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/liveness"
@@ -246,6 +247,12 @@ func TestQuietMemberRespectsASlowerOne(t *testing.T) {
 		t.Errorf("the faster member made %d calls in %d intervals of the slower, want at most %d", calls, intervals, 2*intervals)
 	}
 	nw.expectNoAlarms()
+
+	// Without a link, even an RTT probe would cost the slower member a handshake.
+	faster.deactivate(slower.ID())
+	if pings := faster.skipQuieter(nw.now, []distance.Ping{{To: slower.ID()}, {To: nw.nodes[0].ID()}}); len(pings) != 1 {
+		t.Errorf("the faster member sends the RTT probes %v, want only the one to the normal member", pings)
+	}
 
 	nw.split([]*testNode{slower})
 	nw.waitFor(3*slowerPace, allListAs(slower, view.Dead, nw.nodes[0], faster))

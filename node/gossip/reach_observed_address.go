@@ -96,9 +96,21 @@ func (rc *reachability) verifyObserved(now time.Time) {
 
 		o.tried = now
 		o.asked = true
-		rc.host.send(now, rc.host.ActivePeers()[rc.cfg.Random.IntN(len(rc.host.ActivePeers()))], ReachRequest{Address: address})
+		rc.host.send(now, rc.observedTester(), ReachRequest{Address: address})
 		return
 	}
+}
+
+// observedTester draws the active peer to ask, which is a quiet one only if all are. There must be an active peer.
+func (rc *reachability) observedTester() pki.ID {
+	peers := lists.Filter(rc.host.ActivePeers(), func(id pki.ID) bool {
+		e := rc.view.Get(id)
+		return e == nil || e.QuietPace() == 0
+	})
+	if len(peers) == 0 {
+		peers = rc.host.ActivePeers()
+	}
+	return peers[rc.cfg.Random.IntN(len(peers))]
 }
 
 // candidate returns this node's address at a host, and false if that is already advertised or

@@ -93,3 +93,15 @@ func TestQuietMemberRetestsRarely(t *testing.T) {
 		}
 	}
 }
+
+// A node behind NAT keeps testing its observed address, so it spares its quiet peers if it has others.
+func TestObservedAddressIsNotTestedByQuietPeers(t *testing.T) {
+	b := newBench(t, 1, "quiet 198.51.100.1", "normal 198.51.100.2")
+	b.peers["quiet"].Interval = slowPace
+	b.peers["quiet"].Period = slowPace
+	for range 20 {
+		if got := b.Held(b.reach.observedTester()).Name; got != "normal" {
+			t.Fatalf("the %s peer was asked, want the normal one", got)
+		}
+	}
+}
