@@ -254,6 +254,15 @@ func (tn *testNode) start() {
 
 // startAsync starts the node without waiting until it is ready.
 func (tn *testNode) startAsync() error {
+	if err := tn.open(); err != nil {
+		return err
+	}
+	tn.supervise(tn.Run)
+	return nil
+}
+
+// open creates the node from its data directory, without running it.
+func (tn *testNode) open() error {
 	opt := Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, hosts: tn.hosts, NoAdmin: true, Services: tn.services}
 	if os.Getenv("TEST_LOG") != "" {
 		opt.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", tn.name)
@@ -269,7 +278,6 @@ func (tn *testNode) startAsync() error {
 		go tn.onStart(n)
 	}
 	tn.Node = n
-	tn.supervise(n.Run)
 	return nil
 }
 
@@ -292,15 +300,9 @@ func (tn *testNode) startWith(ctx context.Context, opt Options) (err error) {
 
 // supervise calls run in a goroutine. When the test ends, it cancels run and waits for it.
 func (tn *testNode) supervise(run func(context.Context) error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	runErr, closed := make(chan error, 1), new(atomic.Bool)
-	tn.cancel, tn.runErr, tn.closed = cancel, runErr, closed
-	go func() {
-		runErr <- run(ctx)
-		close(runErr)
-		cancel()
-	}()
-	go tn.cancelAfterFailure(ctx, cancel)
+	tn.launch(run)
+	cancel, runErr, closed := tn.cancel, tn.runErr, tn.closed
+
 	// The cleanup leaves tn.Node set, because goroutines of a failed test may still use it.
 	tn.nw.t.Cleanup(func() {
 		cancel()
@@ -309,6 +311,22 @@ func (tn *testNode) supervise(run func(context.Context) error) {
 			tn.expectCleanExit(runErr)
 		}
 	})
+}
+
+// launch calls run in a goroutine. The caller must stop the node.
+func (tn *testNode) launch(run func(context.Context) error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	runErr := make(chan error, 1)
+	tn.cancel = cancel
+	tn.runErr = runErr
+	tn.closed = new(atomic.Bool)
+
+	go func() {
+		runErr <- run(ctx)
+		close(runErr)
+		cancel()
+	}()
+	go tn.cancelAfterFailure(ctx, cancel)
 }
 
 // cancelAfterFailure stops the node within a virtual hour of a test failure. A failed test may wait for

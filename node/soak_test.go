@@ -1,48 +1,68 @@
 package node
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
+	"github.com/g2g-net/g2g/pki"
 )
 
-// One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running,
-// and must retain little about the others.
+// One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running.
+// A restart may add only to its events, which the test fills to admin.RingSize beforehand. A new member adds one entry
+// to each of several tables that have limits and tests of their own: the view (view.MaxFallen), the address cache
+// (gossip.MaxReserve), the admission records (admissions.Max), the certificates (transport.MaxLeaves) and the tokens.
 func TestMemoryUnderChurn(t *testing.T) {
 	serial(t)
 	testenv.Long(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		nodes := []*testNode{nw.startFounder()}
-		for i := 1; i < 8; i++ {
-			nodes = append(nodes, nw.joinServer(i, nodes[0]))
+		first := nw.startFounder()
+		var others []*testNode
+		for i := range 7 {
+			others = append(others, nw.joinServer(1+i, first))
+		}
+		defer stopAll(others)
+
+		for i := range admin.RingSize {
+			first.events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
 		}
 
-		restarts := 0
+		restarts, newMembers := 0, 0
 		restartNext := func() {
-			k := 1 + restarts%7 // every node but the first, in turn
-			nodes[k].kill()
+			k := restarts % len(others)
+			others[k].kill()
 			restarts++
 			if restarts%30 == 0 {
-				nodes[k] = nw.joinServer(7+restarts/30, nodes[0])
+				newMembers++
+				others[k] = nw.joinServer(len(others)+newMembers, first)
 			} else {
-				nodes[k].start()
+				// start would register a cleanup, which stays on the heap.
+				testutil.NoError(t, others[k].open())
+				others[k].launch(others[k].Run)
+				<-others[k].Ready()
 			}
 			nw.advance(1500 * time.Millisecond)
 		}
 
-		// The first node is measured alone and at rest. Otherwise, the heap would vary with the number of connections
-		// that happen to be open.
+		// The first node is measured alone and without connections. It keeps dialing the members that it has lost, so the
+		// heap would otherwise vary with the attempts that happen to be in its pool.
 		measure := func() int {
-			for _, other := range nodes[1:] {
+			for _, other := range others {
 				other.kill()
 			}
 			nw.advance(3 * time.Minute)
+			first.self.Member().Pool.Keep(func(pki.ID) bool { return false })
+			synctest.Wait()
 
 			runtime.GC() // the buffers in a sync.Pool survive one collection, including those of earlier tests
 			heap := int(heapNow())
-			t.Logf("%d restarts: %.2f MB, %d goroutines", restarts, float64(heap)/1e6, runtime.NumGoroutine())
+			t.Logf("%d restarts, %d new members: %.2f MB, %d goroutines", restarts, newMembers, float64(heap)/1e6, runtime.NumGoroutine())
 			return heap
 		}
 
@@ -52,10 +72,9 @@ func TestMemoryUnderChurn(t *testing.T) {
 			restartNext()
 		}
 
-		// The first node keeps the latest events, a day's nominations and the members that were replaced. The test itself
-		// keeps about 700 bytes for the cleanup of each start.
-		if grown := measure() - before; grown > 500_000+2000*restarts {
-			t.Errorf("the heap grew by %d bytes in %d restarts, want at most 500 KB and 2 KB per restart", grown, restarts)
+		// The constant part is mostly the runtime's, which keeps the descriptors of goroutines that have ended.
+		if grown, limit := measure()-before, 500_000+12_000*newMembers; grown > limit {
+			t.Errorf("the heap grew by %d bytes in %d restarts with %d new members, want at most %d", grown, restarts, newMembers, limit)
 		}
 	})
 }
