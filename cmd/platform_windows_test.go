@@ -85,12 +85,9 @@ func TestEditOutlastsAReader(t *testing.T) {
 	// The reader leaves some time after the new file has been written.
 	go func() {
 		defer reader.Close()
-		for t.Context().Err() == nil {
-			written, _ := filepath.Glob(filepath.Join(dir, config.FileName+".*.new"))
-			time.Sleep(100 * time.Millisecond)
-			if len(written) > 0 {
-				return
-			}
+		var written []string
+		for poll := time.Tick(100 * time.Millisecond); len(written) == 0 && t.Context().Err() == nil; <-poll {
+			written, _ = filepath.Glob(filepath.Join(dir, config.FileName+".*.new"))
 		}
 	}()
 	if got := run(t, "", nil, "config", "set", "log.level", "debug", "--dir", dir); got.code != cli.ExitDone {

@@ -93,17 +93,18 @@ func TestReplaceChangesAProxyRuleInPlace(t *testing.T) {
 func TestSuggestedCommandsChangeOneForward(t *testing.T) {
 	dir := testenv.ShortTempDir(t)
 	const rule = "[[forward]]\nservice = 'db'\nprotocol = 'tcp'\nallow = ['role:db']\nlisten = "
+	const second = "127.0.0.1:2" // the node is stopped, so nothing listens there
 	if err := clitest.WriteFile(dir, config.FileName, rule+"'127.0.0.1:1'\n"+rule+"'127.0.0.1:2'\n"); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"add", "db", "--replace", "--local"}, {"allow", "db", "role:other"}} {
-		if got := run(t, "", nil, slices.Concat([]string{"forward"}, args, []string{"--listen", "127.0.0.1:2", "--dir", dir})...); got.code != 0 {
+		if got := run(t, "", nil, slices.Concat([]string{"forward"}, args, []string{"--listen", second, "--dir", dir})...); got.code != 0 {
 			t.Fatalf("%q: %+v", args, got)
 		}
 	}
 	want := []config.Passage{
 		{Service: "db", Address: "127.0.0.1:1", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db")},
-		{Service: "db", Address: "127.0.0.1:2", Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
+		{Service: "db", Address: second, Protocol: config.ProtocolTCP, Allow: config.Allow("role:db", "role:other"), Local: true},
 	}
 	if after, err := config.LoadFile(filepath.Join(dir, config.FileName)); err != nil || !slices.Equal(after.Config.Forwards, want) {
 		t.Errorf("got %+v, %v; want %+v", after.Config.Forwards, err, want)

@@ -146,7 +146,7 @@ func isSameRun(a, b []string) bool {
 
 // mergeHandler returns h with the settings of given that the user passed on the command line.
 func mergeHandler(h, given config.Handler, isGiven func(flag string) bool) config.Handler {
-	if given.Run != nil {
+	if given.Run != nil && !isSameRun(h.Run, given.Run) {
 		h.Run = given.Run
 	}
 	if isGiven("timeout") {

@@ -55,8 +55,7 @@ func takeStep(step string) (err error) {
 	case "save-environment":
 		return appendTo(operand, strings.NewReader(strings.Join(os.Environ(), "\n")+"\n"))
 	case "await":
-		for !exists(operand) && exists(".") {
-			time.Sleep(10 * time.Millisecond)
+		for poll := time.Tick(10 * time.Millisecond); !exists(operand) && exists("."); <-poll {
 		}
 
 	case "run": // a child takes the step in the operand
