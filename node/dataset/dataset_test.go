@@ -156,7 +156,7 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
 		"x;y\n1.234,5;2\n":                            {`line 2, column 1 (x): "1.234,5" is not a number; for thousands separators, use --decimal point or --decimal comma`},
 		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field; if quotes are ordinary characters, use --quoting none"},
-		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows`},
+		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows; choose the columns with --columns`},
 		"[1,2]\n[1,null]\n{}\n[[1],[2]]\n[]\n1,2\n[3,4]x\n[1,2": {
 			`line 2, column 2: "null" is not a number`, "line 3: 0 columns, but other rows have 2", "line 4: 1 column, but other rows have 2", "line 4: 1 column, but other rows have 2",
 			"line 5: 1 column, but other rows have 2", `line 6: expected a JSON array or object, found '1'`,

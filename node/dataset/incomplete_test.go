@@ -2,7 +2,9 @@ package dataset
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -46,5 +48,45 @@ func TestSkippingIncompleteRowsKeepsOtherErrors(t *testing.T) {
 		if err != nil || r.Bad != 1 || r.Incomplete != 0 {
 			t.Errorf("%q: got %+v (%v), want one invalid row", row, r, err)
 		}
+	}
+}
+
+// Wherever the cells of a table are empty, a value is loaded in its own column or not at all.
+func TestEmptyCellsNeverShiftValues(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		separator := []string{"\t", ",", ";"}[random.IntN(3)]
+		width := 3 + random.IntN(3)
+		var text strings.Builder
+		for row := range 2 + random.IntN(4) {
+			cells := make([]string, width)
+			for c := range cells {
+				cells[c] = fmt.Sprintf("%d%d.5", c+1, row) // the tens name the column
+			}
+			if random.IntN(4) > 0 {
+				cells[random.IntN(width)] = ""
+			}
+			text.WriteString(strings.Join(cells, separator) + "\n")
+		}
+
+		samples, r, err := read(text.String(), Options{SkipIncomplete: true})
+		if err != nil || r.Bad > 0 {
+			continue
+		}
+		for _, sample := range samples {
+			for i, x := range sample {
+				if int(x)/10 != int(samples[0][i])/10 {
+					t.Fatalf("%q: got %v, which mixes columns", text.String(), samples)
+				}
+			}
+		}
+	}
+}
+
+// The empty cells after a title do not name columns of row numbers.
+func TestIntegersBelowAPaddedTitle(t *testing.T) {
+	got, _, err := read("a,,\nb,5,6\nc,8,9\n", Options{})
+	if want := [][]float32{{5, 6}, {8, 9}}; err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }

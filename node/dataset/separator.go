@@ -172,6 +172,10 @@ func (s shape) beats(rarer shape) bool {
 	case s.numbers < rarer.numbers || s.fractions < rarer.fractions:
 		return false
 	}
+	tabsFit := rarer.separator == '\t' && rarer.ragged <= s.ragged
+	if tabsFit && s.separator == ' ' && s.numbers == rarer.numbers {
+		return false // spaces would only swallow the empty cells, and shift the values after them
+	}
 	avoidsLabels := s.labels == 0 && rarer.labels > 0
 	if s.ragged < rarer.ragged || avoidsLabels {
 		return true
