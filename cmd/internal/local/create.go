@@ -48,20 +48,24 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 	}, nil
 }
 
-// foundDry returns what Found would create, without creating anything. Unless o.Force is set, it fails if dir is in use
-// or already has a network.
+// foundDry returns what Found would create, without creating anything. It fails if dir is in use, or if it already has
+// a network and o.Force is not set.
 func foundDry(dir string, c config.Config, o FoundOptions) (api.FoundedView, error) {
 	v := api.FoundedView{Name: c.Name, NetworkName: cmp.Or(o.Network, c.Name), TokenTTLS: int64(node.FirstTokenLife / time.Second)}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
 		v.Files = append(v.Files, filepath.Join(dir, name))
 	}
-	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); o.Force || errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		return v, nil
 	}
 	d, err := store.Open(dir)
 	if err != nil {
 		return api.FoundedView{}, BusyHint(err)
 	}
+	if o.Force {
+		return v, d.Close()
+	}
+
 	_, _, member, err := d.Membership()
 	if err == nil && member {
 		err = fmt.Errorf("create network: %w", store.ErrHasNetwork)

@@ -386,6 +386,7 @@ func reportJoined(a *cli.App, j api.JoinedView, o joinOptions, format string) er
 	}
 	if j.Already {
 		a.Note("already a member in %s mode; %s", j.Mode, next)
+		a.Note("a member does not join again, so it has not gained any roles")
 		if !j.Running {
 			a.Note("a stopped node cannot tell whether it has been evicted; start it and run g2g status to find out")
 		}
