@@ -18,7 +18,9 @@ var (
 	bareValue = regexp.MustCompile(`^\s*([\w.-]+)\s*=\s*([^\s"'#{][^"'#]*?)\s*(#.*)?$`)
 	// bareItems matches a line of a list whose items have no quotes.
 	bareItems = regexp.MustCompile(`^\s*(\w[^\s"',]*(,\s*|\s*$))+$`)
-	yamlKey   = regexp.MustCompile(`^\s*[\w.-]+\s*:`)
+	// windowsPath matches the start of a path in double quotes whose backslashes are not doubled.
+	windowsPath = regexp.MustCompile(`"(unix:)?[A-Za-z]:\\[^\\]`)
+	yamlKey     = regexp.MustCompile(`^\s*[\w.-]+\s*:`)
 )
 
 // characterCause returns the usual reason for a syntax error at the non-ASCII character that starts rest, or "".
@@ -42,6 +44,10 @@ func characterCause(rest []byte) string {
 // lineCause returns what is wrong with a line that has a syntax error, if it is in the syntax of another format, and
 // otherwise "". The argument before holds the lines above it.
 func lineCause(before []byte, line string) string {
+	if windowsPath.MatchString(line) {
+		return `a backslash between double quotes starts an escape sequence; use single quotes, as in 'C:\g2g\run.cmd'`
+	}
+
 	// Within a list or a string of several lines, the line is not a statement.
 	if !isTOML(before) {
 		if bareItems.MatchString(line) {

@@ -32,6 +32,7 @@ func TestSyntaxErrorsNameTheCause(t *testing.T) {
 		"\u200bname = 'a'":                        "U+200B; delete this invisible character",
 		"name =\u00a0'a'":                         "replace it with an ordinary space",
 		"tags = ['city=Z\xfcrich']":               "(not UTF-8); save the file as UTF-8",
+		"[[on]]\nrun = [\"C:\\Users\\x.bat\"]":    "a backslash between double quotes starts an escape sequence; use single quotes",
 		"name: a":                                 "f:1:5: the file must be TOML, not YAML; write key = value instead of key: value",
 		`{"name": "a"}`:                           "f:1:1: the file must be TOML, not JSON",
 		"{\\rtf1\\ansi\nname = 'a'}":              "f:1:1: the file is rich text (RTF); save it as plain text",

@@ -3,6 +3,7 @@ package sharing
 
 import (
 	"errors"
+	"fmt"
 	"runtime"
 	"syscall"
 	"time"
@@ -32,8 +33,11 @@ func retry(change func() error) error {
 	for {
 		err := change()
 		isOpen := errors.Is(err, sharingViolation) || errors.Is(err, accessDenied)
-		if !isOpen || time.Now().After(deadline) {
+		if !isOpen {
 			return err
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("%w; close any program that has the file open, and check its permissions", err)
 		}
 		time.Sleep(pause)
 	}
