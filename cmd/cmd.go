@@ -52,6 +52,7 @@ func Main() int {
 
 	done := make(chan int, 1)
 	a := newApp(os.Stdin, os.Stdout, os.Stderr, os.Environ())
+	a.OwnsProcess = true
 	go func() { done <- a.run(ctx, os.Args[1:]) }()
 	select {
 	case code := <-done:

@@ -15,6 +15,9 @@ type App struct {
 	*Terminal
 	Environ []string
 	DirFlag string
+
+	// OwnsProcess is false in tests, which run several commands in one process.
+	OwnsProcess bool
 }
 
 // NewApp returns an App with the given standard streams and environment.

@@ -119,7 +119,9 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	}
 	a.Async.Log.Store(log.To(a.Async.To))
 	a.Log = &log
-	log.TakeAll(a.Getenv)
+	if a.OwnsProcess { // gRPC's logger must not change while gRPC is in use
+		log.TakeAll(a.Getenv)
+	}
 
 	if names := config.ForeignVariables(a.Environ); len(names) > 0 {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
