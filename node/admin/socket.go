@@ -87,48 +87,15 @@ func listen(dir string) (net.Listener, string, error) {
 // callers control the node.
 func CheckBackends(dir string, routes ...config.Passage) error {
 	adminPath := SocketPath(dir)
+	adminInfo, _ := os.Stat(adminPath) // it may not exist yet
 	for _, r := range routes {
-		if r.Socket() != "" && leadsTo(r.Socket(), adminPath) {
+		backend, _ := os.Stat(r.Socket())                  // nil for a missing file, for which SameFile is false
+		relative, _ := filepath.Rel(adminPath, r.Socket()) // on Windows, this ignores case and the kind of slash
+		if relative == "." || os.SameFile(adminInfo, backend) {
 			return fmt.Errorf("the backend %s is this node's admin socket, which would let other members control the node", r.Address)
 		}
 	}
 	return nil
-}
-
-// leadsTo reports whether a path leads to the file at target, or will once that file exists.
-func leadsTo(path, target string) bool {
-	if isSameFile(path, target) {
-		return true
-	}
-
-	const maxLinks = 40 // as many as Linux follows
-	for range maxLinks {
-		next, err := os.Readlink(path)
-		if err != nil {
-			break
-		}
-		if !filepath.IsAbs(next) {
-			parent, _ := filepath.EvalSymlinks(filepath.Dir(path))
-			next = filepath.Join(parent, next)
-		}
-		path = next
-	}
-
-	sameName := isSamePath(filepath.Base(path), filepath.Base(target))
-	return isSamePath(path, target) || (sameName && isSameFile(filepath.Dir(path), filepath.Dir(target)))
-}
-
-// isSameFile reports whether two paths lead to one file that exists.
-func isSameFile(a, b string) bool {
-	infoA, _ := os.Stat(a) // nil for a missing file, for which SameFile is false
-	infoB, _ := os.Stat(b)
-	return os.SameFile(infoA, infoB)
-}
-
-// isSamePath reports whether two paths are equal. On Windows, it ignores case and the kind of slash.
-func isSamePath(a, b string) bool {
-	relative, _ := filepath.Rel(a, b)
-	return relative == "."
 }
 
 // ListenForward opens the address of a forward. It calls listen for a TCP address, and opens a Unix socket

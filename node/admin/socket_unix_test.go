@@ -54,17 +54,6 @@ func TestAdminSocketIsRefusedAsBackend(t *testing.T) {
 	if check(SocketPath(dir)) == nil {
 		t.Error("accepted the socket of a stopped node")
 	}
-
-	links := testenv.ShortTempDir(t)
-	testutil.NoError(t, os.Symlink(dir, filepath.Join(links, "dir")))
-	testutil.NoError(t, os.Symlink("dir/"+socketFile, filepath.Join(links, "dangling")))
-	testutil.NoError(t, os.Symlink("loop", filepath.Join(links, "loop")))
-	for name, refused := range map[string]bool{"dir/" + socketFile: true, "dangling": true, "dir/app.sock": false, socketFile: false, "loop": false} {
-		if err := check(filepath.Join(links, name)); (err != nil) != refused {
-			t.Errorf("%s on a stopped node: got %v, want refused = %t", name, err, refused)
-		}
-	}
-
 	l, path, err := Listen(dir)
 	testutil.NoError(t, err)
 	defer l.Close()

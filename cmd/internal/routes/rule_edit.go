@@ -106,10 +106,14 @@ func (r ruleRequest) apply(ctx context.Context, a *cli.App, services []string) (
 		if added, err = r.rules(existing, services); err != nil {
 			return config.Edit{}, err
 		}
+
 		if r.kind == config.Forward {
-			if err := cmp.Or(r.checkDeletions(existing, added), checkNewPorts(existing, added, admin.SharesPort)); err != nil {
-				return config.Edit{}, err
-			}
+			err = cmp.Or(r.checkDeletions(existing, added), checkNewPorts(existing, added, admin.SharesPort))
+		} else {
+			err = checkBackendLinks(a, added)
+		}
+		if err != nil {
+			return config.Edit{}, err
 		}
 		return r.addition(existing, added)
 	})
