@@ -1,6 +1,6 @@
 // This file is added to package net. See ../overlay.
 //
-// Wine has no Unix sockets, so a loopback TCP socket stands in for one. The socket's file holds the port.
+// Wine has no Unix sockets, so a loopback TCP socket replaces each one. The socket's file holds the port.
 
 package net
 
