@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/inflight"
 	"github.com/g2g-net/g2g/node/internal/patience"
 	"github.com/g2g-net/g2g/node/internal/proxy"
 	"github.com/g2g-net/g2g/node/internal/testutil"
@@ -18,13 +19,17 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-const testHold = 10 * time.Minute
+const (
+	testHold   = 10 * time.Minute
+	replyDelay = 3 * time.Second
+)
 
 // A heldNetwork is an outageNetwork whose service "echo" is a route with testHold. Both ends require modelRole.
 type heldNetwork struct {
 	*outageNetwork
 	links     *modelLinks
 	delivered atomic.Int64 // bytes that the backend has received
+	oneReply  atomic.Bool  // the backend echoes one request after replyDelay, and then closes
 }
 
 // runHeld runs f on a converged heldNetwork.
@@ -38,9 +43,9 @@ func runHeld(t *testing.T, f func(n *heldNetwork)) {
 
 		backend := testutil.Must(nw.net.Host("127.0.0.1").Listen(":0"))
 		defer backend.Close()
-		go n.serveEcho(wrapping{backend, func(c net.Conn) net.Conn { return readCounter{c, &n.delivered} }})
+		go n.serveEcho(wrapping{backend, func(c net.Conn) net.Conn { return backendConn{c, n} }})
 
-		n.provider = n.add(n.links.attach, func(tn *testNode) {
+		n.provider = n.add(n.links.attach, n.allowHalfClose, func(tn *testNode) {
 			tn.cfg.Dead.Keep = time.Minute
 			tn.cfg.Routes = []config.Passage{
 				{Service: "echo", Protocol: config.ProtocolTCP, Address: backend.Addr().String(), Allow: modelList, NoHealthCheck: true, Hold: testHold},
@@ -59,15 +64,37 @@ func runHeld(t *testing.T, f func(n *heldNetwork)) {
 	})
 }
 
-type readCounter struct {
+// A backendConn applies the fields delivered and oneReply of its network.
+type backendConn struct {
 	net.Conn
-	bytes *atomic.Int64
+	network *heldNetwork
 }
 
-func (c readCounter) Read(b []byte) (int, error) {
+func (c backendConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.bytes.Add(int64(n))
+	c.network.delivered.Add(int64(n))
+	if c.network.oneReply.Load() {
+		c.network.advance(replyDelay)
+		return n, io.EOF
+	}
 	return n, err
+}
+
+// A halfClosing connection accepts a half-close, which the in-memory network cannot pass on.
+type halfClosing struct{ net.Conn }
+
+func (halfClosing) CloseWrite() error { return nil }
+
+// allowHalfClose keeps a node from closing its connection to a backend that has yet to send its one reply.
+func (n *heldNetwork) allowHalfClose(tn *testNode) {
+	dial := tn.dial
+	tn.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := dial(ctx, address)
+		if err == nil && n.oneReply.Load() && hostPart(address) == "127.0.0.1" {
+			c = halfClosing{c}
+		}
+		return c, err
+	}
 }
 
 // editRoute reloads the provider with a changed route.
@@ -140,6 +167,48 @@ func TestHoldOutlastsSleep(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The client sends a request and half-closes, and the backend replies and closes while the caller is away. The reply is held
+// like an open session: it arrives afterward, unless the caller has lost access meanwhile.
+func TestHoldKeepsTheLastReply(t *testing.T) {
+	testenv.Medium(t)
+	parallel(t)
+	for _, losesAccess := range []bool{false, true} {
+		t.Run(fmt.Sprint("loses access ", losesAccess), func(t *testing.T) {
+			runHeld(t, func(n *heldNetwork) {
+				const request = "request"
+				n.oneReply.Store(true)
+				conn := testutil.Must(n.tunnels(n.caller)["dial of any"](n.t.Context()))
+				defer conn.Close()
+				testutil.Must(io.WriteString(conn, request))
+				testutil.NoError(n.t, conn.(interface{ CloseWrite() error }).CloseWrite())
+
+				n.advance(time.Second)
+				n.cut(3*time.Minute, n.caller)
+				n.advance(time.Minute)
+				n.expectServed("after the reply", 0)
+				if waiting := n.provider.adminSnapshot().Waiting; len(waiting) != 1 {
+					n.t.Errorf("the provider lists %+v as waiting, want one entry", waiting)
+				}
+
+				want := request
+				if losesAccess {
+					want = ""
+					n.editRoute(func(p *config.Passage) { p.Allow = Allow("role:other") })
+				}
+				reply, err := io.ReadAll(conn)
+				if string(reply) != want || (err != nil) != losesAccess {
+					n.t.Errorf("got the reply %q and the error %v, want %q", reply, err, want)
+				}
+
+				n.advance(time.Second)
+				if running := n.provider.Node.services.Calls.Running(inflight.Server); running != 0 {
+					n.t.Errorf("the provider still counts %d calls", running)
+				}
+			})
+		})
 	}
 }
 

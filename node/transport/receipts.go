@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -32,8 +33,9 @@ type confirming struct {
 	peerProxied atomic.Bool
 
 	// Guarded by paced.mu.
-	dataEnd uint32 // the offset after the latest data of a call
-	asked   bool   // for a receipt, since the latest arrived
+	dataEnd     uint32        // the offset after the latest data of a call
+	asked       bool          // for a receipt, since the latest arrived
+	nextReceipt chan struct{} // is closed when one arrives; may be nil
 }
 
 // paceResumable wraps one end of a resumable connection. client says which end that is.
@@ -110,6 +112,42 @@ func (c *paced) undelivered() bool {
 	defer c.mu.Unlock()
 	unconfirmed := c.dataEnd - c.window.last.offset
 	return unconfirmed > 0 && unconfirmed <= c.window.inTransit()
+}
+
+// awaitConfirmation asks the peer for a receipt. It blocks until one covers that request, and so all earlier data, or until
+// ctx ends.
+func (c *paced) awaitConfirmation(ctx context.Context) {
+	c.mu.Lock()
+	before := c.window.sent
+	c.mu.Unlock()
+	c.requestReceipt(true)
+
+	for {
+		c.mu.Lock()
+		confirmed := c.window.inTransit() < c.window.sent-before
+		if c.nextReceipt == nil {
+			c.nextReceipt = make(chan struct{})
+		}
+		next := c.nextReceipt
+		c.mu.Unlock()
+		if confirmed {
+			return
+		}
+
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// announceReceipt wakes the callers of awaitConfirmation. The caller holds c.mu.
+func (c *confirming) announceReceipt() {
+	if c.nextReceipt != nil {
+		close(c.nextReceipt)
+		c.nextReceipt = nil
+	}
 }
 
 // changePath forgets the round trips of the previous carrier. It sends a receipt, so that the peer's window no longer

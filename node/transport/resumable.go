@@ -89,6 +89,7 @@ func (r *Registry) newResumable(first *carrier, pool *Pool, calls *inflight.Trac
 	if calls != nil {
 		s.budget = calls.Budget()
 		s.entry.load = calls.Open(inflight.Member, s.entry.end)
+		s.entry.load.SetConfirm(s.paced.awaitConfirmation)
 	} else {
 		s.budget = pool.config.Budget
 	}

@@ -202,6 +202,7 @@ type Conn struct {
 	// See waiting.go.
 	hold        time.Duration
 	heldService string
+	confirm     func(context.Context)
 	waiting     time.Time
 	retained    int64
 	displaced   bool

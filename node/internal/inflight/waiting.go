@@ -44,6 +44,29 @@ func (c *Call) OfferHold(ctx context.Context, hold time.Duration) metadata.MD {
 	return metadata.Pairs(Hold, strconv.FormatInt(int64(hold/time.Second), 10))
 }
 
+// SetConfirm sets the function that blocks until the caller has confirmed all that was written to the connection so far,
+// or until its context ends.
+func (c *Conn) SetConfirm(confirm func(context.Context)) {
+	c.tracker.mu.Lock()
+	defer c.tracker.mu.Unlock()
+	c.confirm = confirm
+}
+
+// HoldUntilConfirmed keeps a finished tunnel open until its caller has the last bytes, or until ctx ends. Only an open call
+// is held, and only an open call is ended if its caller loses access. flush must block until gRPC has written those bytes.
+// If the connection has no hold, HoldUntilConfirmed returns at once.
+func (c *Call) HoldUntilConfirmed(ctx context.Context, flush func()) {
+	t := c.rule.tracker
+	t.mu.Lock()
+	hold, confirm := c.conn.hold, c.conn.confirm
+	t.mu.Unlock()
+
+	if hold > 0 && confirm != nil {
+		flush()
+		confirm(ctx)
+	}
+}
+
 // Hold returns how long the connection may wait for its caller, or zero if the default applies. A route that is draining
 // or has been replaced holds nothing, so that a caller that does not return cannot block maintenance.
 func (c *Conn) Hold() time.Duration {
