@@ -12,7 +12,10 @@ import (
 
 // This file drives the rules of package patience for one resumable connection.
 
-var errPeerGone = errors.New("the peer has closed the connection")
+var (
+	errPeerGone        = errors.New("the peer has closed the connection")
+	errPeerOrRelayGone = errors.New("the peer or its relay has closed the connection")
+)
 
 // surroundings are the facts about a resumable connection that only a review knows.
 type surroundings struct {
@@ -153,6 +156,9 @@ func (s *resumable) giveUp(why patience.Ending) {
 		silence := time.Since(time.Unix(0, s.entry.onPath().lastRead.Load()))
 		reason = fmt.Errorf("gave up after %s without a path to the peer", silence.Round(time.Second))
 	case patience.PeerGone, patience.Continues:
+		if s.entry.onPath().relayed() {
+			reason = errPeerOrRelayGone
+		}
 	}
 
 	if s.entry.load != nil {

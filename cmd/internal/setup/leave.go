@@ -58,7 +58,7 @@ func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
 		a.Warn("the node ended %s that had no path to the caller", cli.Count(n, "session"))
 	}
 	if n := int(r.GetRelayed()); n > 0 {
-		a.Warn("the node closed %s between other members, with any calls in flight", cli.Count(n, "relayed connection"))
+		a.Warn("the node closed %s between other members; their calls continue only if the caller is patient and finds another path", cli.Count(n, "relayed connection"))
 	}
 }
 
