@@ -58,6 +58,7 @@ type drainNode struct {
 	*clitest.FakeNode
 	origin      string // of its routes, if that is not the file
 	rejection   error
+	waiting     []*adminpb.WaitingSessions // until the reload, which ends them
 	afterReload func(self *adminpb.Self, polls int32) error
 
 	reloaded atomic.Bool
@@ -83,6 +84,7 @@ func (n *drainNode) Show(context.Context, *adminpb.ShowRequest) (*adminpb.Snapsh
 	s.Self.Offers = []*adminpb.Offer{{Service: "db"}, {Service: "in.Process"}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "grpc", Health: health.Healthy}}
 	if !n.reloaded.Load() {
+		s.Self.WaitingSessions = n.waiting
 		return s, nil
 	}
 	return s, n.afterReload(s.Self, n.polls.Add(1))
@@ -121,6 +123,13 @@ func TestDrainOnARunningNode(t *testing.T) {
 		self.Routes[0].Health, self.Routes[0].Error = "unhealthy", "connection refused"
 		return nil
 	}
+	asleep := []*adminpb.WaitingSessions{{Name: "laptop", Side: "server", Service: "db", Sessions: 2, SilentMs: 80_000}}
+	fallsAsleep := func(self *adminpb.Self, polls int32) error {
+		if polls == 3 {
+			self.WaitingSessions = asleep
+		}
+		return drainingWith(3)(self, polls)
+	}
 	oldRelease := status.Error(codes.Unknown, `g2g.toml:4: unknown key "route.drain"`)
 	for _, c := range []struct {
 		name, args string
@@ -134,6 +143,8 @@ func TestDrainOnARunningNode(t *testing.T) {
 		{"timeout", "db --timeout 1ms", &drainNode{afterReload: drainingWith(1000)}, cli.ExitTimeout, true, "calls left: 1 to db"},
 		{"no wait", "db --timeout 0 -o jsonl", &drainNode{afterReload: drainingWith(1000)}, 0, true, `"running":1,"drain":true`},
 		{"a stream begins late", "db --timeout 1ms", &drainNode{afterReload: lateUpload}, cli.ExitTimeout, true, "1 to db"},
+		{"a caller is asleep", "db -q", &drainNode{waiting: asleep, afterReload: drainingWith(0)}, 0, true, "2 sessions of db from laptop"},
+		{"a caller falls asleep", "db -q", &drainNode{afterReload: fallsAsleep}, 0, true, "2 sessions of db from laptop"},
 		{"undone by another user", "db", &drainNode{afterReload: undone}, cli.ExitFailed, true, "the drain was undone"},
 		{"the node stops", "db", &drainNode{afterReload: stops}, cli.ExitUnreachable, true, "may have ended calls"},
 		{"undo too early", "db --undo -q", &drainNode{afterReload: backendDown}, 0, false, "gets no calls until its backend is up"},

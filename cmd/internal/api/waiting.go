@@ -29,6 +29,11 @@ func waitingOf(s *adminpb.Self) []WaitingView {
 
 // String says which sessions wait, for whom and for how long.
 func (w WaitingView) String() string {
+	return w.Subject() + ": no path for " + cli.Milliseconds(w.SilentMS) + ", " + cli.Milliseconds(w.LeftMS) + " left to resume"
+}
+
+// Subject says which sessions wait, and for whom.
+func (w WaitingView) Subject() string {
 	sessions := cli.Count(int(w.Sessions), "session")
 	if w.Service != "" {
 		sessions += " of " + w.Service
@@ -37,8 +42,7 @@ func (w WaitingView) String() string {
 	if w.Side == SideServer {
 		direction = " from "
 	}
-	peer := cmp.Or(w.Name, cli.ShortID(w.Peer))
-	return sessions + direction + peer + ": no path for " + cli.Milliseconds(w.SilentMS) + ", " + cli.Milliseconds(w.LeftMS) + " left to resume"
+	return sessions + direction + cmp.Or(w.Name, cli.ShortID(w.Peer))
 }
 
 // WaitingFields returns a row for each entry.

@@ -26,11 +26,14 @@ type drainWait struct {
 	services []string
 	skipped  []string      // only listed in the result
 	timeout  time.Duration // 0 skips waiting
+
+	warned []api.WaitingView // see warnOfWaiting
 }
 
-// run waits, and then prints the routes. It does so after a timeout too. It never ends a call, because only the
-// operator knows what a session is worth.
-func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format string) error {
+// run waits, and then prints the routes. It does so after a timeout too. It never ends a call itself, because only the
+// operator knows what a session is worth. before is a snapshot from before the drain.
+func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, before api.Picture, format string) error {
+	w.warnOfWaiting(a, before) // the drain may have ended them already
 	p, err := w.poll(ctx, a, node)
 	if ctx.Err() != nil {
 		return &cli.Failure{Why: context.Cause(ctx), Hint: "the routes keep draining; " + drainChoices}
@@ -50,14 +53,27 @@ func (w drainWait) run(ctx context.Context, a *cli.App, node *api.Client, format
 	default:
 		err = &cli.Failure{
 			Why:  fmt.Errorf("timed out after %s with calls left: %s", cli.InDays(w.timeout), left),
-			Hint: "no call was ended, and the routes keep draining; " + drainChoices, Code: cli.ExitTimeout,
+			Hint: "those calls continue, and the routes keep draining; " + drainChoices, Code: cli.ExitTimeout,
 		}
 	}
 	return cmp.Or(routeListing(ctx, node).Write(a.Out, format, w.rows(p, format)), err)
 }
 
+// warnOfWaiting warns, once for each caller and service, of the sessions that have no path. A draining route has no hold,
+// so they are about to end, and would then pass for calls that have finished.
+func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
+	for _, s := range p.Self.Status.Waiting {
+		known := slices.ContainsFunc(w.warned, func(o api.WaitingView) bool { return o.Peer == s.Peer && o.Service == s.Service })
+		if s.Side != api.SideServer || !slices.Contains(w.services, s.Service) || known {
+			continue
+		}
+		w.warned = append(w.warned, s)
+		a.Warn("%s: no path for %s; a draining route ends a session after 70 s without one", s.Subject(), cli.Milliseconds(s.SilentMS))
+	}
+}
+
 // rows returns the routes to print. A list of names omits the skipped ones, because it cannot mark them.
-func (w drainWait) rows(p api.Picture, format string) []api.RouteView {
+func (w *drainWait) rows(p api.Picture, format string) []api.RouteView {
 	rows := routesIn(p, w.services)
 	if format == cli.AsName {
 		return rows
@@ -73,7 +89,7 @@ const drainChoices = "repeat the command to wait again, or pass --undo to accept
 
 // poll returns the first snapshot in which no call is left, or the one at the timeout. It fails if the node stops or a
 // route does not drain, because the number of calls then proves nothing.
-func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.Picture, error) {
+func (w *drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.Picture, error) {
 	deadline := time.Now().Add(w.timeout)
 	progress := a.Progress("waiting for calls to end")
 	defer progress.End()
@@ -101,6 +117,7 @@ func (w drainWait) poll(ctx context.Context, a *cli.App, node *api.Client) (api.
 			}
 		}
 
+		w.warnOfWaiting(a, p)
 		left := w.callsLeft(p)
 		mayRise := announcing && w.timeout > 0 && slices.ContainsFunc(routesIn(p, w.services), carriesGRPC)
 		done := left == "" || !time.Now().Before(deadline)
@@ -122,7 +139,7 @@ func hasStopped(err error) bool {
 }
 
 // callsLeft lists the calls and connections in flight by service, or returns "" if there are none.
-func (w drainWait) callsLeft(p api.Picture) string {
+func (w *drainWait) callsLeft(p api.Picture) string {
 	var left []string
 	for _, s := range p.Self.ServiceStats {
 		if s.Side == api.SideServer && s.Running > 0 && slices.Contains(w.services, s.Service) {
