@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // largeNetwork is a node whose view holds only part of the network.
@@ -105,9 +106,13 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 	}
 }
 
-// Connect reports a working path, and then sends the request's allow list as the data of the connection.
+// Connect reports a working path, and then sends the request's allow list as the data of the connection. It finds no
+// provider of redis.
 func (*largeNetwork) Connect(stream adminpb.Admin_ConnectServer) error {
 	r, err := stream.Recv()
+	if r.GetService() == "redis" {
+		return stream.Send(&adminpb.ConnectResponse{Path: &adminpb.PathCheck{Cause: string(health.CauseNoProvider)}})
+	}
 	_ = stream.Send(&adminpb.ConnectResponse{Path: &adminpb.PathCheck{}})
 	_ = stream.Send(&adminpb.ConnectResponse{Data: []byte(strings.Join(r.GetAllow(), ","))})
 	return err
@@ -142,6 +147,9 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 		{"peers --all --watch", true, cli.ExitUsage, "cannot be used with"},
 		{"catalog postgres", true, cli.ExitDone, "postgres  tcp       db"},
 		{"catalog postgres", false, cli.ExitUnreachable, "the list may be incomplete: 1 member did not answer"},
+		{"connect redis", true, cli.ExitNobody, "no_provider"},
+		{"connect redis", false, cli.ExitUnreachable, "but part of the network could not be searched"},
+		{"connect redis " + clitest.FakeID(21), false, cli.ExitUnreachable, "but part of the network could not be searched"},
 		{"catalog redis", true, cli.ExitNobody, "redis has no available provider"},
 		{"catalog redis", false, cli.ExitUnreachable, "the list may be incomplete"},
 	} {

@@ -61,10 +61,32 @@ func (c *Client) PictureServing(ctx context.Context, service string) (Picture, e
 	if _, parseErr := pki.ParseSelector(service); err != nil || parseErr != nil || !p.Self.PartialView || len(p.Serving(service)) > 0 {
 		return p, err
 	}
-	if _, err := c.find(ctx, &adminpb.FindRequest{Service: service}); err != nil {
+	incomplete, err := c.find(ctx, &adminpb.FindRequest{Service: service})
+	if err != nil {
 		return Picture{}, err
 	}
-	return c.Picture(ctx)
+
+	p, err = c.Picture(ctx)
+	p.SearchGap = incomplete
+	return p, err
+}
+
+// SearchProvider has the node search beyond its view for the member with the given ID or, if peer is no ID, for a provider
+// of the service. It fails if there is no match, unless the search has covered the network.
+func (c *Client) SearchProvider(ctx context.Context, service, peer string) error {
+	req := &adminpb.FindRequest{Service: service}
+	if cli.CheckID(peer) == nil {
+		req = &adminpb.FindRequest{Peer: peer}
+	}
+
+	incomplete, err := c.find(ctx, req)
+	if err != nil || incomplete == "" {
+		return err
+	}
+	return &cli.Failure{
+		Why:  fmt.Errorf("found no provider of %s, but %s", service, incomplete),
+		Hint: "try again, or run g2g peers --all to see which members do not answer", Code: cli.ExitUnreachable,
+	}
 }
 
 // MembersView lists members of the whole network.

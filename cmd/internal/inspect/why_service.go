@@ -65,6 +65,10 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		return cmp.Or(noPeer, err)
 	}
 
+	if gap := configured.SearchGap; gap != "" {
+		a.Warn("found no provider of %s, but %s", service, gap)
+	}
+
 	p.Self.Forwards = p.ForwardsAmong(configured)
 	fields, failures := routeFields(p.Self.Routes)
 	for _, f := range p.Self.Forwards {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -81,20 +82,21 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return cli.WrongUsage(fmt.Sprintf("cannot connect to %q: it is the local node", peer[0]), "connect to the backend in g2g route list directly")
 	}
 
-	stream, err := node.RPC.Connect(ctx)
+	stream, check, err := openConnection(ctx, node, p, request)
+	isolation := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
+
+	// A provider may be outside the view. Only a search that has covered the network shows that there is none.
+	if err == nil && check.Cause == health.CauseNoProvider && p.Self.PartialView && isolation < 0 {
+		if err := node.SearchProvider(ctx, service, strings.Join(request.GetAllow(), "")); err != nil {
+			return err
+		}
+		stream, check, err = openConnection(ctx, node, p, request)
+	}
 	if err != nil {
 		return err
 	}
-	_ = stream.Send(request) // Recv reports any error
-	first, err := stream.Recv()
-	if err != nil {
-		return api.OrTooOld(err, "g2g connect")
-	}
 
-	// The first reply says which provider the node has reached, or why it reached none.
-	check := p.Explain(service, first.GetPath())
 	// If this node is isolated, that is the real reason why it finds or reaches no provider.
-	isolation := slices.IndexFunc(p.Self.Status.Findings, func(f api.FindingView) bool { return f.Kind == health.Isolated })
 	isolationSymptoms := []health.Cause{health.CauseNoProvider, health.CauseUnreachable, health.CauseRelay}
 	if isolation >= 0 && slices.Contains(isolationSymptoms, check.Cause) {
 		f := p.Self.Status.Findings[isolation]
@@ -111,6 +113,22 @@ func connect(ctx context.Context, a *cli.App, node *api.Client, service string, 
 		return explainLoss(ctx, node, check, err)
 	}
 	return err
+}
+
+// openConnection sends the request. The check says which provider the node has reached, or why it reached none.
+func openConnection(
+	ctx context.Context, node *api.Client, p api.Picture, request *adminpb.ConnectRequest,
+) (adminpb.Admin_ConnectClient, health.Check, error) {
+	stream, err := node.RPC.Connect(ctx)
+	if err != nil {
+		return nil, health.Check{}, err
+	}
+	_ = stream.Send(request) // Recv reports any error
+	first, err := stream.Recv()
+	if err != nil {
+		return nil, health.Check{}, api.OrTooOld(err, "g2g connect")
+	}
+	return stream, p.Explain(request.GetService(), first.GetPath()), nil
 }
 
 // explainLoss returns the error for a tunnel to the provider of check that has become unavailable.
