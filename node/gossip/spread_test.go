@@ -78,3 +78,41 @@ func TestChangesSpreadInAnIdleNetwork(t *testing.T) {
 		t.Logf("%s: median %s, worst %s", changes[i].name, times[len(times)/2], slices.Max(times))
 	}
 }
+
+// The report of an exit reaches every member by a push, so none has to wait for an exchange. The process may exit at any
+// moment after a heartbeat that only some members have. With -v, the test prints the times.
+func TestEveryMemberLearnsOfAnExitAtOnce(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	const members, kills = 32, 8
+	const limit = 500 * time.Millisecond
+
+	var took []time.Duration
+	for seed := range uint64(testenv.ByTier(0, 2, 30)) {
+		nw := convergedNetwork(t, seed, members, 0)
+		nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(10)) * time.Millisecond }
+
+		for kill := range kills {
+			pause := 15 * time.Second
+			if kill%4 == 0 {
+				pause = untilIdle
+			}
+			nw.advance(pause + time.Duration(nw.random.Int64N(int64(time.Second))))
+
+			victim, survivors := nw.nodes[members-1-kill], nw.nodes[:members-1-kill]
+			victimID, began := victim.ID(), nw.now
+			victim.kill()
+
+			unaware := func(tn *testNode) bool { return tn.stateOf(victimID) != view.Dead }
+			for slices.ContainsFunc(survivors, unaware) && nw.now.Sub(began) < 5*time.Second {
+				nw.advance(5 * time.Millisecond)
+			}
+			took = append(took, nw.now.Sub(began))
+			if last := nw.now.Sub(began); last > limit {
+				t.Errorf("seed %d, kill %d: the last member learned of the exit after %s, want at most %s", seed, kill, last, limit)
+			}
+		}
+	}
+	slices.Sort(took)
+	t.Logf("median %s, worst %s", took[len(took)/2], slices.Max(took))
+}

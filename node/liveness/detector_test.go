@@ -113,6 +113,15 @@ func TestStates(t *testing.T) {
 			w.run(500 * time.Millisecond)
 			w.expectState(p, "dead silent")
 		},
+		"a member saw it exit just after a control probe": func(w *world, p, other *peer) {
+			w.quiet = true
+			w.nextCheck = w.now.Add(time.Second)
+			w.detector.sendControl(w.now, p.id)
+			w.kill(p)
+			w.reportExit(other, p)
+			w.run(controlSpacing + 2*roundTrip)
+			w.expectState(p, "dead silent")
+		},
 		"its host closes a connection after it has refused one": func(w *world, p, _ *peer) {
 			p.stops()
 			p.refuses = true

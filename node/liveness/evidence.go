@@ -79,6 +79,9 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 		return
 	}
 
+	// A refusal by a peer that has never answered counts only once there is a witness, so earlier probes proved nothing.
+	firstWitnessOfExit := exited && s.reporters == 0
+
 	// The sender joins the reporters, which come first in s.members.
 	if !slices.Contains(s.members, from) && len(s.members) < maxInformed {
 		s.members = slices.Insert(s.members, s.reporters, from)
@@ -93,7 +96,7 @@ func (j *Detector) Reported(now time.Time, from pki.ID, e *view.Entry, h Hint, i
 	switch {
 	case exited && s.refused:
 		j.conclude(now, s)
-	case now.Sub(s.probed) >= probeSpacing:
+	case firstWitnessOfExit, now.Sub(s.probed) >= probeSpacing:
 		j.probe(now, s)
 	}
 }
