@@ -43,10 +43,15 @@ func haproxyPair(b *testing.B, mode, backend string) *proxyPair {
 	if err != nil || os.WriteFile(pem, out, 0o600) != nil {
 		b.Fatal("cannot create a certificate: ", err)
 	}
+
 	plainOptions, reuse := "", ""
 	if mode == "http" {
-		plainOptions, reuse = "proto h2", "http-reuse always"
+		plainOptions = "proto h2"
+		// By default, HAProxy closes idle connections while the other pairs take their turns. It would then pay for new
+		// handshakes in every round, which g2g does not.
+		reuse = "http-reuse always\n default-server pool-purge-delay 1h"
 	}
+
 	tlsOptions := "ssl crt " + pem + " ca-file " + pem + " verify required alpn h2 ssl-min-ver TLSv1.3"
 	// Each side has the options of its listener and of its next hop. The process next to the backend starts first, and
 	// p.address always is that of the latest process.

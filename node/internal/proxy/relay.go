@@ -33,6 +33,9 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 // access checks, failover and memory limits right. It would also need its own flow control and flood protection,
 // next to the gRPC server that Go services use and that existing callers expect. A service that needs the rate can
 // use connection mode.
+//
+// Tuning this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
+// net/http 0.36. Profile-guided optimization makes no difference.
 type relay struct {
 	source     source
 	method     string
