@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -123,7 +124,7 @@ func TestDrainOnARunningNode(t *testing.T) {
 		self.Routes[0].Health, self.Routes[0].Error = "unhealthy", "connection refused"
 		return nil
 	}
-	asleep := []*adminpb.WaitingSessions{{Name: "laptop", Side: "server", Service: "db", Sessions: 2, SilentMs: 80_000}}
+	asleep := slices.Repeat([]*adminpb.WaitingSessions{{Name: "laptop", Side: "server", Service: "db", Sessions: 1, SilentMs: 80_000}}, 2)
 	fallsAsleep := func(self *adminpb.Self, polls int32) error {
 		if polls == 3 {
 			self.WaitingSessions = asleep

@@ -62,13 +62,24 @@ func (w *drainWait) run(ctx context.Context, a *cli.App, node *api.Client, befor
 // warnOfWaiting warns, once for each caller and service, of the sessions that have no path. A draining route has no hold,
 // so they are about to end, and would then pass for calls that have finished.
 func (w *drainWait) warnOfWaiting(a *cli.App, p api.Picture) {
-	for _, s := range p.Self.Status.Waiting {
-		known := slices.ContainsFunc(w.warned, func(o api.WaitingView) bool { return o.Peer == s.Peer && o.Service == s.Service })
-		if s.Side != api.SideServer || !slices.Contains(w.services, s.Service) || known {
+	waiting := api.Matching(p.Self.Status.Waiting, func(s api.WaitingView) bool {
+		return s.Side == api.SideServer && slices.Contains(w.services, s.Service)
+	})
+
+	for _, s := range waiting {
+		alike := func(o api.WaitingView) bool { return o.Peer == s.Peer && o.Service == s.Service }
+		if slices.ContainsFunc(w.warned, alike) {
 			continue
 		}
 		w.warned = append(w.warned, s)
-		a.Warn("%s: no path for %s; a draining route ends a session after 70 s without one", s.Subject(), cli.Milliseconds(s.SilentMS))
+
+		// Each of the caller's connections has an entry.
+		total := s
+		total.Sessions = 0
+		for _, o := range api.Matching(waiting, alike) {
+			total.Sessions += o.Sessions
+		}
+		a.Warn("%s: no path for %s; a draining route ends a session after 70 s without one", total.Subject(), cli.Milliseconds(s.SilentMS))
 	}
 }
 
