@@ -93,6 +93,27 @@ func TestPinDisplacesAnActivePeer(t *testing.T) {
 	}
 }
 
+// A pinned peer that returns from the dead displaces an active peer too, if its slot has been taken.
+func TestReturningPinDisplacesAnActivePeer(t *testing.T) {
+	nw, a, b := convergedPair(t)
+	provider := a.putMember(b.fakeMember(1000), view.Alive)
+	provider.Pinned = true
+	a.declareDead(nw.now, provider)
+
+	for i := 0; !a.view.Full(); i++ {
+		e := a.putMember(b.fakeMember(i), view.Alive)
+		if len(a.active.ids) <= soonActive {
+			a.activate(e.ID)
+		} else {
+			e.Pinned = true
+		}
+	}
+
+	if _, ok := a.resurrect(nw.now, provider); !ok || a.stateOf(provider.ID) != view.Alive {
+		t.Errorf("the provider was not restored; the view has the entry %v", a.Held(provider.ID))
+	}
+}
+
 // A relay pins the members that it relays for (its edges). However many attach, a service provider stays pinned.
 func TestRelayedPeersDoNotDisplacePinnedProviders(t *testing.T) {
 	nw, a, b := convergedPair(t)

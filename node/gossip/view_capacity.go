@@ -48,8 +48,13 @@ func (m *Machine) admitResponder(now time.Time, resp JoinResponse) {
 // A flapping member thus displaces only peers that its own nominators admitted, and stale.Past
 // limits how often.
 func (m *Machine) resurrect(now time.Time, e *view.Entry) (was view.State, ok bool) {
+	makeSpace := m.makeSpace
+	if e.Pinned { // calls are waiting for it
+		makeSpace = m.makeSpaceForPin
+	}
+
 	was, dropped, ok := m.view.Revive(now, e.ID)
-	if !ok && m.makeSpace(now, e.Contact) {
+	if !ok && makeSpace(now, e.Contact) {
 		was, dropped, ok = m.view.Revive(now, e.ID)
 	}
 	switch {
