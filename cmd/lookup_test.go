@@ -48,6 +48,13 @@ func (f *largeNetwork) Find(_ context.Context, r *adminpb.FindRequest) (*adminpb
 	return &adminpb.FindResponse{Incomplete: "part of the network could not be searched"}, nil
 }
 
+// CheckService finds no provider.
+func (f *largeNetwork) CheckService(_ context.Context, r *adminpb.FindRequest) (*adminpb.Snapshot, error) {
+	s := clitest.FakePicture()
+	s.Self.Forwards = []*adminpb.ProxyRule{{Service: r.GetService(), Checks: []*adminpb.PathCheck{{Cause: string(health.CauseNoProvider)}}}}
+	return s, nil
+}
+
 func (f *largeNetwork) Members(_ *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
 	last := &adminpb.MembersResponse{Peers: f.outside, Exhaustive: f.exhaustive, Coverage: "complete"}
 	if !f.exhaustive {
@@ -150,6 +157,7 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 		{"connect redis", true, cli.ExitNobody, "no_provider"},
 		{"connect redis", false, cli.ExitUnreachable, "but part of the network could not be searched"},
 		{"connect redis " + clitest.FakeID(21), false, cli.ExitUnreachable, "but part of the network could not be searched"},
+		{"why --service redis", false, cli.ExitUnhealthy, "found no provider of redis, but part of the network could not be searched"},
 		{"catalog redis", true, cli.ExitNobody, "redis has no available provider"},
 		{"catalog redis", false, cli.ExitUnreachable, "the list may be incomplete"},
 	} {
