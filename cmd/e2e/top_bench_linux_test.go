@@ -145,7 +145,8 @@ func writeLongRecording(b *testing.B, path string, size int) {
 func buildG2G(b *testing.B) string {
 	b.Helper()
 	g2g := filepath.Join(b.TempDir(), "g2g")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", g2g, "../..").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-tags", "grpcnotrace", "-buildvcs=false", "-o", g2g, "../..") // the tag of .ci/release
+	if out, err := build.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)
 	}
 	return g2g
