@@ -32,7 +32,7 @@ func (w WaitingView) String() string {
 	return w.Subject() + ": no path for " + cli.Milliseconds(w.SilentMS) + ", " + cli.Milliseconds(w.LeftMS) + " left to resume"
 }
 
-// Subject says which sessions wait, and for whom.
+// Subject returns the number of waiting sessions, with their service and peer.
 func (w WaitingView) Subject() string {
 	sessions := cli.Count(int(w.Sessions), "session")
 	if w.Service != "" {
