@@ -19,6 +19,8 @@ var (
 	shellComment     = regexp.MustCompile(`(^|\s)#`)
 	unquotedVariable = regexp.MustCompile(`\s\$[a-z]\w+`)
 	unquotedPattern  = regexp.MustCompile(`g2g .*([^$]\?|\S\[|[ =]\*)`)
+
+	backgroundNohup = regexp.MustCompile(`(?m)nohup .*\s&([\s)]|$)`)
 )
 
 // unpastable reports the commands that work in bash, but not when they are pasted into zsh, the shell of macOS.
@@ -77,5 +79,17 @@ func TestZshRuleRejectsViolations(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// In the background, nohup races with the hangup that ssh -t sends when its command returns. The command then
+// succeeds without having done anything. A trap does not help, because zsh resets it in a background job.
+func TestNohupRunsInTheForeground(t *testing.T) {
+	for name, page := range readManual(t) {
+		for _, block := range shellBlock.FindAllStringSubmatch(page, -1) {
+			if backgroundNohup.MatchString(quotedText.ReplaceAllString(block[1], "TEXT")) {
+				t.Errorf("%s: write nohup sh -c '(COMMANDS) &' instead of:\n%s", name, block[1])
+			}
+		}
 	}
 }

@@ -64,7 +64,7 @@ func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 	}
 	if typed == "restart" && !c.HasParent() { // its nearest word is restore, which replaces the node
 		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or without systemd, " +
-			"(nohup sh -c 'g2g leave; exec g2g serve' >>g2g.log 2>&1 &)"
+			"nohup sh -c '(g2g leave; exec g2g serve) &' >>g2g.log 2>&1"
 	}
 	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
 }
