@@ -153,7 +153,8 @@ func routeListCommand(a *cli.App) *cobra.Command {
 after two. An unhealthy route gets no calls. A TCP backend is unchecked until a connection to it fails.
 HEALTH says draining after "g2g route drain", and errors if over half of at least ten recent calls
 ended with an error; "g2g why SERVICE" names the methods.
-ACTIVE counts the calls or connections in flight. ALLOW shows members by name, or by ID with -o wide.`,
+ACTIVE counts the calls or connections in flight. ALLOW shows members by name, or by ID with -o wide.
+HOLD appears if a route has --hold, and SOURCE says member if it has --member-address.`,
 		Example: "  g2g route list -o json | jq -r '.[] | select(.error != \"\") | .service'",
 		Args:    cli.ExactArgs(0),
 	}
@@ -180,10 +181,28 @@ func routeListing(ctx context.Context, node *api.Client) cli.Listing[api.RouteVi
 			{Title: "BACKEND", Cell: func(r api.RouteView) string { return r.Backend }},
 			{Title: "HEALTH", Cell: api.RouteView.Condition},
 			{Title: "ACTIVE", Spare: 2, Cell: func(r api.RouteView) string { return fmt.Sprint(r.Running) }},
+			{Title: "HOLD", Optional: true, Spare: 3, Cell: holdCell},
+			{Title: "SOURCE", Optional: true, Spare: 4, Cell: sourceCell},
 			allowColumn(ctx, node, func(r api.RouteView) []string { return r.Allow }),
 		},
 		Notes: []cli.Column[api.RouteView]{{Title: "backend", Cell: drainingBackendError}},
 	}
+}
+
+// holdCell returns a route's hold, or "" if it has none.
+func holdCell(r api.RouteView) string {
+	if r.HoldMS == 0 {
+		return ""
+	}
+	return cli.Milliseconds(r.HoldMS)
+}
+
+// sourceCell returns the kind of source address that a route's backend sees, or "" for the node's own.
+func sourceCell(r api.RouteView) string {
+	if r.MemberAddress {
+		return "member"
+	}
+	return ""
 }
 
 // drainingBackendError returns why the backend of a draining route is down, which its HEALTH cell does not show.
