@@ -117,8 +117,10 @@ func TestDoctorFindsDamage(t *testing.T) {
 			return os.Truncate(filepath.Join(dir, store.StateFile), int64(os.Getpagesize())+900)
 		}, "state.db is damaged: file size too small"},
 		"unknown setting": {func(_ *testing.T, dir string) error { return clitest.WriteFile(dir, config.FileName, "nam = 1") }, "problem config configuration: "},
-		"clock set back":  {func(_ *testing.T, dir string) error { return clitest.SetModTime(dir, config.FileName, time.Hour) }, "problem clock g2g.toml has a modification time 59m"},
-		"port in use":     {takePort, "problem ports gossip.listen: listen tcp 127.0.0.1:"},
+		"clock set back": {func(_ *testing.T, dir string) error {
+			return clitest.SetModTime(dir, config.FileName, time.Hour-time.Second) // a coarse clock may not advance before the check
+		}, "problem clock g2g.toml has a modification time 59m"},
+		"port in use": {takePort, "problem ports gossip.listen: listen tcp 127.0.0.1:"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			// A damaged database stays mapped. Windows then cannot delete it, which t.TempDir would take for a failure.
