@@ -9,7 +9,7 @@ import (
 // the event loop may use the machine, and that is certain only if no one else keeps it.
 func holdsMachine(s source) []string {
 	// The rule covers package node and the packages in node/internal, except the driver.
-	if s.test() || s.pkg() == "node/internal/driver" || s.pkg() != "node" && !inside(s.pkg(), "node/internal") {
+	if s.test() || s.pkg() == "node/internal/core/driver" || s.pkg() != "node" && !inside(s.pkg(), "node/internal") {
 		return nil
 	}
 	var complaints []string
@@ -43,6 +43,6 @@ func TestOnlyTheDriverHoldsTheMachine(t *testing.T) {
 		{"node/a.go", with("*gossip.Machine"), []string{"node/a.go" + complaint}},
 		{"node/internal/subsystem/certs/a.go", with("[]*gossip.Machine"), []string{"node/internal/subsystem/certs/a.go" + complaint}},
 		{"node/internal/subsystem/certs/a.go", with("func(*gossip.Machine)"), nil},
-		{"node/internal/driver/a.go", with("*gossip.Machine"), nil},
+		{"node/internal/core/driver/a.go", with("*gossip.Machine"), nil},
 	})
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // phraseFiles may match the text of a message: the first for released versions of g2g, and the second for libraries.
-var phraseFiles = []string{"proto/reason/released.go", "node/internal/libtext/libtext.go"}
+var phraseFiles = []string{"proto/reason/released.go", "node/internal/base/libtext/libtext.go"}
 
 var (
 	// messageNames matches the fields and functions that yield the text of an error, a status, an event or advice.

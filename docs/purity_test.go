@@ -10,7 +10,7 @@ import (
 
 // pure lists the state machine's packages. They must not use a clock, socket, file, lock or
 // goroutine, or any randomness that they are not given.
-var pure = []string{"pki", "node/gossip", "node/view", "node/internal/testhook", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/summary", "node/internal/revocations", "node/internal/lists", "node/internal/records", "node/internal/admissions", "node/internal/allow", "node/internal/roles", "node/internal/access", "node/internal/manifest", "node/internal/balance", "node/internal/patience", "cmd/internal/serve/roster", "proto/reason"}
+var pure = []string{"pki", "node/gossip", "node/view", "node/internal/testhook", "node/stale", "node/signature", "node/tokens", "node/rulings", "node/broadcasts", "node/transfers", "node/latency", "node/order", "node/distance", "node/liveness", "node/internal/data/summary", "node/internal/trust/revocations", "node/internal/base/lists", "node/internal/trust/records", "node/internal/trust/admissions", "node/internal/trust/allow", "node/internal/trust/roles", "node/internal/trust/access", "node/internal/data/manifest", "node/internal/call/balance", "node/internal/conn/patience", "cmd/internal/serve/roster", "proto/reason"}
 
 // required lists the pure packages that must exist. If one is empty, the rule is checking the wrong
 // paths.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/audit"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/audit"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 

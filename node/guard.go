@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )

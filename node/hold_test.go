@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/inflight"
-	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"

@@ -6,15 +6,15 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/admissions"
-	"github.com/g2g-net/g2g/node/internal/audit"
-	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/internal/relay"
-	"github.com/g2g-net/g2g/node/internal/replay"
-	"github.com/g2g-net/g2g/node/internal/revocations"
-	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/relay"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/internal/trust/audit"
+	"github.com/g2g-net/g2g/node/internal/trust/replay"
+	"github.com/g2g-net/g2g/node/internal/trust/revocations"
+	"github.com/g2g-net/g2g/node/internal/trust/roles"
 )
 
 // The generator of limits.md cannot import internal packages, so it repeats these values.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/lookup"
-	"github.com/g2g-net/g2g/node/internal/overlay"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/internal/query/overlay"
 )
 
 // If the event loop is too slow to list the matching members, a query still returns its answers within its budget.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
 )
 
 // relayedBytes returns how much the public nodes have relayed for other callers.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 )
 
 // ErrNoService is returned by [Node.RemoveService] if the seed address is not one that was added

@@ -8,7 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/linked"
+	"github.com/g2g-net/g2g/node/internal/base/linked"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 

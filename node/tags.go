@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 )
 
 // Errors returned by [Node.RemoveTags]. In both cases, no tags are removed.

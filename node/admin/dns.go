@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/g2g-net/g2g/node/internal/libtext"
+import "github.com/g2g-net/g2g/node/internal/base/libtext"
 
 // DNSAdvice is the advice for a [DNSFailure].
 const DNSAdvice = "check that this machine's DNS servers answer, and that the host name has a DNS record"

@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/sharing"
+	"github.com/g2g-net/g2g/node/internal/base/sharing"
 )
 
 const (

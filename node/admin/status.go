@@ -12,8 +12,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/panics"
-	"github.com/g2g-net/g2g/node/internal/refusal"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/proto/reason"
 )

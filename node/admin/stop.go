@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // A renamed setting has two sets of names. Files, variables and flags accept both. Help teaches the

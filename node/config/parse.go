@@ -14,7 +14,7 @@ import (
 	// may change in a new version of the module, which this package's tests would detect.
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/text"
 )
 

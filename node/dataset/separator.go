@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // separators lists the candidates, starting with the one that is rarest in ordinary text.

@@ -8,7 +8,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // values is the source for JSON. Its records are arrays or objects, either in sequence or within an

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/interim"
+	"github.com/g2g-net/g2g/node/internal/base/interim"
 )
 
 const (

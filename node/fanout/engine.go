@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/interim"
+	"github.com/g2g-net/g2g/node/internal/base/interim"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/interim"
+	"github.com/g2g-net/g2g/node/internal/base/interim"
 	"github.com/g2g-net/g2g/pki"
 )
 

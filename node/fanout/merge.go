@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 )
 
 // Merge reduces the answers in r to a single value. It decodes each answer with read and combines

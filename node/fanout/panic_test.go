@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 )
 
 // noText is an error type whose Error method panics on a nil pointer.

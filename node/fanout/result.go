@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // A Result holds the answers to a query and says whether they are complete.

@@ -1,7 +1,7 @@
 package gossip
 
 import (
-	"github.com/g2g-net/g2g/node/internal/summary"
+	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/distance"
-	"github.com/g2g-net/g2g/node/internal/summary"
+	"github.com/g2g-net/g2g/node/internal/data/summary"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/signature"

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/internal/access"
-	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/records"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/internal/trust/records"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/broadcasts"
-	"github.com/g2g-net/g2g/node/internal/roles"
+	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/node/view"

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/roles"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/roles"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

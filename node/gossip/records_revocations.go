@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/internal/revocations"
+	"github.com/g2g-net/g2g/node/internal/trust/revocations"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

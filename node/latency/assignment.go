@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // An assignment gives the group number of each peer in a list that is sorted by distance.

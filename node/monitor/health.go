@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/conn/codec"
 )
 
 // watchEvery is how often Watch polls for a change.

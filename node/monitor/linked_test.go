@@ -3,7 +3,7 @@ package monitor
 import (
 	"testing"
 
-	"github.com/g2g-net/g2g/node/internal/linked"
+	"github.com/g2g-net/g2g/node/internal/base/linked"
 )
 
 func TestImportSuppressesTheNodesWarning(t *testing.T) {

@@ -27,7 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/linked"
+	"github.com/g2g-net/g2g/node/internal/base/linked"
 	"github.com/g2g-net/g2g/proto/health"
 )
 

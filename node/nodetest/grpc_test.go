@@ -26,7 +26,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/nodetest"
 	"github.com/g2g-net/g2g/node/testenv"

@@ -1,7 +1,7 @@
 // Package proxy provides routes and forwards, which let programs in any language use a node's
 // mTLS connections. This package is not meant for programs to import.
 //
-// It owns only the released names, and the adapter of [Network]. A node runs node/internal/proxy, so a
+// It owns only the released names, and the adapter of [Network]. A node runs node/internal/call/proxy, so a
 // new feature must not be added here.
 package proxy
 
@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/proxy"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 )
 
 // Metadata keys that a node sets. A node strips every incoming key that starts with g2g-, in any

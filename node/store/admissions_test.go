@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/admissions"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 )
 
 // Appended records are read back. Signatures are not verified when the file is read, so the checksums and the framing

@@ -11,7 +11,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/g2g-net/g2g/node/internal/admissions"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 )
 
 // replayFiles keep the node from acting twice on a broadcast or a signed query. They stay in place when

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 )
 
 // ErrNoRoom means that the disk is rejecting writes because it is full, over quota, read-only or

@@ -3,7 +3,7 @@ package store
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/manifest"
+	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/g2g-net/g2g/node/internal/sharing"
+import "github.com/g2g-net/g2g/node/internal/base/sharing"
 
 // RetryWhileOpen calls change, which renames, replaces or removes a file. Windows refuses that while another process
 // has the file open, so there it retries for a few seconds.

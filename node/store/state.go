@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 )
 
 // schema is the version of state.db's layout. Increase it for any change that an older g2g would

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/errno"
+	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
 )

@@ -1,7 +1,7 @@
 package transport
 
 import (
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 

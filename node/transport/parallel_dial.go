@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // dialStagger is the delay between starting parallel connection attempts (RFC 8305, section 5).

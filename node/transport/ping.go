@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/stopwatch"
+	"github.com/g2g-net/g2g/node/internal/base/stopwatch"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"

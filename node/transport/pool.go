@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/flowctl"
-	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/internal/interim"
+	"github.com/g2g-net/g2g/node/internal/base/interim"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )

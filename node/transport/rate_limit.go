@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/chans"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
 )
 
 // Limits on registrations. An address is one IPv4 address or IPv6 /64, as at the gate.

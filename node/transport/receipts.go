@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/g2g-net/g2g/node/internal/resume"
+	"github.com/g2g-net/g2g/node/internal/conn/resume"
 )
 
 // This file has what the receipts of a [paced] connection do in addition if it is resumable: they free the data that the

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 )
 
 // recoverer turns a handler's panic into an error, so that a peer's input cannot crash the node.

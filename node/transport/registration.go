@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -6,8 +6,8 @@ import (
 	"net"
 	"sync"
 
-	"github.com/g2g-net/g2g/node/internal/direct"
-	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/conn/direct"
+	"github.com/g2g-net/g2g/node/internal/conn/relay"
 )
 
 // A Port is the listener of the gossip server. It hands the connections that are for the node's edges

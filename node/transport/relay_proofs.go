@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/relay"
+	"github.com/g2g-net/g2g/node/internal/conn/relay"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
 

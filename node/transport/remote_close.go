@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/g2g-net/g2g/node/internal/errno"
+	"github.com/g2g-net/g2g/node/internal/base/errno"
 )
 
 // watched is a raw connection that reports when the remote host closes it. A running peer ends TLS

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/resume"
+	"github.com/g2g-net/g2g/node/internal/conn/resume"
 )
 
 // This file is the provider's side of attaching a carrier.

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
-	"github.com/g2g-net/g2g/node/internal/patience"
-	"github.com/g2g-net/g2g/node/internal/resume"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/resume"
 	"github.com/g2g-net/g2g/pki"
 )
 

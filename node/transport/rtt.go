@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/peer"
 
-	"github.com/g2g-net/g2g/node/internal/stopwatch"
+	"github.com/g2g-net/g2g/node/internal/base/stopwatch"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"

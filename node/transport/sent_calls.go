@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 )
 
 // sentCalls tracks the open calls of an outbound connection. It is safe for concurrent use.

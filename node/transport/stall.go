@@ -3,8 +3,8 @@ package transport
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/direct"
-	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/direct"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 

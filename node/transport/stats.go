@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc/stats"
 
-	"github.com/g2g-net/g2g/node/internal/codec"
+	"github.com/g2g-net/g2g/node/internal/conn/codec"
 )
 
 // programStats passes only the calls of an application's methods to its stats handler, and recovers

@@ -3,7 +3,7 @@ package transport
 import (
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -1,6 +1,6 @@
 package view
 
-import "github.com/g2g-net/g2g/node/internal/lists"
+import "github.com/g2g-net/g2g/node/internal/base/lists"
 
 // An Offer describes a service that a member provides.
 type Offer struct {

@@ -3,7 +3,7 @@ package view
 import (
 	"slices"
 
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 

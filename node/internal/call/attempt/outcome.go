@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/libtext"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -3,9 +3,9 @@ package upstream
 import (
 	"strings"
 
-	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
 )
 
 // A Selection describes one load-balanced connection.

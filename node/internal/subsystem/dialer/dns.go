@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/chans"
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 const (

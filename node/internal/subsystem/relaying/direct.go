@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/chans"
-	"github.com/g2g-net/g2g/node/internal/direct"
-	"github.com/g2g-net/g2g/node/internal/outbound"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/conn/direct"
+	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/pki"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/lists"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
 // handovers makes it safe for a program to delete an item in Items.Accepted.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/panics"
+	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"

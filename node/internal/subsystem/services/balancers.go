@@ -1,7 +1,7 @@
 package services
 
 import (
-	"github.com/g2g-net/g2g/node/internal/balance"
+	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
 )
 

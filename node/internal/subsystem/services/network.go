@@ -7,12 +7,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/allow"
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
-	"github.com/g2g-net/g2g/node/internal/inflight"
-	"github.com/g2g-net/g2g/node/internal/patience"
+	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 )
 
 // backlogPause is the time between attempts to connect to a Unix socket whose accept queue is full.

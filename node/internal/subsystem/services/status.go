@@ -4,7 +4,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/g2g-net/g2g/node/admin"
-	"github.com/g2g-net/g2g/node/internal/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 )
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.

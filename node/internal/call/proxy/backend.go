@@ -1,0 +1,225 @@
+package proxy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+)
+
+const (
+	maxBackendConns = 256 // connections of one route to its gRPC backend
+
+	// A call waits failoverTime for a connection to the backend, which allows for a lost SYN. It waits
+	// acceptTime if its caller has no other provider.
+	failoverTime = 3 * time.Second
+	acceptTime   = 25 * time.Second
+)
+
+// A Dialer connects to host:port or unix:/path.
+type Dialer func(ctx context.Context, address string) (net.Conn, error)
+
+// A backend holds the connections to a gRPC server. It opens another when all have as many streams
+// as the server allows, because gRPC would make the call wait for a stream to end.
+type backend struct {
+	address string
+	dial    Dialer
+	budget  *flowctl.Budget
+	streams atomic.Uint32 // the server's limit per connection; 0 until it is known
+
+	mu     sync.Mutex
+	conns  []*backendConn
+	closed bool
+}
+
+type backendConn struct {
+	*grpc.ClientConn
+	running      atomic.Int64
+	awaitedSince atomic.Int64 // when the first call after the server's last byte began, in Unix nanoseconds; 0 if none
+	ungreeted    atomic.Bool  // the server has accepted the latest connection, but has not sent its SETTINGS frame
+}
+
+func (c *backendConn) release() { c.running.Add(-1) }
+
+// suspect reports whether c has failed, or has been silent for checkTimeout since a call began. New calls then use a
+// new connection, which resolves the name again and skips gRPC's backoff. Calls in flight continue, because the server
+// may only be busy. Keepalive pings could distinguish the two cases, but servers disconnect clients that send many.
+// A TCP timeout would end the calls of a server that has merely stopped reading.
+func (c *backendConn) suspect() bool {
+	awaitedSince := c.awaitedSince.Load()
+	silent := awaitedSince != 0 && time.Since(time.Unix(0, awaitedSince)) >= checkTimeout
+	return silent || c.GetState() == connectivity.TransientFailure
+}
+
+// acquire returns a connection with capacity for a stream, which the caller must release. It waits at most timeout for
+// the server to accept the connection. If connecting fails sooner, acquire returns the failed connection, and a call
+// on it reports why.
+func (b *backend) acquire(ctx context.Context, timeout time.Duration) (*backendConn, error) {
+	streamLimitKnown := b.streams.Load() != 0
+	c, err := b.take()
+	if err != nil {
+		return c, err
+	}
+	if streamLimitKnown && c.GetState() == connectivity.Ready {
+		return c, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	ready := attempt.AwaitConnection(ctx, c.ClientConn)
+	switch {
+	case !ready && ctx.Err() != nil:
+		c.release()
+		return nil, errConnectTimeout
+	case ready && !streamLimitKnown: // c was chosen without the limit, and may have too many calls
+		c.release()
+		return b.take()
+	}
+	return c, nil
+}
+
+// take counts a call on the first connection that has capacity, or on a new one, and returns that connection. It does
+// not wait for it to connect. It also closes the suspect connections that have no calls left.
+func (b *backend) take() (c *backendConn, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.conns = slices.DeleteFunc(b.conns, func(c *backendConn) bool {
+		unused := c.running.Load() == 0 && c.suspect()
+		if unused {
+			go func() { _ = c.Close() }()
+		}
+		return unused
+	})
+
+	limit := int64(b.streams.Load()) // 0 until it is known
+	for _, c := range b.conns {
+		if limit != 0 && c.running.Load() >= limit {
+			continue
+		}
+		// A suspect connection is used only if no new one may be opened.
+		if len(b.conns) == maxBackendConns || !c.suspect() {
+			c.running.Add(1)
+			c.awaitedSince.CompareAndSwap(0, time.Now().UnixNano())
+			return c, nil
+		}
+	}
+
+	switch {
+	case b.closed:
+		return nil, status.Error(codes.Unavailable, "the route was removed")
+	case len(b.conns) == maxBackendConns:
+		return nil, status.Errorf(codes.ResourceExhausted,
+			"the backend allows only %d streams on each of %d connections", limit, maxBackendConns)
+	}
+
+	c = new(backendConn)
+	if c.ClientConn, err = grpc.NewClient("passthrough:///"+b.address, b.options(c)...); err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	c.running.Add(1)
+	c.awaitedSince.Store(time.Now().UnixNano())
+	b.conns = append(b.conns, c)
+	return c, nil
+}
+
+// authority returns the :authority header of the calls to the backend.
+func (b *backend) authority() string {
+	if (config.Passage{Address: b.address}).Socket() != "" {
+		return "localhost" // servers reject a path
+	}
+	return b.address
+}
+
+// options returns the dial options for the connection c.
+func (b *backend) options(c *backendConn) []grpc.DialOption {
+	return append(b.budget.DialOptions(window, nil),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := b.dial(ctx, address)
+			c.ungreeted.Store(err == nil)
+			if err != nil {
+				return nil, err
+			}
+			return &settingsReader{Conn: conn, streams: &b.streams, awaitedSince: &c.awaitedSince, ungreeted: &c.ungreeted}, nil
+		}),
+		grpc.WithNoProxy(),
+		grpc.WithAuthority(b.authority()),
+		grpc.WithDisableServiceConfig(),
+		grpc.WithIdleTimeout(time.Minute),
+		grpc.WithMaxHeaderListSize(decodeHeaders),
+		grpc.WithStaticConnWindowSize(connWindow),
+		grpc.WithStatsHandler(attempt.StatsHandler{}),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: recheckEvery},
+			MinConnectTimeout: acceptTime,
+		}),
+	)
+}
+
+func (b *backend) close() {
+	b.mu.Lock()
+	conns := b.conns
+	b.conns, b.closed = nil, true
+	b.mu.Unlock()
+	for _, c := range conns {
+		_ = c.Close()
+	}
+}
+
+// A settingsReader finds the stream limit in the SETTINGS frame with which every HTTP/2 server
+// begins (RFC 9113, section 3.4). gRPC does not expose the limit.
+type settingsReader struct {
+	net.Conn
+	streams      *atomic.Uint32
+	awaitedSince *atomic.Int64 // cleared by every read
+	ungreeted    *atomic.Bool  // cleared by the frame
+	head         []byte        // of the first frame
+	done         bool
+}
+
+func (r *settingsReader) Read(b []byte) (int, error) {
+	n, err := r.Conn.Read(b)
+	r.awaitedSince.Store(0)
+	if !r.done {
+		r.head = append(r.head, b[:n]...)
+		r.parse()
+	}
+	return n, err
+}
+
+// parse stores the server's stream limit once r.head holds the whole first frame.
+func (r *settingsReader) parse() {
+	framer := http2.NewFramer(nil, bytes.NewReader(r.head))
+	framer.SetMaxReadFrameSize(16 << 10)
+	first, err := framer.ReadFrame()
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return // the frame is incomplete
+	}
+	if settings, ok := first.(*http2.SettingsFrame); ok { // otherwise, gRPC rejects the connection
+		limit, ok := settings.Value(http2.SettingMaxConcurrentStreams)
+		if !ok {
+			limit = math.MaxUint32
+		}
+		r.streams.Store(max(1, limit))
+		r.ungreeted.Store(false)
+	}
+	r.head, r.done = nil, true
+}

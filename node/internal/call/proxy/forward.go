@@ -1,0 +1,60 @@
+package proxy
+
+import (
+	"log/slog"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A forward is one service on one local port. It outlives changes to its other settings.
+type forward struct {
+	service    string
+	protocol   string // never empty
+	rule       *inflight.Rule
+	upstreams  upstream.Holder
+	maxMessage int
+	log        *slog.Logger
+	logged     rate.Sometimes
+}
+
+// application reports whether the forward carries every service of a gRPC application.
+func (f *forward) application() bool { return f.protocol == config.ProtocolGRPCApp }
+
+// relay passes a gRPC call to a provider.
+func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
+	ctx := in.Context()
+	call, err := f.rule.BeginMethod(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
+	if err != nil {
+		return err
+	}
+
+	if f.application() {
+		method = "/" + f.service + method
+	}
+	relay := newRelay(in, call, method, f.maxMessage, f.application())
+	defer relay.close()
+	if size := sizeOf(relay.headers) + len(method); size > maxHeaders {
+		return call.End(headersTooLarge("request headers", size))
+	}
+
+	relay.source.keepFirst = f.upstreams.Current().Wait
+	var trailer metadata.MD
+	err = f.upstreams.Dispatch(ctx, f.rule, call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (again bool, err error) {
+		trailer, err = relay.run(ctx, conn, &seen.Attempt, compressionFor(ctx, seen.Upstream()))
+		again = seen.Unseen(err)
+		if again { // the trailers of a refusal are not for the caller
+			trailer = nil
+		}
+		return again && !relay.source.settled.Load(), err
+	})
+
+	in.SetTrailer(trailer)
+	return call.End(err)
+}

@@ -1,0 +1,116 @@
+package proxy
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
+)
+
+// Providers of earlier releases handle a connectivity check like any other call. The forward infers the cause from
+// their response to that one call.
+func TestCheckOfOlderProvider(t *testing.T) {
+	// fail returns an error as a backend or a Go service does. refuse adds the trailer with which a node reports that
+	// it did not pass the call on. tunnel accepts a tunnel.
+	fail := func(code codes.Code) grpc.StreamHandler {
+		return func(any, grpc.ServerStream) error { return status.Error(code, "no") }
+	}
+	refuse := func(code codes.Code) grpc.StreamHandler {
+		return func(_ any, in grpc.ServerStream) error { return unsent(in, status.Error(code, "no")) }
+	}
+	tunnel := func(_ any, in grpc.ServerStream) error { return in.SendHeader(nil) }
+	for _, c := range []struct {
+		name     string
+		flags    view.OfferFlags
+		handle   grpc.StreamHandler
+		want     health.Cause // empty if the check passes
+		untested bool         // the check passes with a message that the allow list was not tested
+	}{
+		{name: "tunnel", flags: view.OfferTCP, handle: tunnel},
+		{name: "tunnel denied", flags: view.OfferTCP, handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
+		{name: "tunnel without backend", flags: view.OfferTCP, handle: refuse(codes.Unavailable), want: health.CauseBackend},
+		{name: "route", flags: view.OfferChecked, handle: fail(codes.Unimplemented)},
+		{name: "backend with its own authorization", flags: view.OfferChecked, handle: fail(codes.PermissionDenied)},
+		{name: "route removed", flags: view.OfferChecked, handle: refuse(codes.Unimplemented), want: health.CauseBackend},
+		{name: "route without the trailer", handle: fail(codes.Unavailable), want: health.CauseBackend},
+		{name: "Go service", handle: fail(codes.Unimplemented), untested: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var calls atomic.Int32
+			rule := config.Passage{Service: "a.B"}
+			if c.flags == view.OfferTCP {
+				rule.Protocol = config.ProtocolTCP
+			}
+			network := &roundRobin{peers: []fakePeer{grpcPeer(t, first, &calls, c.handle)}, flags: c.flags}
+			got := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).Check(t.Context(), rule)[0]
+			if got.Cause != c.want || (got.Cause == "" && got.Message != "") != c.untested || calls.Load() != 1 {
+				t.Errorf("got %+v after %d calls, want cause %q and untested=%t after 1", got, calls.Load(), c.want, c.untested)
+			}
+		})
+	}
+}
+
+// withdrawing is a network whose provider reports an unhealthy backend just before it is dialed.
+type withdrawing struct{ roundRobin }
+
+func (w *withdrawing) Connect(upstream.Selection) (*grpc.ClientConn, error) {
+	w.flags = view.OfferUnhealthy
+	return nil, status.Error(codes.Unavailable, "no available peer serves a.B")
+}
+
+// If a provider withdraws its service during a check, the check blames its backend instead of reporting it as
+// unreachable.
+func TestCheckOfProviderThatWithdraws(t *testing.T) {
+	network := &withdrawing{roundRobin{peers: []fakePeer{{id: first}}}}
+	f := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})})
+	if got := f.Check(t.Context(), config.Passage{Service: "a.B"}); got[0].Cause != health.CauseBackend {
+		t.Errorf("got %+v, want CauseBackend", got)
+	}
+}
+
+// Any member can start checks, so a route limits how many of them hold a connection to its backend.
+func TestChecksOfOneBackendAreLimited(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var dials atomic.Int32
+		r := NewRoutes(RoutesConfig{
+			Calls: inflight.NewTracker(inflight.Config{}), Log: slog.New(slog.DiscardHandler), Changed: func(RouteStatus) {},
+			// The backend never accepts, so each check holds its connection until it times out.
+			Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				dials.Add(1)
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		})
+		defer r.Close()
+		r.Apply([]config.Passage{{Service: "db", Protocol: config.ProtocolTCP}}, 0)
+		var checks sync.WaitGroup
+		defer checks.Wait()
+		for range 2 * maxChecks {
+			checks.Go(func() {
+				// A check that waits for its turn may time out before it dials.
+				if message, code := Diagnose(t.Context(), r, "db"); code != reason.ConnectTimeout && code != reason.CheckTimeout {
+					t.Errorf("got %q with the reason %q, want a timeout", message, string(code))
+				}
+			})
+		}
+		synctest.Wait()
+		if dials.Load() != maxChecks {
+			t.Errorf("got %d connections, want %d", dials.Load(), maxChecks)
+		}
+	})
+}

@@ -1,0 +1,207 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// OrderSpacing is the minimum time between two published orders. Without it, every turn would build
+// one while many peers join.
+const OrderSpacing = 200 * time.Millisecond
+
+// snapshotPatience is how long a snapshot waits for the disk. Health checks must work while it hangs.
+const snapshotPatience = 500 * time.Millisecond
+
+// maxCachedServices limits the services whose providers are cached for one order.
+const maxCachedServices = 64
+
+// A queryOrder is one published order. It is immutable except for its cache.
+type queryOrder struct {
+	places      []gossip.Place
+	own         ownState
+	lastResorts []*LastResort        // sorted by ID
+	dead        []pki.ID             // the other dead peers, sorted
+	evictedAt   map[pki.ID]int64     // of the peers in both lists that have evaded an eviction; see allow.Member
+	chains      map[pki.ID]pki.Chain // of the peers in both lists, and of the node itself
+	before      map[pki.ID]pki.Chain // the chains of the previous order
+	absent      []*view.Contact      // see Absent
+	replaced    chan struct{}        // closed when a newer order is published
+
+	mu      sync.Mutex
+	serving map[string][]gossip.Place // cached results of Serving
+}
+
+func newQueryOrder(places []gossip.Place) *queryOrder {
+	return &queryOrder{
+		places: places, evictedAt: map[pki.ID]int64{}, chains: make(map[pki.ID]pki.Chain, len(places)),
+		replaced: make(chan struct{}), serving: map[string][]gossip.Place{},
+	}
+}
+
+// Order implements [provider.Snapshot].
+func (q *queryOrder) Order() []gossip.Place { return q.places }
+
+// LastResorts implements [provider.Snapshot].
+func (q *queryOrder) LastResorts() []provider.LastResort {
+	return lists.Map(q.lastResorts, func(r *LastResort) provider.LastResort { return provider.LastResort{Place: r.Place, Doubt: r.Doubt} })
+}
+
+// Absent implements [provider.Snapshot].
+func (q *queryOrder) Absent() []gossip.Place { return lists.Map(q.absent, provider.PlaceOf) }
+
+// Serving implements [provider.Snapshot].
+func (q *queryOrder) Serving(service string) []gossip.Place {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if part, ok := q.serving[service]; ok {
+		return part
+	}
+	part := provider.Serving(q.places, service)
+	if len(q.serving) < maxCachedServices {
+		q.serving[service] = part
+	}
+	return part
+}
+
+// A publishedOrder holds the current order. Any goroutine may load it, but the event loop owns the
+// other fields.
+type publishedOrder struct {
+	now     atomic.Pointer[queryOrder] // never nil
+	at      time.Time                  // when it was published
+	changed bool                       // the machine has a newer order
+}
+
+// next returns when another order may be published.
+func (o *publishedOrder) next() time.Time { return o.at.Add(OrderSpacing) }
+
+// deadline returns when a changed order is due to be published, or zero if the order has not changed.
+func (o *publishedOrder) deadline() time.Time {
+	if !o.changed {
+		return time.Time{}
+	}
+	return o.next()
+}
+
+// Order returns the virtual query order. Callers must not modify it.
+func (s *Self) Order() []gossip.Place { return s.order.now.Load().places }
+
+// Serving returns the peers that match a service selector, in query order.
+func (s *Self) Serving(service string) []gossip.Place { return s.order.now.Load().Serving(service) }
+
+// ChainOf returns the chain in the member record of this node, a last resort or a peer in the query order, or the
+// zero chain. The previous order counts too, because a balancer can still pick from it for a moment.
+func (s *Self) ChainOf(id pki.ID) pki.Chain {
+	order := s.order.now.Load()
+	if chain, ok := order.chains[id]; ok {
+		return chain
+	}
+	return order.before[id]
+}
+
+// OrderReplaced returns a channel that is closed when the query order next changes.
+func (s *Self) OrderReplaced() <-chan struct{} { return s.order.now.Load().replaced }
+
+// publishOrder replaces the order, and passes the peers' RTTs to the connection pool.
+func (s *Self) publishOrder(now time.Time, machine *gossip.Machine) {
+	places := machine.Order(now)
+	next := newQueryOrder(places)
+	history := machine.EvictionHistory()
+	next.before = s.order.now.Load().chains
+	historyChanged := s.history.Swap(history) != history
+	next.lastResorts, next.dead = s.findLastResorts(now, machine)
+	next.absent = absentServers(machine)
+
+	for _, p := range slices.Concat(places, lists.Map(next.lastResorts, func(r *LastResort) gossip.Place { return r.Place })) {
+		e := machine.Held(p.ID)
+		if e == nil || e.Chain.IsZero() {
+			continue
+		}
+		next.chains[p.ID] = e.Chain
+		if at := s.Identify(p.ID, e.Chain).EvictedAt; at != 0 {
+			next.evictedAt[p.ID] = at
+			if s.order.now.Load().evictedAt[p.ID] == 0 { // the previous order did not know, so this is reported once
+				s.Events.Emit(gossip.Notice{
+					Kind: gossip.KindDenied, Severity: gossip.Warning, Peer: p.ID, Name: p.Name,
+					Detail: "was evicted and has joined again; it is a member, but allow lists that name its ID refuse it",
+				})
+			}
+		}
+	}
+
+	next.own = ownStateOf(now, machine)
+	next.chains[s.ID()] = next.own.record.Chain
+	s.order.at = now
+	s.order.changed = false
+	previous := s.order.now.Swap(next)
+	close(previous.replaced)
+
+	lostMembership := previous.own.isMember && !next.own.isMember
+	if historyChanged || len(next.evictedAt) > 0 || lostMembership {
+		s.RecheckAccess()
+	}
+
+	m := s.Member()
+	if m == nil {
+		return // the machine's first turn precedes the pool
+	}
+	giveUp(now, machine, m.Registry, previous.lastResorts)
+	for _, p := range places {
+		m.Pool.Note(p.ID, p.Estimate)
+	}
+}
+
+// absentServers returns the records of the servers that are out of the query order, unless they were evicted.
+func absentServers(machine *gossip.Machine) (records []*view.Contact) {
+	for _, e := range machine.Entries() {
+		available := e.State == view.Alive && !e.Unreachable
+		if e.Server() && !available && e.State != view.Evicted {
+			records = append(records, e.Contact)
+		}
+	}
+	return records
+}
+
+// Snapshot returns the machine's state. It also publishes a pending order, so that a peer in the
+// snapshot is in the order too, and gives the removals in it a moment to reach the disk.
+func (s *Self) Snapshot(ctx context.Context) (snapshot gossip.Snapshot, err error) {
+	do := s.Loop.Saved(s.Loop.Do, snapshotPatience, new(error)) // the status has its own findings for a slow or full disk
+	err = do(ctx, func(now time.Time, m *gossip.Machine) {
+		snapshot = m.Snapshot(now)
+		s.order.at = time.Time{} // lifts OrderSpacing, so that this turn publishes a pending order
+	})
+	return snapshot, err
+}
+
+// DoWithOrder is like [driver.Loop.DoWhenFree], but first publishes a pending order, so that a peer
+// that f sees is in the order too.
+func (s *Self) DoWithOrder(ctx context.Context, f driver.Func) error {
+	return s.Loop.DoWhenFree(ctx, func(now time.Time, m *gossip.Machine) {
+		if s.order.changed {
+			s.publishOrder(now, m)
+		}
+		f(now, m)
+	})
+}
+
+// Await runs done through DoWithOrder at the given interval, until it reports true or ctx ends.
+func (s *Self) Await(ctx context.Context, every time.Duration, done func(time.Time, *gossip.Machine) bool) error {
+	for ok := false; ; {
+		if err := s.DoWithOrder(ctx, func(now time.Time, m *gossip.Machine) { ok = done(now, m) }); err != nil || ok {
+			return err
+		}
+		if !chans.Sleep(ctx, every) {
+			return ctx.Err()
+		}
+	}
+}

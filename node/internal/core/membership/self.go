@@ -1,0 +1,192 @@
+// Package membership holds what every subsystem needs to know about its own node: the identity, the
+// certificate, the trust data, the member record, the connections to peers and the query order. It
+// publishes them as snapshots, so that handshakes and calls never wait for the event loop, and it
+// closes the connections that the trust data no longer allows.
+//
+// It must not decide who is a member, which is for the state machine, and must not import a
+// subsystem.
+package membership
+
+import (
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// SilentCaller is how long a peer with calls in flight may send nothing, not even a ping.
+	SilentCaller = 2 * time.Minute
+
+	// IdleConnection is how long an unused connection to a peer that is not active stays open. It is
+	// longer than any call.
+	IdleConnection = time.Minute
+
+	// PeerPoll is how often a caller checks for something that peers are about to provide.
+	PeerPoll = 10 * time.Millisecond
+)
+
+// Config lists what a Self needs.
+type Config struct {
+	Identity *pki.Identity
+	Loop     *driver.Loop
+	Life     *lifecycle.Life
+	Events   *eventlog.Log
+
+	// RecheckAccess ends the service calls that an eviction or the loss of a role forbids. It runs in the event loop.
+	RecheckAccess func()
+}
+
+// Self is a node's own identity and membership. It implements [transport.Source], and its methods
+// are safe for concurrent use.
+type Self struct {
+	Config
+	leaf    atomic.Pointer[pki.Leaf]
+	trust   atomic.Pointer[pki.Trust]
+	history atomic.Pointer[allow.History]
+	member  atomic.Pointer[Member]
+	contact atomic.Pointer[view.Contact]
+	hosts   atomic.Pointer[map[netip.Addr]struct{}] // of the members, refreshed periodically
+	order   publishedOrder
+	silence silence
+
+	roles             atomic.Pointer[publishedRoles] // never nil
+	rolesSynchronized chan struct{}
+	hold              hold
+}
+
+// New returns the state of a node that is not a member yet.
+func New(cfg Config) *Self {
+	s := &Self{Config: cfg, rolesSynchronized: make(chan struct{}), hold: hold{changed: make(chan struct{})}}
+	s.roles.Store(&publishedRoles{})
+	s.order.now.Store(newQueryOrder(nil))
+	return s
+}
+
+// Hooks keeps the snapshots up to date. Other subsystems read them, so these hooks must come first.
+func (s *Self) Hooks() driver.Hooks {
+	return driver.Hooks{Deadline: s.deadline, Effects: s.publish, After: s.review, Periodic: s.sweep, Called: s.noteCall}
+}
+
+// deadline returns when the next order or urgent review is due, whichever is earlier, or zero if neither is.
+func (s *Self) deadline() time.Time {
+	order, review := s.order.deadline(), s.silence.deadline()
+	reviewFirst := !review.IsZero() && review.Before(order)
+	if order.IsZero() || reviewFirst {
+		return review
+	}
+	return order
+}
+
+// ID returns the node's ID.
+func (s *Self) ID() pki.ID { return s.Identity.ID() }
+
+// Leaf returns the certificate in use.
+func (s *Self) Leaf() *pki.Leaf { return s.leaf.Load() }
+
+// SetLeaf replaces the certificate for future handshakes.
+func (s *Self) SetLeaf(leaf *pki.Leaf) { s.leaf.Store(leaf) }
+
+// Trust returns the data against which the certificates of peers are verified.
+func (s *Self) Trust() *pki.Trust { return s.trust.Load() }
+
+// Contact returns the node's own member record.
+func (s *Self) Contact() *view.Contact { return s.contact.Load() }
+
+// Member returns the node's membership, or nil if it has none.
+func (s *Self) Member() *Member { return s.member.Load() }
+
+// SetMember makes the node a member. It is called once.
+func (s *Self) SetMember(m *Member) { s.member.Store(m) }
+
+// Require returns the node's membership, or an error if it has none or has stopped.
+func (s *Self) Require() (*Member, error) {
+	if s.Life.Stopped.Reached() {
+		return nil, nodeerr.ErrStopped
+	}
+	if m := s.Member(); m != nil {
+		return m, nil
+	}
+	if !s.Life.Begun() {
+		return nil, nodeerr.ErrNotRunning
+	}
+	return nil, admin.ErrNoNetwork
+}
+
+// KnowsHost reports whether a member has recently had this IP address.
+func (s *Self) KnowsHost(a netip.Addr) bool {
+	hosts := s.hosts.Load()
+	if hosts == nil || !a.IsValid() {
+		return false
+	}
+	_, ok := (*hosts)[a]
+	return ok
+}
+
+// publish updates the snapshots after a turn.
+func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
+	if effects.Roles {
+		s.publishRoles(machine)
+	}
+	if effects.Trust {
+		s.history.Store(machine.EvictionHistory()) // first, so that no call sees new trust data with an old history
+		s.trust.Store(machine.Trust())
+		s.enforce(machine.Trust())
+	}
+
+	s.order.changed = s.order.changed || effects.Order || effects.Trust
+	if !s.order.now.Load().own.describes(machine.Contact()) {
+		// The node's forwards see a change of its own routes or tags without waiting for OrderSpacing.
+		s.order.changed = true
+		s.order.at = time.Time{}
+	}
+
+	now := time.Now()
+	if s.order.changed && !now.Before(s.order.next()) {
+		s.publishOrder(now, machine)
+	}
+
+	for _, event := range effects.Notices {
+		if event.Kind == gossip.KindDead {
+			s.declaredDead(now, machine, event.Peer)
+		}
+	}
+
+	s.contact.Store(machine.Contact())
+	s.publishHold(now, machine)
+}
+
+// enforce closes the connections and calls that new trust data no longer allows.
+func (s *Self) enforce(t *pki.Trust) {
+	if m := s.Member(); m != nil {
+		for id, epoch := range t.MinEpoch {
+			m.Registry.CloseBelow(id, epoch)
+		}
+		m.Registry.CloseOut(t, time.Now())
+		if !t.Rulings.IsEmpty() {
+			s.RecheckAccess()
+		}
+	}
+}
+
+// sweep closes idle and silent connections, and those whose memberships have expired.
+func (s *Self) sweep(now time.Time, machine *gossip.Machine) {
+	m := s.Member()
+	m.Registry.CloseOut(s.Trust(), now)
+	m.Registry.CloseSilent(int32(SilentCaller / driver.Period))
+	if isMember := machine.Evicted(now) == ""; isMember != s.order.now.Load().own.isMember {
+		s.order.changed = true
+	}
+	hosts := machine.Hosts()
+	s.hosts.Store(&hosts)
+	m.Pool.Sweep(IdleConnection, machine.Warm)
+}

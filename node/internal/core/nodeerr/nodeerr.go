@@ -1,0 +1,54 @@
+// Package nodeerr declares the errors that several subsystems of a node return. Package node exports
+// them under the same names and documents them. Errors that also have a status code in the admin API
+// are declared in package admin. This package must hold no state and import no subsystem.
+package nodeerr
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
+	"github.com/g2g-net/g2g/node/internal/trust/allow"
+	"github.com/g2g-net/g2g/node/transport"
+	"github.com/g2g-net/g2g/proto/reason"
+)
+
+// Errors that package node exports.
+var (
+	ErrStopped    = error(reason.Stopped)
+	ErrNoPeer     = errors.New("no such peer")
+	ErrAmbiguous  = errors.New("more than one peer matches")
+	ErrNoPort     = errors.New("member cannot be called")
+	ErrEvictedID  = allow.ErrEvictedID
+	ErrConfigured = errors.New("the tag is set in the configuration and must be removed there")
+	ErrNoService  = errors.New("not a seed address that was added to this node at run time")
+	ErrSource     = errors.New("this node computes its data signature from its own samples; set signature.source to " +
+		config.SourceApplication)
+)
+
+// ErrFull means that the event loop has no capacity for a request.
+var ErrFull = Also(transport.ErrBusy, admin.ErrBusy)
+
+// ErrNotRunning is the [admin.ErrNoNetwork] of a node that has not loaded its membership yet.
+var ErrNotRunning = Also(
+	errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), admin.ErrNoNetwork)
+
+// Also returns an error that has the text of err, and that matches both err and kind.
+func Also(err, kind error) error { return also{err, kind} }
+
+type also struct {
+	error
+	kind error
+}
+
+func (a also) Unwrap() []error { return []error{a.error, a.kind} }
+
+// NotMember returns the error for an operation on a node that has lost its membership.
+func NotMember(why string) error {
+	return Also(fmt.Errorf("this node is no longer a member: %s", why), admin.ErrRefused)
+}
+
+// Plain returns the text of a call's error without gRPC's prefixes and quoting.
+func Plain(err error) string { return libtext.Plain(err) }

@@ -1,0 +1,138 @@
+package lookup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/query/overlay"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/reason"
+)
+
+// Query runs a query, and implements its RequireAnswers. A query's result does not say which members
+// match or are dead, so Query lists the matching members at the same time. The view cannot replace that listing,
+// because it may lack a member or its newest tags.
+func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, error) {
+	if !q.RequireAnswers || q.Fanout != 0 {
+		return f.engine.Query(ctx, q)
+	}
+
+	s, err := f.directory.peers.Get(ctx)
+	if err != nil {
+		return fanout.Result{}, err
+	}
+
+	// The listing first waits for the event loop. That must not delay the result beyond the query's budget.
+	budget := min(cmp.Or(q.Budget, fanout.DefaultBudget), fanout.MaxBudget)
+	listCtx, cancel := context.WithTimeout(ctx, budget)
+	defer cancel()
+
+	var listing Listing
+	l := wire.Lookup{Tags: pki.TagList(q.Tags), Lost: true}
+	listed := make(chan error, 1)
+	go func() {
+		var err error
+		listing, err = f.list(listCtx, l, budget)
+		listed <- err
+	}()
+
+	q.RequireAnswers = false
+	r, err := f.engine.Query(ctx, q)
+	if err != nil && len(r.Reached)+len(r.Missed) == 0 { // it was not sent
+		return r, err
+	}
+
+	why := <-listed
+	lost := takeLost(&listing, s, r)
+	r.Unanswered = unanswered(s, l, listing, r)
+	r.Exhaustive = listing.Exhaustive && listing.Coverage != fanout.Unknown && len(lost) == 0
+
+	// The end of the listing's budget must not look like the end of the caller's context.
+	listedTooLate := errors.Is(why, context.DeadlineExceeded) && ctx.Err() == nil
+	switch {
+	case len(r.Unanswered) > 0:
+		why = errors.New("no answer from " + nameMissed(r.Unanswered))
+	case listedTooLate:
+		why = errors.New("cannot tell which members match: this node was too slow to list them")
+	case why != nil: // the listing has failed
+	case len(lost) > 0:
+		why = errors.New("cannot tell which members match: " + nameSome(lost) + " went silent and did not return")
+	case !r.Exhaustive:
+		why = errors.New("cannot tell which members match: " + gap(s, fanout.Result{Coverage: listing.Coverage, Missed: listing.Missed}))
+	case !slices.ContainsFunc(r.Answers, func(a fanout.Answer) bool { return !a.Unknown }):
+		why = errors.New("no member matches")
+	default:
+		return r, err
+	}
+
+	if err != nil {
+		why = fmt.Errorf("%w; %w", why, err)
+	}
+	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
+}
+
+// takeLost removes the records of lost members from a listing. It keeps only those that are known to match the query
+// and that neither the view nor the query has found. It returns the names of the lost members that were not found and
+// of which it is unknown whether they match.
+func takeLost(listing *Listing, s *overlay.Snapshot, r fanout.Result) (names []string) {
+	listing.Records = slices.DeleteFunc(listing.Records, func(m wire.Record) bool {
+		// Keep an ordinary record, and remove that of a lost member that has turned up.
+		if e, _ := s.Get(m.ID); !m.Lost() || e.Listed || slices.ContainsFunc(r.Reached, func(o fanout.Member) bool { return o.ID == m.ID }) {
+			return m.Lost()
+		}
+		if m.State != view.Left { // see wire.ExpectedRecord
+			names = append(names, m.Name)
+		}
+		return m.State != view.Left
+	})
+	return names
+}
+
+// unanswered returns the members that match l and have no successful answer in r, sorted by name.
+func unanswered(s *overlay.Snapshot, l wire.Lookup, listing Listing, r fanout.Result) []fanout.Member {
+	due := map[pki.ID]fanout.Member{}
+	evicted := map[pki.ID]bool{}
+	stateReasons := map[view.State]fanout.Reason{view.Late: fanout.Late, view.Dead: fanout.Dead, view.Left: fanout.Dead}
+
+	// An answer is due from every matching server that is not evicted.
+	for _, m := range append(listing.Records, recordOf(s.Self, true)) {
+		evicted[m.ID] = m.State == view.Evicted
+		if m.Mode == pki.Server && !evicted[m.ID] && matches(l, m.Contact) {
+			due[m.ID] = fanout.Member{ID: m.ID, Name: m.Name, Reason: cmp.Or(stateReasons[m.State], fanout.NotRelayed)}
+		}
+	}
+
+	// The query's own result has more exact reasons, and may name members that the listing lacks.
+	for _, m := range slices.Concat(r.Reached, r.Missed) {
+		e, known := s.Get(m.ID)
+		missed := m.Reason != 0 && !evicted[m.ID]
+		if missed && len(l.Tags) > 0 {
+			missed = known && matches(l, e.Contact) // only its member record shows whether it has the tags
+		}
+		if _, listed := due[m.ID]; listed || missed {
+			m.Reason = cmp.Or(m.Reason, fanout.NoHandler)
+			due[m.ID] = m
+		}
+	}
+
+	// A successful answer settles a member. A failed one replaces its reason.
+	for _, a := range r.Answers {
+		switch _, refused := reason.Match(reason.RefusedFormat, a.Error); {
+		case refused:
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.Refused}
+		case a.Error != "":
+			due[a.ID] = fanout.Member{ID: a.ID, Name: a.Name, Reason: fanout.HandlerFailed}
+		case !a.Unknown:
+			delete(due, a.ID)
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(due), func(a, b fanout.Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), a.ID.Compare(b.ID)) })
+}

@@ -1,0 +1,177 @@
+// Package overlay gives queries and lookups an immutable copy of a node's peers, so that they do
+// not have to wait for the event loop. It must not change the state machine.
+package overlay
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/order"
+	"github.com/g2g-net/g2g/node/stale"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// maxAge is how long a snapshot is used if no peer changes. It limits the age of the RTTs and
+// heartbeats in it.
+const maxAge = time.Second
+
+// recoveredFor allows for the time that a heartbeat takes to arrive.
+const recoveredFor = 3 * time.Second
+
+// A Snapshot is a node's view at one moment. It must not be modified.
+type Snapshot struct {
+	fanout.Neighborhood
+	Self     Entry
+	Entries  []Entry             // sorted by ID
+	Lost     []gossip.Missing    // see gossip.Machine.Lost
+	Expected []admissions.Record // see gossip.Machine.Expected
+	Evicted  string              // why the node is no longer a member; empty if it is one
+	Overdue  bool                // whether the node itself is not publishing heartbeats
+
+	taken time.Time
+}
+
+// An Entry is a member as the node knows it.
+type Entry struct {
+	*view.Contact
+	State       view.State
+	Listed      bool // see view.Entry.Listed
+	Stalled     bool
+	Unreachable bool
+	Pinned      bool
+	Age         time.Duration
+}
+
+// Get returns the entry for a peer.
+func (s *Snapshot) Get(id pki.ID) (Entry, bool) {
+	i, ok := slices.BinarySearchFunc(s.Entries, id, func(e Entry, id pki.ID) int { return e.ID.Compare(id) })
+	if !ok {
+		return Entry{}, false
+	}
+	return s.Entries[i], true
+}
+
+func take(now time.Time, m *gossip.Machine) *Snapshot {
+	s := &Snapshot{
+		Self:    Entry{Contact: m.Contact(), State: view.Alive, Age: m.Beat(now).Age},
+		Entries: make([]Entry, 0, len(m.Entries())), Evicted: m.Evicted(now), Overdue: m.Overdue(now), taken: time.Now(),
+	}
+	s.Whole = m.Whole(now)
+	s.Isolated = m.Stranded()
+	s.Lost = m.Lost(now)
+	s.Expected = m.Expected(now)
+
+	for _, p := range m.Order(now) {
+		s.Peers = append(s.Peers, peerOf(m.Held(p.ID), p))
+	}
+
+	for _, e := range m.Entries() {
+		s.Entries = append(s.Entries, Entry{
+			Contact: e.Contact, State: e.State, Listed: e.Listed(), Stalled: e.Reason == stale.Stalled.String(),
+			Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
+		})
+
+		// These peers are not in the query order, but a complete result must account for them.
+		unreachable := e.State == view.Alive && e.Unreachable
+		unheard := e.State == view.Unheard && e.Active
+		outside := e.State == view.Late || unreachable || unheard
+		if e.Server() && (outside || recovered(now, e)) {
+			s.Peers = append(s.Peers, peerOf(e, gossip.Place{Rank: order.Unmeasured}))
+		}
+	}
+	return s
+}
+
+// recovered reports whether a dead peer is producing heartbeats again. The failure detector keeps a
+// peer that fails repeatedly marked dead for a while, but a query must not leave it out.
+func recovered(now time.Time, e *view.Entry) bool {
+	return e.State == view.Dead && e.Born().After(e.Since) && e.Age(now) < recoveredFor+2*e.Period
+}
+
+func peerOf(e *view.Entry, place gossip.Place) fanout.Peer {
+	p := fanout.Peer{
+		ID: e.ID, Name: e.Name, Rank: place.Rank, Distance: place.Distance, P99: place.P99, Active: e.Active,
+		Long: e.Features&view.FeatureLongQueries != 0, All: e.Features&view.FeatureCompleteQueries != 0,
+		Signed: e.Features&view.FeatureSignedQueries != 0,
+	}
+	switch {
+	case e.State == view.Dead: // recovered, whatever the calls from before say
+	case e.Unreachable:
+		p.Skip = fanout.Unreachable
+	case e.State == view.Late:
+		p.Skip = fanout.Late
+	}
+	return p
+}
+
+// A Loop runs f on the goroutine that owns the state machine, and returns when f has run.
+type Loop func(ctx context.Context, f func(now time.Time, m *gossip.Machine)) error
+
+// A Cache takes a snapshot when one is needed and shares it. It is safe for concurrent use.
+type Cache struct {
+	loop    Loop
+	taking  chan struct{} // holds a value while a snapshot is being taken
+	current atomic.Pointer[Snapshot]
+}
+
+// NewCache returns an empty cache.
+func NewCache(loop Loop) *Cache { return &Cache{loop: loop, taking: make(chan struct{}, 1)} }
+
+// Observe discards the snapshot if the effects of a turn have outdated it. The loop must call it
+// after every turn.
+func (c *Cache) Observe(e gossip.Effects) {
+	if e.Order || e.Links || e.Trust || e.Save.Own != nil || len(e.Notices) > 0 {
+		c.current.Store(nil)
+	}
+}
+
+// Get returns the current snapshot.
+func (c *Cache) Get(ctx context.Context) (*Snapshot, error) {
+	if s := c.fresh(); s != nil {
+		return s, nil
+	}
+	select {
+	case c.taking <- struct{}{}:
+		defer func() { <-c.taking }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	s := c.fresh()
+	if s != nil {
+		return s, nil
+	}
+	err := c.loop(ctx, func(now time.Time, m *gossip.Machine) {
+		s = take(now, m)
+		c.current.Store(s)
+	})
+	return s, err
+}
+
+func (c *Cache) fresh() *Snapshot {
+	if s := c.current.Load(); s != nil && time.Since(s.taken) < maxAge {
+		return s
+	}
+	return nil
+}
+
+// Admissions returns a copy of the node's record of admissions. It is too large and too rarely
+// needed to be part of a snapshot.
+func (c *Cache) Admissions(ctx context.Context) (l admissions.Log, err error) {
+	err = c.loop(ctx, func(now time.Time, m *gossip.Machine) { l = m.Admissions(now) })
+	return l, err
+}
+
+// Neighborhood implements [fanout.Overlay].
+func (c *Cache) Neighborhood(ctx context.Context) (*fanout.Neighborhood, error) {
+	s, err := c.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &s.Neighborhood, nil
+}
