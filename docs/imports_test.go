@@ -78,18 +78,20 @@ var layers = map[string]int{
 	"node/fanout":                     3,
 	"node/internal/query/lookup":      ioLayer - 1,
 	"node/transport":                  ioLayer,
-	"node/admin":                      ioLayer,
 	"node/store":                      ioLayer,
 	"node/sim":                        ioLayer,
 	"node/internal/base/meter":        0,
+	"node/internal/core/report":       ioLayer,
+	"node/internal/core/sockfile":     ioLayer,
 	"node/internal/core/nodeerr":      ioLayer + 1,
 	"node/internal/core/eventlog":     ioLayer + 1,
 	"node/internal/core/lifecycle":    ioLayer + 2,
 	"node/internal/core/driver":       ioLayer + 3,
 	"node/internal/core/membership":   ioLayer + 4,
 	"node/internal/subsystem":         subsystem,
-	"node/proxy":                      subsystem, // an adapter, which the node itself must not use
-	"node/client":                     subsystem, // likewise
+	"node/proxy":                      subsystem,     // an adapter, which the node itself must not use
+	"node/client":                     subsystem,     // likewise
+	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
 	"node":                            api,
 	"node/monitor":                    api,
 	"node/preflight":                  api,
@@ -110,7 +112,7 @@ var layers = map[string]int{
 const (
 	ioLayer   = 7
 	subsystem = ioLayer + 5 // one layer, so that subsystems cannot import each other
-	api       = subsystem + 1
+	api       = subsystem + 3
 	protobuf  = "google.golang.org/protobuf"
 )
 
@@ -123,6 +125,8 @@ var importers = map[string][]string{
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// Only tests set the switches, and only these packages read them.
 	"node/internal/testhook": {"node/view"},
+	// The subsystems share types with the admin server through node/internal/core.
+	"node/admin": {"node", "node/monitor", "node/internal/testaccess", "cmd/"},
 	// The simulator is not part of a node.
 	"node/sim": {"cmd/internal/sim"},
 	// cli needs only node's error values. Commands that do not run a node use the admin socket.
@@ -253,6 +257,7 @@ func TestImportsRuleRejectsViolations(t *testing.T) {
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/core/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: a package may import only lower layers"}},
 		{"node/internal/core/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/core/driver/a.go:2: node/internal/core/driver imports " + ours + "node/internal/subsystem/certs: a package may import only lower layers"}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node: " + nodeImporters}},
+		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/admin"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node/admin: only these may: " + strings.Join(importers["node/admin"], ", ")}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
 		{"node/node.go", file("node", ours+"node/monitor"), []string{"node/node.go:2: node imports " + ours + "node/monitor: only these may: cmd/internal/serve"}},
 		{"node/a.go", file("node", "github.com/prometheus/client_golang/prometheus"), []string{"node/a.go:2: node imports github.com/prometheus/client_golang/prometheus: only these may: node/monitor"}},

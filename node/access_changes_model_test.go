@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/pki"
@@ -100,7 +100,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 
 // changeRoles runs a request to change roles on operator, and adds its result to the trace.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
-	done, err := adminBackend{operator.Node}.ChangeRoles(m.t.Context(), admin.RolesRequest{RoleRequest: req})
+	done, err := adminBackend{operator.Node}.ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
 	return err
 }
@@ -120,8 +120,8 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 }
 
 // rule evicts or vouches on the first member.
-func (m *removalModel) rule(req gossip.RuleRequest) admin.Ruled {
-	done, err := adminBackend{m.first.Node}.Rule(m.t.Context(), admin.RuleRequest{RuleRequest: req})
+func (m *removalModel) rule(req gossip.RuleRequest) report.Ruled {
+	done, err := adminBackend{m.first.Node}.Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
 	testutil.NoError(m.t, err)
 	return done

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/pki"
@@ -51,7 +51,7 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 	}
 	pollListing = pollListing || x.peer(victim.id) == nil // x has no events about a member outside its view
 	for began := time.Now(); time.Since(began) < time.Minute; m.advance(20*time.Millisecond + time.Since(began)/10) {
-		if slices.ContainsFunc(x.events.Ring.Since(0, time.Now()), func(e admin.Event) bool {
+		if slices.ContainsFunc(x.events.Ring.Since(0, time.Now()), func(e eventlog.Event) bool {
 			return e.Seq > lastEventSeq && e.Kind == kind && e.Peer == victim.id
 		}) {
 			return "its event"

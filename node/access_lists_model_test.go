@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/proxy"
@@ -161,7 +161,7 @@ func (m *accessModel) rejoin() {
 }
 
 // noteReport records what a command reported, and checks that its warnings name every stopped server.
-func (m *accessModel) noteReport(req gossip.RuleRequest, done admin.Ruled) {
+func (m *accessModel) noteReport(req gossip.RuleRequest, done report.Ruled) {
 	evicts := false
 	for _, listed := range done.Members {
 		x := m.choices(func(x *modelMember) bool { return x.id == listed.ID })[0]

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/records"
@@ -114,7 +114,7 @@ func (m *accessModel) age() {
 	retired := m.joinRoot(100, m.founder, first.testNode, m.withRules)
 	m.advance(5 * time.Second)
 	retired.fillTables(smallTable)
-	req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: retired.ID()}}
+	req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: retired.ID()}}
 	retired.stop()
 	testutil.Must(operatorAt{first.testNode, m.founder}.rule(context.Background(), req))
 }
@@ -356,10 +356,10 @@ func (m *accessModel) change(target *modelMember) {
 	recordsBefore := m.members[0].self.Trust().Rulings
 	withoutRole := m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := m.at(operator).rule
-	preview, err := rule(context.Background(), admin.RuleRequest{RuleRequest: req, DryRun: true})
-	var done admin.Ruled
+	preview, err := rule(context.Background(), report.RuleRequest{RuleRequest: req, DryRun: true})
+	var done report.Ruled
 	if err == nil {
-		done, err = rule(context.Background(), admin.RuleRequest{RuleRequest: req})
+		done, err = rule(context.Background(), report.RuleRequest{RuleRequest: req})
 	}
 	m.note("%s, about %s: vouch %t, token %q, keep %t: %v", operator.name, target.name, req.Vouch, req.Token, req.KeepOthers, err)
 	if err != nil && !errors.Is(err, gossip.ErrNotAbove) && !errors.Is(err, ErrUnreachable) && !m.isFull(err) {

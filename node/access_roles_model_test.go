@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/pki"
@@ -29,7 +29,7 @@ type grantKey struct {
 type modelGrant struct{ holds, mayGrant bool }
 
 // record notes the grants that a command has reported.
-func (m *accessModel) record(done admin.Ruled) {
+func (m *accessModel) record(done report.Ruled) {
 	for _, g := range done.Grants {
 		m.grants[grantKey{g.Signer, g.Chain, g.Token}] = modelGrant{!g.Roles.IsZero(), !g.MayGrant.IsZero()}
 	}

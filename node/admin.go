@@ -16,6 +16,8 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
@@ -29,7 +31,7 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 	if n.opt.NoAdmin {
 		return nil, nil
 	}
-	listener, path, err := admin.Listen(n.dir.Path())
+	listener, path, err := sockfile.Listen(n.dir.Path())
 	if err != nil {
 		return nil, err
 	}
@@ -62,25 +64,25 @@ func (n adminBackend) JoinRoot(ctx context.Context, at string, chain []byte) (Jo
 	return joined, genesis, n.self.Identity.Key(), err
 }
 
-func (n adminBackend) Found(ctx context.Context, network string) (admin.Founded, error) {
+func (n adminBackend) Found(ctx context.Context, network string) (report.Founded, error) {
 	return n.enroller.Found(ctx, network)
 }
 
-func (n adminBackend) Rule(ctx context.Context, req admin.RuleRequest) (admin.Ruled, error) {
+func (n adminBackend) Rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
 	return n.evictor.Rule(ctx, req)
 }
 
-func (n adminBackend) ChangeRoles(ctx context.Context, req admin.RolesRequest) (admin.Ruled, error) {
+func (n adminBackend) ChangeRoles(ctx context.Context, req report.RolesRequest) (report.Ruled, error) {
 	return n.evictor.SetRoles(ctx, req)
 }
 
 // Admissions lists the members that match peer, from the admission records of this node and of the whole network.
-func (n adminBackend) Admissions(ctx context.Context, peer string) (admin.Admissions, error) {
+func (n adminBackend) Admissions(ctx context.Context, peer string) (report.Admissions, error) {
 	return n.evictor.Admissions(ctx, peer, n.queries.Admissions(ctx, peer, nil))
 }
 
 // LocalAdmissions is like Admissions, but uses only this node's records.
-func (n adminBackend) LocalAdmissions(ctx context.Context, peer string) (admin.Admissions, error) {
+func (n adminBackend) LocalAdmissions(ctx context.Context, peer string) (report.Admissions, error) {
 	return n.evictor.Admissions(ctx, peer, lookup.Admissions{})
 }
 
@@ -92,7 +94,7 @@ func (n adminBackend) Find(ctx context.Context, peer string, service pki.Selecto
 	return n.queries.Find(ctx, peer, service)
 }
 
-func (n adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
+func (n adminBackend) CheckService(ctx context.Context, service string) (routes, forwards []report.Rule, err error) {
 	return n.services.Check(ctx, service)
 }
 
@@ -112,7 +114,7 @@ func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]
 	return admin.Members(listing), err
 }
 
-func (n adminBackend) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
+func (n adminBackend) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
 	return n.queries.Forget(ctx, peers)
 }
 
@@ -120,12 +122,12 @@ func (n adminBackend) PublishWithHash(ctx context.Context, mean, histogram []flo
 	return n.heartbeat.Publish(ctx, mean, histogram, count, hash)
 }
 
-func (n adminBackend) Attach(items admin.Items) (detach func(), err error) {
+func (n adminBackend) Attach(items report.Items) (detach func(), err error) {
 	return n.replicator.Attach(items)
 }
 
 // PreviewData returns what LoadData, or with replace ReplaceData, would do, and changes nothing.
-func (n adminBackend) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (admin.Loaded, error) {
+func (n adminBackend) PreviewData(ctx context.Context, replace bool, next func() ([][]float32, bool, error)) (report.Loaded, error) {
 	return n.replicator.Load(ctx, store.LoadOptions{Replace: replace, DryRun: true}, next)
 }
 
@@ -141,7 +143,7 @@ func (n adminBackend) SampleState() (hash uint64, overCapacity bool, err error) 
 }
 
 // ChangeTags removes and sets tags in one change, and returns the resulting tags.
-func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]admin.Tag, error) {
+func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]report.Tag, error) {
 	if len(set)+len(remove) > 0 {
 		if err := n.tags.Change(ctx, set, remove); err != nil {
 			return nil, err
@@ -170,7 +172,7 @@ func (n adminBackend) Config() admin.Config {
 func (n adminBackend) Query(ctx context.Context, q Query) (fanout.Result, error) {
 	r, err := n.Node.Query(ctx, q)
 	if r.Coverage == fanout.Partial && n.life.StopRequested.Reached() {
-		return r, nodeerr.Also(ErrStopped, admin.ErrUnreachable)
+		return r, nodeerr.Also(ErrStopped, nodeerr.ErrUnreachable)
 	}
 	return r, err
 }

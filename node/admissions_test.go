@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
@@ -24,7 +24,7 @@ import (
 )
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
-func (tn *testNode) admissions(peer string) admin.Admissions {
+func (tn *testNode) admissions(peer string) report.Admissions {
 	return testutil.Must(adminBackend{tn.Node}.Admissions(context.Background(), peer))
 }
 
@@ -112,7 +112,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			if err := root.Evict(ctx, podID, ""); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("evicting an unknown ID: got %v, want ErrNotAbove", err)
 			}
-			revoke := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
+			revoke := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: parsed(t, standingToken).ID().String(),
 				KeepOthers: true}}
 			testutil.NoError(t, root.Evict(ctx, claimedID, ""))
 			if logged := testutil.Must(os.ReadFile(log.Name())); !strings.Contains(string(logged), "may be missing") {
@@ -153,7 +153,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("joining at the evicted node: got %v, want ErrRefused", err)
 		}
-		byFounderKey := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
+		byFounderKey := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
 			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
@@ -176,16 +176,16 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
 		rule := adminBackend{root.Node}.Rule
-		plan := testutil.Must(rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
+		plan := testutil.Must(rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
 		for _, r := range plan.Rulings {
 			signed = append(signed, testutil.Must(r.Seal(root.founderKey(), plan.Network)).AppendBinary(nil))
 		}
-		if _, err := rule(ctx, admin.RuleRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
+		if _, err := rule(ctx, report.RuleRequest{Sealed: signed[1:]}); !errors.Is(err, gossip.ErrNotAbove) {
 			t.Errorf("submitting only part of the plan: got %v, want ErrNotAbove", err)
 		}
-		testutil.Must(rule(ctx, admin.RuleRequest{Sealed: signed}))
+		testutil.Must(rule(ctx, report.RuleRequest{Sealed: signed}))
 		nw.advance(time.Second)
 		stolen.expectRefusedBy("evicted by the founder key", root, child)
 		stopAll(nodes)
@@ -209,7 +209,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(adminBackend{root.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
+		testutil.Must(adminBackend{root.Node}.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 

@@ -5,6 +5,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -200,29 +201,29 @@ type Answer = fanout.Answer
 //	}
 type Answers = fanout.Result
 
-// A Picture is the result of [Node.Picture]. It is an alias for [admin.Picture].
-type Picture = admin.Picture
+// A Picture is the result of [Node.Picture]. It is an alias for [report.Picture].
+type Picture = report.Picture
 
 // A Counter is one of the results of [Node.Counters]. It is an alias for [admin.Counter].
 type Counter = admin.Counter
 
 // A DataOrigin is a node that loaded some of the stored samples, as returned by [Node.DataOrigins].
-// It is an alias for [admin.DataOrigin] and has these fields:
+// It is an alias for [report.DataOrigin] and has these fields:
 //
 //	ID    ID  // zero for samples that came from a g2g version that does not record origins
 //	Count int // the number of its samples that this node stores
-type DataOrigin = admin.DataOrigin
+type DataOrigin = report.DataOrigin
 
 // DataStat describes the samples that a node stores, as returned by [Node.DataStat]. It is an alias
-// for [admin.DataStat] and has these fields:
+// for [report.DataStat] and has these fields:
 //
 //	Count     int   // total number of samples
 //	Dimension int   // number of values per sample
 //	Bytes     int64 // total size of the values
 //	Received  int   // how many of the samples came from peers
-type DataStat = admin.DataStat
+type DataStat = report.DataStat
 
-// Loaded is the result of [Node.LoadData] or [Node.ReplaceData]. It is an alias for [admin.Loaded]
+// Loaded is the result of [Node.LoadData] or [Node.ReplaceData]. It is an alias for [report.Loaded]
 // and has these fields:
 //
 //	Added      int      // number of new samples
@@ -230,14 +231,14 @@ type DataStat = admin.DataStat
 //	Stat       DataStat // totals after the load
 //	Removed    int      // number of samples that ReplaceData deleted
 //	Displaced  int      // number of other nodes' samples that were dropped because the store is full
-type Loaded = admin.Loaded
+type Loaded = report.Loaded
 
-// Rotated is the result of [Node.Rotate]. It is an alias for [admin.Rotated].
-type Rotated = admin.Rotated
+// Rotated is the result of [Node.Rotate]. It is an alias for [report.Rotated].
+type Rotated = report.Rotated
 
 // A Signature is a data signature, as returned by [Node.ShowSignature]. It is a statistical summary
-// of a node's data, not a cryptographic signature. It is an alias for [admin.Signature].
-type Signature = admin.Signature
+// of a node's data, not a cryptographic signature. It is an alias for [report.Signature].
+type Signature = report.Signature
 
 // A Dialer is the type of Options.Dial. It opens a raw connection to a host:port address, is called
 // concurrently, and must return when ctx is done. It is an alias for [transport.Dialer]:

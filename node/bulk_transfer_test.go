@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transfers"
@@ -47,8 +47,8 @@ func (tn *testNode) loadLarge(n int) {
 }
 
 // replication returns a snapshot in which only the replication fields are set.
-func (tn *testNode) replication() admin.Picture {
-	p := admin.Picture{Now: time.Now()}
+func (tn *testNode) replication() report.Picture {
+	p := report.Picture{Now: time.Now()}
 	tn.replicator.Describe(&p)
 	return p
 }

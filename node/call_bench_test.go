@@ -200,7 +200,7 @@ func BenchmarkCalls(b *testing.B) {
 			spent[w.name] = append(spent[w.name], time.Since(began))
 		}
 	}
-	report(b, spent)
+	reportCalls(b, spent)
 }
 
 // BenchmarkCallCost measures a small unary call in each way by itself, to compare two versions. With -cpu 1, the time is the
@@ -238,7 +238,7 @@ func BenchmarkCallsAtOnce(b *testing.B) {
 			spent[w.name] = append(spent[w.name], time.Since(began)/256)
 		}
 	}
-	report(b, spent)
+	reportCalls(b, spent)
 }
 
 // BenchmarkRoleCheck compares a forwarded call between members without grants, whose lists allow
@@ -286,8 +286,8 @@ func medianMicros(times []time.Duration) float64 {
 	return float64(times[len(times)/2]) / float64(time.Microsecond)
 }
 
-// report reports the median times in microseconds, and their ratios.
-func report(b *testing.B, spent map[string][]time.Duration) {
+// reportCalls reports the median times in microseconds, and their ratios.
+func reportCalls(b *testing.B, spent map[string][]time.Duration) {
 	median := func(way string) float64 { return medianMicros(spent[way]) }
 	for _, way := range []string{"mTLS", "secured", "direct", "routed", "proxied"} {
 		b.ReportMetric(median(way), way+"-µs")

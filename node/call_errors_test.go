@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/call/callstats"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -164,7 +164,7 @@ func TestCanaryErrorsAreReported(t *testing.T) {
 			}
 			for _, tn := range []*testNode{p.own, p.far} {
 				picture := tn.adminSnapshot()
-				want := []admin.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
+				want := []report.MethodCalls{{Method: method, Code: "PermissionDenied", Calls: 10}}
 				if got := picture.ServiceStats[0].Methods; !slices.Equal(got, want) {
 					t.Errorf("%s: got the methods %+v, want %+v", tn.name, got, want)
 				}
@@ -199,8 +199,8 @@ func TestUnknownMethodsGetNoName(t *testing.T) {
 		callUnknown(time.Second)
 		for _, tn := range []*testNode{p.own, p.far} {
 			methods := tn.adminSnapshot().ServiceStats[0].Methods
-			named := slices.DeleteFunc(methods, func(m admin.MethodCalls) bool { return m.Method == callstats.Other })
-			if want := []admin.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
+			named := slices.DeleteFunc(methods, func(m report.MethodCalls) bool { return m.Method == callstats.Other })
+			if want := []report.MethodCalls{{Method: say, Code: "OK", Calls: 1}}; !slices.Equal(named, want) {
 				t.Errorf("%s: got the named methods %+v, want %+v", tn.name, named, want)
 			}
 		}

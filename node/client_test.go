@@ -18,6 +18,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -45,7 +46,7 @@ func (tn *testNode) status() *adminpb.Self {
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	ring := admin.NewRing()
+	ring := eventlog.NewRing()
 	defer ring.Close()
 	server := admin.NewServer(adminBackend{tn.Node}, ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)

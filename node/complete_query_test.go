@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -320,7 +320,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
 		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(),
-			admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parentID, KeepOthers: true}})
+			report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)
 		}

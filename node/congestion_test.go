@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
@@ -57,7 +57,7 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 					time.Sleep(50 * time.Millisecond)
 				}
 				for tn, peer := range map[*testNode]*testNode{client: server, server: client} {
-					lost := slices.ContainsFunc(tn.events.Ring.Since(time.Hour, time.Now()), func(e admin.Event) bool {
+					lost := slices.ContainsFunc(tn.events.Ring.Since(time.Hour, time.Now()), func(e eventlog.Event) bool {
 						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
 					})
 					if c.blip {

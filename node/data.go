@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 )
 
@@ -14,7 +14,7 @@ var ErrNoRoom = store.ErrNoRoom
 
 // Items is the interface that an application implements to replicate its own data. An item is an
 // opaque byte string. The node decides when to transfer items, with which peer, and how many bytes
-// to allow. The application decides which items to send. Items is an alias for [admin.Items] and
+// to allow. The application decides which items to send. Items is an alias for [report.Items] and
 // has these methods:
 //
 //	Have(ctx context.Context, from ID) ([]byte, error)
@@ -53,7 +53,7 @@ var ErrNoRoom = store.ErrNoRoom
 // Then call [Node.PublishSummary] regularly. Nodes pull from a peer as soon as its data signature or
 // content hash differs from their own. Without a content hash, a change that leaves the data
 // signature the same is found by polling, which takes up to a minute per hop.
-type Items = admin.Items
+type Items = report.Items
 
 // LoadData adds samples to the node's data. The samples then replicate to other members. They do
 // not replicate if data.rate is 0, if the node is in client mode, or if signature.source is
@@ -62,13 +62,13 @@ type Items = admin.Items
 // LoadData calls next repeatedly to get batches of samples. It stops after loading the batch for
 // which next returns more == false. The load is atomic: nothing changes if next returns an error,
 // if next panics, or if a sample is invalid.
-func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
+func (n *Node) LoadData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error) {
 	return n.replicator.Load(ctx, store.LoadOptions{}, next)
 }
 
 // ReplaceData is like [Node.LoadData] but also deletes old samples. A sample is deleted if it was
 // loaded on this node earlier and is not part of the new data.
-func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (admin.Loaded, error) {
+func (n *Node) ReplaceData(ctx context.Context, next func() (samples [][]float32, more bool, err error)) (Loaded, error) {
 	return n.replicator.Load(ctx, store.LoadOptions{Replace: true}, next)
 }
 
@@ -96,7 +96,7 @@ func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error
 }
 
 // DataStat returns the number and size of the samples that the node stores.
-func (n *Node) DataStat(context.Context) (admin.DataStat, error) { return n.replicator.Stat() }
+func (n *Node) DataStat(context.Context) (DataStat, error) { return n.replicator.Stat() }
 
 // DrawData returns up to count distinct samples, chosen at random from the node's data.
 func (n *Node) DrawData(_ context.Context, count int) ([][]float32, error) {

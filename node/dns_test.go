@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
@@ -150,7 +150,7 @@ func TestIsolationNamesDNS(t *testing.T) {
 					n.resolve = func(ctx context.Context, host string) ([]netip.Addr, error) { return nil, failure(ctx, host) }
 					n.start()
 					nw.advance(3 * time.Minute)
-					if events := n.eventDetails(gossip.KindIsolated); len(events) != 1 || !strings.HasSuffix(events[0], admin.DNSAdvice) {
+					if events := n.eventDetails(gossip.KindIsolated); len(events) != 1 || !strings.HasSuffix(events[0], report.DNSAdvice) {
 						t.Errorf("got isolation events %q, want one that ends with the DNS advice", events)
 					}
 					n.stop()

@@ -7,9 +7,9 @@ import (
 	"iter"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -65,7 +65,7 @@ const (
 
 	// EventGap means that events were dropped because the reader fell behind. Call [Node.Peers] to
 	// get the current state.
-	EventGap = string(admin.KindGap)
+	EventGap = string(eventlog.KindGap)
 
 	// EventEvicted means that a peer or this node lost its membership.
 	EventEvicted = string(gossip.KindEvicted)
@@ -163,7 +163,7 @@ func (n *Node) HandlerFailed(detail string, more ...any) {
 	n.events.Emit(gossip.Notice{Kind: gossip.KindHandler, Severity: gossip.Warning, Detail: detail}, more...)
 }
 
-func eventOf(e admin.Event) Event {
+func eventOf(e eventlog.Event) Event {
 	return Event{
 		Sequence: e.Seq, Time: e.Time, Kind: string(e.Kind), Severity: string(e.Severity), Detail: e.Detail, Peer: e.Peer, Name: e.Name,
 		Broadcast: e.Broadcast, Payload: []byte(e.Payload), Number: e.Number, sender: e.Sender, Roles: e.Roles,

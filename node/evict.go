@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -46,6 +45,6 @@ func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 // those certificates even on established connections. Use this if a certificate's key has leaked.
 // Before it revokes them, the node uses the new certificate to reconnect to the peers in its
 // connection pool, so that it stays connected.
-func (n *Node) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
+func (n *Node) Rotate(ctx context.Context, revoke bool) (Rotated, error) {
 	return n.certs.Rotate(ctx, revoke)
 }

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -171,7 +171,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		}
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
-		byPrefix := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
+		byPrefix := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
 		if _, err := (adminBackend{f.Node}).Rule(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
@@ -197,7 +197,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{stolen, n1, n2, n3}, 3)
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
-		req := admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
+		req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
 		planned, err := adminBackend{n1.Node}.Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
@@ -206,7 +206,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), admin.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -285,7 +285,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			token := n1.newToken(gossip.NominateRequest{})
 			nw.settle()
 			if _, err := (adminBackend{founder.Node}).Rule(context.Background(),
-				admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
+				report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
 			nw.waitFor(2*time.Second, "every node sees the eviction", func() bool {
@@ -377,7 +377,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := adminBackend{tn.Node}.Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := adminBackend{tn.Node}.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 

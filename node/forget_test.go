@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -14,7 +14,7 @@ import (
 )
 
 // forget asks the network, through this node, to forget a peer.
-func (tn *testNode) forget(id pki.ID) admin.Forgotten {
+func (tn *testNode) forget(id pki.ID) report.Forgotten {
 	t := tn.nw.t
 	t.Helper()
 	f, err := adminBackend{tn.Node}.Forget(t.Context(), []pki.ID{id})

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/records"
@@ -39,7 +39,7 @@ func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 }
 
 // rule plans and applies an eviction or a vouch, and returns the plan.
-func (o operatorAt) rule(ctx context.Context, req admin.RuleRequest) (admin.Ruled, error) {
+func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
 	plan, err := adminBackend{o.Node}.Rule(ctx, req)
 	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
@@ -50,11 +50,11 @@ func (o operatorAt) rule(ctx context.Context, req admin.RuleRequest) (admin.Rule
 }
 
 // changeRoles plans and applies a change of roles, and returns the plan.
-func (o operatorAt) changeRoles(req access.RoleRequest) (admin.Ruled, error) {
+func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
-	plan, err := adminBackend{o.Node}.ChangeRoles(context.Background(), admin.RolesRequest{RoleRequest: req})
+	plan, err := adminBackend{o.Node}.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
 	if err == nil && req.Founder {
-		_, err = adminBackend{o.Node}.ChangeRoles(context.Background(), admin.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+		_, err = adminBackend{o.Node}.ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
 	}
 	return plan, err
 }
@@ -107,14 +107,14 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				ops.fillTables(smallTable)
 
 				evict := func(tn *testNode) error {
-					_, err := root.rule(nw.t.Context(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
+					_, err := root.rule(nw.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: tn.ID(), KeepOthers: true, Force: true}})
 					return err
 				}
 				if err := evict(app); !errors.Is(err, records.ErrFull) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
-				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), admin.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -152,8 +152,8 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), NominateRequest{Standing: true})
-		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), admin.RuleRequest{Sealed: operator.signRulings(record)})
-		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), admin.RolesRequest{Signed: operator.signGrants(grant)})
+		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
+		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)

@@ -24,9 +24,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
@@ -493,7 +493,7 @@ func (nw *testNetwork) waitForSamples(limit time.Duration, nodes []*testNode, wa
 }
 
 // adminSnapshot returns the state that the node reports to the admin API.
-func (tn *testNode) adminSnapshot() admin.Picture {
+func (tn *testNode) adminSnapshot() report.Picture {
 	tn.nw.t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil {

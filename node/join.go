@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Joined is the result of a successful [Node.Join]. It is an alias for [admin.Joined].
-type Joined = admin.Joined
+// Joined is the result of a successful [Node.Join]. It is an alias for [report.Joined].
+type Joined = report.Joined
 
 // JoinTimeout is the time limit of 90 seconds for one call to [Node.Join], across all of the token's
 // addresses.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -46,7 +46,7 @@ func (tn *testNode) allow(members ...*testNode) {
 }
 
 // serviceStats returns the statistics of the node's only service.
-func (tn *testNode) serviceStats() admin.ServiceStats {
+func (tn *testNode) serviceStats() report.ServiceStats {
 	tn.nw.t.Helper()
 	p, err := tn.Picture(context.Background())
 	if err != nil || len(p.ServiceStats) != 1 {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -47,6 +46,6 @@ func (n *Node) PublishSummary(ctx context.Context, summary Summary) (sequence ui
 // ShowSignature fetches the full data signature of a peer, or returns this node's own if id is
 // zero. If the peer cannot be reached, ShowSignature returns the abbreviated data signature that
 // the peer last sent through gossip.
-func (n *Node) ShowSignature(ctx context.Context, id pki.ID) (admin.Signature, error) {
+func (n *Node) ShowSignature(ctx context.Context, id pki.ID) (Signature, error) {
 	return n.heartbeat.Show(ctx, id)
 }

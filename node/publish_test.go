@@ -11,15 +11,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // loadInTwoBatches loads the samples, half of them in each batch.
-func (tn *testNode) loadInTwoBatches(samples ...[]float32) (admin.Loaded, error) {
+func (tn *testNode) loadInTwoBatches(samples ...[]float32) (report.Loaded, error) {
 	batches := [][][]float32{samples[:len(samples)/2], samples[len(samples)/2:]}
 	return tn.LoadData(context.Background(), func() ([][]float32, bool, error) {
 		if len(batches) == 0 {
@@ -162,15 +163,15 @@ func TestApplicationPublishes(t *testing.T) {
 			},
 			func() error { _, err := a.Publish(context.Background(), mean, histogram, 9); return err },
 		} {
-			if err := refused(); !errors.Is(err, admin.ErrInvalid) {
+			if err := refused(); !errors.Is(err, nodeerr.ErrInvalid) {
 				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
 		publish()
-		if _, err := b.Publish(context.Background(), mean, histogram, 9); !errors.Is(err, admin.ErrBusy) {
+		if _, err := b.Publish(context.Background(), mean, histogram, 9); !errors.Is(err, nodeerr.ErrBusy) {
 			t.Errorf("second Publish at the same time: got %v, want ErrBusy", err)
 		}
-		if _, err := a.ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, admin.ErrInvalid) {
+		if _, err := a.ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
 			t.Errorf("ShowSignature of an unknown peer: got %v, want ErrInvalid", err)
 		}
 	})

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/view"
@@ -43,7 +43,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		next.Validate(),
 		services.CheckRoutes(next.Routes, n.services.Own()),
 		services.CheckMemberAddresses(next.Routes, n.opt.customDial),
-		admin.CheckBackends(n.dir.Path(), next.Routes...),
+		sockfile.CheckBackends(n.dir.Path(), next.Routes...),
 	)
 	if err != nil {
 		return err

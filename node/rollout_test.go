@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/linked"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/health"
@@ -22,7 +23,7 @@ import (
 // importing that package would suppress a warning that other tests expect.
 func (tn *testNode) readyWithBackends() bool {
 	p := testutil.Must(tn.Picture(context.WithValue(context.Background(), linked.ConfirmBackends{}, true)))
-	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(p.Routes, func(r admin.Rule) bool { return r.Error != "" })
+	return health.Blocking(admin.Findings(p)) == nil && !slices.ContainsFunc(p.Routes, func(r report.Rule) bool { return r.Error != "" })
 }
 
 // TestRolloutFailsNoCall replaces a service's only pod twice, as the Deployment in docs/kubernetes.md

@@ -7,15 +7,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // One of eight nodes is killed every 1.5 s, and is restarted or replaced by a new member. The first node keeps running.
-// A restart may add only to its events, which the test fills to admin.RingSize beforehand. A new member adds one entry
+// A restart may add only to its events, which the test fills to eventlog.RingSize beforehand. A new member adds one entry
 // to each of several tables that have limits and tests of their own: the view (view.MaxFallen), the address cache
 // (gossip.MaxReserve), the admission records (admissions.Max), the certificates (transport.MaxLeaves) and the tokens.
 func TestMemoryUnderChurn(t *testing.T) {
@@ -29,7 +29,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 		}
 		defer stopAll(others)
 
-		for i := range admin.RingSize {
+		for i := range eventlog.RingSize {
 			first.events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
 		}
 

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
@@ -84,7 +84,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
 
 		// Evict the token.
-		if _, err := (adminBackend{f.Node}).Rule(context.Background(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
+		if _, err := (adminBackend{f.Node}).Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
@@ -167,7 +167,7 @@ func TestTokenIsReplaced(t *testing.T) {
 
 		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(adminBackend{f.Node}.Rule(ctx, admin.RuleRequest{RuleRequest: evict}))
+		testutil.Must(adminBackend{f.Node}.Rule(ctx, report.RuleRequest{RuleRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {

@@ -15,8 +15,8 @@ import (
 
 // Picture serves the g2g command and package monitor. It returns a snapshot of the node's state.
 // Programs use [Node.Info] and [Node.Peers].
-func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
-	p := admin.Picture{
+func (n *Node) Picture(ctx context.Context) (Picture, error) {
+	p := Picture{
 		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Release: Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
 		Leaving: n.life.StopRequested.Reached(), Tags: n.tags.List(),
 	}
@@ -34,7 +34,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 		return p, nil // a node that has not joined has no gossip state to add
 	}
 	if err != nil {
-		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
+		return Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Genesis = m.Genesis
@@ -44,7 +44,7 @@ func (n *Node) Picture(ctx context.Context) (admin.Picture, error) {
 
 	s, err := n.self.Snapshot(ctx)
 	if err != nil {
-		return admin.Picture{}, fmt.Errorf("read node state: %w", err)
+		return Picture{}, fmt.Errorf("read node state: %w", err)
 	}
 
 	p.Gossip = &s

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 )
 
@@ -14,7 +13,7 @@ var (
 	ErrConfigured = nodeerr.ErrConfigured
 
 	// ErrNoTag means that the node has no tag with the given key.
-	ErrNoTag = admin.ErrNoTag
+	ErrNoTag = nodeerr.ErrNoTag
 )
 
 // Tags returns a copy of this node's tags, including those set with [Node.SetTags].

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
@@ -107,10 +107,10 @@ func (a *agingNetwork) replace(i int) {
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
 	rule := adminBackend{a.machines[0].Node}.Rule
-	plan, err := rule(a.t.Context(), admin.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
+	plan, err := rule(a.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
-		var signed admin.RuleRequest
+		var signed report.RuleRequest
 		for _, r := range plan.Rulings {
 			signed.Sealed = append(signed.Sealed, testutil.Must(r.Seal(a.founder, plan.Network)).AppendBinary(nil))
 		}

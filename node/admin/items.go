@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -28,7 +29,7 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	select {
 	case err := <-ended:
 		return err
-	case <-s.ring.done:
+	case <-eventlog.Closed(s.ring):
 		return nil
 	}
 }

@@ -3,9 +3,6 @@ package admin
 import (
 	"cmp"
 	"maps"
-	"net"
-	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -72,44 +69,6 @@ func nominationOf(n pki.Nomination, known names) *adminpb.Nomination {
 	out.For = textOf(n.For)
 	for _, u := range n.Users {
 		out.Users = append(out.Users, &adminpb.TokenUse{Id: u.Joiner.String(), Name: known[u.Joiner], Time: u.At})
-	}
-	return out
-}
-
-// RegisterAddresses returns the registration addresses for the tokens of a node. Its ports are bound to
-// gossip and register, and it advertises the given gossip addresses. Configured says whether those come
-// from gossip.advertise.
-//
-// Usually, the result is each advertised host with the registration port. If the two ports are the same,
-// it is the advertised addresses themselves, whose ports differ behind port forwarding. If the registration
-// port is bound to a host of its own, the result has that address, and has the advertised hosts only if
-// they are configured, as they are behind NAT.
-func RegisterAddresses(advertised []string, configured bool, gossip, register string) (out []string) {
-	if gossip == register {
-		return slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses)])
-	}
-
-	registerHost, port, err := net.SplitHostPort(register)
-	if err != nil {
-		return nil
-	}
-
-	gossipHost, _, _ := net.SplitHostPort(gossip)
-	hasOwnHost := registerHost != gossipHost && registerHost != "" && !net.ParseIP(registerHost).IsUnspecified()
-	if hasOwnHost {
-		if !configured {
-			advertised = nil
-		}
-		advertised = append(slices.Clone(advertised[:min(len(advertised), pki.MaxTokenAddresses-1)]), register)
-	}
-
-	for _, a := range advertised {
-		host, _, err := net.SplitHostPort(a)
-		host, _, _ = strings.Cut(host, "%") // a zone means nothing on another machine
-		address := net.JoinHostPort(host, port)
-		if err == nil && !slices.Contains(out, address) && len(out) < pki.MaxTokenAddresses {
-			out = append(out, address)
-		}
 	}
 	return out
 }

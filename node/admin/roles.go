@@ -9,13 +9,6 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A RolesRequest asks to replace the roles of a peer or token. See SetRolesRequest in admin.proto.
-type RolesRequest struct {
-	access.RoleRequest
-	DryRun bool     // return the plan without carrying it out
-	Signed [][]byte // grants that the founder key has signed, to be applied as they are
-}
-
 // SetRoles replaces the roles of a member, or of the members of a token.
 func (s *service) SetRoles(ctx context.Context, pb *adminpb.SetRolesRequest) (*adminpb.EvictResponse, error) {
 	req, err := rolesRequest(pb)

@@ -148,7 +148,7 @@ func selfOf(p Picture) *adminpb.Self {
 	self.Leaf = certificateOf(p.Leaf)
 	self.Signature = &adminpb.Signature{Sequence: g.Sequence, Count: g.Signature.Count}
 	if g.Sequence > 0 { // the node has published a heartbeat
-		self.Signature.AgeMs = millis(p.currentAge(g.Age))
+		self.Signature.AgeMs = millis(currentAge(p, g.Age))
 	}
 	if mean, ok := meanDistance(g.Peers); ok {
 		self.Signature.MeanDistance = &mean
@@ -181,7 +181,7 @@ func selfOf(p Picture) *adminpb.Self {
 }
 
 // currentAge advances an age from the time of the state machine's snapshot to p.Now.
-func (p Picture) currentAge(age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
+func currentAge(p Picture, age time.Duration) time.Duration { return age + p.Now.Sub(p.Gossip.At) }
 
 // meanDistance returns the mean divergence of the server-mode peers that are neither dead nor left.
 func meanDistance(peers []gossip.Peer) (mean float64, ok bool) {
@@ -216,7 +216,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 
 	out := &adminpb.Peer{
 		Id: peer.ID.String(), Name: peer.Name, Mode: peer.Mode.String(), State: peer.State.String(), Reason: peer.Reason,
-		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(p.currentAge(peer.Age)), DelayMs: millis(peer.Delay),
+		Unreachable: peer.Unreachable, Addresses: peer.Addresses, AgeMs: millis(currentAge(p, peer.Age)), DelayMs: millis(peer.Delay),
 		LimitMs: millis(peer.Limit), OwnMs: millis(peer.Own), Trusted: peer.Trusted, Witnesses: count(peer.Witnesses),
 		Failures: count(peer.Failures), Suspect: peer.Suspect,
 		Sequence: peer.BeatSequence, Leaf: cert, Services: peer.Services, Serves: peer.Serves,

@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
 	"github.com/g2g-net/g2g/node/internal/conn/refusal"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -58,10 +59,6 @@ func statusOf(err error) error {
 	return withReasons(status.Error(codes.Unknown, err.Error()), err)
 }
 
-// reasonDomain is the domain of a google.rpc.ErrorInfo that holds a [reason.Code]. It differs from that of package
-// refusal, in which released commands take every reason for a membership refusal.
-const reasonDomain = "g2g.admin"
-
 // requestReasons lists the reasons that a status carries. An error can have several, such as one per address.
 var requestReasons = []reason.Code{reason.Proxy, reason.NoIPv4, reason.NAT64, reason.TokenRejected, reason.Stopped}
 
@@ -72,30 +69,11 @@ func withReasons(reply, cause error) error {
 		if !errors.Is(cause, code) {
 			continue
 		}
-		if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Domain: reasonDomain, Reason: string(code)}); err == nil {
+		if detailed, err := s.WithDetails(&errdetails.ErrorInfo{Domain: nodeerr.ReasonDomain, Reason: string(code)}); err == nil {
 			s = detailed
 		}
 	}
 	return s.Err()
-}
-
-// HasReason reports whether code is among the reasons for err. It also works on the status errors that clients of the
-// admin API receive, including those of older nodes.
-func HasReason(err error, code reason.Code) bool {
-	if err == nil {
-		return false
-	}
-
-	sent := reason.Of(err)
-	for _, detail := range status.Convert(err).Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == reasonDomain {
-			sent = reason.Code(info.GetReason())
-		}
-		if sent == code {
-			return true
-		}
-	}
-	return errors.Is(err, code) || code.Explains(sent, err.Error())
 }
 
 // NotMember reports whether a call failed because one node does not accept the other as a member.

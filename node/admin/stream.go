@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -60,7 +61,7 @@ func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Du
 			if s.node.Turn() != turn {
 				return true, nil
 			}
-		case <-s.ring.done:
+		case <-eventlog.Closed(s.ring):
 			return false, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
@@ -86,15 +87,9 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 }
 
 // follow sends the stored events that are younger than age and all later events, until the ring is
-// closed and drained. See [Ring.Follow] for slow readers.
+// closed and drained. See [eventlog.Ring.Follow] for slow readers.
 func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[adminpb.Event]) error {
-	start := time.Now()
-	oldest, latest := s.ring.bounds()
-	for e := range s.ring.Follow(stream.Context(), oldest-1) {
-		// The age limit applies only to the events that were stored before the call.
-		if e.Seq <= latest && !e.younger(age, start) {
-			continue
-		}
+	for e := range eventlog.FollowRecent(stream.Context(), s.ring, age) {
 		if err := stream.Send(eventOf(e)); err != nil {
 			return err
 		}

@@ -7,9 +7,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
+
+func noticeWith(detail string) gossip.Notice {
+	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}
+}
 
 // started runs f in a goroutine, and returns a channel that receives its result.
 func started(f func() error) <-chan error {
@@ -70,7 +76,7 @@ func TestWatchRate(t *testing.T) {
 				select {
 				case <-stream.out:
 					seen++
-				case <-s.ring.done:
+				case <-eventlog.Closed(s.ring):
 					return nil
 				}
 			}
@@ -114,13 +120,13 @@ func TestFollowLosesNothing(t *testing.T) {
 		if got := (<-stream.out).GetSeq(); got != 2 {
 			t.Fatalf("the first event is %d, want 2: 1 is too old", got)
 		}
-		for seq := uint64(3); seq < 3+2*followBatch; seq++ {
+		for seq := uint64(3); seq < 3+2*eventlog.FollowBatch; seq++ {
 			s.ring.Add(time.Now(), noticeWith(""))
 			if seq%3 == 0 { // lets the server run now and then, while the reader falls behind
 				synctest.Wait()
 			}
 		}
-		for seq := uint64(3); seq < 3+2*followBatch; seq++ {
+		for seq := uint64(3); seq < 3+2*eventlog.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
 				t.Fatalf("got event %d, want %d", got, seq)
 			}
@@ -129,8 +135,8 @@ func TestFollowLosesNothing(t *testing.T) {
 		// A new event is delivered even if it seems too old, and even if the ring is closed right after it.
 		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("a clock was set back"))
 		s.ring.Close()
-		if got := (<-stream.out).GetSeq(); got != 3+2*followBatch {
-			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*followBatch)
+		if got := (<-stream.out).GetSeq(); got != 3+2*eventlog.FollowBatch {
+			t.Errorf("the event added just before Close has seq %d, want %d", got, 3+2*eventlog.FollowBatch)
 		}
 		if err := <-end; err != nil {
 			t.Error(err)
@@ -155,14 +161,14 @@ func TestFollowReportsAGap(t *testing.T) {
 		for range RingSize { // replaces every event in the ring
 			s.ring.Add(time.Now(), noticeWith(""))
 		}
-		for seq := uint64(9); seq < 8+followBatch; seq++ {
+		for seq := uint64(9); seq < 8+eventlog.FollowBatch; seq++ {
 			if got := (<-stream.out).GetSeq(); got != seq {
 				t.Fatalf("got event %d, want %d", got, seq)
 			}
 		}
 		e := <-stream.out
-		// Events 8 to 7+followBatch were delivered, and the ring now begins at RingSize+8.
-		// The gap thus covers RingSize-followBatch = 9744 events.
+		// Events 8 to 7+eventlog.FollowBatch were delivered, and the ring now begins at RingSize+8.
+		// The gap thus covers RingSize-eventlog.FollowBatch = 9744 events.
 		if e.GetKind() != string(KindGap) || e.GetSeq() != RingSize+7 || e.GetSeverity() != "warning" ||
 			e.GetDetail() != "9744 events were dropped because the reader fell behind" {
 			t.Errorf("got %v, want a gap warning about 9744 events", e)

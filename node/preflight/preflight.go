@@ -12,8 +12,8 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/view"
@@ -27,7 +27,7 @@ import (
 // the host can bind member addresses if a route asks for them.
 func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	if depth < 1 || depth > pki.MaxDepth {
-		return fmt.Errorf("%w: depth %d is not between 1 and %d", admin.ErrInvalid, depth, pki.MaxDepth)
+		return fmt.Errorf("%w: depth %d is not between 1 and %d", nodeerr.ErrInvalid, depth, pki.MaxDepth)
 	}
 	if err := cfg.Validate(); err != nil {
 		return err

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
 )
@@ -26,7 +25,7 @@ const (
 
 // A Log records events. It is safe for concurrent use.
 type Log struct {
-	Ring  *admin.Ring
+	Ring  *Ring
 	Trail *audit.Trail
 
 	log      *slog.Logger
@@ -46,7 +45,7 @@ func newLimiter() *limiter { return &limiter{Limiter: rate.NewLimiter(rate.Every
 // New returns an empty event log that also writes to log.
 func New(log *slog.Logger) *Log {
 	l := &Log{
-		Ring: admin.NewRing(), Trail: audit.New(log), log: log, unproven: newLimiter(), counts: map[gossip.Kind]*atomic.Uint64{},
+		Ring: NewRing(), Trail: audit.New(log), log: log, unproven: newLimiter(), counts: map[gossip.Kind]*atomic.Uint64{},
 		limiters: map[gossip.Kind]*limiter{
 			gossip.KindRefused: newLimiter(), gossip.KindHandler: newLimiter(),
 			gossip.KindDenied: newLimiter(), gossip.KindOverloaded: newLimiter(), gossip.KindRoles: newLimiter(),

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
@@ -119,7 +118,7 @@ func (s *Self) Require() (*Member, error) {
 	if !s.Life.Begun() {
 		return nil, nodeerr.ErrNotRunning
 	}
-	return nil, admin.ErrNoNetwork
+	return nil, nodeerr.ErrNoNetwork
 }
 
 // KnowsHost reports whether a member has recently had this IP address.

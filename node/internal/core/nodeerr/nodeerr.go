@@ -1,13 +1,11 @@
-// Package nodeerr declares the errors that several subsystems of a node return. Package node exports
-// them under the same names and documents them. Errors that also have a status code in the admin API
-// are declared in package admin. This package must hold no state and import no subsystem.
+// Package nodeerr declares the errors that several subsystems of a node return. Packages node and admin
+// export them under the same names. This package must hold no state and import no subsystem.
 package nodeerr
 
 import (
 	"errors"
 	"fmt"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
@@ -15,7 +13,19 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// Errors that package node exports.
+// Errors that have a status code in the admin API. An operation that fails with one of these errors has
+// changed nothing.
+var (
+	ErrNoNetwork   = errors.New("this node has not joined a network")
+	ErrHasNetwork  = errors.New("this node already belongs to a network")
+	ErrRefused     = errors.New("refused")             // a request to join or to issue a token was rejected
+	ErrUnreachable = errors.New("peer is unreachable") // the other node did not respond at any address
+	ErrInvalid     = errors.New("invalid request")     // the caller passed an invalid argument
+	ErrBusy        = errors.New("the node is busy")    // the node is overloaded; retry later
+	ErrNoTag       = errors.New("no such tag")
+)
+
+// Other errors that package node exports.
 var (
 	ErrStopped    = error(reason.Stopped)
 	ErrNoPeer     = errors.New("no such peer")
@@ -29,11 +39,11 @@ var (
 )
 
 // ErrFull means that the event loop has no capacity for a request.
-var ErrFull = Also(transport.ErrBusy, admin.ErrBusy)
+var ErrFull = Also(transport.ErrBusy, ErrBusy)
 
-// ErrNotRunning is the [admin.ErrNoNetwork] of a node that has not loaded its membership yet.
+// ErrNotRunning is the [ErrNoNetwork] of a node that has not loaded its membership yet.
 var ErrNotRunning = Also(
-	errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), admin.ErrNoNetwork)
+	errors.New("the node is not running yet; wait until Start returns or Node.Entered is closed"), ErrNoNetwork)
 
 // Also returns an error that has the text of err, and that matches both err and kind.
 func Also(err, kind error) error { return also{err, kind} }
@@ -47,7 +57,7 @@ func (a also) Unwrap() []error { return []error{a.error, a.kind} }
 
 // NotMember returns the error for an operation on a node that has lost its membership.
 func NotMember(why string) error {
-	return Also(fmt.Errorf("this node is no longer a member: %s", why), admin.ErrRefused)
+	return Also(fmt.Errorf("this node is no longer a member: %s", why), ErrRefused)
 }
 
 // Plain returns the text of a call's error without gRPC's prefixes and quoting.

@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -124,10 +124,10 @@ func (r *Rotator) Issue(now time.Time, genesis pki.Genesis, chain pki.Chain, epo
 
 // Rotate replaces the certificate now. If revoke is true, it then reconnects to the node's peers and
 // revokes all earlier certificates.
-func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error) {
+func (r *Rotator) Rotate(ctx context.Context, revoke bool) (report.Rotated, error) {
 	m, err := r.Self.Require()
 	if err != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)
+		return report.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 
 	err = driver.Try(ctx, r.Loop.Do, r.NextEpoch)
@@ -135,10 +135,10 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error
 		err = r.Loop.Flush(ctx, r.Self.DoWithOrder)
 	}
 	if err != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: %w", err)
+		return report.Rotated{}, fmt.Errorf("rotate: %w", err)
 	}
 
-	out := admin.Rotated{Leaf: r.Self.Leaf().Claims}
+	out := report.Rotated{Leaf: r.Self.Leaf().Claims}
 	if !revoke {
 		return out, nil
 	}
@@ -150,7 +150,7 @@ func (r *Rotator) Rotate(ctx context.Context, revoke bool) (admin.Rotated, error
 		return err
 	})
 	if err != nil {
-		return admin.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", err)
+		return report.Rotated{}, fmt.Errorf("rotate: revoke earlier certificates: %w", err)
 	}
 	return out, nil
 }

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -60,14 +60,14 @@ func (d *Dialer) RecordAddresses(cfg *config.Config, m *membership.Member) []str
 // advertised yet.
 func (d *Dialer) RegisterAddresses(p membership.Listeners) []string {
 	cfg, bound := d.Settings(), p.Gossip.Addr().String()
-	return admin.RegisterAddresses(d.GossipAddresses(cfg, bound), len(cfg.Gossip.Advertise) > 0, bound, p.Register.Addr().String())
+	return report.RegisterAddresses(d.GossipAddresses(cfg, bound), len(cfg.Gossip.Advertise) > 0, bound, p.Register.Addr().String())
 }
 
 // SetAdvertised records the gossip addresses in the member record. It runs in the event loop.
 func (d *Dialer) SetAdvertised(cfg *config.Config, m *membership.Member, addresses []string) {
 	d.addresses.advertised = addresses
 	if m.Listening() {
-		registration := admin.RegisterAddresses(addresses, len(cfg.Gossip.Advertise) > 0, m.GossipAddress, m.RegisterAddress)
+		registration := report.RegisterAddresses(addresses, len(cfg.Gossip.Advertise) > 0, m.GossipAddress, m.RegisterAddress)
 		d.registration.Store(&registration)
 	}
 }
@@ -183,7 +183,7 @@ func PlannedAddresses(cfg config.Config) []string {
 		bound = "0.0.0.0" + bound
 	}
 	advertised := advertisedAddresses(cfg.Gossip.Advertise, bound, SystemHosts())
-	return admin.RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
+	return report.RegisterAddresses(advertised, len(cfg.Gossip.Advertise) > 0, cfg.Gossip.Listen, cfg.Register.Listen)
 }
 
 // PlannedGossipAddresses returns the gossip addresses of a node that is not running. A free port and the IP

@@ -7,12 +7,12 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -54,7 +54,7 @@ var advice = [remedyCount]string{
 		"or add an IPv6 address to gossip.advertise on a peer that has one",
 	remedyNetwork: "check this machine's network connection, and for peers behind NAT, that they can connect to " +
 		"its gossip port and that relay.offer is on" + localNetworkAdvice(runtime.GOOS),
-	remedyDNS: admin.DNSAdvice,
+	remedyDNS: report.DNSAdvice,
 	remedyFirewall: "check that no firewall blocks the gossip port. " +
 		"If the peers have moved, add a peer's new gossip address with g2g seeds add HOST:PORT",
 }
@@ -137,7 +137,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 }
 
 // Describe adds to a snapshot why the node reaches no peer, once it has warned of that. It is safe for concurrent use.
-func (d *Dialer) Describe(p *admin.Picture) {
+func (d *Dialer) Describe(p *report.Picture) {
 	if warning := d.warning.Load(); warning != nil {
 		p.IsolationError = warning.why
 		p.IsolationAdvice = warning.reported
@@ -156,11 +156,11 @@ func remedyFor(err error) remedy {
 		return remedyValidity
 	case libtext.TLSAlert(err):
 		return remedyTLSAlert
-	case admin.HasReason(err, reason.Proxy):
+	case nodeerr.HasReason(err, reason.Proxy):
 		return remedyProxy
 	case errors.Is(err, transport.ErrHandshakeTimeout):
 		return remedyHandshake
-	case admin.HasReason(err, reason.NoIPv4):
+	case nodeerr.HasReason(err, reason.NoIPv4):
 		return remedyIPv4
 	case libtext.DNSFailure(err.Error()):
 		return remedyDNS

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
@@ -38,7 +37,7 @@ func (d *Dialer) AddSeed(ctx context.Context, address string) error {
 func (d *Dialer) RemoveSeed(ctx context.Context, address string) error {
 	changed, err := d.changeSeeds(ctx, func(now time.Time, m *gossip.Machine) (bool, error) { return m.RemoveService(now, address) })
 	if err == nil && !changed {
-		return fmt.Errorf("remove seed address %q: %w: %w", address, admin.ErrInvalid, nodeerr.ErrNoService)
+		return fmt.Errorf("remove seed address %q: %w: %w", address, nodeerr.ErrInvalid, nodeerr.ErrNoService)
 	}
 	return err
 }

@@ -19,7 +19,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
@@ -106,7 +105,7 @@ func (e *Enroller) alertEvicted(effects gossip.Effects) {
 func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (token pki.Token, nomination pki.Nomination, err error) {
 	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
 		return token, nomination, fmt.Errorf(
-			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", admin.ErrInvalid)
+			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", nodeerr.ErrInvalid)
 	}
 	if _, err := e.Self.Require(); err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)
@@ -129,7 +128,7 @@ func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (to
 	})
 	switch {
 	case refusal != nil || errors.Is(err, store.ErrNoRoom):
-		return pki.Token{}, pki.Nomination{}, nodeerr.Also(err, admin.ErrRefused)
+		return pki.Token{}, pki.Nomination{}, nodeerr.Also(err, nodeerr.ErrRefused)
 	case err != nil:
 		return pki.Token{}, pki.Nomination{}, fmt.Errorf("nominate: %w", err)
 	}
@@ -142,10 +141,10 @@ func (e *Enroller) prepareRoles(ctx context.Context, req gossip.NominateRequest)
 	case req.Roles.IsZero() && req.MayGrant.IsZero():
 		return nil
 	case req.Roles.Has(pki.AnyRole):
-		return fmt.Errorf("%w: %q is not a role that a member can hold", admin.ErrInvalid, pki.AnyRole)
+		return fmt.Errorf("%w: %q is not a role that a member can hold", nodeerr.ErrInvalid, pki.AnyRole)
 	case !req.MayGrant.IsZero() && (req.Standing || req.NoNominate || req.Mode == pki.Client):
 		return fmt.Errorf("%w: only a member that may nominate can grant roles, so may-grant does not apply to "+
-			"a standing token, to client mode or with no-nominate", admin.ErrInvalid)
+			"a standing token, to client mode or with no-nominate", nodeerr.ErrInvalid)
 	}
 	return e.Self.AwaitRoles(ctx)
 }

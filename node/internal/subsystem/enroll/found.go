@@ -9,26 +9,27 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/tokens"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Found creates a network in an open data directory. Its first tokens carry the given addresses.
-func Found(d *store.Dir, cfg config.Config, network string, addresses []string) (admin.Founded, error) {
-	out := admin.Founded{Name: cfg.Name, TokenLife: TokenLife}
+func Found(d *store.Dir, cfg config.Config, network string, addresses []string) (report.Founded, error) {
+	out := report.Founded{Name: cfg.Name, TokenLife: TokenLife}
 	err := d.Init(crand.Reader, config.Template(cfg), func(identity, founder *pki.Identity) (store.Founding, error) {
 		return founding(&out, cmp.Or(network, cfg.Name), addresses, identity, founder)
 	})
 	if errors.Is(err, store.ErrHasNetwork) {
-		err = admin.ErrHasNetwork
+		err = nodeerr.ErrHasNetwork
 	}
 	if err != nil {
-		return admin.Founded{}, err
+		return report.Founded{}, err
 	}
 	for _, name := range []string{store.IdentityFile, store.FounderFile, store.ConfigFile, store.StateFile} {
 		out.Files = append(out.Files, filepath.Join(d.Path(), name))
@@ -37,17 +38,17 @@ func Found(d *store.Dir, cfg config.Config, network string, addresses []string) 
 }
 
 // Found creates a network on a running node that has none.
-func (e *Enroller) Found(ctx context.Context, network string) (admin.Founded, error) {
+func (e *Enroller) Found(ctx context.Context, network string) (report.Founded, error) {
 	if err := e.beginJoin(ctx); err != nil {
-		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	defer e.endJoin()
 	if e.Self.Member() != nil {
-		return admin.Founded{}, fmt.Errorf("create network: %w", admin.ErrHasNetwork)
+		return report.Founded{}, fmt.Errorf("create network: %w", nodeerr.ErrHasNetwork)
 	}
 	p, err := e.Listen(pki.Server)
 	if err != nil {
-		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	out, err := Found(e.Dir, *e.Settings(), network, e.Dialer.RegisterAddresses(p))
 	if err == nil {
@@ -55,7 +56,7 @@ func (e *Enroller) Found(ctx context.Context, network string) (admin.Founded, er
 	}
 	if err != nil {
 		p.Close()
-		return admin.Founded{}, fmt.Errorf("create network: %w", err)
+		return report.Founded{}, fmt.Errorf("create network: %w", err)
 	}
 	return out, nil
 }
@@ -70,7 +71,7 @@ func (e *Enroller) enterFounded(ctx context.Context, p membership.Listeners) err
 }
 
 // founding signs the genesis record, the first admission and the first tokens, and fills in out.
-func founding(out *admin.Founded, network string, addresses []string, identity, founder *pki.Identity) (store.Founding, error) {
+func founding(out *report.Founded, network string, addresses []string, identity, founder *pki.Identity) (store.Founding, error) {
 	now := time.Now()
 	genesis, err := pki.Found(crand.Reader, founder, network, now)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -41,7 +41,7 @@ const (
 var errNotSaved = errors.New("save membership")
 
 // Join joins the token's network through the address at, or else through the token's addresses.
-func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (admin.Joined, error) {
+func (e *Enroller) Join(ctx context.Context, token pki.Token, at string) (report.Joined, error) {
 	return e.join(ctx, credential{Token: token}, at)
 }
 
@@ -59,7 +59,7 @@ type signer = func(pki.Genesis, pki.Key, time.Time) (pki.Chain, error)
 // server has proved its membership. A former member is refused, because its old chain would stay valid too.
 func (e *Enroller) JoinRoot(
 	ctx context.Context, at string, signed []byte,
-) (joined admin.Joined, serverGenesis pki.Genesis, err error) {
+) (joined report.Joined, serverGenesis pki.Genesis, err error) {
 	if err := e.Dir.CheckNewIdentity(); err != nil {
 		return joined, serverGenesis, fmt.Errorf("join: %w", err)
 	}
@@ -84,31 +84,31 @@ func (e *Enroller) JoinRoot(
 
 // join implements Join and JoinRoot. It binds the node's ports, registers at the address at or else at the
 // token's addresses, and saves those addresses.
-func (e *Enroller) join(ctx context.Context, token credential, at string) (admin.Joined, error) {
+func (e *Enroller) join(ctx context.Context, token credential, at string) (report.Joined, error) {
 	if err := e.beginJoin(ctx); err != nil {
-		return admin.Joined{}, fmt.Errorf("join: %w", err)
+		return report.Joined{}, fmt.Errorf("join: %w", err)
 	}
 	defer e.endJoin()
 
 	switch _, err := e.Self.Require(); {
 	case err == nil:
-		return admin.Joined{}, fmt.Errorf("join: %w", admin.ErrHasNetwork)
+		return report.Joined{}, fmt.Errorf("join: %w", nodeerr.ErrHasNetwork)
 	case errors.Is(err, nodeerr.ErrStopped):
-		return admin.Joined{}, fmt.Errorf("join: %w", err)
+		return report.Joined{}, fmt.Errorf("join: %w", err)
 	case !e.Life.Begun():
-		return admin.Joined{}, fmt.Errorf("join: %w: the node is not running yet", admin.ErrInvalid)
+		return report.Joined{}, fmt.Errorf("join: %w: the node is not running yet", nodeerr.ErrInvalid)
 	}
 
 	addresses := token.Addresses
 	if at != "" {
 		if err := pki.CheckAddress(at); err != nil {
-			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrInvalid, err)
+			return report.Joined{}, fmt.Errorf("join: %w: %w", nodeerr.ErrInvalid, err)
 		}
 		addresses = []string{at}
 	}
 	if len(addresses) == 0 {
-		return admin.Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
-			admin.ErrInvalid)
+		return report.Joined{}, fmt.Errorf("join: %w: the token contains no address; specify a member's registration address",
+			nodeerr.ErrInvalid)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, JoinTimeout)
@@ -118,7 +118,7 @@ func (e *Enroller) join(ctx context.Context, token credential, at string) (admin
 
 	listeners, err := e.Listen(token.Mode)
 	if err != nil {
-		return admin.Joined{}, fmt.Errorf("join: %w", err)
+		return report.Joined{}, fmt.Errorf("join: %w", err)
 	}
 
 	joined, err := e.joinAt(ctx, token, addresses, listeners)
@@ -148,10 +148,10 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 			e.Alerts.Warn("joined, but the acceptor could not connect back; this node needs an open gossip port or a relay",
 				"error", joined.Warning)
 			return nil
-		case errors.Is(err, admin.ErrHasNetwork) || err == nil: // g2g join may have succeeded during a pause
+		case errors.Is(err, nodeerr.ErrHasNetwork) || err == nil: // g2g join may have succeeded during a pause
 			return nil
 		case errors.Is(err, transport.ErrUndecided): // the nominator could not be asked, so retry
-		case !errors.Is(err, admin.ErrUnreachable) || errors.Is(err, admin.ErrRefused),
+		case !errors.Is(err, nodeerr.ErrUnreachable) || errors.Is(err, nodeerr.ErrRefused),
 			errors.Is(err, transport.ErrGossipPort) && (at != "" || len(token.Addresses) == 1):
 			// A retry would not help: the failure is not a lack of connectivity, or the only address is a gossip port.
 			return err
@@ -162,7 +162,7 @@ func (e *Enroller) JoinUntil(ctx context.Context, token pki.Token, at string) er
 		}
 		last = err
 		if time.Since(time.Unix(token.NotAfter, 0)) > pki.Tolerance {
-			return nodeerr.Also(fmt.Errorf("%w; the token expired by this machine's clock, so issue a new one", err), admin.ErrRefused)
+			return nodeerr.Also(fmt.Errorf("%w; the token expired by this machine's clock, so issue a new one", err), nodeerr.ErrRefused)
 		}
 
 		wait := (pause/2 + rand.N(pause/2)).Round(time.Millisecond) // so that a fleet does not retry in step
@@ -210,19 +210,19 @@ func (e *Enroller) remember(ctx context.Context, addresses []string) error {
 // repeats a first attempt that has timed out.
 func (e *Enroller) joinAt(
 	ctx context.Context, token credential, addresses []string, listeners membership.Listeners,
-) (admin.Joined, error) {
+) (report.Joined, error) {
 	defer e.joinRetry.Store(nil)
 	for first := true; ; first = false {
 		joined, err := e.joinOnce(ctx, token, addresses, listeners)
 		netErr, ok := errors.AsType[net.Error](err)
 		firstTimedOut := first && ok && netErr.Timeout()
-		if firstTimedOut && ctx.Err() == nil && !errors.Is(err, admin.ErrRefused) {
+		if firstTimedOut && ctx.Err() == nil && !errors.Is(err, nodeerr.ErrRefused) {
 			continue // each dial had only a second, so that a dead address would not delay the next one
 		}
-		if ctx.Err() != nil && errors.Is(err, admin.ErrUnreachable) {
+		if ctx.Err() != nil && errors.Is(err, nodeerr.ErrUnreachable) {
 			return joined, cmp.Or(e.JoinRetry(), err) // the reason for retrying says more than the interrupted attempt
 		}
-		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, admin.ErrRefused) {
+		if !errors.Is(err, transport.ErrCrowded) || errors.Is(err, nodeerr.ErrRefused) {
 			return joined, err
 		}
 		e.noteJoinRetry(err)
@@ -250,7 +250,7 @@ func (e *Enroller) JoinRetry() error {
 // joinOnce tries each address in turn, until one answers.
 func (e *Enroller) joinOnce(
 	ctx context.Context, token credential, addresses []string, listeners membership.Listeners,
-) (admin.Joined, error) {
+) (report.Joined, error) {
 	var errs []error
 	for _, address := range addresses {
 		out, err := e.register(ctx, token, address, listeners)
@@ -263,14 +263,14 @@ func (e *Enroller) joinOnce(
 		}
 
 		if errors.Is(err, errNotSaved) {
-			return admin.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
+			return report.Joined{}, fmt.Errorf("join: %w", err) // another address would not help
 		}
 		errs = append(errs, fmt.Errorf("at %s: %w", address, err))
 		if errors.Is(err, transport.ErrRefused) {
-			return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(errs[len(errs)-1], admin.ErrRefused))
+			return report.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(errs[len(errs)-1], nodeerr.ErrRefused))
 		}
 		if e.Self.Member() != nil { // the attempt failed after the membership had started
-			return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, errs[len(errs)-1])
+			return report.Joined{}, fmt.Errorf("join: %w: %w", nodeerr.ErrRefused, errs[len(errs)-1])
 		}
 	}
 
@@ -279,13 +279,13 @@ func (e *Enroller) joinOnce(
 		if e.Settings().Outbound.Proxy == "" && outbound.Variable() != "" {
 			err = fmt.Errorf("%w (the proxy in the environment applies only if %w is env)", err, reason.Proxy)
 		}
-		return admin.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(err, admin.ErrUnreachable))
+		return report.Joined{}, fmt.Errorf("join: %w", nodeerr.Also(err, nodeerr.ErrUnreachable))
 	}
-	return admin.Joined{}, fmt.Errorf("join: %w: %w", admin.ErrRefused, err)
+	return report.Joined{}, fmt.Errorf("join: %w: %w", nodeerr.ErrRefused, err)
 }
 
-func joinedBy(out transport.Outcome) admin.Joined {
-	return admin.Joined{
+func joinedBy(out transport.Outcome) report.Joined {
+	return report.Joined{
 		Network: out.Genesis.Network(), Acceptor: out.Acceptor.ID, Nominator: out.Chain.Nominator(),
 		Mode: out.Chain.Mode(), Depth: out.Chain.Depth(), Warning: out.Warning, Observed: out.Observed,
 	}

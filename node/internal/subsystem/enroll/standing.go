@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
@@ -118,11 +117,11 @@ func (e *Enroller) UseToken(ctx context.Context, text, at string) error {
 	token, err := ParseToken(text)
 	switch {
 	case m == nil && err != nil:
-		return nodeerr.Also(err, admin.ErrInvalid)
+		return nodeerr.Also(err, nodeerr.ErrInvalid)
 	case m == nil:
 		return e.JoinUntil(ctx, token, at)
 	case err == nil && token.Network != m.Genesis.Network().Pin():
-		return fmt.Errorf("%w, and the token is for a different network", admin.ErrHasNetwork)
+		return fmt.Errorf("%w, and the token is for a different network", nodeerr.ErrHasNetwork)
 	case err != nil:
 		e.logUnusedToken(token, err)
 		return nil

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -40,11 +40,11 @@ func (e *Evictor) savedNetwork(ctx context.Context, reported []admissions.Record
 }
 
 // Admissions lists the members in this node's records and in found, or those that match a name or ID prefix.
-func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admissions) (admin.Admissions, error) {
+func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admissions) (report.Admissions, error) {
 	var unsaved error
 	network, err := e.savedNetwork(ctx, found.Records, &unsaved)
 	if err != nil {
-		return admin.Admissions{}, fmt.Errorf("list admissions: %w", err)
+		return report.Admissions{}, fmt.Errorf("list admissions: %w", err)
 	}
 	if unsaved != nil {
 		found.Incomplete = append(found.Incomplete, unsaved.Error())
@@ -59,7 +59,7 @@ func (e *Evictor) Admissions(ctx context.Context, peer string, found lookup.Admi
 			members[i].EvictedAt = max(m.EvictedAt, e.Self.Identify(m.ID, chain).EvictedAt)
 		}
 	}
-	return admin.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
+	return report.Admissions{Members: members, Grants: grants, Gap: found.Gap, Incomplete: found.Incomplete}, nil
 }
 
 // EvictedAt returns when a node was evicted, or the zero time if it is not evicted. If the node seems
@@ -145,5 +145,5 @@ func (e *Evictor) gather(ctx context.Context, req gossip.RuleRequest) (found loo
 // errCannotKeep is the error for a request that would drop members because they did not answer.
 func errCannotKeep(gap string) error {
 	return nodeerr.Also(fmt.Errorf("cannot list the members to keep: %s; try again later, "+
-		"or pass --force to keep only the known ones", gap), admin.ErrUnreachable)
+		"or pass --force to keep only the known ones", gap), nodeerr.ErrUnreachable)
 }

@@ -16,12 +16,12 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -63,10 +63,10 @@ func New(cfg Config) *Evictor {
 }
 
 // RuleAndLog is like Rule for a caller that has no way to receive warnings. It logs them.
-func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (admin.Ruled, error) {
-	out, err := e.Rule(ctx, admin.RuleRequest{RuleRequest: req})
+func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (report.Ruled, error) {
+	out, err := e.Rule(ctx, report.RuleRequest{RuleRequest: req})
 	if errors.Is(err, gossip.ErrNotAbove) {
-		return out, nodeerr.Also(err, admin.ErrRefused)
+		return out, nodeerr.Also(err, nodeerr.ErrRefused)
 	}
 	if err != nil {
 		return out, err
@@ -82,7 +82,7 @@ func (e *Evictor) RuleAndLog(ctx context.Context, req gossip.RuleRequest) (admin
 
 // Rule plans an eviction or reinstatement and, unless req is a dry run, carries it out. The
 // revocation records are on disk before any peer hears of them.
-func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ruled, err error) {
+func (e *Evictor) Rule(ctx context.Context, req report.RuleRequest) (out report.Ruled, err error) {
 	m, err := e.Self.Require()
 	if err != nil {
 		return out, fmt.Errorf("change membership: %w", err)
@@ -151,7 +151,7 @@ func (e *Evictor) Rule(ctx context.Context, req admin.RuleRequest) (out admin.Ru
 // carryOut records the admissions behind a plan, so that it can be undone while their members are
 // absent. Unless the founder key is to sign, it then signs and applies the plan.
 func (e *Evictor) carryOut(
-	now time.Time, machine *gossip.Machine, req admin.RuleRequest, plan access.Plan, affected []admissions.Record,
+	now time.Time, machine *gossip.Machine, req report.RuleRequest, plan access.Plan, affected []admissions.Record,
 ) error {
 	machine.RecordAdmissions(now, affected[:min(len(affected), admissions.Max/4)])
 	if req.Founder {
@@ -182,14 +182,14 @@ func (e *Evictor) carryOut(
 
 // applySigned applies the revocation records that the founder key has signed, and then lateGrants. It refuses an
 // eviction that would give someone access, which can happen if the client signed only some of the planned records.
-func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, lateGrants []pki.Envelope) (err error) {
+func applySigned(now time.Time, machine *gossip.Machine, req report.RuleRequest, lateGrants []pki.Envelope) (err error) {
 	signed, records := make([]pki.Envelope, len(req.Sealed)), make([]pki.Ruling, len(req.Sealed))
 	for i, b := range req.Sealed {
 		if signed[i], err = pki.ParseEnvelope(b); err == nil {
 			records[i], err = pki.ParseRuling(signed[i].Payload)
 		}
 		if err != nil {
-			return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
+			return fmt.Errorf("apply revocation record: %w: %w", nodeerr.ErrInvalid, err)
 		}
 		records[i].Sealer = signed[i].Key
 	}
@@ -215,7 +215,7 @@ func applySigned(now time.Time, machine *gossip.Machine, req admin.RuleRequest, 
 	}
 
 	if err := machine.Rule(now, signed...); err != nil {
-		return fmt.Errorf("apply revocation record: %w: %w", admin.ErrInvalid, err)
+		return fmt.Errorf("apply revocation record: %w: %w", nodeerr.ErrInvalid, err)
 	}
 	return machine.Grant(now, lateGrants...)
 }

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/internal/trust/records"
@@ -24,7 +24,7 @@ const grantLead = time.Second
 
 // SetRoles plans a change of roles and, unless req is a dry run or the founder key is to sign, carries
 // it out. The grant is on disk before any peer hears of it.
-func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out admin.Ruled, err error) {
+func (e *Evictor) SetRoles(ctx context.Context, req report.RolesRequest) (out report.Ruled, err error) {
 	m, err := e.Self.Require()
 	if err == nil {
 		err = e.Self.AwaitRoles(ctx)
@@ -74,11 +74,11 @@ func (e *Evictor) SetRoles(ctx context.Context, req admin.RolesRequest) (out adm
 // SetRolesAndLog is like SetRoles for a caller that has no way to receive warnings. It logs them.
 func (e *Evictor) SetRolesAndLog(ctx context.Context, req access.RoleRequest) error {
 	if req.Peer.IsZero() == (req.Token == "") {
-		return fmt.Errorf("set roles: %w: specify either a peer or a token", admin.ErrInvalid)
+		return fmt.Errorf("set roles: %w: specify either a peer or a token", nodeerr.ErrInvalid)
 	}
-	out, err := e.SetRoles(ctx, admin.RolesRequest{RoleRequest: req})
+	out, err := e.SetRoles(ctx, report.RolesRequest{RoleRequest: req})
 	if errors.Is(err, gossip.ErrNotAbove) {
-		return nodeerr.Also(err, admin.ErrRefused)
+		return nodeerr.Also(err, nodeerr.ErrRefused)
 	}
 	for _, warning := range out.Warnings {
 		e.Log.Warn("change of roles has a limitation", "target", out.Name, "detail", warning)
@@ -94,7 +94,7 @@ func parseGrants(encoded [][]byte) (signed []pki.Envelope, grants []pki.Grant, e
 			grants[i], err = pki.ParseGrant(signed[i].Payload)
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
+			return nil, nil, fmt.Errorf("apply grant: %w: %w", nodeerr.ErrInvalid, err)
 		}
 		grants[i].Signer = signed[i].Key
 	}
@@ -117,7 +117,7 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
 			}
 		}
 		if err := machine.Grant(now, signed...); err != nil {
-			return fmt.Errorf("apply grant: %w: %w", admin.ErrInvalid, err)
+			return fmt.Errorf("apply grant: %w: %w", nodeerr.ErrInvalid, err)
 		}
 		return nil
 	})
@@ -126,7 +126,7 @@ func (e *Evictor) applyGrants(ctx context.Context, encoded [][]byte) error {
 // leadWithGrants signs the grants that an eviction needs, unless the founder key has signed them already, and
 // then waits grantLead for the grants to spread. It returns the grants that it signed.
 func (e *Evictor) leadWithGrants(
-	ctx context.Context, req admin.RuleRequest, found lookup.Admissions,
+	ctx context.Context, req report.RuleRequest, found lookup.Admissions,
 ) (grants []access.Grant, err error) {
 	signsHere := len(req.Sealed) == 0 && !req.DryRun && !req.Founder && req.KeepOthers && (req.Force || found.Gap == "")
 	if signsHere && e.Self.HasGrants() {

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
@@ -20,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
@@ -73,11 +73,11 @@ func (p *Publisher) Publish(ctx context.Context, mean, histogram []float64, coun
 		return 0, fmt.Errorf("publish signature: %w", nodeerr.ErrStopped)
 	}
 	if p.Settings().Signature.Source != config.SourceApplication {
-		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, nodeerr.ErrSource)
+		return 0, fmt.Errorf("publish signature: %w: %w", nodeerr.ErrInvalid, nodeerr.ErrSource)
 	}
 	s, err := signature.Of(mean, histogram, count)
 	if err != nil {
-		return 0, fmt.Errorf("publish signature: %w: %w", admin.ErrInvalid, err)
+		return 0, fmt.Errorf("publish signature: %w: %w", nodeerr.ErrInvalid, err)
 	}
 	return p.publish(ctx, s, func() uint64 { return hash })
 }
@@ -98,7 +98,7 @@ func (p *Publisher) publish(ctx context.Context, s signature.Signature, hash fun
 		return err
 	})
 	if errors.Is(err, gossip.ErrHasty) {
-		err = fmt.Errorf("%w: %w", admin.ErrBusy, err)
+		err = fmt.Errorf("%w: %w", nodeerr.ErrBusy, err)
 	}
 	return sequence, err
 }
@@ -161,7 +161,7 @@ func (p *Publisher) recordScan(err error) {
 }
 
 // Describe adds to a snapshot why the samples cannot be read.
-func (p *Publisher) Describe(picture *admin.Picture) {
+func (p *Publisher) Describe(picture *report.Picture) {
 	if err := p.failure.Load(); err != nil {
 		picture.DataError, picture.DataAdvice = store.SplitRemedy(*err)
 	}
@@ -180,16 +180,16 @@ func (p *Publisher) catchUp(now time.Time, machine *gossip.Machine) {
 }
 
 // Show returns the data signature of a peer, or of this node if id is zero.
-func (p *Publisher) Show(ctx context.Context, id pki.ID) (admin.Signature, error) {
+func (p *Publisher) Show(ctx context.Context, id pki.ID) (report.Signature, error) {
 	m, err := p.Self.Require()
 	if err != nil {
-		return admin.Signature{}, fmt.Errorf("show signature: %w", err)
+		return report.Signature{}, fmt.Errorf("show signature: %w", err)
 	}
 	s, err := p.Self.Snapshot(ctx)
 	if err != nil {
-		return admin.Signature{}, fmt.Errorf("show signature: %w", err)
+		return report.Signature{}, fmt.Errorf("show signature: %w", err)
 	}
-	own := admin.Signature{ID: p.Self.ID(), Name: p.Settings().Name, Sequence: s.Sequence, Age: s.Age, Signature: s.Signature, Published: s.Published}
+	own := report.Signature{ID: p.Self.ID(), Name: p.Settings().Name, Sequence: s.Sequence, Age: s.Age, Signature: s.Signature, Published: s.Published}
 	if id.IsZero() || id == p.Self.ID() {
 		return own, nil
 	}
@@ -198,13 +198,13 @@ func (p *Publisher) Show(ctx context.Context, id pki.ID) (admin.Signature, error
 			return signatureOf(ctx, m, peer, s.Signature), nil
 		}
 	}
-	return admin.Signature{}, fmt.Errorf("show signature: %w: unknown peer %s", admin.ErrInvalid, id.Short())
+	return report.Signature{}, fmt.Errorf("show signature: %w: unknown peer %s", nodeerr.ErrInvalid, id.Short())
 }
 
 // signatureOf asks a peer for its full data signature and compares it with own. If that fails, it returns the
 // signature from gossip. It does not store the response.
-func signatureOf(ctx context.Context, m *membership.Member, peer gossip.Peer, own signature.Signature) admin.Signature {
-	shown := admin.Signature{
+func signatureOf(ctx context.Context, m *membership.Member, peer gossip.Peer, own signature.Signature) report.Signature {
+	shown := report.Signature{
 		ID: peer.ID, Name: peer.Name, Sequence: peer.BeatSequence, Age: peer.Age,
 		Distance: peer.Distance, Comparable: peer.Comparable,
 	}

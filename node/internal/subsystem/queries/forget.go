@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -25,26 +25,26 @@ const (
 )
 
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
-func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, error) {
+func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
 	query := fanout.Query{Name: fanout.Forget, Budget: forgetBudget, Signed: true}
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}
 	r, err := q.Query(ctx, query)
 	if err != nil && len(r.Answers) == 0 { // otherwise, the result says what is missing
-		return admin.Forgotten{}, err
+		return report.Forgotten{}, err
 	}
 
-	result := admin.Forgotten{Coverage: r.Coverage}
+	result := report.Forgotten{Coverage: r.Coverage}
 	answered := map[pki.ID]bool{}
 	for _, a := range r.Answers {
 		answered[a.ID] = true
 		switch {
 		case a.Error != "":
-			result.Failed = append(result.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
+			result.Failed = append(result.Failed, report.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
 			continue
 		case len(a.Body) == 0:
-			result.Failed = append(result.Failed, admin.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
+			result.Failed = append(result.Failed, report.Holdout{ID: a.ID, Name: a.Name, Reason: "invalid answer"})
 			continue
 		case a.Body[0]&forgotFlag != 0:
 			result.Forgot++
@@ -57,11 +57,11 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, 
 	// A member that was reached but has no answer does not know the forget query.
 	for _, m := range r.Reached {
 		if !answered[m.ID] {
-			result.Failed = append(result.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
+			result.Failed = append(result.Failed, report.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
 		}
 	}
 	for _, m := range r.Missed {
-		result.Failed = append(result.Failed, admin.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
+		result.Failed = append(result.Failed, report.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
 	}
 	return result, nil
 }
@@ -69,8 +69,8 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (admin.Forgotten, 
 // answerForget forgets the peers in the payload of a forget query, and returns one byte of flags.
 func (q *Queries) answerForget(ctx context.Context, payload []byte) ([]byte, error) {
 	const size = len(pki.ID{})
-	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > admin.MaxForget*size {
-		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", admin.MaxForget)
+	if len(payload) == 0 || len(payload)%size != 0 || len(payload) > report.MaxForget*size {
+		return nil, fmt.Errorf("the payload must consist of 1 to %d binary node IDs", report.MaxForget)
 	}
 
 	var sender pki.ID // zero if unknown

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
@@ -52,9 +51,9 @@ func (q *Queries) lookUp(ctx context.Context, l wire.Lookup, inView bool) ([]*vi
 	case errors.Is(err, lookup.ErrInconclusive):
 		return nil, fmt.Errorf("%w found, but %w", nodeerr.ErrNoPeer, err)
 	case errors.Is(err, lookup.ErrUnresponsive):
-		return nil, nodeerr.Also(err, admin.ErrUnreachable)
+		return nil, nodeerr.Also(err, nodeerr.ErrUnreachable)
 	case errors.Is(err, lookup.ErrBusy):
-		return nil, nodeerr.Also(err, admin.ErrBusy)
+		return nil, nodeerr.Also(err, nodeerr.ErrBusy)
 	}
 	return found, err
 }

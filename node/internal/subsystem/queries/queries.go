@@ -18,7 +18,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
@@ -178,9 +177,9 @@ func (q *Queries) asMember(ctx context.Context, patience time.Duration, send que
 
 	switch {
 	case errors.Is(err, fanout.ErrQuery):
-		return nodeerr.Also(err, admin.ErrInvalid)
+		return nodeerr.Also(err, nodeerr.ErrInvalid)
 	case errors.Is(err, fanout.ErrBusy):
-		return nodeerr.Also(err, admin.ErrBusy)
+		return nodeerr.Also(err, nodeerr.ErrBusy)
 	}
 	return err
 }

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
@@ -24,6 +23,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -186,7 +186,7 @@ func (r *Relays) apply(machine *gossip.Machine, effects gossip.Effects) {
 func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &relayLink{stop: stop}
-	report := func(f func(time.Time, *gossip.Machine)) {
+	post := func(f func(time.Time, *gossip.Machine)) {
 		r.Loop.Post(func(now time.Time, machine *gossip.Machine) {
 			if r.links[to.ID] == l { // a link that was stopped or replaced reports nothing
 				f(now, machine)
@@ -197,7 +197,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 	l.Config = transport.PoolConfig{Source: r.Self, Registry: m.Registry, Dial: r.Dial}
 	l.Port, l.Contact = r.Port, r.Self.Contact
 	l.Up = func(s gossip.RelayState) {
-		report(func(now time.Time, machine *gossip.Machine) { machine.RelayUp(now, to.ID, s) })
+		post(func(now time.Time, machine *gossip.Machine) { machine.RelayUp(now, to.ID, s) })
 	}
 	l.Relay.Store(to)
 	r.links[to.ID] = l
@@ -205,7 +205,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 	r.Loop.Go(func() {
 		defer stop()
 		err := l.Run(ctx)
-		report(func(now time.Time, machine *gossip.Machine) {
+		post(func(now time.Time, machine *gossip.Machine) {
 			delete(r.links, to.ID)
 			machine.RelayDown(now, to.ID, err.Reason, err.Full)
 		})
@@ -292,22 +292,22 @@ func (r *Relays) TokenAddresses(ctx context.Context, own []string) []string {
 }
 
 // Describe adds the node's work as a relay and its latest connection attempts to a snapshot.
-func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
+func (r *Relays) Describe(m *membership.Member, p *report.Picture) {
 	stats := r.Hub.Stats()
-	p.Relaying = admin.Relaying{
+	p.Relaying = report.Relaying{
 		Paths: r.Direct.Counts(), Edges: stats.Edges, Connections: stats.Connections, Bytes: stats.Bytes, Rate: r.moved.Rate(p.Now),
 		Limit:  uint64(r.Settings().Relay.Rate), //nolint:gosec // validated
 		Waited: stats.Waited, Throttled: stats.Throttled, Full: len(stats.Edges) == relay.MaxEdges,
 	}
 
-	p.Dials = map[pki.ID]admin.Dials{}
+	p.Dials = map[pki.ID]report.Dials{}
 	for _, peer := range p.Gossip.Peers {
 		history, ok := m.Registry.Dials(peer.ID)
 		if !ok {
 			continue
 		}
 
-		var dials admin.Dials
+		var dials report.Dials
 		for _, path := range peer.Paths() {
 			address, relayed := view.SplitPath(path)
 			// The relay of the latest connection is reported only while the peer can still be called.
@@ -316,7 +316,7 @@ func (r *Relays) Describe(m *membership.Member, p *admin.Picture) {
 				dials.Via, dials.Reason = address, history.Outcome.Reason()
 			}
 			if f, failed := history.Failures[path]; failed {
-				dials.Failures = append(dials.Failures, admin.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At, Reason: f.Reason})
+				dials.Failures = append(dials.Failures, report.DialFailure{Address: address, Relayed: relayed, Error: f.Error, At: f.At, Reason: f.Reason})
 			}
 		}
 		p.Dials[peer.ID] = dials

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
@@ -113,7 +113,7 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		case err == nil:
 			f.recordProgress(time.Now(), fresh, candidates)
 			return pause
-		case errors.Is(err, admin.ErrBusy): // this node itself is busy
+		case errors.Is(err, nodeerr.ErrBusy): // this node itself is busy
 			return pollEvery
 		case !errors.Is(err, transport.ErrBusy):
 			return pause
@@ -163,7 +163,7 @@ func (f *fetcher) transfer(
 
 	have, err := source.request(stepCtx, p)
 	if err != nil {
-		if !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
+		if !errors.Is(err, nodeerr.ErrBusy) && ctx.Err() == nil {
 			f.warn("cannot request data from peers", "error", err)
 			f.chooser.Failed(time.Now(), from)
 		}
@@ -265,7 +265,7 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 			Detail: fmt.Sprintf("rejected data from this peer: %v", err)})
 		return 0
 	}
-	if errors.Is(err, transport.ErrBusy) || errors.Is(err, admin.ErrBusy) {
+	if errors.Is(err, transport.ErrBusy) || errors.Is(err, nodeerr.ErrBusy) {
 		f.chooser.Busy(now, from)
 		return 0
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -61,7 +61,7 @@ func (r *Replicator) Give(ctx context.Context, to pki.ID, have []byte, capacity 
 	r.out.spend(max(size, transport.MaxHave)) // a search that finds nothing has a cost too
 	if err != nil {
 		r.end(to)
-		if errors.Is(err, admin.ErrBusy) {
+		if errors.Is(err, nodeerr.ErrBusy) {
 			return nil, nil, transport.ErrBusy
 		}
 		if ctx.Err() == nil {

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
@@ -23,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -46,7 +46,7 @@ type Config struct {
 	NewRand  func() (*rand.Rand, error)
 
 	// Items is the embedding program's data, if it has any.
-	Items admin.Items
+	Items report.Items
 
 	// AddressesOf returns a peer's latest known addresses.
 	AddressesOf func(context.Context, pki.ID) []string
@@ -60,7 +60,7 @@ type Config struct {
 type Replicator struct {
 	Config
 	in, out    budget
-	expected   atomic.Uint64  // see admin.Picture.DataExpected
+	expected   atomic.Uint64  // see report.Picture.DataExpected
 	accepted   sync.WaitGroup // the running calls to Items.Accepted
 	dimensions dimensionWatch
 
@@ -91,7 +91,7 @@ func New(cfg Config) *Replicator {
 func (r *Replicator) Hooks() driver.Hooks { return driver.Hooks{Periodic: r.checkDimensions} }
 
 // Describe adds the rates, the progress and any shortfall of replication to a snapshot.
-func (r *Replicator) Describe(p *admin.Picture) {
+func (r *Replicator) Describe(p *report.Picture) {
 	p.TakeRate, p.TakeLimited = r.in.usage(p.Now)
 	p.GiveRate, p.GiveLimited = r.out.usage(p.Now)
 	p.DataReceived, p.DataExpected = r.Dir.Samples().Received(), r.expected.Load()
@@ -141,11 +141,11 @@ func (r *Replicator) currentSource() dataSource {
 }
 
 // setSource makes a program's items the data to exchange, unless there is data already.
-func (r *Replicator) setSource(items admin.Items) (detach func(), err error) {
+func (r *Replicator) setSource(items report.Items) (detach func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.source != nil {
-		return nil, admin.ErrBusy
+		return nil, nodeerr.ErrBusy
 	}
 	r.source = newProgramSource(items)
 	return func() {
@@ -156,9 +156,9 @@ func (r *Replicator) setSource(items admin.Items) (detach func(), err error) {
 }
 
 // Attach exchanges the items of a program in another process, until detach is called.
-func (r *Replicator) Attach(items admin.Items) (detach func(), err error) {
+func (r *Replicator) Attach(items report.Items) (detach func(), err error) {
 	if r.Settings().Signature.Source != config.SourceApplication {
-		return nil, fmt.Errorf("exchange items: %w: %w", admin.ErrInvalid, nodeerr.ErrSource)
+		return nil, fmt.Errorf("exchange items: %w: %w", nodeerr.ErrInvalid, nodeerr.ErrSource)
 	}
 	clearSource, err := r.setSource(items)
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/signature"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
@@ -23,7 +23,7 @@ const maxEvictorLead = 12 * time.Hour
 // Load adds the batches of samples that next returns, atomically.
 func (r *Replicator) Load(
 	ctx context.Context, opt store.LoadOptions, next func() (samples [][]float32, more bool, err error),
-) (loaded admin.Loaded, err error) {
+) (loaded report.Loaded, err error) {
 	if r.Life.Stopped.Reached() {
 		return loaded, nodeerr.ErrStopped
 	}
@@ -49,7 +49,7 @@ func (r *Replicator) Load(
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
 			"samples", load.Displaced, "limit", store.MaxSamples, "hint", capacityHint)
 	}
-	return admin.Loaded{
+	return report.Loaded{
 		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
 	}, err
 }
@@ -70,7 +70,7 @@ func (r *Replicator) loadSome(ctx context.Context, load *store.Load, next func()
 // add adds a sample to load. It validates the sample first, so that invalid input is not reported as a storage error.
 func add(load *store.Load, sample []float32) error {
 	if err := signature.CheckSample(sample, load.Dimension()); err != nil {
-		return fmt.Errorf("load data: %w: %w", admin.ErrInvalid, err)
+		return fmt.Errorf("load data: %w: %w", nodeerr.ErrInvalid, err)
 	}
 	return load.Add(sample)
 }
@@ -102,10 +102,10 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 	_, replicates := r.currentSource().(sampleSource)
 	switch {
 	case origin == r.Self.ID() || running:
-		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", admin.ErrInvalid, origin.Short())
+		return 0, fmt.Errorf("purge data: %w: %s is running; clear its data there, or evict it first", nodeerr.ErrInvalid, origin.Short())
 	case !replicates || !m.Listening():
 		return 0, fmt.Errorf("purge data: %w: this node does not replicate samples, so no peer would learn of the purge; "+
-			`use a server-mode node with signature.source = "data" and a data.rate above 0`, admin.ErrInvalid)
+			`use a server-mode node with signature.source = "data" and a data.rate above 0`, nodeerr.ErrInvalid)
 	}
 
 	evictedAt, err := r.EvictedAt(ctx, origin)
@@ -122,22 +122,22 @@ func (r *Replicator) Purge(ctx context.Context, origin pki.ID) (removed int, err
 }
 
 // Origins lists the nodes that loaded the stored samples.
-func (r *Replicator) Origins() ([]admin.DataOrigin, error) {
+func (r *Replicator) Origins() ([]report.DataOrigin, error) {
 	if r.Life.Stopped.Reached() {
 		return nil, nodeerr.ErrStopped
 	}
 	stored, err := r.Dir.Samples().Origins(time.Now())
-	origins := make([]admin.DataOrigin, len(stored))
+	origins := make([]report.DataOrigin, len(stored))
 	for i, o := range stored {
-		origins[i] = admin.DataOrigin(o)
+		origins[i] = report.DataOrigin(o)
 	}
 	return origins, err
 }
 
 // Stat returns the number and size of the stored samples.
-func (r *Replicator) Stat() (admin.DataStat, error) {
+func (r *Replicator) Stat() (report.DataStat, error) {
 	if r.Life.Stopped.Reached() {
-		return admin.DataStat{}, nodeerr.ErrStopped
+		return report.DataStat{}, nodeerr.ErrStopped
 	}
 	stat, err := r.Dir.Samples().Stat()
 	return statOf(stat), err
@@ -149,8 +149,8 @@ func (r *Replicator) State() (hash uint64, overCapacity bool, err error) {
 	return stat.Hash, r.overCapacity.Load(), err
 }
 
-func statOf(s store.Stat) admin.DataStat {
-	return admin.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
+func statOf(s store.Stat) report.DataStat {
+	return report.DataStat{Count: s.Count, Dimension: s.Dimension, Bytes: s.Bytes, Received: s.Received}
 }
 
 // Draw returns up to count distinct samples, chosen at random.
@@ -161,10 +161,10 @@ func (r *Replicator) Draw(count int) ([][]float32, error) {
 	return r.Dir.Samples().Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), count)
 }
 
-// orBusy marks the error of a concurrent load as [admin.ErrBusy].
+// orBusy marks the error of a concurrent load as [nodeerr.ErrBusy].
 func orBusy(err error) error {
 	if errors.Is(err, store.ErrLoading) {
-		return fmt.Errorf("%w: %w", admin.ErrBusy, err)
+		return fmt.Errorf("%w: %w", nodeerr.ErrBusy, err)
 	}
 	return err
 }

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/base/panics"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -40,11 +41,11 @@ func (e badItems) Unwrap() error { return e.error }
 
 // A programSource exchanges a program's items.
 type programSource struct {
-	items     admin.Items
+	items     report.Items
 	handovers *handovers
 }
 
-func newProgramSource(items admin.Items) programSource { return programSource{items, newHandovers()} }
+func newProgramSource(items report.Items) programSource { return programSource{items, newHandovers()} }
 
 func (programSource) maxBatch(*budget) int { return transport.MaxRoom }
 
@@ -66,7 +67,7 @@ func (s programSource) accept(ctx context.Context, p *peerState, items [][]byte)
 	}
 	// An error is the peer's fault, unless the program panicked, is busy or ran out of time.
 	_, panicked := errors.AsType[*panics.Error](err)
-	if err != nil && !panicked && !errors.Is(err, admin.ErrBusy) && ctx.Err() == nil {
+	if err != nil && !panicked && !errors.Is(err, nodeerr.ErrBusy) && ctx.Err() == nil {
 		err = badItems{err}
 	}
 	r.fresh = min(max(0, r.fresh), len(items))

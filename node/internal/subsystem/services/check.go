@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -22,7 +22,7 @@ const maxConcurrentChecks = 8
 // Check tests the route and the forwards of a service, given as a valid selector, or all rules if service is empty.
 // If the service has neither kind of rule, Check tests the proxies that can reach it, or else a temporary
 // forward that has no address and allows every provider.
-func (s *Services) Check(ctx context.Context, service string) (routes, forwards []admin.Rule, err error) {
+func (s *Services) Check(ctx context.Context, service string) (routes, forwards []report.Rule, err error) {
 	if _, err := s.Self.Require(); err != nil {
 		return nil, nil, err
 	}
@@ -30,10 +30,10 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		_ = s.Self.AwaitRoles(ctx) // the result reports ctx's error
 	}
 
-	var p admin.Picture
+	var p report.Picture
 	s.Describe(&p)
 	selector, _ := pki.ParseSelector(service)
-	isOtherService := func(r admin.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
+	isOtherService := func(r report.Rule) bool { return !slices.Contains([]string{"", r.Service, r.Name()}, service) }
 	proxies := proxiesFor(p.Forwards, service)
 	routes, forwards = slices.DeleteFunc(p.Routes, isOtherService), slices.DeleteFunc(p.Forwards, isOtherService)
 
@@ -45,7 +45,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		forwards = proxies
 	}
 	if service != "" && len(routes)+len(forwards) == 0 && selector.Service != "" {
-		forwards = []admin.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service)}}}
+		forwards = []report.Rule{{Passage: config.Passage{Service: service, Protocol: s.offeredProtocol(ctx, service)}}}
 	}
 
 	var tests sync.WaitGroup
@@ -82,7 +82,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 
 // proxiesFor returns the proxies' rules for every service, as if they named the given one. It returns none if that is
 // not a name that a host can have.
-func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
+func proxiesFor(forwards []report.Rule, service string) (proxies []report.Rule) {
 	for _, f := range forwards {
 		tags, isWildcard := strings.CutPrefix(f.Service, "*")
 		if !isWildcard || strings.Contains(service, "?") { // a host cannot select tags
@@ -97,7 +97,7 @@ func proxiesFor(forwards []admin.Rule, service string) (proxies []admin.Rule) {
 }
 
 // allowsAProvider reports whether the list of a forward accepts a peer that provides its service.
-func (s *Services) allowsAProvider(f admin.Rule) bool {
+func (s *Services) allowsAProvider(f report.Rule) bool {
 	return len(s.choose(provider.ForService(f.Service, f.Allow)).Usable()) > 0
 }
 
@@ -116,8 +116,8 @@ func (s *Services) offeredProtocol(ctx context.Context, selector string) string 
 
 // ConfirmBackends returns the routes after testing those whose health is unknown. It skips a backend
 // that has passed before, because many TCP servers log or count every connection.
-func (s *Services) ConfirmBackends(ctx context.Context) []admin.Rule {
-	var p admin.Picture
+func (s *Services) ConfirmBackends(ctx context.Context) []report.Rule {
+	var p report.Picture
 	s.Describe(&p)
 	for i, r := range p.Routes {
 		if confirmedAddress, _ := s.confirmed.Load(r.Service); confirmedAddress == r.Address || r.Health != string(proxy.Unchecked) {

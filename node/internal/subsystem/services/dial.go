@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
@@ -76,7 +75,7 @@ func (s *Services) DialContext(ctx context.Context, network, address string) (ne
 			return t, nil
 		}
 	}
-	if errors.Is(err, nodeerr.ErrNoPeer) || errors.Is(err, admin.ErrUnreachable) {
+	if errors.Is(err, nodeerr.ErrNoPeer) || errors.Is(err, nodeerr.ErrUnreachable) {
 		err = cmp.Or(s.lostMembership(ctx), err)
 	}
 	return nil, &net.OpError{Op: "dial", Net: "g2g", Addr: dialed(address), Err: cmp.Or(ctx.Err(), err)}
@@ -149,7 +148,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 	head, tags, tagged := strings.Cut(address, "?")
 	colon := strings.LastIndexByte(head, ':')
 	if colon <= 0 {
-		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", admin.ErrInvalid)
+		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", nodeerr.ErrInvalid)
 	}
 
 	peer := strings.Trim(head[:colon], "[]") // as net.JoinHostPort adds them
@@ -170,7 +169,7 @@ func (s *Services) target(ctx context.Context, network, address string) (to prox
 		err = errors.New("tags select among providers, so they need role:NAME or * as the peer")
 	}
 	if err = cmp.Or(err, to.Allow.Validate()); err != nil {
-		return to, nodeerr.Also(err, admin.ErrInvalid)
+		return to, nodeerr.Also(err, nodeerr.ErrInvalid)
 	}
 
 	if _, err = s.Self.Require(); err != nil || s.Life.Stopped.Reached() {
@@ -267,13 +266,13 @@ func (s *Services) dialFailure(to proxy.Target, check health.Check, err error) e
 	case s.Life.Stopping.Reached():
 		return nodeerr.ErrStopped
 	case code == codes.PermissionDenied:
-		return nodeerr.Also(errors.New(text), admin.ErrRefused)
+		return nodeerr.Also(errors.New(text), nodeerr.ErrRefused)
 	case code == codes.ResourceExhausted:
-		return nodeerr.Also(errors.New(text), admin.ErrBusy)
+		return nodeerr.Also(errors.New(text), nodeerr.ErrBusy)
 	case code == codes.Unimplemented && noRoute:
-		return nodeerr.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), admin.ErrUnreachable)
+		return nodeerr.Also(fmt.Errorf("%w: the member has no listener or TCP route named %s", syscall.ECONNREFUSED, to.Service), nodeerr.ErrUnreachable)
 	case check.Cause == health.CauseNoProvider:
 		text = fmt.Sprintf("no other member that matches provides %s", to.Service)
 	}
-	return nodeerr.Also(errors.New(text), admin.ErrUnreachable)
+	return nodeerr.Also(errors.New(text), nodeerr.ErrUnreachable)
 }

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
@@ -31,7 +30,7 @@ func (s *Services) ListenFor(service string, list config.AllowList) (net.Listene
 	}
 	var l *proxy.Listener
 	if err = cmp.Or(err, checkListenerList(list)); err != nil {
-		err = nodeerr.Also(err, admin.ErrInvalid)
+		err = nodeerr.Also(err, nodeerr.ErrInvalid)
 	} else {
 		err = s.change(func(now time.Time, machine *gossip.Machine) (err error) {
 			l, err = s.addListener(now, machine, addr, list)
@@ -82,7 +81,7 @@ func (s *Services) addListener(now time.Time, machine *gossip.Machine, addr prox
 	if err != nil {
 		delete(s.listeners, addr.Service)
 		l.Fail(err)
-		return nil, nodeerr.Also(err, admin.ErrInvalid)
+		return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
 	}
 
 	s.Routes.Listen(l, list)
@@ -118,7 +117,7 @@ func (s *Services) setListenerAllow(service string, list config.AllowList) error
 			err = errors.New("the service is not registered in Options.Services, and has no open listener")
 		}
 		if err != nil {
-			return fmt.Errorf("allow list of %q: %w", service, nodeerr.Also(err, admin.ErrInvalid))
+			return fmt.Errorf("allow list of %q: %w", service, nodeerr.Also(err, nodeerr.ErrInvalid))
 		}
 		s.Routes.Listen(l, list)
 		s.setList(service, list)

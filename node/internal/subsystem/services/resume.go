@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -54,7 +54,7 @@ func (r resumer) Resumed(caller pki.Chain, from net.Addr, silence time.Duration)
 }
 
 // waitingSessions describes the calls that wait for a path to their peer, the longest wait first.
-func (s *Services) waitingSessions() (list []admin.WaitingSessions) {
+func (s *Services) waitingSessions() (list []report.WaitingSessions) {
 	m := s.Self.Member()
 	if m == nil {
 		return nil
@@ -65,7 +65,7 @@ func (s *Services) waitingSessions() (list []admin.WaitingSessions) {
 			side = inflight.Server
 		}
 		for _, service := range slices.Sorted(maps.Keys(w.Calls)) {
-			list = append(list, admin.WaitingSessions{
+			list = append(list, report.WaitingSessions{
 				Peer: w.Peer, Name: s.nameOf(w.Peer), Side: side.String(), Service: service, Sessions: w.Calls[service], Since: w.Since, Until: w.Until,
 			})
 		}

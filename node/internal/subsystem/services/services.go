@@ -21,7 +21,6 @@ import (
 
 	"google.golang.org/grpc/encoding"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
@@ -183,7 +182,7 @@ func CheckAllow(lists map[string]config.AllowList, registered transport.Services
 			err = errors.New("the service is not registered in Options.Services")
 		}
 		if err != nil {
-			return fmt.Errorf("allow list of %q: %w", name, nodeerr.Also(err, admin.ErrInvalid))
+			return fmt.Errorf("allow list of %q: %w", name, nodeerr.Also(err, nodeerr.ErrInvalid))
 		}
 	}
 	return nil

@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 )
 
 // backlogPause is the time between attempts to connect to a Unix socket whose accept queue is full.
@@ -19,7 +19,7 @@ const backlogPause = 10 * time.Millisecond
 
 // listen opens the address of a forward, which is a TCP address or a Unix socket.
 func (s *Services) listen(_, address string) (net.Listener, error) {
-	return admin.ListenForward(address, s.Listen)
+	return sockfile.ListenForward(address, s.Listen)
 }
 
 // dialBackend connects to the backend of a route. It passes a TCP address to Options.Dial, and connects to a Unix
@@ -30,7 +30,7 @@ func (s *Services) dialBackend(ctx context.Context, address string) (net.Conn, e
 		return s.Dial(ctx, address)
 	}
 	for ; ; time.Sleep(backlogPause) {
-		if err := admin.CheckBackends(s.Dir, route); err != nil { // a symbolic link may now lead to the admin socket
+		if err := sockfile.CheckBackends(s.Dir, route); err != nil { // a symbolic link may now lead to the admin socket
 			return nil, err
 		}
 		if conn, err := new(net.Dialer).DialContext(ctx, "unix", route.Socket()); !errors.Is(err, syscall.EAGAIN) {

@@ -3,21 +3,21 @@ package services
 import (
 	"google.golang.org/grpc/codes"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 )
 
 // Describe adds the routes, the forwards and their statistics to a snapshot.
-func (s *Services) Describe(p *admin.Picture) {
+func (s *Services) Describe(p *report.Picture) {
 	p.AwaitsRoles = s.AwaitsRoles()
 	for _, r := range s.Routes.Status() {
-		p.Routes = append(p.Routes, admin.Rule{
+		p.Routes = append(p.Routes, report.Rule{
 			Passage: r.Passage, Running: r.Running, Health: string(r.Health), Error: r.Error, Denied: r.Denied, MostlyErrors: r.MostlyErrors,
 			Reason: r.Reason,
 		})
 	}
 	for _, f := range s.Forwards.Status() {
-		p.Forwards = append(p.Forwards, admin.Rule{
+		p.Forwards = append(p.Forwards, report.Rule{
 			Passage: f.Passage, Running: f.Running, Bound: f.Bound, Providers: f.Providers, Checks: f.Failure, Fallback: f.Fallback, InUse: f.InUse,
 			MostlyErrors: f.MostlyErrors,
 		})
@@ -29,8 +29,8 @@ func (s *Services) Describe(p *admin.Picture) {
 	}
 }
 
-func serviceStats(s inflight.Stats) admin.ServiceStats {
-	out := admin.ServiceStats{
+func serviceStats(s inflight.Stats) report.ServiceStats {
+	out := report.ServiceStats{
 		Service: s.Service, Side: s.Side.String(), Calls: s.Calls, Running: s.Running, Denied: s.Denied, Refused: s.Refused,
 		Errors: map[string]uint64{}, Latency: map[float64]uint64{}, LatencySum: s.LatencySum, MostlyErrors: s.MostlyErrors,
 		BalancedTunnels: s.BalancedTunnels,
@@ -41,7 +41,7 @@ func serviceStats(s inflight.Stats) admin.ServiceStats {
 		}
 	}
 	for _, m := range *s.Methods {
-		out.Methods = append(out.Methods, admin.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
+		out.Methods = append(out.Methods, report.MethodCalls{Method: m.Method, Code: m.Code.String(), Calls: m.Calls})
 	}
 	for i, n := range s.Latency {
 		out.Timed += n // the buckets are cumulative

@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -56,10 +56,10 @@ func (t *Tags) With(configured []string) map[string]string {
 func (t *Tags) Tags() map[string]string { return t.With(t.Settings().Tags) }
 
 // List returns the node's tags with their origins, sorted by key.
-func (t *Tags) List() (list []admin.Tag) {
+func (t *Tags) List() (list []report.Tag) {
 	set, tags := *t.set.Load(), t.Tags()
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
-		tag := admin.Tag{Key: key, Value: tags[key], Origin: "config"}
+		tag := report.Tag{Key: key, Value: tags[key], Origin: "config"}
 		if _, ok := set[key]; ok {
 			tag.Origin = "set"
 		}
@@ -96,7 +96,7 @@ func (t *Tags) apply(now time.Time, m *gossip.Machine, set map[string]string, re
 	}
 	if err != nil {
 		t.set.Store(before)
-		return fmt.Errorf("change tags: %w: %w", admin.ErrInvalid, err)
+		return fmt.Errorf("change tags: %w: %w", nodeerr.ErrInvalid, err)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (t *Tags) remove(set map[string]string, keys []string) error {
 		if _, ok := configured[key]; ok {
 			return fmt.Errorf("tag %q: %w", key, nodeerr.ErrConfigured)
 		}
-		return fmt.Errorf("tag %q: %w on this node", key, admin.ErrNoTag)
+		return fmt.Errorf("tag %q: %w on this node", key, nodeerr.ErrNoTag)
 	}
 	return nil
 }

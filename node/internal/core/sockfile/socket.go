@@ -1,4 +1,6 @@
-package admin
+// Package sockfile opens the Unix sockets of a node: its admin socket, and those of its forwards. It owns their paths,
+// their modes and the removal of stale ones. It must not serve a connection.
+package sockfile
 
 import (
 	"errors"
@@ -10,8 +12,10 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/base/sharing"
 )
 
@@ -218,7 +222,7 @@ func removeDead(path string, ownDir bool) error {
 		return fmt.Errorf("another process is already listening on %q", path)
 	}
 	// A socket of another user is from a node that root ran here. It no longer locks the directory.
-	if !ConnectionRefused(err) && (!ownDir || !errors.Is(err, fs.ErrPermission)) {
+	if !errno.Is(err, syscall.ECONNREFUSED) && (!ownDir || !errors.Is(err, fs.ErrPermission)) {
 		return fmt.Errorf("check whether socket %q is in use: %w", path, err)
 	}
 	return os.Remove(path)

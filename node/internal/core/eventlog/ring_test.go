@@ -1,4 +1,4 @@
-package admin
+package eventlog
 
 import (
 	"strings"
@@ -7,6 +7,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 )
+
+var noon = time.Unix(1_790_000_000, 0).UTC()
 
 func noticeWith(detail string) gossip.Notice {
 	return gossip.Notice{Kind: gossip.KindAlive, Severity: gossip.Info, Detail: detail}

@@ -1,9 +1,10 @@
-package admin
+package eventlog
 
 import (
 	"context"
 	"fmt"
 	"iter"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,8 +16,8 @@ const (
 	RingSize = 10_000
 	// MaxDetail limits an event's detail, in bytes. A longer one is truncated.
 	MaxDetail = 1 << 10
-	// followBatch is how many events Follow reads from the ring at once.
-	followBatch = 256
+	// FollowBatch is how many events Follow reads from the ring at once.
+	FollowBatch = 256
 )
 
 // KindGap is the kind of the event that replaces events dropped because a reader fell behind.
@@ -33,6 +34,8 @@ type Event struct {
 //
 //  1. Event seq is at events[(seq-1)%RingSize], if it is one of the latest RingSize.
 //  2. Add never waits for a reader. A slow reader learns how many events it missed.
+//
+// Package admin exports Ring as an alias, so new operations are functions, such as [Closed].
 type Ring struct {
 	mu     sync.Mutex
 	events []Event
@@ -47,7 +50,7 @@ func NewRing() *Ring { return &Ring{added: make(chan struct{}), done: make(chan 
 
 // Add appends an event, replacing the oldest if the ring is full.
 func (r *Ring) Add(now time.Time, n gossip.Notice) {
-	n.Detail = utf8Of(n.Detail[:min(len(n.Detail), MaxDetail)])
+	n.Detail = strings.ToValidUTF8(n.Detail[:min(len(n.Detail), MaxDetail)], "\uFFFD")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last++
@@ -64,6 +67,9 @@ func (r *Ring) Add(now time.Time, n gossip.Notice) {
 // Close signals that no more events will be added, which ends the server's streams. Stored events
 // remain readable.
 func (r *Ring) Close() { r.closer.Do(func() { close(r.done) }) }
+
+// Closed returns a channel that is closed by [Ring.Close].
+func Closed(r *Ring) <-chan struct{} { return r.done }
 
 // Since returns the stored events that are younger than age at now, oldest first. An age of 0
 // selects all of them.
@@ -123,7 +129,7 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		closing := false
 		for seq := seq; ctx.Err() == nil; {
-			events, dropped, more := r.next(seq, followBatch)
+			events, dropped, more := r.next(seq, FollowBatch)
 			if dropped > 0 {
 				seq += dropped
 				events = append([]Event{gap(seq, dropped)}, events...)
@@ -148,6 +154,24 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 			case <-r.done:
 				closing = true // make one more pass, for events added just before Close
 			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// FollowRecent is like [Ring.Follow], but begins with the stored events that are younger than age. An age of 0
+// selects all of them.
+func FollowRecent(ctx context.Context, r *Ring, age time.Duration) iter.Seq[Event] {
+	return func(yield func(Event) bool) {
+		start := time.Now()
+		oldest, latest := r.bounds()
+		for e := range r.Follow(ctx, oldest-1) {
+			// The age limit applies only to the events that were stored before the start.
+			if e.Seq <= latest && !e.younger(age, start) {
+				continue
+			}
+			if !yield(e) {
 				return
 			}
 		}

@@ -1,0 +1,39 @@
+package report
+
+import (
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A RuleRequest asks to evict or reinstate a peer or token. See EvictRequest in admin.proto.
+type RuleRequest struct {
+	gossip.RuleRequest
+	DryRun bool     // return the plan without carrying it out
+	Sealed [][]byte // records that the founder key has signed, to be applied as they are
+
+	SignedGrants [][]byte // the same for the grants of the plan
+}
+
+// A RolesRequest asks to replace the roles of a peer or token. See SetRolesRequest in admin.proto.
+type RolesRequest struct {
+	access.RoleRequest
+	DryRun bool     // return the plan without carrying it out
+	Signed [][]byte // grants that the founder key has signed, to be applied as they are
+}
+
+// Ruled is the result of a [RuleRequest]. If the founder key is to sign, the plan has not been
+// carried out.
+type Ruled struct {
+	access.Plan
+	Old     []string // names of the peers that ignore evictions
+	Network pki.NetworkID
+}
+
+// Admissions is a list of members that may be absent. See lookup.Admissions for Gap and Incomplete.
+type Admissions struct {
+	Grants     map[pki.ID][]access.Grant // about each member
+	Members    []access.Member
+	Gap        string
+	Incomplete []string
+}
