@@ -92,6 +92,7 @@ var layers = map[string]int{
 	"node/proxy":                      subsystem,     // an adapter, which the node itself must not use
 	"node/client":                     subsystem,     // likewise
 	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
+	"node/internal/testaccess":        subsystem + 2,
 	"node":                            api,
 	"node/monitor":                    api,
 	"node/preflight":                  api,
@@ -125,6 +126,8 @@ var importers = map[string][]string{
 	"proto/adminpb":  {"node/admin", "proto/health", "node/example/admin", "tui", "tui/", "cmd", "cmd/"},
 	// Only tests set the switches, and only these packages read them.
 	"node/internal/testhook": {"node/view"},
+	// Only tests register with this one, and only node reads it.
+	"node/internal/testaccess": {"node"},
 	// The subsystems share types with the admin server through node/internal/core.
 	"node/admin": {"node", "node/monitor", "node/internal/testaccess", "cmd/"},
 	// The simulator is not part of a node.

@@ -102,7 +102,7 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 		n1 := nw.joinServer(1, founder)
 		token := founder.newToken(gossip.NominateRequest{})
 		nw.settle()
-		memberRecord := wire.Envelope(n1.self.Contact().Sealed) // public: any Registration port hands it out
+		memberRecord := wire.Envelope(n1.parts.Self.Contact().Sealed) // public: any Registration port hands it out
 		foreigner := nw.foreignFounder(founder)
 		outsider := nw.unauthenticatedAttacker("10.0.9.2", founder)
 		client := nw.admittedAttacker("10.0.9.3", founder, pki.Client)
@@ -130,7 +130,7 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 			{"without a chain", outsider, nil, (*attacker).honestWelcome, 1, "missing admission chain"},
 			{"without a chain, with a member's record", outsider, nil, sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: parse chain: truncated input: 0 bytes left, need 1"},
-			{"with a member's chain", outsider, withChain(n1.self.Member().Chain()), sendingRecord(memberRecord), 1,
+			{"with a member's chain", outsider, withChain(n1.parts.Self.Member().Chain()), sendingRecord(memberRecord), 1,
 				"register: refused: cannot verify the remote node's membership: not a member of this network: the chain is " + n1.ID().Short() + "'s"},
 			{"in client mode", client, nil, (*attacker).honestWelcome, 1, "register: refused: read welcome: the remote node is in client mode and cannot admit nodes"},
 			{"in client mode, with a member's record", client, nil, sendingRecord(memberRecord), 1, "register: refused: the remote node is in client mode and cannot admit nodes"},
@@ -154,10 +154,10 @@ func TestJoinerRejectsFakeAcceptor(t *testing.T) {
 			fake.expectOnlyHellos(t, c.hellos)
 
 			// The fake acceptor can neither get the founder key to sign nor see a chain that the key has signed.
-			if _, found, _ := joiner.enroller.JoinRoot(context.Background(), at, nil); found.Founder == founder.genesis().Founder {
+			if _, found, _ := joiner.parts.Enroller.JoinRoot(context.Background(), at, nil); found.Founder == founder.genesis().Founder {
 				t.Errorf("%s: the fake passed as a server of the founder key's network", c.what)
 			}
-			if _, _, err := joiner.enroller.JoinRoot(context.Background(), at, rootAdmission.Bytes()); !errors.Is(err, ErrRefused) {
+			if _, _, err := joiner.parts.Enroller.JoinRoot(context.Background(), at, rootAdmission.Bytes()); !errors.Is(err, ErrRefused) {
 				t.Errorf("%s: JoinRoot: got %v, want ErrRefused", c.what, err)
 			}
 			check()

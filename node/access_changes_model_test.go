@@ -100,7 +100,7 @@ func withDelegate(removal func(*removalModel) modelRemoval) func(*removalModel) 
 
 // changeRoles runs a request to change roles on operator, and adds its result to the trace.
 func (m *removalModel) changeRoles(operator *removalMember, req access.RoleRequest) error {
-	done, err := adminBackend{operator.Node}.ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
+	done, err := operator.parts.Admin.ChangeRoles(m.t.Context(), report.RolesRequest{RoleRequest: req})
 	m.note("%s sets the roles of %s%s to %q unless %t, may grant %q: %v", operator, done.Name, req.Token, req.Roles, req.KeepRoles, req.MayGrant, err)
 	return err
 }
@@ -121,7 +121,7 @@ func (m *removalModel) setRole(operator, x *removalMember, granted bool) {
 
 // rule evicts or vouches on the first member.
 func (m *removalModel) rule(req gossip.RuleRequest) report.Ruled {
-	done, err := adminBackend{m.first.Node}.Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
+	done, err := m.first.parts.Admin.Rule(m.t.Context(), report.RuleRequest{RuleRequest: req})
 	m.note("%s is evicted: %t", done.Name, !req.Vouch)
 	testutil.NoError(m.t, err)
 	return done
@@ -166,8 +166,8 @@ func (m *removalModel) eviction(x *removalMember) modelRemoval {
 func (m *removalModel) switchToken() {
 	token := m.first.newToken(podToken(pki.Roles{}))
 	m.advance(5 * time.Second) // so that no new record makes the providers check their sessions after the switch
-	testutil.NoError(m.t, m.pod.enroller.UseToken(m.t.Context(), token.Reveal(), ""))
-	m.pod.chain, m.pod.granted = m.pod.self.Member().Chain(), false
+	testutil.NoError(m.t, m.pod.parts.Enroller.UseToken(m.t.Context(), token.Reveal(), ""))
+	m.pod.chain, m.pod.granted = m.pod.parts.Self.Member().Chain(), false
 }
 
 // evictAndVouch evicts the delegate with its child, and then reinstates only the child. The operator expects the child to

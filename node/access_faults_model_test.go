@@ -39,7 +39,7 @@ func (m *removalModel) withoutFault(r modelRemoval) {
 // applyUntilReported applies a removal, and returns as soon as x has reported it. It returns how x did so.
 func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how string) {
 	victim := r.victims[0]
-	lastEventSeq := x.events.Ring.Latest()
+	lastEventSeq := x.parts.Events.Ring.Latest()
 	pollListing := m.random.IntN(2) == 0 // otherwise, only an event counts during the first 10 s
 	r.apply()
 	if x == m.first {
@@ -51,7 +51,7 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 	}
 	pollListing = pollListing || x.peer(victim.id) == nil // x has no events about a member outside its view
 	for began := time.Now(); time.Since(began) < time.Minute; m.advance(20*time.Millisecond + time.Since(began)/10) {
-		if slices.ContainsFunc(x.events.Ring.Since(0, time.Now()), func(e eventlog.Event) bool {
+		if slices.ContainsFunc(x.parts.Events.Ring.Since(0, time.Now()), func(e eventlog.Event) bool {
 			return e.Seq > lastEventSeq && e.Kind == kind && e.Peer == victim.id
 		}) {
 			return "its event"
@@ -67,10 +67,10 @@ func (m *removalModel) applyUntilReported(r modelRemoval, x *removalMember) (how
 // listsRemoval reports whether the listings of x show the victim as evicted or without the role.
 func (m *removalModel) listsRemoval(x, victim *removalMember) bool {
 	if victim.evicted {
-		audit := testutil.Must(adminBackend{x.Node}.Audit(m.t.Context(), false))
+		audit := testutil.Must(x.parts.Admin.Audit(m.t.Context(), false))
 		return slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool { return v.Node == victim.id && v.Out })
 	}
-	found := testutil.Must(adminBackend{x.Node}.Admissions(m.t.Context(), victim.id.String())).Members
+	found := testutil.Must(x.parts.Admin.Admissions(m.t.Context(), victim.id.String())).Members
 	return len(found) == 1 && found[0].Roles.Roles.IsZero()
 }
 
@@ -274,7 +274,7 @@ func (m *removalModel) padGrants() {
 	for i := range 16 {
 		names = append(names, fmt.Sprintf("role-%027d", i))
 	}
-	testutil.NoError(m.t, m.first.loop.Durably(m.t.Context(), m.first.loop.Do, func(now time.Time, machine *gossip.Machine) error {
+	testutil.NoError(m.t, m.first.parts.Loop.Durably(m.t.Context(), m.first.parts.Loop.Do, func(now time.Time, machine *gossip.Machine) error {
 		grants := make([]pki.Grant, 100)
 		for i := range grants {
 			grants[i] = pki.Grant{Token: pki.TokenID{1, byte(i)}, Version: pki.Ruling{}.Next(now), Roles: roleSet(names...), MayGrant: roleSet(names...)}
@@ -304,7 +304,7 @@ func (m *removalModel) restart(r modelRemoval) {
 	x.start()
 	m.note("%s has restarted", x)
 	m.eventually(7*time.Second, func() string { // less than the 10 s after which a node stops waiting for its peers
-		if !x.self.RolesSynchronized() {
+		if !x.parts.Self.RolesSynchronized() {
 			return fmt.Sprintf("the restarted %s denies role holders, although every member is running", x)
 		}
 		return ""

@@ -100,7 +100,7 @@ func (l *modelLinks) reconnect(members ...*removalMember) {
 
 // freeze stops a node's event loop and its reads. As after SIGSTOP, what peers send waits in its sockets.
 func (l *modelLinks) freeze(tn *testNode) (resume func()) {
-	resumed, loop := make(chan struct{}), tn.loop
+	resumed, loop := make(chan struct{}), tn.parts.Loop
 	l.change(func() { l.frozen[hostPart(tn.cfg.Gossip.Listen)] = resumed })
 	go func() { _ = loop.Do(context.Background(), func(time.Time, *gossip.Machine) { <-resumed }) }()
 	return sync.OnceFunc(func() { close(resumed) })

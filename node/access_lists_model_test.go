@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/proxy"
@@ -52,10 +53,12 @@ func (m *accessModel) withRules(tn *testNode) {
 	forwarding(tn)
 	routing(m.backend)(tn)
 	tn.cfg.Routes[0].Allow, tn.cfg.Routes[0].NoHealthCheck, tn.cfg.Forwards[0].Allow = Allow(), true, Allow()
-	tn.editOptions = func(o *Options) {
-		o.Allow, o.tableLimit = map[string]AllowList{"test.Echo": tn.cfg.Routes[0].Allow}, m.tableLimit
+	tn.editOptions = func(o *openOptions) {
+		o.Allow, o.TableLimit = map[string]AllowList{"test.Echo": tn.cfg.Routes[0].Allow}, m.tableLimit
 	}
-	tn.onStart = func(n *Node) { _ = handleFor(n, n.cfg.Load().Routes[0].Allow) } // checkLists notices a failure
+	tn.onStart = func(n *Node, parts *testaccess.Parts) {
+		_ = handleFor(n, parts.Settings().Routes[0].Allow) // checkLists notices a failure
+	}
 }
 
 // handleFor installs the "deploy" query handler with the given allow list.
@@ -78,7 +81,7 @@ func (m *accessModel) editList(target *modelMember) {
 	if _, listed := server.entries[target]; listed && m.random.IntN(2) == 0 {
 		delete(server.entries, target)
 	} else if server.entries[target] = target.id.String(); m.random.IntN(2) == 0 {
-		for _, found := range testutil.Must(adminBackend{server.Node}.Admissions(context.Background(), target.id.String())).Members {
+		for _, found := range testutil.Must(server.parts.Admin.Admissions(context.Background(), target.id.String())).Members {
 			if server.again[target] = found.EvictedAt != 0; server.again[target] {
 				server.entries[target] += "@" + time.UnixMilli(found.EvictedAt).UTC().Format(time.RFC3339Nano)
 			}
@@ -124,7 +127,7 @@ func (m *accessModel) holders(name string) []*modelMember {
 // it makes a random eviction or vouch instead.
 func (m *accessModel) rejoin() {
 	x := m.pick(func(x *modelMember) bool {
-		_, err := m.members[0].self.Trust().Rulings.Judge(x.chain)
+		_, err := m.members[0].parts.Self.Trust().Rulings.Judge(x.chain)
 		e, evicted := errors.AsType[*pki.Eviction](err)
 		// With a single root, no issuer could admit a node that this root has evicted directly.
 		return evicted && (e.Ruling.Node != x.id || e.Ruling.Sealer.ID() != m.members[0].id || m.founder != nil)
@@ -153,7 +156,7 @@ func (m *accessModel) rejoin() {
 		x.dir, x.backup = oldDir, copyDataDir(m.t, oldDir)
 		return
 	}
-	x.chain, x.stolen = x.self.Member().Chain(), x.self.Leaf()
+	x.chain, x.stolen = x.parts.Self.Member().Chain(), x.parts.Self.Leaf()
 	x.backup = ""
 	x.rejoined = true
 	m.settleDown()
@@ -301,7 +304,7 @@ func (m *accessModel) checkNames() {
 		return
 	}
 	asker := m.pick(m.isActive)
-	found := testutil.Must(adminBackend{asker.Node}.Admissions(context.Background(), x.names[0])).Members
+	found := testutil.Must(asker.parts.Admin.Admissions(context.Background(), x.names[0])).Members
 	for _, holder := range m.holders(x.names[0]) {
 		if !slices.ContainsFunc(found, func(listed access.Member) bool { return listed.ID == holder.id }) {
 			m.t.Errorf("%s does not find %s by its name %s", asker.name, holder.name, x.names[0])

@@ -158,7 +158,7 @@ func (m *accessModel) note(format string, args ...any) {
 // role.
 func (m *accessModel) enroll(tn *testNode) {
 	m.members = append(m.members, &modelMember{
-		testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), stolen: tn.self.Leaf(), running: true,
+		testNode: tn, id: tn.ID(), chain: tn.parts.Self.Member().Chain(), stolen: tn.parts.Self.Leaf(), running: true,
 		modelLists: modelLists{entries: map[*modelMember]string{}, again: map[*modelMember]bool{}, names: []string{tn.name}},
 	})
 	if x := m.members[len(m.members)-1]; len(m.members)%2 == 1 && x.chain.Mode() == pki.Server {
@@ -184,7 +184,7 @@ func (m *accessModel) pick(ok func(*modelMember) bool) *modelMember {
 // verify checks a chain against the first member's revocation records. It returns when the chain's access ends, and
 // whether it has access.
 func (m *accessModel) verify(c pki.Chain) (ends int64, ok bool) {
-	ends, err := m.members[0].self.Trust().Rulings.Judge(c)
+	ends, err := m.members[0].parts.Self.Trust().Rulings.Judge(c)
 	return ends, err == nil
 }
 
@@ -255,7 +255,7 @@ func (m *accessModel) admit() {
 		return
 	}
 	if text := token.Reveal(); req.Standing {
-		chain := testutil.Must(token.Admit(issuer.self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
+		chain := testutil.Must(token.Admit(issuer.parts.Self.Member().Genesis, testutil.Identity("newcomer").Key(), time.Now()))
 		m.tokens, m.newcomers = append(m.tokens, text), append(m.newcomers, chain)
 	} else if i := m.random.IntN(2*len(m.tokens) + 1); i < len(m.tokens) {
 		// Use an earlier standing token instead, if it still admits nodes.
@@ -311,7 +311,7 @@ func (m *accessModel) settleDown() {
 			// a relay, or if it is a server and it and the root do not see each other alive.
 			return s.Evicted != "" || s.Isolated || fmt.Sprint(s.Rulings) != fmt.Sprint(root.gossipSnapshot().Rulings) ||
 				!s.RolesSynchronized || x.grantsHash() != root.grantsHash() ||
-				len(x.cfg.Gossip.Advertise) > 0 && len(x.self.Contact().Relays) == 0 ||
+				len(x.cfg.Gossip.Advertise) > 0 && len(x.parts.Self.Contact().Relays) == 0 ||
 				x.chain.Mode() == pki.Server && (!seesAlive(root.testNode, x.testNode) || !seesAlive(x.testNode, root.testNode))
 		})
 		if len(unsettled) == 0 {
@@ -353,7 +353,7 @@ func (m *accessModel) change(target *modelMember) {
 	for _, x := range m.members {
 		chains = append(chains, x.chain)
 	}
-	recordsBefore := m.members[0].self.Trust().Rulings
+	recordsBefore := m.members[0].parts.Self.Trust().Rulings
 	withoutRole := m.choices(func(x *modelMember) bool { return !m.holds(x) })
 	rule := m.at(operator).rule
 	preview, err := rule(context.Background(), report.RuleRequest{RuleRequest: req, DryRun: true})
@@ -395,7 +395,7 @@ func (m *accessModel) change(target *modelMember) {
 // checkListing calls every running server with the credentials of each node that is listed as evicted, and checks that
 // the server refuses the call.
 func (m *accessModel) checkListing() {
-	audit := testutil.Must(adminBackend{m.pick(m.isActive).Node}.Audit(context.Background(), true))
+	audit := testutil.Must(m.pick(m.isActive).parts.Admin.Audit(context.Background(), true))
 	for _, x := range m.members {
 		if !slices.ContainsFunc(audit.Verdicts, func(v access.Verdict) bool {
 			listed := v.Status == access.Enforced || v.Status == access.Unverified
@@ -403,7 +403,7 @@ func (m *accessModel) checkListing() {
 		}) {
 			continue
 		}
-		caller := thief{m.members[0].self, x.stolen}
+		caller := thief{m.members[0].parts.Self, x.stolen}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: x.host.Dial})
 		for _, server := range m.choices(func(s *modelMember) bool { return m.isActive(s) && s.chain.Mode() == pki.Server }) {
 			err := caller.call(server.testNode, pool)

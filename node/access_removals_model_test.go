@@ -14,6 +14,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/proxy"
 	"github.com/g2g-net/g2g/pki"
@@ -176,7 +177,7 @@ func (m *removalModel) configure(kind string) func(*testNode) {
 			routing(m.backend)(tn)
 			tn.cfg.Routes[0].NoHealthCheck = true
 		}
-		tn.onStart = func(n *Node) {
+		tn.onStart = func(n *Node, _ *testaccess.Parts) {
 			for e := range n.EventsAfter(m.t.Context(), 0) {
 				if e.Kind == EventBroadcast && n.AuthorizeBroadcast(e, modelList) == nil {
 					m.ran.Store(handlerRun{tn.name, e.Broadcast}, true)
@@ -194,7 +195,7 @@ func (m *removalModel) admit(kind string, issuer *removalMember, req gossip.Nomi
 
 // enroll adds a node that has joined to the model, as a holder of the role.
 func (m *removalModel) enroll(tn *testNode) *removalMember {
-	x := &removalMember{testNode: tn, id: tn.ID(), chain: tn.self.Member().Chain(), granted: true}
+	x := &removalMember{testNode: tn, id: tn.ID(), chain: tn.parts.Self.Member().Chain(), granted: true}
 	m.members = append(m.members, x)
 	m.joined++
 	return x
@@ -247,8 +248,8 @@ func (m *removalModel) eventually(limit time.Duration, problem func() string) {
 // "" if they agree.
 func (m *removalModel) disagreement(observer *removalMember) string {
 	for _, x := range m.members {
-		_, err := observer.self.Trust().Rulings.Judge(x.chain)
-		if got := observer.self.RolesOf(x.chain); got.IsZero() == x.holds() || x.evicted != (err != nil) {
+		_, err := observer.parts.Self.Trust().Rulings.Judge(x.chain)
+		if got := observer.parts.Self.RolesOf(x.chain); got.IsZero() == x.holds() || x.evicted != (err != nil) {
 			return fmt.Sprintf("%s sees %s with the roles %q, evicted: %t", observer, x, got, err != nil)
 		}
 	}
@@ -376,7 +377,7 @@ func (m *removalModel) checkRefused(when string, observers ...*removalMember) {
 			if m.hasRun(observer, sent) {
 				m.t.Fatalf("%s, %s runs a broadcast of %s", when, observer, x)
 			}
-			if !observer.self.RolesOf(x.chain).IsZero() { // the calls may have failed for lack of a connection
+			if !observer.parts.Self.RolesOf(x.chain).IsZero() { // the calls may have failed for lack of a connection
 				m.t.Fatalf("%s, %s would serve %s", when, observer, x)
 			}
 		}

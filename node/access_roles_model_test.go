@@ -119,9 +119,9 @@ func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 		return
 	}
 	m.grants[grantKey{signer: root.chain.Subject(), token: token.ID()}] = modelGrant{holds: !roles.IsZero()}
-	testutil.NoError(m.t, x.enroller.UseToken(context.Background(), token.Reveal(), ""))
+	testutil.NoError(m.t, x.parts.Enroller.UseToken(context.Background(), token.Reveal(), ""))
 	m.note("%s switches to token %s with roles %q", x.name, token.ID(), roles)
-	x.chain, x.stolen = x.self.Member().Chain(), x.self.Leaf()
+	x.chain, x.stolen = x.parts.Self.Member().Chain(), x.parts.Self.Leaf()
 	x.backup = ""
 }
 
@@ -129,7 +129,7 @@ func (m *accessModel) replaceToken(x *modelMember, roles pki.Roles) {
 func (m *accessModel) checkRoles() {
 	for _, observer := range m.choices(m.isActive) {
 		for _, x := range m.members {
-			if got := observer.self.RolesOf(x.chain); got.IsZero() == m.holds(x) {
+			if got := observer.parts.Self.RolesOf(x.chain); got.IsZero() == m.holds(x) {
 				m.t.Errorf("%s sees %s with the roles %q; want the role held: %t", observer.name, x.name, got, m.holds(x))
 			}
 		}
@@ -138,7 +138,7 @@ func (m *accessModel) checkRoles() {
 
 // grantsHash returns a hash of the node's grants that does not depend on their order.
 func (tn *testNode) grantsHash() (hash uint64) {
-	testutil.NoError(tn.nw.t, tn.loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(context.Background(), func(_ time.Time, machine *gossip.Machine) {
 		for _, g := range machine.Roles().All() {
 			hash ^= g.Hash()
 		}

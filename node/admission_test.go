@@ -54,7 +54,7 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 			}
 			return chain.Bytes()
 		}
-		joinerKey := joiner.self.Identity.Key()
+		joinerKey := joiner.parts.Self.Identity.Key()
 		corrupt := admit(founderIdentity, founderChain, joinerKey, asServer)
 		corrupt[len(corrupt)-1] ^= 1
 		for _, c := range []struct {
@@ -63,7 +63,7 @@ func TestAcceptorAnswersWithAFalseAdmission(t *testing.T) {
 		}{
 			{"signed by the acceptor", "the admission was signed by " + mallory.ID().Short() + ", which did not issue the token", admit(mallory.identity, mallory.chain, joinerKey, asServer)},
 			{"the acceptor's own", "the admission chain belongs to another node (" + mallory.ID().Short() + ")", mallory.chain.Bytes()},
-			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.self.Member().Chain().Bytes()},
+			{"another member's", "the admission chain belongs to another node (" + n1.ID().Short() + ")", n1.parts.Self.Member().Chain().Bytes()},
 			{"in another mode", "the admission chain grants client mode, but server mode was requested",
 				admit(founderIdentity, founderChain, joinerKey, pki.Nomination{Mode: pki.Client})},
 			{"with a corrupt signature", "verify chain: link 2: invalid signature", corrupt},
@@ -105,7 +105,7 @@ func TestAcceptorWithholdsTheAdmission(t *testing.T) {
 				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), ObservedAddress: "not an address"}, nil
 			},
 			func() (*gossippb.RegisterAdmitted, error) {
-				contact := forged(wire.Envelope(n1.self.Contact().Sealed))
+				contact := forged(wire.Envelope(n1.parts.Self.Contact().Sealed))
 				return &gossippb.RegisterAdmitted{Chain: withheld.Load().GetChain(), Contacts: []*gossippb.Envelope{contact}}, nil
 			},
 		} {

@@ -25,7 +25,7 @@ import (
 
 // admissions returns the node's listing of the members that match peer, or of all members if peer is empty.
 func (tn *testNode) admissions(peer string) report.Admissions {
-	return testutil.Must(adminBackend{tn.Node}.Admissions(context.Background(), peer))
+	return testutil.Must(tn.parts.Admin.Admissions(context.Background(), peer))
 }
 
 // A laptop is switched off and forgotten, and its servers crash. It can still be listed by name,
@@ -105,7 +105,7 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 			log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 			defer log.Close()
-			root.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
+			root.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
 			root.start()
 
 			// The pod joined with a standing token, so it left no claim, and the root no longer knows it.
@@ -120,14 +120,14 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 			}
 
 			// The root reaches no peer, so revoking the token needs Force.
-			if _, err := (adminBackend{root.Node}).Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
+			if _, err := root.parts.Admin.Rule(ctx, revoke); !errors.Is(err, ErrUnreachable) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
-			if ruled := testutil.Must(adminBackend{root.Node}.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
+			if ruled := testutil.Must(root.parts.Admin.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
 				t.Errorf("forced revocation: got warnings %q, want 3", ruled.Warnings)
 			}
-			if testutil.Must(adminBackend{root.Node}.Audit(ctx, true)).Gap == "" {
+			if testutil.Must(root.parts.Admin.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")
 			}
 
@@ -155,7 +155,7 @@ func TestEvictedIssuerAdmitsNobody(t *testing.T) {
 		}
 		byFounderKey := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: nodes[0].ID(), Founder: true}}
 		for _, byFounderKey.Vouch = range []bool{false, true} {
-			if _, err := (adminBackend{nodes[1].Node}).Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
+			if _, err := nodes[1].parts.Admin.Rule(context.Background(), byFounderKey); !errors.Is(err, gossip.ErrNotAbove) {
 				t.Errorf("with the founder key, vouch %t: got %v, want ErrNotAbove", byFounderKey.Vouch, err)
 			}
 		}
@@ -175,7 +175,7 @@ func TestFounderKeyMustSignAllRecords(t *testing.T) {
 		nodes := []*testNode{root, target, child, stolen}
 		nw.waitForAlivePeers(time.Minute, nodes, 3)
 		target.evictAndWait(stolen, root)
-		rule := adminBackend{root.Node}.Rule
+		rule := root.parts.Admin.Rule
 		plan := testutil.Must(rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target.ID(), KeepOthers: true,
 			Founder: true}}))
 		var signed [][]byte
@@ -209,7 +209,7 @@ func TestRestoredNodeKeepsNoEvictedMember(t *testing.T) {
 		// After the backup, the root evicts the token with its pod. Only the informed node is running to learn of that.
 		backup := copyDataDir(t, root.dir)
 		root.start()
-		testutil.Must(adminBackend{root.Node}.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
+		testutil.Must(root.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: tokenID}}))
 		nw.advance(time.Minute)
 		root.stop()
 
@@ -234,7 +234,7 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 		root := nw.startFounder()
 		issuer := nw.joinServer(1, root)
 		pod := nw.joinServer(2, issuer)
-		identity := pod.self.Identity
+		identity := pod.parts.Self.Identity
 		nw.waitForAlivePeers(time.Minute, []*testNode{root, issuer, pod}, 2)
 		issuer.evictAndWait(pod, root, issuer)
 		pod.stop()
@@ -242,7 +242,7 @@ func TestRejoinedCallerIsNoticed(t *testing.T) {
 		// The evicted identity admits itself with a standing token of the root, and calls the root.
 		chain := testutil.Must(parsed(t, root.newStandingToken(time.Hour)).Admit(root.genesis(), identity.Key(), time.Now()))
 		leaf := testutil.Must(pki.MintLeaf(rand.Reader, identity, root.genesis().Network(), chain, 1<<40, time.Now(), time.Hour))
-		caller := thief{root.self, leaf}
+		caller := thief{root.parts.Self, leaf}
 		pool := transport.NewPool(transport.PoolConfig{Source: caller, Registry: transport.NewRegistry(), Dial: pod.host.Dial})
 		defer pool.Close()
 		testutil.NoError(t, caller.call(root, pool))

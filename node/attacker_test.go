@@ -65,7 +65,7 @@ func (nw *testNetwork) admittedAttacker(ip string, of *testNode, mode pki.Mode) 
 
 // root returns the identity and the admission chain of a running node.
 func (nw *testNetwork) root(of *testNode) (*pki.Identity, pki.Chain) {
-	return of.self.Identity, of.self.Member().Chain()
+	return of.parts.Self.Identity, of.parts.Self.Member().Chain()
 }
 
 // mint gives the attacker a new, honest certificate with the given epoch and lifetime.

@@ -31,7 +31,7 @@ func (l *logCapture) Write(b []byte) (int, error) {
 
 // attach makes a node write its log to l.
 func (l *logCapture) attach(tn *testNode) {
-	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
+	tn.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(l, nil)) }
 }
 
 // want checks that exactly count lines of the log match all the patterns, in the given order within the line.

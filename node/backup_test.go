@@ -37,7 +37,7 @@ func (s *slowArchive) Write(p []byte) (int, error) {
 func (tn *testNode) onlineBackup() []byte {
 	tn.nw.t.Helper()
 	archive := &slowArchive{nw: tn.nw}
-	testutil.NoError(tn.nw.t, adminBackend{tn.Node}.Backup(context.Background(), archive, admin.BackupOptions{}))
+	testutil.NoError(tn.nw.t, tn.parts.Admin.Backup(context.Background(), archive, admin.BackupOptions{}))
 	return archive.Bytes()
 }
 
@@ -173,7 +173,7 @@ func TestBackupHasPendingChanges(t *testing.T) {
 		members := []*testNode{n1, nw.joinServer(2, n1), nw.joinServer(3, founder)}
 		nw.waitForAlivePeers(time.Minute, []*testNode{founder}, len(members))
 		archive := founder.onlineBackup()
-		genesis := founder.self.Member().Genesis
+		genesis := founder.parts.Self.Member().Genesis
 		founder.kill()
 		founder.restore(archive)
 
@@ -203,7 +203,7 @@ func TestBackupOnAFullDisk(t *testing.T) {
 		defer undo()
 		full.Store(true)
 		for _, want := range []error{ErrNoRoom, nil} {
-			err := adminBackend{founder.Node}.Backup(context.Background(), io.Discard, admin.BackupOptions{})
+			err := founder.parts.Admin.Backup(context.Background(), io.Discard, admin.BackupOptions{})
 			if diskError := founder.status().GetDiskError(); !errors.Is(err, want) || diskError == "" {
 				t.Errorf("got the error %v and the status %q, want %v and a disk error", err, diskError, want)
 			}

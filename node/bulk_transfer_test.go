@@ -49,7 +49,7 @@ func (tn *testNode) loadLarge(n int) {
 // replication returns a snapshot in which only the replication fields are set.
 func (tn *testNode) replication() report.Picture {
 	p := report.Picture{Now: time.Now()}
-	tn.replicator.Describe(&p)
+	tn.parts.Replicator.Describe(&p)
 	return p
 }
 
@@ -192,7 +192,7 @@ func TestBulkRequestLimits(t *testing.T) {
 		founder := nw.startFounder()
 		founder.loadLarge(1200)
 		member := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
-		have, err := founder.Node.dir.Samples().Request(time.Now(), &store.Pull{Legacy: true}, 0)
+		have, err := founder.parts.Dir.Samples().Request(time.Now(), &store.Pull{Legacy: true}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -250,7 +250,7 @@ func TestItemsGetNoBulkRequests(t *testing.T) {
 		}})
 		founder.setRate(64 << 20)
 		nw.advance(time.Second)
-		_, done, err := founder.replicator.Give(context.Background(), pki.ID{1}, nil, transfers.MaxBulk)
+		_, done, err := founder.parts.Replicator.Give(context.Background(), pki.ID{1}, nil, transfers.MaxBulk)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -41,7 +41,7 @@ func (l *failureLines) Write(line []byte) (int, error) {
 
 // attach makes a node log to l at level debug.
 func (l *failureLines) attach(tn *testNode) {
-	tn.editOptions = func(o *Options) {
+	tn.editOptions = func(o *openOptions) {
 		o.Log = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 }
@@ -135,7 +135,7 @@ func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
 // recentErrors returns what the node's only balancer has recently seen of each provider, by name.
 func (tn *testNode) recentErrors() map[string]balance.Errors {
 	byName := map[string]balance.Errors{}
-	tn.Node.services.EachBalancer(func(_, _ string, r balance.Report) {
+	tn.parts.Services.EachBalancer(func(_, _ string, r balance.Report) {
 		for _, p := range r.Providers {
 			byName[tn.peer(p.ID).Name] = p.Errors
 		}
@@ -238,7 +238,7 @@ func TestPortWithOnlyUnknownCallsFailsItsCheck(t *testing.T) {
 			t.Error("the forward does not report that every call to its port fails")
 		}
 		p.own.expectChecks(backendName, health.CauseProtocol, "")
-		if got := p.own.Node.services.Forwards.CheckUsage(p.own.cfg.Forwards[0])[0].Reason; got != reason.OtherServices {
+		if got := p.own.parts.Services.Forwards.CheckUsage(p.own.cfg.Forwards[0])[0].Reason; got != reason.OtherServices {
 			t.Errorf("got the reason %q, want other_services", string(got))
 		}
 		p.own.expectChecks("", "")
@@ -260,7 +260,7 @@ func TestMissingTagsAreNamed(t *testing.T) {
 		defer conn.Close()
 		_, err := ask(context.Background(), conn, say, "hello")
 		expectErrorContains(t, err, "none has the tags name=n0")
-		_, forwards, _ := p.own.Node.services.Check(context.Background(), backendName)
+		_, forwards, _ := p.own.parts.Services.Check(context.Background(), backendName)
 		if got := (*forwards[0].Checks)[0].Message; !strings.Contains(got, "none has the tags name=n0") {
 			t.Errorf("got the message %q, want it to name the tags", got)
 		}
@@ -296,7 +296,7 @@ func TestStagingIsNotBlamedForProduction(t *testing.T) {
 		prod.stop()
 		p.settle()
 		expectHint("")
-		_, forwards, _ := p.own.Node.services.Check(context.Background(), backendName)
+		_, forwards, _ := p.own.parts.Services.Check(context.Background(), backendName)
 		if got := (*forwards[0].Checks)[0]; got.Name != "" || got.Reason == reason.MissingTags {
 			t.Errorf("got %v, want no provider", got)
 		}

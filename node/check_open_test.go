@@ -28,7 +28,7 @@ func TestCheckOfOpenConnection(t *testing.T) {
 			return err
 		}
 		check := func() health.Check {
-			_, forwards, err := d.laptop.Node.services.Check(d.t.Context(), backendName)
+			_, forwards, err := d.laptop.parts.Services.Check(d.t.Context(), backendName)
 			testutil.NoError(d.t, err)
 			return (*forwards[0].Checks)[0]
 		}

@@ -48,7 +48,7 @@ func (tn *testNode) status() *adminpb.Self {
 	}
 	ring := eventlog.NewRing()
 	defer ring.Close()
-	server := admin.NewServer(adminBackend{tn.Node}, ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(tn.parts.Admin, ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithContextDialer(tn.host.Dial), grpc.WithTransportCredentials(insecure.NewCredentials()))

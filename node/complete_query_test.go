@@ -262,7 +262,7 @@ func TestStartWaitsForTheNominator(t *testing.T) {
 			t.Error(err)
 		}
 		neverIssued := testutil.Must(pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour),
-			nodes[0].self.Member().Genesis.Network(), nodes[0].ID(), token.Addresses))
+			nodes[0].parts.Self.Member().Genesis.Network(), nodes[0].ID(), token.Addresses))
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := nw.newNode(3).startWith(ctx, Options{Token: neverIssued.Reveal()}); !errors.Is(err, ErrRefused) ||
@@ -319,7 +319,7 @@ func TestEvictionsWithoutAList(t *testing.T) {
 		founder.dial = func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
 		founder.start()
 		_, err := founder.Revoke(context.Background(), token.ID().String())
-		_, keepErr := adminBackend{founder.Node}.Rule(context.Background(),
+		_, keepErr := founder.parts.Admin.Rule(context.Background(),
 			report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parentID, KeepOthers: true}})
 		if !errors.Is(err, ErrUnreachable) || !errors.Is(keepErr, ErrUnreachable) {
 			t.Errorf("on an isolated node: revoke: %v; evict and keep others: %v; want ErrUnreachable from both", err, keepErr)

@@ -57,12 +57,12 @@ func TestCongestedPeerStaysAvailable(t *testing.T) {
 					time.Sleep(50 * time.Millisecond)
 				}
 				for tn, peer := range map[*testNode]*testNode{client: server, server: client} {
-					lost := slices.ContainsFunc(tn.events.Ring.Since(time.Hour, time.Now()), func(e eventlog.Event) bool {
+					lost := slices.ContainsFunc(tn.parts.Events.Ring.Since(time.Hour, time.Now()), func(e eventlog.Event) bool {
 						return e.Peer == peer.ID() && slices.Contains([]gossip.Kind{gossip.KindUnreached, gossip.KindLate, gossip.KindDead}, e.Kind)
 					})
 					if c.blip {
 						// Earlier events are acceptable, so only the current query order counts.
-						lost = !slices.ContainsFunc(tn.self.Order(), func(p gossip.Place) bool { return p.ID == peer.ID() })
+						lost = !slices.ContainsFunc(tn.parts.Self.Order(), func(p gossip.Place) bool { return p.ID == peer.ID() })
 					}
 					if lost != c.lost {
 						t.Errorf("%s has stopped using %s: got %t, want %t", tn.name, peer.name, lost, c.lost)

@@ -41,7 +41,7 @@ func TestForgedMemberRecordsAreRejected(t *testing.T) {
 		n1 := nw.joinServer(1, founder)
 		nw.settle()
 		mallory, foreigner := nw.admittedAttacker("10.0.9.1", founder, pki.Server), nw.foreignFounder(founder)
-		record := n1.self.Contact()
+		record := n1.parts.Self.Contact()
 		genuine := wire.Envelope(record.Sealed)
 		// The same payload, signed by mallory.
 		resigned, err := mallory.identity.Seal(pki.DomainContact, mallory.genesis.Network(), record.Sealed.Payload)
@@ -110,7 +110,7 @@ func TestReplayedMemberRecordsReviveNobody(t *testing.T) {
 		nodes := []*testNode{founder, n1, n2}
 		nw.waitForAlivePeers(10*time.Second, nodes, 2)
 		mallory := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
-		oldRecord := wire.Envelope(n2.self.Contact().Sealed)
+		oldRecord := wire.Envelope(n2.parts.Self.Contact().Sealed)
 		id := n2.ID()
 		n2.stop()
 		n2.start() // signs a new member record
@@ -127,7 +127,7 @@ func TestReplayedMemberRecordsReviveNobody(t *testing.T) {
 		}
 
 		// Replay the last record and heartbeat once n2 is dead.
-		lastRecord, heartbeat := wire.Envelope(n2.self.Contact().Sealed), mallory.lastHeartbeat(founder, n2)
+		lastRecord, heartbeat := wire.Envelope(n2.parts.Self.Contact().Sealed), mallory.lastHeartbeat(founder, n2)
 		n2.kill()
 		nw.waitFor(time.Minute, "n2 is dead", func() bool { return founder.peer(id) != nil && founder.peer(id).State == view.Dead })
 		if err := mallory.push(founder, heartbeat, lastRecord); err != nil {
@@ -159,7 +159,7 @@ func TestReplayedMemberRecordsReviveNobody(t *testing.T) {
 // push carries.
 func (a *attacker) lastHeartbeat(victim, peer *testNode) []byte {
 	a.nw.t.Helper()
-	record := peer.self.Contact()
+	record := peer.parts.Self.Contact()
 	request := wire.Encode(gossip.ExchangeRequest{Salt: 1,
 		Digest: []view.Version{{Hash: view.SaltedHash(1, peer.ID()), Contact: uint32(record.Sequence)}}})
 	resp, err := a.gossip(victim).Exchange(context.Background(), request.(*gossippb.ExchangeRequest))
@@ -189,7 +189,7 @@ func TestForgedHeartbeatsAreRejected(t *testing.T) {
 		id := n1.ID()
 		before := founder.peer(id).BeatSequence
 		sequence := binary.BigEndian.Uint16(heartbeat[4:])
-		contact := wire.Envelope(n1.self.Contact().Sealed)
+		contact := wire.Envelope(n1.parts.Self.Contact().Sealed)
 		// Raise the sequence number, but keep the old link of the hash chain.
 		for _, ahead := range []uint16{1, 100, view.LadderLength - sequence} {
 			binary.BigEndian.PutUint16(heartbeat[4:], sequence+ahead)

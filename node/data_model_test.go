@@ -153,7 +153,7 @@ func (o *dataOrigin) readFile() ([][]float32, bool, error) {
 // backUp replaces the origin's backup. One backup in four omits the samples.
 func (m *dataModel) backUp(o *dataOrigin) {
 	var archive bytes.Buffer
-	testutil.NoError(m.t, adminBackend{o.Node}.Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
+	testutil.NoError(m.t, o.parts.Admin.Backup(context.Background(), &archive, admin.BackupOptions{SkipSamples: m.random.IntN(4) == 0}))
 	o.backup = archive.Bytes()
 }
 
@@ -230,7 +230,7 @@ func (m *dataModel) problem() string {
 				return fmt.Sprintf("%s lacks the sample %v of %s", members[0].name, v, o.name)
 			}
 		}
-		if !maps.Equal(m.held(o), have) || o.Node.dir.Samples().Hash() != members[0].Node.dir.Samples().Hash() {
+		if !maps.Equal(m.held(o), have) || o.parts.Dir.Samples().Hash() != members[0].parts.Dir.Samples().Hash() {
 			return o.name + " differs from " + members[0].name
 		}
 	}

@@ -42,10 +42,10 @@ func (d *directNetwork) filterDirect(drops func(int64, time.Duration) bool, node
 	for _, tn := range nodes {
 		tn.stop()
 		edit := tn.editOptions
-		tn.editOptions = func(o *Options) {
+		tn.editOptions = func(o *openOptions) {
 			edit(o)
-			dial := o.dialFrom
-			o.dialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
+			dial := o.DialFrom
+			o.DialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
 				conn, err := dial(ctx, from, to)
 				return behind(conn, drops), err
 			}
@@ -134,7 +134,7 @@ func TestPlainCallAfterAPause(t *testing.T) {
 			}
 		}
 		nw.advance(70 * time.Second)
-		if open := caller.self.Member().Registry.CloseCalls(provider.ID()); open > 0 {
+		if open := caller.parts.Self.Member().Registry.CloseCalls(provider.ID()); open > 0 {
 			t.Errorf("%d unused connections are still open, want none", open)
 		}
 	})

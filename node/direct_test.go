@@ -51,8 +51,8 @@ func (d *directNetwork) plugIn(tn *testNode) {
 	d.hosts++
 	tn.changeAddress(fmt.Sprintf("198.51.100.%d", d.hosts))
 	edit := tn.editOptions
-	tn.editOptions = func(o *Options) {
-		o.dialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
+	tn.editOptions = func(o *openOptions) {
+		o.DialFrom = func(ctx context.Context, from net.Conn, to netip.AddrPort) (net.Conn, error) {
 			conn, err := d.open(ctx, tn, netip.MustParseAddrPort(from.LocalAddr().String()), to)
 			return faultyConn{vanishing{conn, d.lost.Load()}, tn}, err
 		}
@@ -104,7 +104,7 @@ func TestConnectionsLeaveTheRelay(t *testing.T) {
 		d.expectPath(d.laptop, "")
 		d.expectPath(d.relay, "this node is the peer's relay")
 		d.advance(time.Minute)
-		if s := d.relay.relays.Hub.Stats(); s.Connections != 0 {
+		if s := d.relay.parts.Relays.Hub.Stats(); s.Connections != 0 {
 			t.Errorf("the relay has %d connections, want 0", s.Connections)
 		}
 		if paths := d.db.adminSnapshot().Relaying.Paths; paths["direct"] < 2 || paths["failed"]+paths["unsupported"] > 0 {
@@ -148,7 +148,7 @@ func TestDirectConnectionOutlivesItsRelay(t *testing.T) {
 				for range 15 {
 					testutil.NoError(d.t, callEcho(service, 5*time.Second))
 					testutil.NoError(d.t, callEcho(client.dialPeer(d.db.name), 5*time.Second))
-					d.laptop.self.Member().Pool.Freshen(d.db.ID()) // as after a lost exchange
+					d.laptop.parts.Self.Member().Pool.Freshen(d.db.ID()) // as after a lost exchange
 				}
 				if len(streamEnded[0])+len(streamEnded[1]) > 0 {
 					t.Error("a stream has ended")
@@ -165,7 +165,7 @@ func TestDirectConnectionEnds(t *testing.T) {
 	testenv.Medium(t)
 	parallel(t)
 	restrict := func(tn *testNode) {
-		tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow("role:web")} }
+		tn.editOptions = func(o *openOptions) { o.Allow = map[string]AllowList{"test.Echo": Allow("role:web")} }
 	}
 	for name, end := range map[string]func(*directNetwork){
 		"caller evicted":      func(d *directNetwork) { d.relay.evictAndWait(d.laptop) },
@@ -203,7 +203,7 @@ func TestMovedEdgeReportsItsLostConnections(t *testing.T) {
 
 		// Silence the existing direct sockets, and close them on db as the loss of its address would.
 		d.lost.Swap(new(atomic.Bool)).Store(true)
-		d.db.self.Member().Registry.CloseFrom([]netip.Addr{netip.MustParseAddrPort(d.db.Info().Gossip).Addr()})
+		d.db.parts.Self.Member().Registry.CloseFrom([]netip.Addr{netip.MustParseAddrPort(d.db.Info().Gossip).Addr()})
 		d.waitFor(2*time.Second, "the server's stream ends", func() bool { return len(serverStreamEnded) > 0 })
 
 		// The client learns of the move from the new member record of db.
@@ -249,7 +249,7 @@ func TestNodesThatNeverDialDirectly(t *testing.T) {
 		for reason, change := range map[string]func(*testNode){
 			"had relay.direct turned off when the connection began": func(tn *testNode) { tn.cfg.Relay.Direct = false },
 			"uses an outbound proxy":                                func(tn *testNode) { tn.cfg.Outbound.Proxy = "http://" + proxyAddress },
-			// Without the dialFrom hook that plugIn installs, only the harness's dialer remains.
+			// Without the DialFrom override that plugIn installs, only the harness's dialer remains.
 			"uses a custom Options.Dial": func(tn *testNode) { tn.editOptions = nil },
 		} {
 			for who, tn := range map[string]*testNode{"this node ": d.laptop, "the peer ": d.db} {
@@ -303,7 +303,7 @@ func TestFailedAttemptIsRepeated(t *testing.T) {
 		d.blocked.Store(true)
 		d.expectPath(d.laptop, failed)
 		d.dials.Store(0)
-		d.laptop.self.Member().Pool.Redial(d.db.ID())
+		d.laptop.parts.Self.Member().Pool.Redial(d.db.ID())
 		d.expectPath(d.laptop, failed)
 		if d.dials.Load() > 0 {
 			t.Errorf("got %d direct dials just after a failure, want 0", d.dials.Load())

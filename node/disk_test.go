@@ -89,7 +89,7 @@ func (tn *testNode) runDuring(scenario func() error) error {
 	if err := tn.startAsync(); err != nil {
 		return err
 	}
-	defer func() { tn.Node = nil }()
+	defer tn.markStopped()
 	select {
 	case <-tn.Ready():
 	case err := <-tn.runErr:
@@ -129,7 +129,7 @@ func (tn *testNode) expectSavedBeforeSent(id pki.ID, peers ...*testNode) {
 					peer.name, sent.Sequence, sent.Incarnation, sent.Epoch, sent.MinEpoch, saved)
 			}
 		}
-		if leaf, ok := peer.self.Member().Registry.Leaf(id); ok && leaf.Epoch > saved.Epoch {
+		if leaf, ok := peer.parts.Self.Member().Registry.Leaf(id); ok && leaf.Epoch > saved.Epoch {
 			tn.nw.t.Errorf("%s saw a certificate of epoch %d, but the node saved only %+v", peer.name, leaf.Epoch, saved)
 		}
 	}
@@ -384,7 +384,7 @@ func (p *acknowledged) expectKept(fault *diskFault, tn *testNode) {
 			tn.nw.t.Errorf("%s: a revoked token is valid again", fault)
 		}
 	}
-	if c := tn.self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
+	if c := tn.parts.Self.Contact(); c.Epoch <= p.epoch || c.MinEpoch < p.minEpoch {
 		tn.nw.t.Errorf("%s: got epoch %d and minimum epoch %d, want more than %d and at least %d",
 			fault, c.Epoch, c.MinEpoch, p.epoch, p.minEpoch)
 	}

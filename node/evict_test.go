@@ -24,7 +24,7 @@ import (
 )
 
 // keyOf returns a thief that holds the node's key and current certificate.
-func keyOf(of *testNode) thief { return thief{of.self, of.self.Leaf()} }
+func keyOf(of *testNode) thief { return thief{of.parts.Self, of.parts.Self.Leaf()} }
 
 // expectRefusedBy calls each of others on a new connection with the node's credentials, and checks that the error
 // contains reason.
@@ -102,7 +102,7 @@ func TestEvictedMemberIsRefusedEverywhere(t *testing.T) {
 		evicted.expectRefusedBy(why, founder, sibling)
 		descendant.expectRefusedBy("its ancestor n1 was "+why, founder, sibling)
 		for _, tn := range []*testNode{founder, sibling, client} {
-			if _, err := tn.self.Ping(context.Background(), evicted.ID()); err == nil || !strings.Contains(err.Error(), why) {
+			if _, err := tn.parts.Self.Ping(context.Background(), evicted.ID()); err == nil || !strings.Contains(err.Error(), why) {
 				t.Errorf("ping from %s to the evicted node: got %v, want an error that names the eviction", tn.name, err)
 			}
 		}
@@ -172,7 +172,7 @@ func TestEvictingATokenEvictsItsUsers(t *testing.T) {
 		descendant := nw.joinServer(4, user1)
 		nw.waitForAlivePeers(time.Minute, []*testNode{f, user1, user2, bystander, descendant}, 4)
 		byPrefix := report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: token.ID().String()[:6]}}
-		if _, err := (adminBackend{f.Node}).Rule(context.Background(), byPrefix); err != nil {
+		if _, err := f.parts.Admin.Rule(context.Background(), byPrefix); err != nil {
 			t.Fatal(err)
 		}
 		for _, evicted := range []*testNode{user1, user2, descendant} {
@@ -198,7 +198,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 
 		// Plan the eviction on n1, sign it with the founder key, and submit it there.
 		req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: stolen.ID(), KeepOthers: true, Founder: true}}
-		planned, err := adminBackend{n1.Node}.Rule(context.Background(), req)
+		planned, err := n1.parts.Admin.Rule(context.Background(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -206,7 +206,7 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (adminBackend{n1.Node}).Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
+		if _, err := n1.parts.Admin.Rule(context.Background(), report.RuleRequest{Sealed: [][]byte{signed.AppendBinary(nil)}}); err != nil {
 			t.Fatal(err)
 		}
 		honest := []*testNode{n1, n2, n3}
@@ -284,7 +284,7 @@ func TestEvictedKeyAdmitsNobody(t *testing.T) {
 			}
 			token := n1.newToken(gossip.NominateRequest{})
 			nw.settle()
-			if _, err := (adminBackend{founder.Node}).Rule(context.Background(),
+			if _, err := founder.parts.Admin.Rule(context.Background(),
 				report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: n1.ID(), KeepOthers: keepOthers}}); err != nil {
 				t.Fatal(err)
 			}
@@ -377,7 +377,7 @@ func (tn *testNode) hasSavedRevocation(id pki.ID, genesis pki.Genesis) bool {
 
 // forceEvict evicts an ID that no member knows.
 func (tn *testNode) forceEvict(id pki.ID) error {
-	_, err := adminBackend{tn.Node}.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
+	_, err := tn.parts.Admin.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, Force: true}})
 	return err
 }
 

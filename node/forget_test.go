@@ -17,7 +17,7 @@ import (
 func (tn *testNode) forget(id pki.ID) report.Forgotten {
 	t := tn.nw.t
 	t.Helper()
-	f, err := adminBackend{tn.Node}.Forget(t.Context(), []pki.ID{id})
+	f, err := tn.parts.Admin.Forget(t.Context(), []pki.ID{id})
 	testutil.NoError(t, err)
 	return f
 }

@@ -30,7 +30,7 @@ func (tn *testNode) injectFullDisk(cause error) (full *atomic.Bool, undo func())
 
 // severities returns the severities of the node's events of one kind, each followed by a space.
 func (tn *testNode) severities(kind gossip.Kind) (all string) {
-	for _, e := range tn.events.Ring.Since(0, time.Now()) {
+	for _, e := range tn.parts.Events.Ring.Since(0, time.Now()) {
 		if e.Kind == kind {
 			all += string(e.Severity) + " "
 		}

@@ -41,10 +41,10 @@ func (o operatorAt) signRulings(list ...pki.Ruling) [][]byte {
 // rule plans and applies an eviction or a vouch, and returns the plan.
 func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
-	plan, err := adminBackend{o.Node}.Rule(ctx, req)
+	plan, err := o.parts.Admin.Rule(ctx, req)
 	if err == nil && req.Founder && !req.DryRun && len(plan.Rulings) > 0 {
 		req.Sealed, req.SignedGrants = o.signRulings(plan.Rulings...), o.signGrants(plan.Unsigned()...)
-		_, err = adminBackend{o.Node}.Rule(ctx, req)
+		_, err = o.parts.Admin.Rule(ctx, req)
 	}
 	return plan, err
 }
@@ -52,9 +52,9 @@ func (o operatorAt) rule(ctx context.Context, req report.RuleRequest) (report.Ru
 // changeRoles plans and applies a change of roles, and returns the plan.
 func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
 	req.Founder = o.founder != nil
-	plan, err := adminBackend{o.Node}.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
+	plan, err := o.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: req})
 	if err == nil && req.Founder {
-		_, err = adminBackend{o.Node}.ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
+		_, err = o.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{Signed: o.signGrants(plan.Unsigned()...)})
 	}
 	return plan, err
 }
@@ -62,17 +62,19 @@ func (o operatorAt) changeRoles(req access.RoleRequest) (report.Ruled, error) {
 // smallTable is a capacity for the tables of grants and revocation records that a test can fill.
 const smallTable = 16
 
-func withSmallTables(tn *testNode) { tn.editOptions = func(o *Options) { o.tableLimit = smallTable } }
+func withSmallTables(tn *testNode) {
+	tn.editOptions = func(o *openOptions) { o.TableLimit = smallTable }
+}
 
 // fillTables signs grants and revocation records about unknown subjects until each of the two tables holds total records.
 func (tn *testNode) fillTables(total int) {
-	testutil.NoError(tn.nw.t, tn.loop.Durably(context.Background(), tn.loop.Do, func(now time.Time, machine *gossip.Machine) (err error) {
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Durably(context.Background(), tn.parts.Loop.Do, func(now time.Time, machine *gossip.Machine) (err error) {
 		for i := len(machine.Roles().All()); i < total; i++ {
 			err = errors.Join(err, machine.SignGrants(now, pki.Grant{Token: pki.TokenID{2, byte(i)}, Version: 1}))
 		}
 		for i := len(machine.Facts(now, nil).Existing); i < total; i++ {
 			r := pki.Ruling{Node: pki.ID{2, byte(i)}, Version: 1}
-			err = errors.Join(err, machine.Rule(now, testutil.Must(r.Seal(tn.self.Identity, tn.genesis().Network()))))
+			err = errors.Join(err, machine.Rule(now, testutil.Must(r.Seal(tn.parts.Self.Identity, tn.genesis().Network()))))
 		}
 		return err
 	}))
@@ -114,7 +116,7 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 					t.Errorf("evict at a full table: got %v, want ErrFull", err)
 				}
 				planned := operatorAt{root.testNode, root.founderKey()}.signRulings(pki.Ruling{Node: app.ID(), Out: true, Version: 1})
-				if _, err := (adminBackend{root.Node}).Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
+				if _, err := root.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{Sealed: planned}); !errors.Is(err, records.ErrFull) {
 					t.Errorf("a record that was planned before the table filled up: got %v, want ErrFull", err)
 				}
 
@@ -124,7 +126,7 @@ func TestSignerThatFilledTheTablesCanBeRetired(t *testing.T) {
 				nw.advance(30 * time.Second)
 				laptop.expectRefusedBy("evicted by", root.testNode, app, deep)
 				for _, tn := range []*testNode{root.testNode, app, deep} {
-					if tn.self.RolesOf(app.self.Member().Chain()) != web || tn.self.RolesOf(deep.self.Member().Chain()) != web {
+					if tn.parts.Self.RolesOf(app.parts.Self.Member().Chain()) != web || tn.parts.Self.RolesOf(deep.parts.Self.Member().Chain()) != web {
 						t.Errorf("%s sees a member without its role", tn.name)
 					}
 				}
@@ -152,8 +154,8 @@ func TestTokensLeaveHeadroom(t *testing.T) {
 		var errs [4]error
 		_, _, errs[0] = tn.Nominate(nw.t.Context(), NominateRequest{Roles: grant.Roles})
 		_, _, errs[1] = tn.Nominate(nw.t.Context(), NominateRequest{Standing: true})
-		_, errs[2] = adminBackend{tn.Node}.Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
-		_, errs[3] = adminBackend{tn.Node}.ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
+		_, errs[2] = tn.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{Sealed: operator.signRulings(record)})
+		_, errs[3] = tn.parts.Admin.ChangeRoles(nw.t.Context(), report.RolesRequest{Signed: operator.signGrants(grant)})
 		for i, err := range errs {
 			if !errors.Is(err, records.ErrFull) {
 				t.Errorf("request %d: got %v, want ErrFull", i, err)
@@ -175,13 +177,13 @@ func TestOnlyAUsedTokenKeepsItsGrant(t *testing.T) {
 		root.roleToken("web", time.Hour)
 		app := testutil.Must(nw.joinWithToken(1, root.newToken(gossip.NominateRequest{Roles: web}).Reveal(), root))
 		root.crash()
-		chain := app.self.Member().Chain()
+		chain := app.parts.Self.Member().Chain()
 		app.stop()
 		nw.advance(31 * 24 * time.Hour)
 		root.start()
 		defer root.stop()
 		nw.advance(2 * time.Minute)
-		testutil.NoError(t, root.loop.Do(nw.t.Context(), func(_ time.Time, machine *gossip.Machine) {
+		testutil.NoError(t, root.parts.Loop.Do(nw.t.Context(), func(_ time.Time, machine *gossip.Machine) {
 			if set := machine.Roles(); len(set.All()) != 1 || set.Of(chain).Roles != web {
 				t.Errorf("%d grants remain, and the member holds %q; want 1 grant and web", len(set.All()), set.Of(chain).Roles)
 			}

@@ -28,6 +28,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/rulings"
 	"github.com/g2g-net/g2g/node/store"
@@ -48,7 +49,8 @@ type testNetwork struct {
 
 // testNode is one node of a testNetwork. It keeps its data directory and configuration across restarts.
 type testNode struct {
-	*Node // nil while the node is stopped
+	*Node                   // nil while the node is stopped
+	parts *testaccess.Parts // of Node; nil while it is stopped
 	nw    *testNetwork
 	name  string
 	dir   string // data directory
@@ -61,8 +63,8 @@ type testNode struct {
 	hosts       func() []netip.Addr                                          // addresses of the network interfaces
 	resolve     func(ctx context.Context, host string) ([]netip.Addr, error) // optional DNS resolver
 	services    func(grpc.ServiceRegistrar)                                  // optional; registers the application's services
-	onStart     func(*Node)                                                  // optional; runs in a goroutine after each start
-	editOptions func(*Options)                                               // optional
+	onStart     func(*Node, *testaccess.Parts)                               // optional; runs in a goroutine after each start
+	editOptions func(*openOptions)                                           // optional
 
 	offline     atomic.Bool // dials and writes fail
 	partitioned atomic.Bool // dials succeed, but each connection breaks at its next write
@@ -71,6 +73,12 @@ type testNode struct {
 	cancel context.CancelFunc // begins a shutdown without waiting for it
 	runErr chan error         // yields the result of Run once, and is then closed
 	closed *atomic.Bool       // whether the test has called Close
+}
+
+// openOptions are the public and the private options with which a node is opened.
+type openOptions struct {
+	Options
+	testaccess.Overrides
 }
 
 // runNetwork runs f on an empty network with the given one-way latency. Nodes that are still running when
@@ -149,7 +157,7 @@ func (nw *testNetwork) joinRoot(i int, founderKey *pki.Identity, at *testNode, c
 	nw.t.Helper()
 	tn := nw.startUnjoined(i, configure...)
 	chain := tn.rootChain(founderKey, at.genesis())
-	if _, _, err := tn.enroller.JoinRoot(context.Background(), at.Info().Register, chain.Bytes()); err != nil {
+	if _, _, err := tn.parts.Enroller.JoinRoot(context.Background(), at.Info().Register, chain.Bytes()); err != nil {
 		nw.t.Fatalf("join %s: %v", tn.name, err)
 	}
 	return tn
@@ -158,7 +166,7 @@ func (nw *testNetwork) joinRoot(i int, founderKey *pki.Identity, at *testNode, c
 // rootChain signs the node's admission as g2g join --founder-key does.
 func (tn *testNode) rootChain(founderKey *pki.Identity, genesis pki.Genesis) pki.Chain {
 	afterFounding := time.Unix(max(time.Now().Unix(), genesis.CreatedAt+1), 0)
-	return testutil.Must(pki.AdmitRoot(founderKey, genesis, tn.self.Identity.Key(), afterFounding))
+	return testutil.Must(pki.AdmitRoot(founderKey, genesis, tn.parts.Self.Identity.Key(), afterFounding))
 }
 
 // joinAs starts node i and joins it in the given mode with a token from nominator.
@@ -263,27 +271,49 @@ func (tn *testNode) startAsync() error {
 
 // open creates the node from its data directory, without running it.
 func (tn *testNode) open() error {
-	opt := Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, hosts: tn.hosts, NoAdmin: true, Services: tn.services}
+	opt := openOptions{
+		Options:   Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, NoAdmin: true, Services: tn.services},
+		Overrides: testaccess.Overrides{Hosts: tn.hosts},
+	}
 	if os.Getenv("TEST_LOG") != "" {
 		opt.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", tn.name)
 	}
 	if tn.editOptions != nil {
 		tn.editOptions(&opt)
 	}
-	n, err := OpenWith(tn.dir, tn.cfg, opt)
+
+	undo := tn.expose(opt.Overrides)
+	defer undo()
+	n, err := OpenWith(tn.dir, tn.cfg, opt.Options)
 	if err != nil {
 		return err
 	}
 	if tn.onStart != nil {
-		go tn.onStart(n)
+		go tn.onStart(n, tn.parts)
 	}
 	tn.Node = n
 	return nil
 }
 
+// expose applies the overrides to the nodes that are opened in tn.dir, and stores their parts in tn, until undo is called.
+func (tn *testNode) expose(overrides testaccess.Overrides) (undo func()) {
+	return testaccess.Register(tn.dir, testaccess.Access{
+		Overrides: overrides,
+		Opened:    func(parts *testaccess.Parts) { tn.parts = parts },
+	})
+}
+
+// markStopped drops the references to a node that has stopped, so that its memory can be freed.
+func (tn *testNode) markStopped() {
+	tn.Node = nil
+	tn.parts = nil
+}
+
 // startWith calls [Start] with opt and the node's data directory, configuration and network.
 func (tn *testNode) startWith(ctx context.Context, opt Options) (err error) {
 	opt.Listen, opt.Dial, opt.NoAdmin = tn.listen, tn.dial, true
+	undo := tn.expose(testaccess.Overrides{Hosts: tn.hosts})
+	defer undo()
 	if tn.Node, err = Start(ctx, tn.dir, tn.cfg, opt); err != nil {
 		return err
 	}
@@ -366,7 +396,7 @@ func (tn *testNode) stop() {
 	}
 	tn.cancel()
 	tn.expectCleanExit(tn.runErr)
-	tn.Node = nil
+	tn.markStopped()
 }
 
 // stopAll stops the nodes in order.
@@ -384,7 +414,7 @@ func (tn *testNode) kill() {
 	}
 	// With no connection left and no way to dial, the node cannot announce that it leaves.
 	tn.offline.Store(true)
-	if m := tn.self.Member(); m != nil {
+	if m := tn.parts.Self.Member(); m != nil {
 		m.Registry.CloseAll()
 	}
 	tn.stop()
@@ -585,7 +615,7 @@ func (tn *testNode) hasRevocation(id pki.ID) bool {
 
 // eventDetails returns the details of the node's events of one kind from the last 24 hours.
 func (tn *testNode) eventDetails(kind gossip.Kind) (details []string) {
-	for _, e := range tn.events.Ring.Since(24*time.Hour, time.Now()) {
+	for _, e := range tn.parts.Events.Ring.Since(24*time.Hour, time.Now()) {
 		if e.Kind == kind {
 			details = append(details, e.Detail)
 		}
@@ -604,12 +634,12 @@ func (tn *testNode) sampleCount() int {
 }
 
 // genesis returns the genesis record of the node's network.
-func (tn *testNode) genesis() pki.Genesis { return tn.self.Member().Genesis }
+func (tn *testNode) genesis() pki.Genesis { return tn.parts.Self.Member().Genesis }
 
 // founderKey reads the founder's key from the data directory.
 func (tn *testNode) founderKey() *pki.Identity {
 	tn.nw.t.Helper()
-	key, err := tn.Node.dir.Founder()
+	key, err := tn.parts.Dir.Founder()
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
@@ -619,7 +649,7 @@ func (tn *testNode) founderKey() *pki.Identity {
 // savedClaims returns the token claims recorded in the data directory.
 func (tn *testNode) savedClaims() []tokens.ClaimRecord {
 	tn.nw.t.Helper()
-	saved, err := tn.Node.dir.Load()
+	saved, err := tn.parts.Dir.Load()
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
@@ -629,7 +659,7 @@ func (tn *testNode) savedClaims() []tokens.ClaimRecord {
 // isMemberOnDisk reports whether the data directory of the running node belongs to a network.
 func (tn *testNode) isMemberOnDisk() bool {
 	tn.nw.t.Helper()
-	_, _, member, err := tn.Node.dir.Membership()
+	_, _, member, err := tn.parts.Dir.Membership()
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}

@@ -204,7 +204,7 @@ func TestHoldKeepsTheLastReply(t *testing.T) {
 				}
 
 				n.advance(time.Second)
-				if running := n.provider.Node.services.Calls.Running(inflight.Server); running != 0 {
+				if running := n.provider.parts.Services.Calls.Running(inflight.Server); running != 0 {
 					n.t.Errorf("the provider still counts %d calls", running)
 				}
 			})
@@ -231,14 +231,15 @@ func TestWhatEndsAHeldSession(t *testing.T) {
 		"a drain": func(n *heldNetwork) { n.editRoute(func(p *config.Passage) { p.Drain = true }) },
 		"a stop": func(n *heldNetwork) {
 			began := time.Now()
-			stopped := n.provider.Node
+			stopped := n.provider.parts.Admin
 			n.provider.stop()
-			if took := time.Since(began); took > 5*time.Second || stopped.losses.Absent != 1 {
-				n.t.Errorf("the stop took %s and reported %+v, want one absent session", took, stopped.losses)
+			losses := testutil.Must(stopped.AwaitLosses(n.t.Context()))
+			if took := time.Since(began); took > 5*time.Second || losses.Absent != 1 {
+				n.t.Errorf("the stop took %s and reported %+v, want one absent session", took, losses)
 			}
 		},
 		"forget": func(n *heldNetwork) {
-			testutil.Must(adminBackend{n.founder.Node}.Forget(n.t.Context(), []pki.ID{n.caller.ID()}))
+			testutil.Must(n.founder.parts.Admin.Forget(n.t.Context(), []pki.ID{n.caller.ID()}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -261,7 +262,7 @@ func TestHoldEndsWhenTheCallerReturnsWithoutTheSession(t *testing.T) {
 	testenv.Long(t)
 	runHeld(t, func(n *heldNetwork) {
 		ctx, quit := context.WithCancel(n.t.Context())
-		tunnel, _, err := n.caller.Node.services.Tunnel(ctx, proxy.Target{Service: "echo"})
+		tunnel, _, err := n.caller.parts.Services.Tunnel(ctx, proxy.Target{Service: "echo"})
 		testutil.NoError(n.t, err)
 		defer tunnel.Close()
 		n.cut(2*time.Minute, n.caller)
@@ -280,11 +281,11 @@ func TestProviderHoldsFewConnectionsOfAMember(t *testing.T) {
 		const connections = patience.MaxHeld + 3
 		for i := range connections {
 			n.open(fmt.Sprint("session ", i), n.tunnels(n.caller)["forward"], time.Second)
-			n.caller.self.Member().Pool.Redial(n.provider.ID()) // the next one gets its own connection
+			n.caller.parts.Self.Member().Pool.Redial(n.provider.ID()) // the next one gets its own connection
 			n.advance(100 * time.Millisecond)
 		}
 		n.cut(2*time.Minute, n.caller)
-		dials := n.caller.self.Member().Registry.Traffic().Dialled
+		dials := n.caller.parts.Self.Member().Registry.Traffic().Dialled
 		n.advance(time.Minute)
 		n.expectServed("before the usual limit", connections)
 		n.advance(30 * time.Second)
@@ -294,7 +295,7 @@ func TestProviderHoldsFewConnectionsOfAMember(t *testing.T) {
 		if open := slices.DeleteFunc(slices.Clone(n.sessions), func(s *session) bool { return s.ended.Load() != nil }); len(open) != patience.MaxHeld {
 			n.t.Errorf("%d sessions have survived, want %d", len(open), patience.MaxHeld)
 		}
-		if dials = n.caller.self.Member().Registry.Traffic().Dialled - dials; dials > 2*connections {
+		if dials = n.caller.parts.Self.Member().Registry.Traffic().Dialled - dials; dials > 2*connections {
 			n.t.Errorf("the caller made %d handshakes for %d connections", dials, connections)
 		}
 	})
@@ -363,7 +364,7 @@ func (n *heldNetwork) checkReturn(providerReturns, asleep, evict bool) {
 	_, _ = conn.Write([]byte("sent at the return"))
 	n.advance(time.Millisecond)
 	wake()
-	n.caller.self.Member().Registry.RetryWaiting(pki.ID{})
+	n.caller.parts.Self.Member().Registry.RetryWaiting(pki.ID{})
 	n.advance(3 * time.Second)
 	n.links.reconnect(away, victim)
 	n.advance(30 * time.Second)

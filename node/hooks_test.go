@@ -23,7 +23,7 @@ import (
 // logged makes the node log to a buffer, which may be read once the node has stopped.
 func (tn *testNode) logged() *bytes.Buffer {
 	b := new(bytes.Buffer)
-	tn.editOptions = func(o *Options) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
+	tn.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(b, nil)) }
 	return b
 }
 
@@ -83,7 +83,7 @@ func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 		n1 := nw.joinServer(1, founder, func(tn *testNode) {
 			log = tn.logged()
 			setLogger := tn.editOptions
-			tn.editOptions = func(o *Options) {
+			tn.editOptions = func(o *openOptions) {
 				setLogger(o)
 				dial := o.Dial
 				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -175,12 +175,12 @@ func TestOptionsThatPanic(t *testing.T) {
 		}
 
 		// A log handler or a resolver that panics does not keep the node from running.
-		founder.editOptions = func(o *Options) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
+		founder.editOptions = func(o *openOptions) { o.Log = slog.New(panickyLog{slog.NewTextHandler(io.Discard, nil)}).With("a", 1) }
 		founder.resolve = func(context.Context, string) ([]netip.Addr, error) { panic("no names") }
 		founder.start()
 		n1 := nw.joinServer(1, founder)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
-		if _, err := founder.dialer.Dial(context.Background(), "mesh.example:7401"); err == nil ||
+		if _, err := founder.parts.Dialer.Dial(context.Background(), "mesh.example:7401"); err == nil ||
 			!strings.Contains(err.Error(), "Options.Resolve panicked") {
 			t.Errorf("dial with a panicking resolver: got %v, want an error that names Options.Resolve", err)
 		}
@@ -193,7 +193,7 @@ func TestInterceptorsKnowTheCaller(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		var seen []string
 		founder := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *Options) {
+			tn.editOptions = func(o *openOptions) {
 				o.UnaryInterceptors = []grpc.UnaryServerInterceptor{func(ctx context.Context, in any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 					caller, _ := CallerFrom(ctx)
 					seen = append(seen, info.FullMethod+" by "+caller.ID.String())

@@ -187,7 +187,7 @@ func TestJoinWithPortsOnDifferentHosts(t *testing.T) {
 		})
 		nodes := []*testNode{founder, nw.joinServer(1, founder)}
 		nw.waitForAlivePeers(10*time.Second, nodes, 1)
-		if port := founder.relays.RegisterPort; port != 0 {
+		if port := founder.parts.Relays.RegisterPort; port != 0 {
 			t.Errorf("relayed members would name port %d at the gossip host", port)
 		}
 		stopAll(nodes)

@@ -107,7 +107,7 @@ func TestRelayThatTerminatesTLS(t *testing.T) {
 			if !recorded.sent(hello) {
 				t.Error("the relay did not even see the hello")
 			}
-			tokenKey, joinerKey := token.Key(), joiner.self.Identity.Key()
+			tokenKey, joinerKey := token.Key(), joiner.parts.Self.Identity.Key()
 			for what, secret := range map[string][]byte{"token's key": tokenKey[:], "joiner's key": joinerKey[:],
 				"joiner's name": []byte(joiner.name)} {
 				if recorded.sent(secret) {

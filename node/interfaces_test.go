@@ -68,7 +68,7 @@ func TestNewHostAddressIsAdvertised(t *testing.T) {
 		nw.advance(10 * time.Second)
 		setAddresses("10.0.0.2")
 		nw.waitFor(5*time.Second, "the peer sees only the first address", advertises("10.0.0.2"))
-		if hosts := n.dialer.TokenAddresses(); len(hosts) != 1 || hosts[0][:9] != "10.0.0.2:" {
+		if hosts := n.parts.Dialer.TokenAddresses(); len(hosts) != 1 || hosts[0][:9] != "10.0.0.2:" {
 			t.Errorf("token addresses: got %v, want only 10.0.0.2", hosts)
 		}
 		if events := n.eventDetails("address"); len(events) != 2 { // one for the added address and one for its removal

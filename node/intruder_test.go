@@ -57,7 +57,7 @@ func TestGossipPortRefusesNonMembers(t *testing.T) {
 		nw.settle()
 		foreigner := nw.foreignFounder(founder)
 		foreigner.genesis = founder.genesis() // so that the attacker's side of the handshake accepts the victim
-		memberChain := n1.self.Member().Chain()
+		memberChain := n1.parts.Self.Member().Chain()
 		check := expectUnchanged(founder, n1)
 		for _, c := range []struct {
 			what   string
@@ -135,7 +135,7 @@ func TestRevokedEpochIsRefused(t *testing.T) {
 		n1 := nw.joinServer(1, founder)
 		nw.settle()
 		thief := nw.unauthenticatedAttacker("10.0.9.1", founder)
-		thief.leaf.Store(n1.self.Leaf()) // certificate and key, as if read from the node's memory
+		thief.leaf.Store(n1.parts.Self.Leaf()) // certificate and key, as if read from the node's memory
 		if _, err := thief.gossip(founder).Exchange(context.Background(), &gossippb.ExchangeRequest{}); err != nil {
 			t.Fatalf("before the revocation: %v", err)
 		}
@@ -206,11 +206,11 @@ func TestForgedCertificatesAreRejected(t *testing.T) {
 		nw.settle()
 		joiner := nw.startUnjoined(2)
 		thief := nw.unauthenticatedAttacker("10.0.9.1", f)
-		expired, err := pki.MintLeaf(rand.Reader, n1.self.Identity, f.genesis().Network(), n1.self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
+		expired, err := pki.MintLeaf(rand.Reader, n1.parts.Self.Identity, f.genesis().Network(), n1.parts.Self.Member().Chain(), 1, time.Now().Add(-48*time.Hour), 24*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
-		now, live := time.Now(), n1.self.Leaf()
+		now, live := time.Now(), n1.parts.Self.Leaf()
 		flipSignature := func(b []byte) { b[len(b)-1] ^= 1 }
 		raiseEpoch := func(b []byte) { b[1+32+32+7]++ } // the last byte of the epoch in the identity extension
 		check := expectUnchanged(f, n1, joiner)

@@ -36,7 +36,7 @@ func TestIsolatedNodeSaysWhy(t *testing.T) {
 
 		// For five minutes, the node's link is down. For five more, only its peer is.
 		linkDown.Store(true)
-		n.self.Member().Registry.CloseAll()
+		n.parts.Self.Member().Registry.CloseAll()
 		founder.kill()
 		nw.advance(5 * time.Minute)
 		finding := admin.Findings(n.adminSnapshot())[0]
@@ -93,7 +93,7 @@ func TestMTUBlackHoleIsNamed(t *testing.T) {
 		narrow.Store(true)
 		n.start()
 
-		_, _, err := n.dialer.DialRegistration(nw.t.Context(),
+		_, _, err := n.parts.Dialer.DialRegistration(nw.t.Context(),
 			founder.newToken(gossip.NominateRequest{Mode: pki.Server}).Addresses[0], pki.Pin{})
 		if !errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrCrowded) {
 			t.Errorf("DialRegistration: got %v, want ErrUnreachable and not ErrCrowded", err)

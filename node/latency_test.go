@@ -172,7 +172,7 @@ func TestGroupsAreTheRegions(t *testing.T) {
 
 // regroupings returns the number of the node's regrouping events, less those already seen.
 func (tn *testNode) regroupings(seen uint64) (n uint64) {
-	for _, e := range tn.events.Ring.Since(0, time.Now()) {
+	for _, e := range tn.parts.Events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindRegrouped {
 			n++
 		}

@@ -11,10 +11,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// stoppableMethods calls each method that can return ErrStopped.
+// stoppableMethods calls each method that can return ErrStopped, except Reload, which needs the node's settings.
 var stoppableMethods = map[string]func(context.Context, *Node) error{
 	"AddService":    func(ctx context.Context, n *Node) error { return n.AddService(ctx, "mesh.example:7401") },
 	"RemoveService": func(ctx context.Context, n *Node) error { return n.RemoveService(ctx, "mesh.example:7401") },
@@ -47,7 +48,6 @@ var stoppableMethods = map[string]func(context.Context, *Node) error{
 	"HandleQuery": func(_ context.Context, n *Node) error {
 		return n.HandleQuery("late", func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	},
-	"Reload":        func(ctx context.Context, n *Node) error { return n.Reload(ctx, *n.cfg.Load()) },
 	"Rotate":        func(ctx context.Context, n *Node) error { _, err := n.Rotate(ctx, false); return err },
 	"ShowSignature": func(ctx context.Context, n *Node) error { _, err := n.ShowSignature(ctx, ID{}); return err },
 	"Run":           func(ctx context.Context, n *Node) error { return n.Run(ctx) },
@@ -82,6 +82,9 @@ func TestCloseStopsTheNode(t *testing.T) {
 				t.Errorf("%s on a stopped node: got %v, want ErrStopped", name, err)
 			}
 		}
+		if err := founder.Reload(ctx, founder.cfg); !errors.Is(err, ErrStopped) {
+			t.Errorf("Reload on a stopped node: got %v, want ErrStopped", err)
+		}
 		if err := founder.Leave(ctx); err != nil {
 			t.Errorf("Leave of a stopped node: %v", err)
 		}
@@ -97,13 +100,15 @@ func TestCloseOrLeaveBeforeRun(t *testing.T) {
 		"Leave": func(n *Node) error { return n.Leave(context.Background()) },
 	} {
 		dir := t.TempDir()
+		var parts *testaccess.Parts
+		t.Cleanup(testaccess.Register(dir, testaccess.Access{Opened: func(p *testaccess.Parts) { parts = p }}))
 		n, err := Open(dir, DefaultConfig(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		cfg := DefaultConfig()
 		cfg.Stop.Timeout = time.Second
-		if err := n.Reload(t.Context(), cfg); err != nil || n.cfg.Load().Stop.Timeout != time.Second {
+		if err := n.Reload(t.Context(), cfg); err != nil || parts.Settings().Stop.Timeout != time.Second {
 			t.Errorf("Reload before Run: %v", err)
 		}
 		if err := end(n); err != nil {
@@ -182,7 +187,7 @@ func TestLongLivedStreamsEndOnStopping(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		var founder *testNode
 		founder = nw.startFounder(func(tn *testNode) {
-			tn.editOptions = func(o *Options) {
+			tn.editOptions = func(o *openOptions) {
 				o.Services = func(r grpc.ServiceRegistrar) {
 					r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Watch", Streams: []grpc.StreamDesc{{
 						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-founder.Stopping(); return nil },

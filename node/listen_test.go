@@ -425,7 +425,7 @@ func TestCloseReportsUnconfirmedData(t *testing.T) {
 				testutil.Must(accepted.Write(make([]byte, size)))
 				testutil.NoError(t, accepted.Close())
 				expectContains(t, "Close", fmt.Sprint(server.Close()), "before all data was delivered")
-				server.Node = nil // marks it as stopped
+				server.markStopped()
 				n.expectReset("after the stop", dialed)
 			})
 		})
@@ -553,7 +553,6 @@ func TestDialFollowsAMember(t *testing.T) {
 		var l net.Listener
 		moved.dir = nodes[1].dir
 		testutil.NoError(nw.t, moved.startWith(nw.t.Context(), Options{
-			hosts: moved.hosts,
 			Setup: func(n *Node) (err error) {
 				l, err = n.Listen("a", Allow("*"))
 				return err

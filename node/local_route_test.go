@@ -183,7 +183,7 @@ func TestOwnRouteNeedsTheSetting(t *testing.T) {
 		nw.expectCall(program, codes.Unavailable)
 		own.changeRules(func(p *config.Passage) { p.Protocol = "" })
 		expectErrorContains(t, own.callOnce(), "--local")
-		_, forwards, _ := own.Node.services.Check(context.Background(), backendName)
+		_, forwards, _ := own.parts.Services.Check(context.Background(), backendName)
 		if c := (*forwards[0].Checks)[0]; c.Cause != health.CauseNoProvider || c.Provider != own.ID().String() || len(b.all()) != 0 {
 			t.Errorf("got the check %+v and %d calls, want no call and a check that names the node", c, len(b.all()))
 		}
@@ -210,7 +210,7 @@ func TestLocalRouteRefusesALoop(t *testing.T) {
 		if dials.Load() > 3 || calls > 20 {
 			nw.t.Errorf("three calls have led to %d connections and %d calls", dials.Load(), calls)
 		}
-		_, forwards, _ := own.Node.services.Check(context.Background(), backendName)
+		_, forwards, _ := own.parts.Services.Check(context.Background(), backendName)
 		expectContains(nw.t, "the check", (*forwards[0].Checks)[0].Message, "would loop")
 	})
 }

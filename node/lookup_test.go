@@ -37,17 +37,17 @@ func TestLookupIgnoresOutdatedRecords(t *testing.T) {
 		defer cancel()
 		nodes := nw.startServers(2)
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "primary"}))
-		outdated := nodes[1].self.Contact()
+		outdated := nodes[1].parts.Self.Contact()
 		testutil.NoError(t, nodes[1].SetTags(ctx, map[string]string{"role": "replica"}))
 		nw.advance(5 * time.Second)
 
 		// Build a finder on n0 whose every search is answered with the outdated record, and search for the outdated tag.
-		n := nodes[0].Node
-		directory := lookup.NewDirectory(n.queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
+		n := nodes[0]
+		directory := lookup.NewDirectory(n.parts.Queries.Cache, func(pki.Envelope) (*view.Contact, error) { return outdated, nil }, nil)
 		engine := fanout.New(fanout.Config{
-			ID: n.ID(), Carrier: staleCarrier{n.queries, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
+			ID: n.ID(), Carrier: staleCarrier{n.parts.Queries, outdated}, Random: rand.New(rand.NewPCG(1, 2)), IDs: crand.Reader, Directory: directory,
 		})
-		found, err := lookup.NewFinder(directory, engine, n.self.DoWithOrder).Find(ctx, wire.Lookup{Tags: outdated.Tags})
+		found, err := lookup.NewFinder(directory, engine, n.parts.Self.DoWithOrder).Find(ctx, wire.Lookup{Tags: outdated.Tags})
 		if len(outdated.Tags) != 1 || !errors.Is(err, lookup.ErrNotFound) {
 			t.Errorf("Find returned %d members with the tags %v and error %v, want ErrNotFound", len(found), outdated.Tags, err)
 		}

@@ -29,7 +29,7 @@ func TestNodeStopsIfSamplesCannotBeReopened(t *testing.T) {
 			return nil
 		})()
 		// Invalid flags make the kernel refuse the next memory map.
-		db := reflect.ValueOf(a.Node.dir.Samples()).Elem().FieldByName("inner").Elem().FieldByName("db")
+		db := reflect.ValueOf(a.parts.Dir.Samples()).Elem().FieldByName("inner").Elem().FieldByName("db")
 		(*bbolt.DB)(db.UnsafePointer()).MmapFlags = -1
 		samples := make([][]float32, 20_000)
 		for i := range samples {

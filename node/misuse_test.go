@@ -69,7 +69,7 @@ func TestReadyMustComeFromTheAdmittedNode(t *testing.T) {
 		if err := r.sendClaim(r.claim(mallory, token, mallory.contact())); err != nil {
 			t.Fatalf("an honest claim: %v", err)
 		}
-		otherRecord := n1.self.Contact()
+		otherRecord := n1.parts.Self.Contact()
 		_, err := r.ask(&gossippb.RegisterRequest{Step: &gossippb.RegisterRequest_Ready{
 			Ready: &gossippb.RegisterReady{Contact: wire.Envelope(otherRecord.Sealed)},
 		}})

@@ -41,7 +41,7 @@ func behindNAT64(tn *testNode) {
 	tn.cfg.Gossip.Listen = "[" + ip + "]:0"
 	tn.cfg.Register.Listen = tn.cfg.Gossip.Listen
 	tn.hosts = func() []netip.Addr { return []netip.Addr{netip.MustParseAddr(ip)} }
-	tn.editOptions = func(o *Options) { o.hasRoute = netip.Addr.Is6 }
+	tn.editOptions = func(o *openOptions) { o.HasRoute = netip.Addr.Is6 }
 	tn.resolve = func(context.Context, string) ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("2001:db8:64::192.0.0.170")}, nil
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/nat64"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/transport"
 )
 
@@ -126,13 +127,14 @@ type Options struct {
 	// Resolve looks up the host names that the node dials. If it is nil and Dial is set, host names
 	// are passed to Dial unresolved. If both are nil, the system resolver is used.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
-	hosts   func() []netip.Addr // lets tests replace the host's addresses
+	hosts   func() []netip.Addr
 
 	// Random is the source of randomness for keys and secrets. The default is crypto/rand.
 	Random io.Reader
 
-	noResume   bool // lets tests stand in for a released node, whose connections end with their sockets
-	tableLimit int  // lets tests fill the tables of revocation records and grants
+	// Only tests set these; see withOverrides.
+	noResume   bool
+	tableLimit int
 
 	// This and the remaining fields serve the g2g command.
 	//
@@ -152,6 +154,16 @@ type Options struct {
 	// Stalled simulates a hung node in "g2g demo". While it returns true, the node skips its automatic
 	// heartbeats but still responds to peers.
 	Stalled func() bool
+}
+
+// withOverrides returns a copy of o with the private options that a test has set.
+func (o Options) withOverrides(test testaccess.Overrides) Options {
+	o.hosts = test.Hosts
+	o.dialFrom = test.DialFrom
+	o.hasRoute = test.HasRoute
+	o.noResume = test.NoResume
+	o.tableLimit = test.TableLimit
+	return o
 }
 
 // withDefaults returns a copy of o with defaults for the network, the source of randomness and the version.

@@ -106,7 +106,7 @@ func (n *outageNetwork) addCaller(changes ...func(*testNode)) *testNode {
 }
 
 // patient sets Options.Patient, so that the node's sessions outlast a peer's outage.
-func patient(tn *testNode) { tn.editOptions = func(o *Options) { o.Patient = true } }
+func patient(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Patient = true } }
 
 // impatient turns patience off, both in the options and for forwards.
 func impatient(tn *testNode) {
@@ -118,7 +118,7 @@ func impatient(tn *testNode) {
 func (n *outageNetwork) converge() {
 	n.t.Helper()
 	n.waitFor(time.Minute, "every node has all others in its order", func() bool {
-		return !slices.ContainsFunc(n.nodes, func(tn *testNode) bool { return len(tn.self.Order()) < len(n.nodes)-1 })
+		return !slices.ContainsFunc(n.nodes, func(tn *testNode) bool { return len(tn.parts.Self.Order()) < len(n.nodes)-1 })
 	})
 	n.advance(8 * time.Second)
 }

@@ -159,7 +159,7 @@ func compareWithTCP(nw *testNetwork, seed uint64) *comparison {
 	}
 	stop()
 	running.Wait()
-	for _, event := range n.caller.events.Ring.Since(never, time.Now()) {
+	for _, event := range n.caller.parts.Events.Ring.Since(never, time.Now()) {
 		if event.Kind == gossip.KindDead && event.Peer == n.provider.ID() {
 			c.verdicts.Add(1)
 		}

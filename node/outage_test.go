@@ -168,10 +168,10 @@ func TestLossOfAnUnusedAddressReplacesNoConnection(t *testing.T) {
 	}
 	runOutage(t, func(n *outageNetwork) {
 		sessions := n.openAll()
-		before := n.caller.self.Member().Registry.Traffic().Dialled
+		before := n.caller.parts.Self.Member().Registry.Traffic().Dialled
 		lost.Store(true)
 		n.advance(10 * time.Second)
-		if dials := n.caller.self.Member().Registry.Traffic().Dialled - before; dials > 0 {
+		if dials := n.caller.parts.Self.Member().Registry.Traffic().Dialled - before; dials > 0 {
 			n.t.Errorf("the caller opened %d connections, want none", dials)
 		}
 		n.expectWorking(sessions)
@@ -263,7 +263,7 @@ func TestSessionsEndWithAStalledProvider(t *testing.T) {
 				n := newOutageNetwork(nw, 0)
 				stalled := new(atomic.Bool)
 				defer n.close()
-				n.provider = n.addProvider(func(tn *testNode) { tn.editOptions = func(o *Options) { o.Stalled = stalled.Load } })
+				n.provider = n.addProvider(func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Stalled = stalled.Load } })
 				n.caller = n.addCaller()
 				n.converge()
 				sessions := n.openAll()
@@ -353,10 +353,10 @@ func TestSessionsOutlastTheirOnlyRelay(t *testing.T) {
 						unresumable(tn)
 					}
 				})
-				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.self.Contact().Relays) == relays })
+				n.waitFor(time.Minute, "the provider has its relays", func() bool { return len(n.provider.parts.Self.Contact().Relays) == relays })
 				n.converge()
 				sessions := n.openAll("forward")
-				relayAddress := n.caller.self.Member().Registry.Relayed()[n.provider.ID()][0]
+				relayAddress := n.caller.parts.Self.Member().Registry.Relayed()[n.provider.ID()][0]
 				relay := n.nodes[slices.IndexFunc(n.nodes, func(tn *testNode) bool { return tn.Info().Gossip == relayAddress })]
 				n.cut(20*time.Second, relay)
 				if relays == 2 {
@@ -443,20 +443,20 @@ func TestUnreachableProviderIsALastResort(t *testing.T) {
 
 				// Block new connections and drop the gossip connection, until the provider leaves the query order.
 				blocked.Store(new(n.provider.Info().Gossip))
-				n.caller.self.Member().Pool.Freshen(n.provider.ID())
-				n.caller.self.Member().Pool.Freshen(n.provider.ID())
+				n.caller.parts.Self.Member().Pool.Freshen(n.provider.ID())
+				n.caller.parts.Self.Member().Pool.Freshen(n.provider.ID())
 				n.waitFor(time.Minute, "the provider is unreachable", func() bool {
-					_ = testutil.Must(n.caller.self.Member().Pool.Conn(n.provider.ID(), nil)).Close()
+					_ = testutil.Must(n.caller.parts.Self.Member().Pool.Conn(n.provider.ID(), nil)).Close()
 					return len(n.caller.Serving("test.Echo")) == 0
 				})
 				testutil.NoError(n.t, callWithin(allowed, time.Second))
 
 				// The other client allows only the founder, which does not provide the service.
-				leases := n.caller.self.Member().Pool.Lent()
+				leases := n.caller.parts.Self.Member().Pool.Lent()
 				if err := callWithin(other, time.Second); !strings.Contains(fmt.Sprint(err), "no available") {
 					n.t.Errorf("a client whose list excludes the last resort: got %v, want no provider", err)
 				}
-				if n.caller.self.Member().Pool.Lent() > leases {
+				if n.caller.parts.Self.Member().Pool.Lent() > leases {
 					n.t.Error("a client whose list excludes the last resort has tried to connect to it")
 				}
 			}, patienceMode, firewall)
@@ -471,7 +471,7 @@ func TestDialChecksTheChainInTheHandshake(t *testing.T) {
 	runOutage(t, func(n *outageNetwork) {
 		evictor := n.provider
 		stalled := new(atomic.Bool)
-		db := n.joinServer(9, evictor, func(tn *testNode) { tn.editOptions = func(o *Options) { o.Stalled = stalled.Load } })
+		db := n.joinServer(9, evictor, func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Stalled = stalled.Load } })
 		n.nodes = append(n.nodes, db)
 		n.converge()
 		id := db.ID()

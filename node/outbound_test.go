@@ -100,7 +100,7 @@ func TestMemberBehindASlowProxy(t *testing.T) {
 		nw.advance(5 * time.Second)
 		testutil.NoError(t, callEcho(edge.dialPeer(vm.name), 0))
 		testutil.NoError(t, callEcho(vm.dialPeer(edge.name), 0))
-		if seeds, _ := edge.dialer.Seeds(nw.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
+		if seeds, _ := edge.parts.Dialer.Seeds(nw.t.Context()); len(seeds) != 1 || seeds[0].Error != "" {
 			t.Errorf("got seeds %+v, want one without an error", seeds)
 		}
 		stopAll([]*testNode{edge, vm})
@@ -120,7 +120,7 @@ func TestReachabilityCheckThroughAProxy(t *testing.T) {
 		nw.waitForAlivePeers(10*time.Second, []*testNode{n, vm}, 1)
 		// reach has n check an address on behalf of vm. ErrBusy means that the check is inconclusive.
 		reach := func(address string) error {
-			return n.dialer.Reach(nw.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
+			return n.parts.Dialer.Reach(nw.t.Context(), vm.ID(), gossip.ReachRequest{Address: address, Observed: "10.0.0.1"})
 		}
 		testutil.NoError(t, reach(vm.Info().Gossip))
 		expectErrorContains(t, reach("localhost.example:443"), "refusing to dial loopback address")
@@ -160,7 +160,7 @@ func TestWrongProxyShowsAtOnce(t *testing.T) {
 			t.Errorf("got the dial failures %v, want the proxy as their reason", got)
 		}
 		nw.waitFor(30*time.Second, "a call keeps the reason of its dial", func() bool {
-			_, err := n.self.Ping(nw.t.Context(), vm.ID())
+			_, err := n.parts.Self.Ping(nw.t.Context(), vm.ID())
 			return errors.Is(err, reason.Proxy)
 		})
 	})

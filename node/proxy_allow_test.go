@@ -220,7 +220,7 @@ func TestDeniedCallGoesToAnotherProvider(t *testing.T) {
 func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
+			tn.editOptions = func(o *openOptions) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
 		})
 		caller := nw.joinServer(1, f)
 		conn := caller.dialPeer("n0")

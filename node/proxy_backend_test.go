@@ -290,9 +290,9 @@ func TestResponseKeepsItsCompression(t *testing.T) {
 				if response == "prepare" && request == "gzip" {
 					continue
 				}
-				before := p.own.self.Member().Registry.Traffic().Socket.Read
+				before := p.own.parts.Self.Member().Registry.Traffic().Socket.Read
 				got, err := ask(context.Background(), p.conn, say, response, grpc.UseCompressor(request))
-				wireBytes := p.own.self.Member().Registry.Traffic().Socket.Read - before
+				wireBytes := p.own.parts.Self.Member().Registry.Traffic().Socket.Read - before
 				// The response has 200 KiB, so less than half of that on the wire means that it was compressed.
 				if got != large.GetValue() || (wireBytes < 100<<10) != (response == "gzip") {
 					t.Errorf("request %s, response %s: %d bytes between the nodes, error %v; want compression only for a gzip response",

@@ -25,7 +25,7 @@ func (tn *testNode) forwardFailure() health.Cause {
 // An empty cause stands for a provider that works.
 func (tn *testNode) expectChecks(service string, want ...health.Cause) {
 	tn.nw.t.Helper()
-	_, forwards, err := tn.Node.services.Check(context.Background(), service)
+	_, forwards, err := tn.parts.Services.Check(context.Background(), service)
 	if err != nil || len(forwards) != 1 || len(*forwards[0].Checks) != len(want) {
 		tn.nw.t.Fatalf("Check = %+v, %v; want one forward with %d checks", forwards, err, len(want))
 	}
@@ -136,7 +136,7 @@ func TestCheckTestsEachProvider(t *testing.T) {
 func TestCheckOfGoService(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		provider := nw.startFounder(withEcho, func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
+			tn.editOptions = func(o *openOptions) { o.Allow = map[string]AllowList{"test.Echo": Allow()} }
 		})
 		caller := nw.joinServer(1, provider)
 		nw.waitFor(10*time.Second, "the service is known", func() bool { return len(caller.Serving("test.Echo")) == 1 })

@@ -68,7 +68,7 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 		request := strings.Repeat("0123456789", 40_000)
 		for _, scarce := range [][]*testNode{{p.own}, {p.far}, {p.own, p.far}} {
 			for _, tn := range scarce {
-				tn.Node.services.Calls.Budget().Queue(exhausted)
+				tn.parts.Services.Calls.Budget().Queue(exhausted)
 			}
 			for _, options := range [][]grpc.CallOption{nil, {grpc.UseCompressor(gzip.Name)}} {
 				if got, err := ask(p.t.Context(), p.conn, say, request, options...); err != nil || got != "you said "+request {
@@ -76,13 +76,13 @@ func TestLargeMessagesWhileMemoryIsScarce(t *testing.T) {
 				}
 			}
 			for _, tn := range scarce {
-				tn.Node.services.Calls.Budget().Queue(-exhausted)
+				tn.parts.Services.Calls.Budget().Queue(-exhausted)
 			}
 		}
 
 		// The limit is 4 MiB. The backend's prefix pushes the response to the smaller request over it.
-		p.own.Node.services.Calls.Budget().Queue(exhausted)
-		p.far.Node.services.Calls.Budget().Queue(exhausted)
+		p.own.parts.Services.Calls.Budget().Queue(exhausted)
+		p.far.parts.Services.Calls.Budget().Queue(exhausted)
 		for what, size := range map[string]int{"request": 4 << 20, "response": 4<<20 - 8} {
 			_, err := ask(p.t.Context(), p.conn, say, strings.Repeat("x", size), grpc.MaxCallRecvMsgSize(8<<20))
 			p.expectCode("too large a "+what, err, codes.ResourceExhausted)
@@ -100,9 +100,9 @@ func TestIdleCallsLeaveTheBudgetFree(t *testing.T) {
 		stopped, running := nw.backend(), nw.backend()
 		first := nw.startFounder(routing(stopped))
 		caller := nw.joinClient(2, first, forwarding, func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Standalone = true }
+			tn.editOptions = func(o *openOptions) { o.Standalone = true }
 		})
-		budget := caller.Node.services.Calls.Budget()
+		budget := caller.parts.Services.Calls.Budget()
 		budget.SetMemory(memory) // as in a container with twice that
 		nw.waitFor(10*time.Second, "the caller finds the service", func() bool { return len(caller.Serving(backendName)) == 1 })
 		conn := nw.dialForward(caller.Info().Forwards[0])

@@ -155,7 +155,7 @@ func TestUnhealthyBackendIsWithdrawn(t *testing.T) {
 			p.backend.health.SetServingStatus(backendName, []grpc_health_v1.HealthCheckResponse_ServingStatus{notServing, serving}[i%2])
 			for range 8 {
 				p.advance(time.Second / 2)
-				records[p.far.self.Contact().Sequence] = true
+				records[p.far.parts.Self.Contact().Sequence] = true
 			}
 		}
 		if len(records) < 3 || len(records) > 13 {

@@ -101,11 +101,11 @@ func TestLongErrorFailsOnlyItsCall(t *testing.T) {
 // A compressed call stays compressed between the nodes, and the message limit applies to its decompressed size.
 func TestCompressedCalls(t *testing.T) {
 	runProxy(t, func(p *proxyFixture) {
-		before := p.own.self.Member().Registry.Traffic().Socket
+		before := p.own.parts.Self.Member().Registry.Traffic().Socket
 		if got, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 1<<20), grpc.UseCompressor(gzip.Name)); err != nil || len(got) < 1<<20 {
 			t.Fatalf("compressed call: got %d bytes, %v", len(got), err)
 		}
-		if after := p.own.self.Member().Registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
+		if after := p.own.parts.Self.Member().Registry.Traffic().Socket; after.Written-before.Written+after.Read-before.Read > 100<<10 {
 			t.Errorf("the call was not compressed between the nodes: %+v, then %+v", before, after)
 		}
 		_, err := ask(context.Background(), p.conn, say, strings.Repeat("x", 5<<20), grpc.UseCompressor(gzip.Name))
@@ -203,7 +203,7 @@ func TestStreamOfAVanishedCallerEnds(t *testing.T) {
 		nw.advance(2 * membership.SilentCaller)
 		nw.expectCode("an idle stream", stream.ping(), codes.OK)
 		dropping.Store(true)
-		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return provider.Node.services.Calls.Running(inflight.Server) == 0 })
+		nw.waitFor(2*membership.SilentCaller, "the provider ends the stream", func() bool { return provider.parts.Services.Calls.Running(inflight.Server) == 0 })
 		stopAll([]*testNode{provider, caller})
 		b.close()
 	})
@@ -227,13 +227,4 @@ func (v vanishing) Close() error {
 		return v.SetDeadline(time.Now())
 	}
 	return v.Conn.Close()
-}
-
-// Tunnels need SetLinger and CloseWrite, so the wrapper that recovers from panics must expose the connection inside it.
-func TestTunnelsSeeThroughGuardedConnections(t *testing.T) {
-	inner := new(net.TCPConn)
-	guarded, _ := guardConn(inner, nil, nil)
-	if got := guarded.(interface{ Unwrap() net.Conn }).Unwrap(); got != net.Conn(inner) {
-		t.Errorf("Unwrap returned a %T, want the inner connection", got)
-	}
 }

@@ -190,8 +190,8 @@ func TestContentHashReachesPeers(t *testing.T) {
 		// wantHash has a start a gossip exchange with b, and checks the hash in the response.
 		wantHash := func(want uint64) {
 			t.Helper()
-			exchange := gossip.Send{To: b.ID(), Addresses: b.self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
-			answer, err := a.self.Member().Ask(ctx, exchange)
+			exchange := gossip.Send{To: b.ID(), Addresses: b.parts.Self.Contact().Addresses, Request: gossip.ExchangeRequest{}}
+			answer, err := a.parts.Self.Member().Ask(ctx, exchange)
 			if resp, ok := answer.(gossip.ExchangeResponse); !ok || resp.DataHash != want {
 				t.Errorf("got hash %d, error %v; want %d", resp.DataHash, err, want)
 			}

@@ -31,7 +31,7 @@ func (c partialView) Neighborhood(ctx context.Context) (*fanout.Neighborhood, er
 
 // floodQuery sends a complete query by flooding, as a node does in a network that is larger than its view.
 func (tn *testNode) floodQuery(q Query) fanout.Result {
-	engine := fanout.New(fanout.Config{ID: tn.ID(), Carrier: partialView{tn.queries}, IDs: rand.Reader})
+	engine := fanout.New(fanout.Config{ID: tn.ID(), Carrier: partialView{tn.parts.Queries}, IDs: rand.Reader})
 	return testutil.Must(engine.Query(context.Background(), q))
 }
 
@@ -39,7 +39,7 @@ func (tn *testNode) floodQuery(q Query) fanout.Result {
 func applicationConnections(callers []*testNode, peers ...*testNode) (count int) {
 	for _, caller := range callers {
 		for _, peer := range peers {
-			if caller.queries.Warm(peer.ID()) {
+			if caller.parts.Queries.Warm(peer.ID()) {
 				count++
 			}
 		}
@@ -111,7 +111,7 @@ func TestHeavyFloodsLeaveTheGossipConnection(t *testing.T) {
 					nw.advance(time.Microsecond)
 				}
 				all.Wait()
-				if !origin.queries.Warm(peer.ID()) {
+				if !origin.parts.Queries.Warm(peer.ID()) {
 					t.Error("no application connection is open")
 				}
 				if dead := slices.Concat(origin.eventDetails(gossip.KindDead), peer.eventDetails(gossip.KindDead)); len(dead) > 0 {

@@ -77,7 +77,7 @@ func TestQueryOfAStoppingNodeFails(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
-		_, err := adminBackend{nodes[0].Node}.Query(nw.t.Context(), Query{Name: "slow", Budget: 20 * time.Second})
+		_, err := nodes[0].parts.Admin.Query(nw.t.Context(), Query{Name: "slow", Budget: 20 * time.Second})
 		if !errors.Is(err, ErrStopped) {
 			t.Errorf("got error %v, want %v", err, ErrStopped)
 		}

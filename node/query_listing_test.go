@@ -27,9 +27,9 @@ func TestQueryDoesNotWaitForALateListing(t *testing.T) {
 			}
 			served = true
 			defer cache.Observe(gossip.Effects{Order: true})
-			return nodes[0].self.DoWithOrder(ctx, f)
+			return nodes[0].parts.Self.DoWithOrder(ctx, f)
 		})
-		finder := lookup.NewFinder(lookup.NewDirectory(cache, nil, nil), nodes[0].queries.Engine, nil)
+		finder := lookup.NewFinder(lookup.NewDirectory(cache, nil, nil), nodes[0].parts.Queries.Engine, nil)
 		ctx, cancel := context.WithTimeout(nw.t.Context(), 2*time.Second)
 		defer cancel()
 

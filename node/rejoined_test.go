@@ -130,7 +130,7 @@ func TestClientLearnsThatItsServersAreEvicted(t *testing.T) {
 		nw.waitForAlivePeers(time.Minute, []*testNode{client}, 4)
 		// Evicting the first server also evicts the other two, which joined through it.
 		testutil.NoError(t, root.Evict(context.Background(), servers[0].ID(), ""))
-		nw.waitFor(2*time.Minute, "the client has the evictions", func() bool { return client.self.Trust().Rulings.Names(servers[0].ID()) })
+		nw.waitFor(2*time.Minute, "the client has the evictions", func() bool { return client.parts.Self.Trust().Rulings.Names(servers[0].ID()) })
 		stopAll(append(servers, root, client))
 	})
 }
@@ -151,7 +151,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		// The root evicts the parent while it is cut off, and keeps its descendants.
 		parent.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.Must(adminBackend{root.Node}.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
+		testutil.Must(root.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: parent.ID(), KeepOthers: true}}))
 		nw.advance(time.Second)
 
 		// The parent signs the two records.
@@ -164,7 +164,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		parent.offline.Store(false)
 		nw.waitForAlivePeers(5*time.Minute, []*testNode{root, parent, child}, 2)
 		nw.advance(time.Minute)
-		if !parent.self.Trust().Rulings.Names(evictedEarlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
+		if !parent.parts.Self.Trust().Rulings.Names(evictedEarlier.ID()) || len(child.eventDetails(gossip.KindEvicted)) != 2 {
 			t.Errorf("want the earlier eviction to stand and no new one; the child saw the evictions %q",
 				child.eventDetails(gossip.KindEvicted))
 		}
@@ -184,19 +184,19 @@ func TestUnprovenAdmissionsChangeNothing(t *testing.T) {
 		root, rogue, victim := nodes[0], nodes[1], nodes[2]
 
 		// The rogue forges a chain that makes the victim its descendant, and signs an eviction of the victim.
-		forged := testutil.Must(rogue.self.Member().Chain().Admit(
-			rogue.self.Identity, victim.self.Identity.Key(), pki.Nomination{Mode: pki.Server}, time.Now()))
-		eviction := testutil.Must(pki.Ruling{Node: victim.ID(), Out: true, Version: 1}.Seal(rogue.self.Identity, rogue.self.Member().Genesis.Network()))
+		forged := testutil.Must(rogue.parts.Self.Member().Chain().Admit(
+			rogue.parts.Self.Identity, victim.parts.Self.Identity.Key(), pki.Nomination{Mode: pki.Server}, time.Now()))
+		eviction := testutil.Must(pki.Ruling{Node: victim.ID(), Out: true, Version: 1}.Seal(rogue.parts.Self.Identity, rogue.parts.Self.Member().Genesis.Network()))
 
 		// The root receives the forged chain and a false former name, as if a peer had reported them.
-		testutil.NoError(t, root.loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
-			m.RecordAdmissions(now, []admissions.Record{{Chain: forged}, {Chain: victim.self.Member().Chain(), Former: []string{"fake"}}})
+		testutil.NoError(t, root.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
+			m.RecordAdmissions(now, []admissions.Record{{Chain: forged}, {Chain: victim.parts.Self.Member().Chain(), Former: []string{"fake"}}})
 		}))
-		testutil.NoError(t, rogue.loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
-		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.self.Trust().Rulings.Names(victim.ID()) })
+		testutil.NoError(t, rogue.parts.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { _ = m.Rule(now, eviction) }))
+		nw.waitFor(time.Minute, "the record arrives", func() bool { return root.parts.Self.Trust().Rulings.Names(victim.ID()) })
 
 		// An allow list still accepts the victim's ID.
-		testutil.NoError(t, root.self.Authorize(Allow(victim.ID().String()), victim.self.Member().Chain()))
+		testutil.NoError(t, root.parts.Self.Authorize(Allow(victim.ID().String()), victim.parts.Self.Member().Chain()))
 		if got := root.admissions("fake").Members; len(got) > 0 {
 			t.Errorf("a search for the unproven name found %+v, want nothing", got)
 		}

@@ -88,7 +88,7 @@ func TestWhoMayUseARelay(t *testing.T) {
 		n.expectCode("a client as an edge", err, codes.PermissionDenied)
 		_, err = outsider.attach(pub, outsider.contact())
 		n.expectCode("a non-member as an edge", err, codes.PermissionDenied)
-		_, err = member.attach(pub, n.edges[0].self.Contact())
+		_, err = member.attach(pub, n.edges[0].parts.Self.Contact())
 		n.expectCode("a member with another's record", err, codes.InvalidArgument)
 
 		_, err = transport.Ping(n.t.Context(), outsider.through(pub.Info().Gossip, n.edges[0].ID()))
@@ -149,8 +149,8 @@ func (n *natNetwork) lyingRelay(edge *testNode, host netip.Addr) string {
 
 	// Connect the edge to the relay.
 	link := &transport.RelayLink{
-		Config: transport.PoolConfig{Source: edge.self, Registry: edge.self.Member().Registry, Dial: edge.dial},
-		Port:   edge.relays.Port, Contact: edge.self.Contact, Up: func(gossip.RelayState) {},
+		Config: transport.PoolConfig{Source: edge.parts.Self, Registry: edge.parts.Self.Member().Registry, Dial: edge.dial},
+		Port:   edge.parts.Relays.Port, Contact: edge.parts.Self.Contact, Up: func(gossip.RelayState) {},
 	}
 	link.Relay.Store(liar.contact(func(c *view.Contact) { c.Addresses = []string{port.Addr().String()} }))
 	go func() { _ = link.Run(n.t.Context()) }()
@@ -245,7 +245,7 @@ func TestRelayClosesConnectionsOfAnEdgeThatLostAccess(t *testing.T) {
 				pod := n.joinManyWithToken(1, 1, pub.newStandingToken(2*time.Minute), pub)[0]
 				edge := n.unauthenticatedAttacker("10.9.0.1", pub)
 				edge.identity, edge.chain = n.root(pod)
-				epoch := pod.self.Contact().Epoch
+				epoch := pod.parts.Self.Contact().Epoch
 				pod.stop()
 				edge.mint(epoch, time.Hour)
 				n.advance(time.Second)
@@ -311,7 +311,7 @@ func TestFullRelay(t *testing.T) {
 		// Fill the relay with fake edges.
 		var last *relay.Session
 		for i := range relay.MaxEdges {
-			last = testutil.Must(pub.relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
+			last = testutil.Must(pub.parts.Relays.Hub.Attach(relay.Credentials{ID: pki.ID{1, byte(i)}, Member: func() bool { return true }}))
 		}
 		edge := n.addEdge()
 		edge.awaitRelayEvent(10*time.Second, "cannot use relay n0: it already relays for the maximum of 256 members")

@@ -13,7 +13,7 @@ import (
 // relayedBytes returns how much the public nodes have relayed for other callers.
 func (n *natNetwork) relayedBytes() (total uint64) {
 	for _, relay := range n.public {
-		total += relay.relays.Hub.Stats().Bytes
+		total += relay.parts.Relays.Hub.Stats().Bytes
 	}
 	return total
 }
@@ -79,7 +79,7 @@ func TestRelayLeavesAndTakesADetour(t *testing.T) {
 		}
 		redial := func(delay time.Duration) {
 			pickupDelay.Store(int64(delay))
-			second.self.Member().Pool.Redial(edge.ID())
+			second.parts.Self.Member().Pool.Redial(edge.ID())
 			n.advance(2 * time.Second)
 		}
 		expectVia("before the node is a relay", first)
@@ -99,11 +99,11 @@ func TestRelayLeavesAndTakesADetour(t *testing.T) {
 
 		// The old connection is still a detour, but that is no reason to replace the new ones.
 		n.advance(10 * time.Second)
-		before := second.self.Member().Registry.Relayed()[edge.ID()]
+		before := second.parts.Self.Member().Registry.Relayed()[edge.ID()]
 		otherEnded := second.openStream(edge)
-		second.self.Member().Pool.PreferDirect(n.t.Context(), edge.ID(), edge.self.Contact().Paths())
+		second.parts.Self.Member().Pool.PreferDirect(n.t.Context(), edge.ID(), edge.parts.Self.Contact().Paths())
 		expectVia("after another check", second)
-		if after := second.self.Member().Registry.Relayed()[edge.ID()]; len(after) != len(before) {
+		if after := second.parts.Self.Member().Registry.Relayed()[edge.ID()]; len(after) != len(before) {
 			n.t.Errorf("connections for programs: got %v, want still %v", after, before)
 		}
 		if len(streamEnded)+len(otherEnded) > 0 {

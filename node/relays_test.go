@@ -163,7 +163,7 @@ func (n *natNetwork) relayBetween(from, to *testNode) *testNode {
 func (n *natNetwork) expectNoAlarm(kinds ...gossip.Kind) {
 	n.t.Helper()
 	for _, a := range n.all() {
-		for _, e := range a.events.Ring.Since(24*time.Hour, time.Now()) {
+		for _, e := range a.parts.Events.Ring.Since(24*time.Hour, time.Now()) {
 			if slices.Contains(kinds, e.Kind) && slices.ContainsFunc(n.edges, func(edge *testNode) bool { return edge.name == e.Name }) {
 				n.t.Errorf("%s reported %s as %s: %s", a.name, e.Name, e.Kind, e.Detail)
 			}
@@ -246,20 +246,20 @@ func TestTokenOfARelayedMember(t *testing.T) {
 func TestReachableNetworkUsesNoRelay(t *testing.T) {
 	testenv.Medium(t)
 	runNATNetwork(t, natNetwork{}, 5, 0, func(n *natNetwork) {
-		before := n.public[0].self.Contact()
+		before := n.public[0].parts.Self.Contact()
 		n.advance(90 * time.Second)
 		for _, a := range n.all() {
 			if s := a.gossipSnapshot(); s.Relay.Needed || s.Relay.Pending || len(a.eventDetails(gossip.KindRelay)) > 0 || !s.Contact.OffersRelay {
 				t.Errorf("%s has the relay state %+v and events %q, want it to offer a relay and need none",
 					a.name, s.Relay, a.eventDetails(gossip.KindRelay))
 			}
-			for _, m := range a.self.Member().Registry.Traffic().Methods {
+			for _, m := range a.parts.Self.Member().Registry.Traffic().Methods {
 				if strings.HasSuffix(m.Method, "/Reach") && m.Asked.Count != 2 {
 					t.Errorf("%s asked %d times to be dialed, want 2", a.name, m.Asked.Count)
 				}
 			}
 		}
-		if n.public[0].self.Contact() != before {
+		if n.public[0].parts.Self.Contact() != before {
 			t.Error("the member record changed")
 		}
 	})
@@ -373,7 +373,7 @@ func TestReturnToADirectPath(t *testing.T) {
 		// Remove the forwarding, and break the direct connections.
 		go closePort()
 		n.advance(time.Second)
-		b.self.Member().Registry.CloseAll()
+		b.parts.Self.Member().Registry.CloseAll()
 		n.waitFor(20*time.Second, "the edge has its relay again", func() bool { return len(b.relayNames()) == 1 })
 		n.advance(5 * time.Second)
 		if err := callEcho(a.dialPeer(b.name), 0); err != nil {
@@ -407,7 +407,7 @@ func TestNamedRelays(t *testing.T) {
 		}
 		edge.changeRelay(func(c *config.Relay) { c.Use = []string{config.RelayNone} })
 		n.advance(time.Second)
-		if len(edge.self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
+		if len(edge.parts.Self.Contact().Relays) > 0 || len(n.public[2].adminSnapshot().Relaying.Edges) > 0 {
 			t.Error("the relay is still in use")
 		}
 		go closePort()
@@ -467,7 +467,7 @@ func TestRelayedMemberByStandingToken(t *testing.T) {
 		latestToken := new(atomic.Pointer[string])
 		latestToken.Store(new(pub.newStandingToken(2 * time.Minute)))
 		renewing := func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *latestToken.Load(), nil } }
+			tn.editOptions = func(o *openOptions) { o.Renew = func() (string, error) { return *latestToken.Load(), nil } }
 		}
 		n.edges = n.joinManyWithToken(100, 1, *latestToken.Load(), pub, n.hide)
 		n.edges = append(n.edges, n.joinManyWithToken(101, 1, *latestToken.Load(), pub, n.hide, renewing)...)
@@ -557,8 +557,8 @@ func TestRelayThatDoesNotWorkIsNotAdvertised(t *testing.T) {
 		edge := n.addEdge(dropPickups(func(relay.Opening) bool { return true }))
 		edge.awaitRelayEvent(time.Minute, "this node has no relay: n0: a test connection through it failed")
 		n.advance(time.Minute)
-		if _, ready := edge.diagnosis(); ready || len(edge.self.Contact().Relays) > 0 {
-			t.Errorf("the node is ready, or advertises %v", edge.self.Contact().Relays)
+		if _, ready := edge.diagnosis(); ready || len(edge.parts.Self.Contact().Relays) > 0 {
+			t.Errorf("the node is ready, or advertises %v", edge.parts.Self.Contact().Relays)
 		}
 	})
 }
@@ -573,7 +573,7 @@ func TestIdleCostOfRelaySupport(t *testing.T) {
 		runNATNetwork(t, natNetwork{changes: []func(*testNode){change}}, 3, 0, func(n *natNetwork) {
 			written := func() (sum float64) {
 				for _, a := range n.all() {
-					traffic := a.self.Member().Registry.Traffic()
+					traffic := a.parts.Self.Member().Registry.Traffic()
 					sum += float64(traffic.Handshake.Written + traffic.Socket.Written)
 				}
 				return sum
@@ -686,7 +686,7 @@ func TestRestartedEdgeIsHealthyOnceItCanBeCalled(t *testing.T) {
 		edge.stop()
 		edge.start()
 		n.waitFor(10*time.Second, "the edge is healthy", func() bool { return len(edge.findings()) == 0 })
-		if len(edge.self.Contact().Relays) == 0 {
+		if len(edge.parts.Self.Contact().Relays) == 0 {
 			t.Error("the edge reports healthy before it has a relay")
 		}
 	})

@@ -41,16 +41,16 @@ var reloads = map[string]struct {
 	"outbound.proxy": {
 		func(c *config.Config) { c.Outbound.Proxy = "http://" + proxyAddress },
 		func(f, n *testNode) bool {
-			_, err := n.dialer.Dial(context.Background(), f.Info().Gossip)
+			_, err := n.parts.Dialer.Dial(context.Background(), f.Info().Gossip)
 			return err != nil && strings.Contains(err.Error(), "cannot connect to "+proxyAddress)
 		},
 	},
 	"gossip.interval": {
 		func(c *config.Config) { c.Gossip.Interval = 200 * time.Millisecond },
 		func(f, n *testNode) bool { // five exchanges a second instead of one
-			began := n.loop.Counts().Turns
+			began := n.parts.Loop.Counts().Turns
 			n.nw.advance(10 * time.Second)
-			return n.loop.Counts().Turns-began > 10*8
+			return n.parts.Loop.Counts().Turns-began > 10*8
 		},
 	},
 	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *testNode) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
@@ -87,7 +87,7 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 				f := nw.startFounder()
 				n := nw.joinServer(1, f)
 				nw.waitForAlivePeers(10*time.Second, []*testNode{f, n}, 1)
-				before := *n.self.Contact()
+				before := *n.parts.Self.Contact()
 				cfg := n.cfg
 				reload.change(&cfg)
 				n.reload(cfg)
@@ -112,7 +112,7 @@ func TestReloadAppliesLiveSettings(t *testing.T) {
 func TestReloadRefusals(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		before := *f.self.Contact()
+		before := *f.parts.Self.Contact()
 		wrong := f.cfg
 		wrong.Name = "Not a name"
 		expectErrorContains(t, f.Reload(context.Background(), wrong), `reload: name = "Not a name"`)
@@ -123,7 +123,7 @@ func TestReloadRefusals(t *testing.T) {
 		}
 		expectErrorContains(t, f.Reload(context.Background(), large), "64 seed addresses use")
 		nw.advance(2 * time.Second)
-		if now := f.self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
+		if now := f.parts.Self.Contact(); f.Info().Name != "n0" || now.Name != before.Name || len(now.Services) > 0 {
 			t.Errorf("a refused configuration changed the member record: %+v", now)
 		}
 		if err := f.AddService(context.Background(), "added.example:7401"); err != nil {
@@ -136,13 +136,13 @@ func TestReloadRefusals(t *testing.T) {
 		needsRestart.Leaf.Life = time.Hour
 		needsRestart.Services = []string{"mesh.example:7401"}
 		f.reload(needsRestart)
-		if got := f.self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
+		if got := f.parts.Self.Contact().Services; !slices.Equal(got, []string{"added.example:7401", "mesh.example:7401"}) {
 			t.Errorf("got seed addresses %v, want the added and the configured one", got)
 		}
 		if _, err := f.Rotate(context.Background(), false); err != nil {
 			t.Error(err)
 		}
-		if leaf := f.self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
+		if leaf := f.parts.Self.Leaf().Claims; leaf.NotAfter.Sub(leaf.NotBefore) < 24*time.Hour {
 			t.Errorf("leaf.life took effect without a restart: the certificate lasts %s", leaf.NotAfter.Sub(leaf.NotBefore))
 		}
 
@@ -166,9 +166,9 @@ func TestEmbeddedNodeReportsSettingsButRefusesReload(t *testing.T) {
 		cfg := f.cfg
 		cfg.Name = "renamed"
 		f.reload(cfg)
-		_, err := adminBackend{f.Node}.ReloadConfig(context.Background())
+		_, err := f.parts.Admin.ReloadConfig(context.Background())
 		expectErrorContains(t, err, "does not support reloading")
-		got := adminBackend{f.Node}.Config()
+		got := f.parts.Admin.Config()
 		want := admin.Setting{Key: "name", Value: "renamed", Origin: "program", Live: true}
 		if got.Reloadable || !slices.Contains(got.Settings, want) {
 			t.Errorf("Config() = %+v, want it not reloadable and with %+v", got, want)

@@ -28,7 +28,7 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 		"event":  func(tn *testNode, _ pki.ID) bool { return len(tn.eventDetails(gossip.KindEvicted)) > 0 },
 		"status": (*testNode).hasRevocation,
 		"listing": func(tn *testNode, _ pki.ID) bool {
-			return len(testutil.Must(tn.evictor.Audit(tn.nw.t.Context(), false)).Verdicts) > 0
+			return len(testutil.Must(tn.parts.Evictor.Audit(tn.nw.t.Context(), false)).Verdicts) > 0
 		},
 	}
 	for name, reported := range reports {
@@ -62,11 +62,11 @@ func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 		observer := nodes[1]
 		observer.slowDisk(hung)
 		nodes[0].evictAndWait(nodes[2], observer)
-		expectContains(t, "the evictions", testutil.Must(observer.evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
-		expectContains(t, "the members", fmt.Sprint(testutil.Must(adminBackend{observer.Node}.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
+		expectContains(t, "the evictions", testutil.Must(observer.parts.Evictor.Audit(nw.t.Context(), false)).Gap, "a crash would undo")
+		expectContains(t, "the members", fmt.Sprint(testutil.Must(observer.parts.Admin.Admissions(nw.t.Context(), "")).Incomplete), "a crash would undo")
 		eventsBeforeWrite := observer.eventDetails(gossip.KindEvicted)
 		observer.slowDisk(0)
-		gap := func() string { return testutil.Must(observer.evictor.Audit(nw.t.Context(), false)).Gap }
+		gap := func() string { return testutil.Must(observer.parts.Evictor.Audit(nw.t.Context(), false)).Gap }
 		nw.advance(time.Second)
 		if len(eventsBeforeWrite) > 0 || len(observer.eventDetails(gossip.KindEvicted)) == 0 || gap() != "" {
 			t.Errorf("events before the write: %q, after it: %q, gap %q; want events only after it, and no gap",
@@ -82,14 +82,14 @@ func TestFloodOfRecordsCausesFewWrites(t *testing.T) {
 		nodes := nw.startServers(2)
 		nw.advance(10 * time.Second)
 		const count = 50
-		before := nodes[1].loop.Counts().Saves
+		before := nodes[1].parts.Loop.Counts().Saves
 		for range count {
 			nodes[0].newStandingToken(time.Hour)
 			nw.advance(20 * time.Millisecond)
 		}
 		nw.advance(10 * time.Second)
-		saved := testutil.Must(nodes[1].Node.dir.Rulings(nodes[1].genesis()))
-		if writes := nodes[1].loop.Counts().Saves - before; writes > 12 || len(saved) != count {
+		saved := testutil.Must(nodes[1].parts.Dir.Rulings(nodes[1].genesis()))
+		if writes := nodes[1].parts.Loop.Counts().Saves - before; writes > 12 || len(saved) != count {
 			t.Errorf("%d writes saved %d of %d records, want all in at most 12 writes", writes, len(saved), count)
 		}
 	})
@@ -136,16 +136,16 @@ func (nw *testNetwork) removeDuringSuspension(list string, callerSleeps bool) {
 	}
 
 	// The suspension lasts 5.4 s.
-	sleeper.loop.Post(func(time.Time, *gossip.Machine) { nw.advance(5400 * time.Millisecond) })
+	sleeper.parts.Loop.Post(func(time.Time, *gossip.Machine) { nw.advance(5400 * time.Millisecond) })
 
 	// Remove the role, or evict if the list allows everyone. Sign directly, because SetRoles and Evict would wait for the
 	// sleeper.
-	testutil.NoError(nw.t, root.loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
+	testutil.NoError(nw.t, root.parts.Loop.Do(nw.t.Context(), func(now time.Time, m *gossip.Machine) {
 		if version := (pki.Ruling{}).Next(now); list != "*" {
-			_ = m.SignGrants(now, pki.Grant{Chain: removed.self.Member().Chain().Hash(), Version: version})
+			_ = m.SignGrants(now, pki.Grant{Chain: removed.parts.Self.Member().Chain().Hash(), Version: version})
 		} else {
-			r := pki.Ruling{Sealer: root.self.Identity.Key(), Node: removed.ID(), Out: true, Version: version}
-			_ = m.Rule(now, testutil.Must(r.Seal(root.self.Identity, root.genesis().Network())))
+			r := pki.Ruling{Sealer: root.parts.Self.Identity.Key(), Node: removed.ID(), Out: true, Version: version}
+			_ = m.Rule(now, testutil.Must(r.Seal(root.parts.Self.Identity, root.genesis().Network())))
 		}
 	}))
 
@@ -192,7 +192,7 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 		conn := evicted.dialPeer(web.name)
 		var attempts sync.WaitGroup
 		attempts.Go(func() {
-			_, _ = evicted.queries.Ask(nw.t.Context(), web.ID(), evicted.signed("restart", time.Now()), func(bool) {})
+			_, _ = evicted.parts.Queries.Ask(nw.t.Context(), web.ID(), evicted.signed("restart", time.Now()), func(bool) {})
 		})
 		attempts.Go(func() {
 			s := testutil.Must(gossippb.NewGossipClient(conn).Transfer(nw.t.Context()))
@@ -240,19 +240,19 @@ func TestTokenSwitchOfAClientEndsStreams(t *testing.T) {
 			expect("before the switch", codes.OK)
 			next := token("web")
 			nw.settle() // a provider that lacks the grant of the new token ends the streams
-			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), next.Reveal(), ""))
+			testutil.NoError(t, pod.parts.Enroller.UseToken(nw.t.Context(), next.Reveal(), ""))
 			if removeLater {
 				nw.advance(3 * time.Minute) // until the idle connections with the new chain are closed
 				expect("with the same role", codes.OK)
 				testutil.NoError(t, servers[0].SetRoles(nw.t.Context(), Grant{Token: next.ID().String()}))
 			} else {
-				testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), token("other").Reveal(), ""))
+				testutil.NoError(t, pod.parts.Enroller.UseToken(nw.t.Context(), token("other").Reveal(), ""))
 			}
 			nw.advance(time.Second)
 			expect("without the role", codes.PermissionDenied)
 
 			// Restore the role for the next round.
-			testutil.NoError(t, pod.enroller.UseToken(nw.t.Context(), token("web").Reveal(), ""))
+			testutil.NoError(t, pod.parts.Enroller.UseToken(nw.t.Context(), token("web").Reveal(), ""))
 			nw.settle()
 		}
 	})

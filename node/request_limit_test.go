@@ -22,7 +22,7 @@ func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 
 		// Block the event loop, so that requests queue up.
 		hold := make(chan struct{})
-		f.loop.Post(func(time.Time, *gossip.Machine) { <-hold })
+		f.parts.Loop.Post(func(time.Time, *gossip.Machine) { <-hold })
 		synctest.Wait()
 		var busy, answered atomic.Int64
 		ask := func(from pki.ID, call func(ctx context.Context, from pki.ID) error) {
@@ -36,11 +36,11 @@ func TestRequestFloodDoesNotStarveOthers(t *testing.T) {
 			}()
 		}
 		receive := func(ctx context.Context, from pki.ID) error {
-			_, err := f.loop.Receive(ctx, from, gossip.ProbeRequest{})
+			_, err := f.parts.Loop.Receive(ctx, from, gossip.ProbeRequest{})
 			return err
 		}
 		decide := func(ctx context.Context, from pki.ID) error {
-			_, err := f.enroller.Decide(ctx, pki.Claim{Binding: pki.Binding{Acceptor: from}})
+			_, err := f.parts.Enroller.Decide(ctx, pki.Claim{Binding: pki.Binding{Acceptor: from}})
 			if _, ok := errors.AsType[*pki.Refusal](err); ok { // the refusal of this empty claim counts as an answer
 				return nil
 			}

@@ -255,18 +255,18 @@ func TestRestoredWithinTheSecond(t *testing.T) {
 			}
 		}
 		nw.advance(100 * time.Millisecond)
-		minEpoch := b.self.Contact().MinEpoch
+		minEpoch := b.parts.Self.Contact().MinEpoch
 		b.stop()
 		b.dir = backup
 		b.start()
-		if epoch := b.self.Leaf().Claims.Epoch; epoch >= minEpoch {
+		if epoch := b.parts.Self.Leaf().Claims.Epoch; epoch >= minEpoch {
 			t.Fatalf("the restored node starts with epoch %d, and the minimum is %d, so the test shows nothing", epoch, minEpoch)
 		}
 		took := nw.waitForAlivePeers(20*time.Second, nodes, 2)
 		t.Logf("alive again after %s", took)
-		acceptedEpoch := b.self.Contact().Epoch
+		acceptedEpoch := b.parts.Self.Contact().Epoch
 		nw.advance(time.Minute)
-		if got := b.self.Contact().Epoch; got < minEpoch || got != acceptedEpoch {
+		if got := b.parts.Self.Contact().Epoch; got < minEpoch || got != acceptedEpoch {
 			t.Errorf("got epoch %d, and %d a minute later; want a stable one of at least %d", acceptedEpoch, got, minEpoch)
 		}
 		stopAll(nodes)
@@ -288,7 +288,7 @@ func TestChainsAreVerifiedOnce(t *testing.T) {
 		}
 		nw.waitForAlivePeers(20*time.Second, nodes, 2)
 		for _, n := range nodes {
-			if counts := n.self.Member().Gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
+			if counts := n.parts.Self.Member().Gate.Counts(); counts.Chains != 0 || counts.Contacts < 2 {
 				t.Errorf("%s verified %d chains and %d member records, want 0 and at least 2",
 					n.name, counts.Chains, counts.Contacts)
 			}

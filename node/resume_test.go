@@ -26,11 +26,11 @@ import (
 // unresumable makes a node's connections end with their sockets, like those of release 0.6. It must follow patient.
 func unresumable(tn *testNode) {
 	edit := tn.editOptions
-	tn.editOptions = func(o *Options) {
+	tn.editOptions = func(o *openOptions) {
 		if edit != nil {
 			edit(o)
 		}
-		o.noResume = true
+		o.NoResume = true
 	}
 }
 
@@ -76,7 +76,7 @@ func (n *outageNetwork) behindFounder(tn *testNode) {
 }
 
 // resumed returns how often the node's connections have continued on a new socket.
-func (tn *testNode) resumed() uint64 { return tn.self.Member().Registry.Traffic().Resumed }
+func (tn *testNode) resumed() uint64 { return tn.parts.Self.Member().Registry.Traffic().Resumed }
 
 // echoAll sends data through a tunnel in random pieces, half-closes it, and checks what comes back.
 func echoAll(dial dialFunc, data []byte, random *rand.Rand) error {

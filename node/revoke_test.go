@@ -24,7 +24,7 @@ func (t thief) Leaf() *pki.Leaf { return t.stolen }
 func (t thief) call(victim *testNode, pool *transport.Pool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	c := victim.self.Contact()
+	c := victim.parts.Self.Contact()
 	conn, err := pool.Conn(c.ID, c.Paths())
 	if err == nil {
 		_, err = transport.Ping(ctx, conn)
@@ -50,7 +50,7 @@ func TestRevokedCertificateIsRefused(t *testing.T) {
 		nw.waitForAlivePeers(30*time.Second, nodes, 7)
 		owner := nodes[3]
 		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
-		th := thief{owner.self, owner.self.Leaf()}
+		th := thief{owner.parts.Self, owner.parts.Self.Leaf()}
 		pool := transport.NewPool(transport.PoolConfig{Source: th, Registry: transport.NewRegistry(), Dial: nw.net.Host("10.9.9.9").Dial})
 		defer pool.Close()
 		others := append(append([]*testNode{}, nodes[:3]...), nodes[4:]...)
@@ -110,7 +110,7 @@ func TestRotationReachesPeers(t *testing.T) {
 		a := nw.startFounder()
 		b := nw.joinServer(1, a)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{a, b}, 1)
-		before := b.self.Leaf().Claims
+		before := b.parts.Self.Leaf().Claims
 		nw.advance(2 * time.Second)
 		out, err := b.Rotate(context.Background(), false)
 		if err != nil {
@@ -172,7 +172,7 @@ func TestDiscoveryThroughALoadBalancer(t *testing.T) {
 		nw.waitForAlivePeers(30*time.Second, nodes, 5)
 		var backends []string
 		for _, a := range nodes {
-			backends = append(backends, a.self.Contact().Addresses[0])
+			backends = append(backends, a.parts.Self.Contact().Addresses[0])
 		}
 		stopAll(nodes)
 		stop := runLoadBalancer(t, nw, seedAddress, backends)
@@ -274,9 +274,9 @@ func TestObservedAddress(t *testing.T) {
 			nodes := []*testNode{a, b, inner}
 			nw.waitForAlivePeers(30*time.Second, nodes, 2)
 			nw.advance(10 * time.Second)
-			privateAddress := inner.self.Contact().Addresses[0]
+			privateAddress := inner.parts.Self.Contact().Addresses[0]
 			want := outside + privateAddress[strings.LastIndexByte(privateAddress, ':'):]
-			got := strings.Join(inner.self.Contact().Addresses, " ")
+			got := strings.Join(inner.parts.Self.Contact().Addresses, " ")
 			if strings.Contains(got, want) != forwarded {
 				t.Errorf("port forwarded: %t, but the node advertises %s", forwarded, got)
 			}
@@ -330,7 +330,7 @@ func TestRevocationReachesAnOfflineNode(t *testing.T) {
 		nw.advance(2 * time.Second) // epochs are Unix times, so let the next one differ
 		var thieves []thief
 		for _, owner := range owners {
-			thieves = append(thieves, thief{owner.self, owner.self.Leaf()})
+			thieves = append(thieves, thief{owner.parts.Self, owner.parts.Self.Leaf()})
 			if _, err := owner.Rotate(context.Background(), true); err != nil {
 				t.Fatal(err)
 			}

@@ -63,7 +63,7 @@ func allowing(change func(*testNode), entries ...string) func(*testNode) {
 // advice tests the path of the node's only forward, and returns the verdict with its advice.
 func (tn *testNode) advice() string {
 	tn.nw.t.Helper()
-	_, forwards, err := tn.Node.services.Check(context.Background(), backendName)
+	_, forwards, err := tn.parts.Services.Check(context.Background(), backendName)
 	testutil.NoError(tn.nw.t, err)
 	c := (*forwards[0].Checks)[0]
 	return c.String() + "; " + c.RolesCommand
@@ -90,7 +90,7 @@ func TestOnlyAGrantGivesARole(t *testing.T) {
 		root.assignRoles(caller.ID(), "cache")
 		forward := nw.dialForward(caller.Info().Forwards[0])
 		defer forward.Close()
-		forgedCtx := metadata.AppendToOutgoingContext(nw.t.Context(), proxy.PeerRoles, "web", inflight.Grants, string(other.self.OwnGrants()))
+		forgedCtx := metadata.AppendToOutgoingContext(nw.t.Context(), proxy.PeerRoles, "web", inflight.Grants, string(other.parts.Self.OwnGrants()))
 		for _, conn := range []grpc.ClientConnInterface{forward, caller.dialPeer(root.name)} {
 			_, err := ask(forgedCtx, conn, say, "hello")
 			nw.expectCode("a call with claims", err, codes.PermissionDenied)
@@ -292,10 +292,10 @@ func TestRolesWaitForSynchronization(t *testing.T) {
 
 		// A node without allow lists restarts. AuthorizeBroadcast still waits for the grants, or until the node stops.
 		restart(plain)
-		if plain.self.RolesSynchronized() || plain.awaitsRoles() || plain.self.CurrentRoles(web.self.Member().Chain()) != (pki.Roles{}) {
+		if plain.parts.Self.RolesSynchronized() || plain.awaitsRoles() || plain.parts.Self.CurrentRoles(web.parts.Self.Member().Chain()) != (pki.Roles{}) {
 			t.Error("a node without roles in its lists must be ready, and must not report stored roles yet")
 		}
-		sent := Event{Broadcast: "deploy", sender: new(web.self.Member().Chain())}
+		sent := plain.broadcastEventFrom(web)
 		testutil.NoError(t, plain.AuthorizeBroadcast(sent, Allow("role:web")))
 		restart(plain)
 		go func() { _ = plain.Leave(nw.t.Context()) }()
@@ -322,7 +322,7 @@ func TestHandlersCheckTheRolesOfTheSender(t *testing.T) {
 		testutil.NoError(t, web.SetQueryHandlers(map[string]AllowList{"restart": Allow("role:ops")}, reportRoles))
 		expectContains(t, "from ops", guest.relayQuery(ops.signed("restart", time.Now()), web), "ops through guest")
 		expectContains(t, "through ops", ops.relayQuery(guest.signed("restart", time.Now()), web), "not in the allow list, which accepts role:ops")
-		queued := Event{Broadcast: "deploy", sender: new(ops.self.Member().Chain())}
+		queued := web.broadcastEventFrom(ops)
 		testutil.NoError(t, web.AuthorizeBroadcast(queued, Allow("role:ops")))
 		root.assignRoles(ops.ID())
 		expectContains(t, "after the removal", fmt.Sprint(web.AuthorizeBroadcast(queued, Allow("role:ops"))), "not in the allow list")
@@ -348,7 +348,7 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 				return dial(ctx, to)
 			}
 			tn.services = (&echoService{onCaller: func(c Caller) { seen = c }}).register
-			tn.editOptions = func(o *Options) {
+			tn.editOptions = func(o *openOptions) {
 				o.Allow = map[string]AllowList{"test.Echo": Allow("role:web")}
 				o.UnaryInterceptors = append(o.UnaryInterceptors, func(ctx context.Context, in any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 					leaked = leaked || metadata.ValueFromIncomingContext(ctx, inflight.Grants) != nil
@@ -365,14 +365,14 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 		// The callers get their roles while the provider is cut off.
 		dialsFail.Store(true)
 		db.partitioned.Store(true)
-		db.self.Member().Registry.CloseAll()
+		db.parts.Self.Member().Registry.CloseAll()
 		for _, a := range callers {
 			root.assignRoles(a.ID(), "web")
 		}
 		nw.advance(20 * time.Second)
 		db.partitioned.Store(false)
 		for i, a := range callers {
-			if !db.self.RolesOf(a.self.Member().Chain()).IsZero() {
+			if !db.parts.Self.RolesOf(a.parts.Self.Member().Chain()).IsZero() {
 				t.Fatal("the provider has the grant already")
 			}
 			if err := callEcho(conns[i], 0); err != nil || seen.Roles != roleSet("web") || leaked {
@@ -394,7 +394,7 @@ func TestCallerPresentsItsGrants(t *testing.T) {
 		// The provider is connected again, and learns that the first caller has lost its role.
 		dialsFail.Store(false)
 		nw.advance(time.Minute)
-		replayed := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, string(callers[0].self.OwnGrants()))
+		replayed := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, string(callers[0].parts.Self.OwnGrants()))
 		root.assignRoles(callers[0].ID())
 		nw.expectCode("an older grant", conns[0].Invoke(replayed, echoUnary, text(""), text("")), codes.PermissionDenied)
 		garbage := metadata.AppendToOutgoingContext(nw.t.Context(), inflight.Grants, "\xff\xff\x01")
@@ -417,7 +417,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 			mounted := new(atomic.Pointer[pki.Token])
 			mounted.Store(new(root.roleToken(role, time.Hour)))
 			return nw.joinManyWithToken(i, 1, mounted.Load().Reveal(), root, change, func(tn *testNode) {
-				tn.editOptions = func(o *Options) {
+				tn.editOptions = func(o *openOptions) {
 					o.Renew = func() (string, error) { return mounted.Load().Reveal(), nil }
 					o.Stalled = func() bool { return role == "db" && stalled.Load() }
 				}
@@ -429,7 +429,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		forward := nw.dialForward(web.Info().Forwards[0])
 		defer forward.Close()
 		stream := nw.chat(forward)
-		oldChain := db.self.Member().Chain()
+		oldChain := db.parts.Self.Member().Chain()
 		oldToken := dbToken.Load().ID()
 		testutil.NoError(t, stream.ping())
 
@@ -439,8 +439,8 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		nw.waitFor(time.Minute, "both pods use the new tokens", func() bool {
 			nw.advance(time.Second)
 			nw.expectCall(forward, codes.OK)
-			theirs, _ := web.self.ChainOf(db.ID()).StandingToken()
-			own, _ := web.self.Member().Chain().StandingToken()
+			theirs, _ := web.parts.Self.ChainOf(db.ID()).StandingToken()
+			own, _ := web.parts.Self.Member().Chain().StandingToken()
 			return theirs == dbToken.Load().ID() && own == webToken.Load().ID()
 		})
 		root.assignRoles(root.ID(), "unrelated")
@@ -449,7 +449,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		// The provider stops its heartbeats.
 		stalled.Store(true)
 		nw.waitFor(time.Minute, "the provider is late", func() bool { return len(web.Serving(backendName)) == 0 })
-		web.Node.services.Recheck()
+		web.parts.Services.Recheck()
 		if err := stream.ping(); status.Code(err) == codes.PermissionDenied { // it may have been declared dead by now
 			t.Errorf("a late provider's stream was denied: %v", err)
 		}
@@ -458,11 +458,11 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 
 		// The provider presents a certificate with its old chain, whose token then loses the role. The chain
 		// in its member record still has the role.
-		newLeaf := db.self.Leaf()
+		newLeaf := db.parts.Self.Leaf()
 		before := len(b.all())
-		network := db.self.Member().Genesis.Network()
-		db.self.SetLeaf(testutil.Must(pki.MintLeaf(rand.Reader, db.self.Identity, network, oldChain, newLeaf.Claims.Epoch, time.Now(), time.Hour)))
-		db.self.Member().Registry.CloseAll()
+		network := db.parts.Self.Member().Genesis.Network()
+		db.parts.Self.SetLeaf(testutil.Must(pki.MintLeaf(rand.Reader, db.parts.Self.Identity, network, oldChain, newLeaf.Claims.Epoch, time.Now(), time.Hour)))
+		db.parts.Self.Member().Registry.CloseAll()
 		testutil.NoError(t, root.SetRoles(nw.t.Context(), Grant{Token: oldToken.String()}))
 		nw.advance(time.Second)
 		_, err := ask(nw.t.Context(), forward, say, "secret")
@@ -470,7 +470,7 @@ func TestStreamOutlivesTokensAndSuspicion(t *testing.T) {
 		if len(b.all()) != before {
 			t.Errorf("the backend got %q, want no new calls", b.all()[before:])
 		}
-		db.self.SetLeaf(newLeaf)
+		db.parts.Self.SetLeaf(newLeaf)
 		nw.advance(10 * time.Second)
 		nw.expectCall(forward, codes.OK)
 	})
@@ -501,7 +501,7 @@ func TestIdleCostOfGrants(t *testing.T) {
 			nodes := nw.startServers(3)
 			written := func() (sum float64) {
 				for _, a := range nodes {
-					traffic := a.self.Member().Registry.Traffic()
+					traffic := a.parts.Self.Member().Registry.Traffic()
 					sum += float64(traffic.Handshake.Written + traffic.Socket.Written)
 				}
 				return sum
@@ -522,4 +522,19 @@ func TestIdleCostOfGrants(t *testing.T) {
 	if with > 1.05*without {
 		t.Error("grants add more than 5% to idle traffic")
 	}
+}
+
+// broadcastEventFrom returns the event that a broadcast named "deploy" from sender would cause on this node, without
+// sending one.
+func (tn *testNode) broadcastEventFrom(sender *testNode) Event {
+	tn.nw.t.Helper()
+	events := tn.Events(tn.nw.t.Context())
+	tn.parts.Events.Emit(gossip.Notice{Kind: gossip.KindBroadcast, Broadcast: "deploy", Sender: new(sender.parts.Self.Member().Chain())})
+	for e := range events {
+		if e.Kind == EventBroadcast {
+			return e
+		}
+	}
+	tn.nw.t.Fatalf("%s stopped before it delivered the event", tn.name)
+	return Event{}
 }

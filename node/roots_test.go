@@ -66,7 +66,7 @@ func TestNewRootCatchesUpBeforeItSigns(t *testing.T) {
 		old := nw.startServers(3)
 		old[0].evictAndWait(old[2], old[1])
 		root := nw.joinRoot(3, old[0].founderKey(), old[1])
-		if root.self.RolesSynchronized() {
+		if root.parts.Self.RolesSynchronized() {
 			nw.t.Error("the root relies on its empty tables")
 		}
 		// The result does not matter, only that the root has fetched the earlier eviction before it decides.
@@ -84,8 +84,8 @@ func TestJoinRootRefusesOtherChains(t *testing.T) {
 		joiner := nw.startUnjoined(1)
 		token := f.newToken(gossip.NominateRequest{Standing: true})
 		defer expectUnchanged(f, joiner)()
-		for _, chain := range []pki.Chain{f.self.Member().Chain(), testutil.Must(token.Admit(f.genesis(), joiner.self.Identity.Key(), time.Now()))} {
-			_, _, err := joiner.enroller.JoinRoot(context.Background(), f.Info().Register, chain.Bytes())
+		for _, chain := range []pki.Chain{f.parts.Self.Member().Chain(), testutil.Must(token.Admit(f.genesis(), joiner.parts.Self.Identity.Key(), time.Now()))} {
+			_, _, err := joiner.parts.Enroller.JoinRoot(context.Background(), f.Info().Register, chain.Bytes())
 			expectErrorContains(nw.t, err, "does not admit this node as a root")
 		}
 	})
@@ -100,7 +100,7 @@ func TestFormerMemberCannotBecomeARoot(t *testing.T) {
 		former.stop()
 		testutil.Must(LeaveNetwork(former.dir))
 		former.start()
-		_, _, err := former.enroller.JoinRoot(context.Background(), f.Info().Register, former.rootChain(f.founderKey(), f.genesis()).Bytes())
+		_, _, err := former.parts.Enroller.JoinRoot(context.Background(), f.Info().Register, former.rootChain(f.founderKey(), f.genesis()).Bytes())
 		expectErrorContains(nw.t, err, "a root needs a new data directory")
 	})
 }
@@ -150,7 +150,7 @@ func TestReturningMembersFindARebuiltMachine(t *testing.T) {
 				for _, tn := range away { // if there are two, they find each other first
 					tn.start()
 				}
-				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].self.Trust().Rulings.Names(evictedID) })
+				nw.waitFor(5*time.Minute, "the member learns of the eviction", func() bool { return away[0].parts.Self.Trust().Rulings.Names(evictedID) })
 			})
 		})
 	}

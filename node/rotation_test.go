@@ -120,7 +120,7 @@ func TestRotationCostsNoCall(t *testing.T) {
 				t.Error(err)
 			}
 			// Check the certificate that the next node has seen from this one. An epoch is a Unix time.
-			if leaf, ok := nodes[(i+1)%len(nodes)].self.Member().Registry.Leaf(a.ID()); ok {
+			if leaf, ok := nodes[(i+1)%len(nodes)].parts.Self.Member().Registry.Leaf(a.ID()); ok {
 				epochs[leaf.Epoch] = true
 				if age := time.Now().Unix() - int64(leaf.Epoch); age > 30 {
 					t.Errorf("%s still presents a certificate that is %d s old, want at most 30 s", a.name, age)

@@ -103,7 +103,7 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 func TestGatewayDoesNotSeeThatItsCallWasUnsent(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		strict := nw.startFounder(payWith(nil), func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Allow = map[string]AllowList{payService: Allow()} }
+			tn.editOptions = func(o *openOptions) { o.Allow = map[string]AllowList{payService: Allow()} }
 		})
 		gateway := nw.joinServer(1, strict, payWith(func(tn *testNode, s grpc.ServerStream) error {
 			ctx := s.Context()

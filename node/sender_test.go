@@ -35,16 +35,16 @@ func whoAsks(ctx context.Context, _ []byte) ([]byte, error) {
 func (tn *testNode) signed(name string, at time.Time) fanout.Request {
 	r := fanout.Request{Query: fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}, Hops: fanout.MaxHops}
 	_, _ = rand.Read(r.ID[:])
-	m := tn.self.Member()
+	m := tn.parts.Self.Member()
 	q := pki.Query{ID: r.ID, Time: at.UnixMilli(), Name: r.Name, Payload: r.Question}
-	r.Proof = testutil.Must(q.Sign(tn.self.Identity, m.Genesis.Network(), m.Chain())).Bytes()
+	r.Proof = testutil.Must(q.Sign(tn.parts.Self.Identity, m.Genesis.Network(), m.Chain())).Bytes()
 	return r
 }
 
 // relayQuery sends a request to a peer, and returns that peer's answer or error.
 func (tn *testNode) relayQuery(r fanout.Request, to *testNode) string {
 	tn.nw.t.Helper()
-	response, err := tn.queries.Ask(context.Background(), to.ID(), r, func(bool) {})
+	response, err := tn.parts.Queries.Ask(context.Background(), to.ID(), r, func(bool) {})
 	testutil.NoError(tn.nw.t, err)
 	for _, answer := range response.Answers {
 		if answer.ID == to.ID() {
@@ -191,7 +191,7 @@ func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 		testutil.NoError(t, web.HandleQuery("open", whoAsks))
 
 		// Make web take one peer for an older version.
-		testutil.NoError(t, web.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
+		testutil.NoError(t, web.parts.Loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
 			oldRecord := *m.Held(old.ID()).Contact
 			oldRecord.Features &^= view.FeatureRulings
 			m.Held(old.ID()).Contact = &oldRecord
@@ -205,7 +205,7 @@ func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
 		expectContains(t, "before any eviction", old.relayQuery(unsigned(2), web), "unknown")
 		root.evictAndWait(stolen, web)
 		testutil.NoError(t, root.HandleQuery("open", whoAsks))
-		response := testutil.Must(old.queries.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
+		response := testutil.Must(old.parts.Queries.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
 		if len(response.Answers) != 1 || !strings.Contains(response.Answers[0].Error, "does not enforce evictions") {
 			t.Errorf("the query was answered or relayed: %+v", response.Answers)
 		}

@@ -104,7 +104,7 @@ func TestCallsFollowTheOrder(t *testing.T) {
 }
 
 // lent returns the number of connections that the node's pool has leased to service clients.
-func (tn *testNode) lent() int { return tn.self.Member().Pool.Lent() }
+func (tn *testNode) lent() int { return tn.parts.Self.Member().Pool.Lent() }
 
 // The callback of client.WithPicked learns the peer of each call, although the node observes the same calls itself.
 func TestWithPickedReportsThePeer(t *testing.T) {

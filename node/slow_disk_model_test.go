@@ -100,8 +100,9 @@ func (m *diskModel) step(i int) {
 	case 6: // evict an invented ID
 		id := pki.ID{1, byte(i)}
 		s.evictions = append(s.evictions, id)
-		m.run(s, fmt.Sprint("eviction ", i), func(ctx context.Context, n *Node) (func(onDisk) bool, error) {
-			_, err := n.evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Force: true})
+		evictor := s.parts.Evictor
+		m.run(s, fmt.Sprint("eviction ", i), func(ctx context.Context, _ *Node) (func(onDisk) bool, error) {
+			_, err := evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Force: true})
 			return func(d onDisk) bool { return d.evicts(id) }, err
 		})
 	case 7:
@@ -174,7 +175,7 @@ func (m *diskModel) crash(s *diskSubject) {
 // checkSuspicions fails the test if the observer has reported a peer as late or dead, unless the observer or that peer
 // crashed within 15 s of the report.
 func (m *diskModel) checkSuspicions(observer *diskSubject) {
-	for _, e := range observer.events.Ring.Since(0, time.Now()) {
+	for _, e := range observer.parts.Events.Ring.Since(0, time.Now()) {
 		if e.Kind != gossip.KindLate && e.Kind != gossip.KindDead {
 			continue
 		}

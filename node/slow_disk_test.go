@@ -102,10 +102,11 @@ func (tn *testNode) crash() (delivered []string) {
 	dirCopy := copyDataDir(tn.nw.t, tn.dir)
 	d := tn.slowDisk(hung)
 	d.change(func() { d.dead = true })
-	tn.self.Member().Registry.CloseAll()
+	tn.parts.Self.Member().Registry.CloseAll()
 	tn.cancel()
 	<-tn.runErr
-	tn.Node, tn.dir = nil, dirCopy
+	tn.markStopped()
+	tn.dir = dirCopy
 	tn.offline.Store(false)
 	return delivered
 }
@@ -116,7 +117,7 @@ func (tn *testNode) diskDelay() time.Duration {
 
 // deliveries returns the names of the broadcasts that the node has delivered since it started.
 func (tn *testNode) deliveries() (names []string) {
-	for _, e := range tn.events.Ring.Since(0, time.Now()) {
+	for _, e := range tn.parts.Events.Ring.Since(0, time.Now()) {
 		if e.Kind == gossip.KindBroadcast {
 			names = append(names, e.Broadcast)
 		}
@@ -293,12 +294,12 @@ func TestStopFlushesSlowDisk(t *testing.T) {
 		b.slowDisk(2 * time.Second)
 		testutil.NoError(t, f.Broadcast(context.Background(), "waiting", nil))
 		nw.advance(time.Second)
-		stopped := b.Node
+		stopped := &testNode{Node: b.Node, parts: b.parts}
 		sent := background(func() error { return stopped.Broadcast(context.Background(), "own", nil) })
 		synctest.Wait()
 		b.stop()
 		testutil.NoError(t, <-sent)
-		beforeRestart := (&testNode{Node: stopped}).deliveries()
+		beforeRestart := stopped.deliveries()
 		b.slowDisk(0)
 		b.start()
 		nw.advance(15 * time.Second)

@@ -30,7 +30,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 		defer stopAll(others)
 
 		for i := range eventlog.RingSize {
-			first.events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
+			first.parts.Events.Ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindAlive, Detail: fmt.Sprint("an event of typical length: ", i)})
 		}
 
 		restarts, newMembers := 0, 0
@@ -57,7 +57,7 @@ func TestMemoryUnderChurn(t *testing.T) {
 				other.kill()
 			}
 			nw.advance(3 * time.Minute)
-			first.self.Member().Pool.Keep(func(pki.ID) bool { return false })
+			first.parts.Self.Member().Pool.Keep(func(pki.ID) bool { return false })
 			synctest.Wait()
 
 			runtime.GC() // the buffers in a sync.Pool survive one collection, including those of earlier tests

@@ -61,7 +61,7 @@ func (f *fence) raise(nodes []*testNode) {
 	defer f.mu.Unlock()
 	f.up.Store(true)
 	for _, a := range nodes {
-		a.self.Member().Registry.CloseAll()
+		a.parts.Self.Member().Registry.CloseAll()
 	}
 	for _, c := range f.crosses {
 		_ = c.Close()

@@ -43,7 +43,7 @@ func TestStandingTokenNeedsNoNominator(t *testing.T) {
 			}
 			alive = append([]*testNode{survivor}, nw.joinManyWithToken(3+2*generation, 2, token, survivor)...)
 			for _, a := range alive {
-				if depth := a.self.Member().Chain().Depth(); depth > 3 {
+				if depth := a.parts.Self.Member().Chain().Depth(); depth > 3 {
 					t.Fatalf("generation %d: the chain of %s has depth %d, want at most 3", generation, a.name, depth)
 				}
 			}
@@ -84,7 +84,7 @@ func TestRevokedTokenKeepsItsMembers(t *testing.T) {
 		nw.waitForAlivePeers(20*time.Second, nodes, 3)
 
 		// Evict the token.
-		if _, err := (adminBackend{f.Node}).Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
+		if _, err := f.parts.Admin.Rule(context.Background(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Token: id.String()}}); err != nil {
 			t.Fatal(err)
 		}
 		nw.waitFor(2*time.Second, "the token's members are evicted", func() bool {
@@ -134,14 +134,14 @@ func TestTokenIsReplaced(t *testing.T) {
 		var mounted atomic.Pointer[string] // the token that Options.Renew returns
 		log := testutil.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 		defer log.Close()
-		options := func(o *Options) {
+		options := func(o *openOptions) {
 			o.Renew = func() (string, error) { return *mounted.Load(), nil }
 			o.Log = slog.New(slog.NewTextHandler(log, nil))
 		}
 		mounted.Store(new(f.newStandingToken(90 * 24 * time.Hour)))
 		pod := nw.joinManyWithToken(1, 1, *mounted.Load(), f, func(tn *testNode) { tn.editOptions = options })[0]
 		uses := func(text string) bool {
-			id, _ := pod.self.Member().Chain().StandingToken()
+			id, _ := pod.parts.Self.Member().Chain().StandingToken()
 			return id == parsed(t, text).ID()
 		}
 		revoked, shorter := f.newStandingToken(time.Hour), f.newStandingToken(24*time.Hour)
@@ -167,7 +167,7 @@ func TestTokenIsReplaced(t *testing.T) {
 
 		// A pod whose token is evicted recovers with a new token.
 		evict := gossip.RuleRequest{Token: parsed(t, shorter).ID().String()}
-		testutil.Must(adminBackend{f.Node}.Rule(ctx, report.RuleRequest{RuleRequest: evict}))
+		testutil.Must(f.parts.Admin.Rule(ctx, report.RuleRequest{RuleRequest: evict}))
 		nw.waitFor(time.Minute, "the pod learns of its eviction", func() bool { return pod.gossipSnapshot().Evicted != "" })
 		mounted.Store(new(f.newStandingToken(2 * time.Hour)))
 		nw.waitFor(time.Minute, "the pod of an evicted token recovers", func() bool {
@@ -207,7 +207,7 @@ func TestMembershipByAStandingTokenEnds(t *testing.T) {
 		mounted.Store(&oldToken)
 		expiring := nw.joinManyWithToken(1, 1, oldToken, f)[0]
 		renewed := nw.joinManyWithToken(2, 1, oldToken, f, func(tn *testNode) {
-			tn.editOptions = func(o *Options) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
+			tn.editOptions = func(o *openOptions) { o.Renew = func() (string, error) { return *mounted.Load(), nil } }
 		})[0]
 		nodes := []*testNode{f, expiring, renewed}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -76,8 +77,8 @@ func (s *itemSet) Accepted(_ pki.ID, items [][]byte) {
 func program(mean float64, items Items, log *slog.Logger) func(*testNode) {
 	return func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *Options) { o.Items, o.Log = items, log }
-		tn.onStart = func(n *Node) {
+		tn.editOptions = func(o *openOptions) { o.Items, o.Log = items, log }
+		tn.onStart = func(n *Node, _ *testaccess.Parts) {
 			for {
 				summary := Summary{Mean: []float64{mean}, Histogram: []float64{1}, Count: 1}
 				if s, ok := items.(*itemSet); ok && s.hashed {
@@ -215,7 +216,7 @@ func TestFailedOffersAreReported(t *testing.T) {
 			if senderLog.count("data to a peer") != 1 || receiverLog.count(want) != 1 {
 				t.Errorf("%s: each node should warn once", want)
 			}
-			if left := n.replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
+			if left := n.parts.Replicator.InboundBudget(); left > transport.MaxMessage-(4<<10) {
 				t.Errorf("%s: %.0f bytes of the budget are left, want the failed attempts charged to it", want, left)
 			}
 			stopAll([]*testNode{f, n})

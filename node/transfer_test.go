@@ -79,7 +79,7 @@ func TestFewNewSamplesSpread(t *testing.T) {
 
 		// Both origins delete the samples that they loaded.
 		for _, n := range []*testNode{f, nodes[1]} {
-			if _, err := n.Node.dir.Samples().Clear(time.Now(), false); err != nil {
+			if _, err := n.parts.Dir.Samples().Clear(time.Now(), false); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -133,7 +133,7 @@ func TestDataRate(t *testing.T) {
 // givers returns the peers from which the node would fetch data.
 func (tn *testNode) givers() (ids []pki.ID) {
 	tn.nw.t.Helper()
-	err := tn.loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
+	err := tn.parts.Loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
 		for _, g := range m.Givers() {
 			ids = append(ids, g.ID)
 		}
@@ -200,7 +200,7 @@ func (nw *testNetwork) joinWithItems(i int, f *testNode, items *fakeItems) *test
 	nw.t.Helper()
 	a := nw.joinServer(i, f, func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *Options) { o.Items = items }
+		tn.editOptions = func(o *openOptions) { o.Items = items }
 	})
 	mean, histogram := make([]float64, 50), make([]float64, 64)
 	mean[0], histogram[63] = 1000*float64(i), 1
@@ -389,7 +389,7 @@ func TestHostileDataRequester(t *testing.T) {
 func (nw *testNetwork) startFounderWithItems(items *fakeItems) *testNode {
 	return nw.startFounder(func(tn *testNode) {
 		tn.cfg.Signature.Source = config.SourceApplication
-		tn.editOptions = func(o *Options) { o.Items = items }
+		tn.editOptions = func(o *openOptions) { o.Items = items }
 	})
 }
 
@@ -493,7 +493,7 @@ func TestOversizedHaveIsLogged(t *testing.T) {
 			log = tn.logged()
 			logs := tn.editOptions
 			tn.cfg.Signature.Source = config.SourceApplication
-			tn.editOptions = func(o *Options) { logs(o); o.Items = &fakeItems{have: make([]byte, transport.MaxHave+1)} }
+			tn.editOptions = func(o *openOptions) { logs(o); o.Items = &fakeItems{have: make([]byte, transport.MaxHave+1)} }
 		})
 		n := nw.joinWithItems(1, f, peers)
 		for range 10 {
@@ -532,7 +532,7 @@ func TestSmallCorrectionSpreads(t *testing.T) {
 		replace()
 		took := nw.waitFor(time.Minute, "every node has the correction", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *testNode) bool {
-				all, err := n.Node.dir.Samples().Draw(rand.New(rand.NewPCG(1, 1)), len(places))
+				all, err := n.parts.Dir.Samples().Draw(rand.New(rand.NewPCG(1, 1)), len(places))
 				return err != nil || !slices.ContainsFunc(all, func(s []float32) bool { return s[0] == places[7][0] })
 			})
 		})

@@ -19,6 +19,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/internal/subsystem/tags"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -95,6 +96,15 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Call: n.self.Call, Explain: n.self.Explain, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
 	}, n.hooks()...)
 	return nil
+}
+
+// parts returns what wire has built, for the tests in node/integration.
+func (n *Node) parts() *testaccess.Parts {
+	return &testaccess.Parts{
+		Admin: adminBackend{n}, Settings: n.cfg.Load, Dir: n.dir, Loop: n.loop, Self: n.self, Events: n.events,
+		Dialer: n.dialer, Enroller: n.enroller, Evictor: n.evictor, Queries: n.queries, Relays: n.relays,
+		Replicator: n.replicator, Services: n.services,
+	}
 }
 
 // hooks lists the subsystems' hooks in the order in which they run.

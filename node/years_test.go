@@ -90,7 +90,7 @@ func (a *agingNetwork) admit(sponsor *testNode, name string) *testNode {
 func (a *agingNetwork) replace(i int) {
 	old := a.machines[i]
 	id := a.machines[i].ID()
-	ownBranch := old.self.Member().Chain().Nominator() == a.machines[0].ID()
+	ownBranch := old.parts.Self.Member().Chain().Nominator() == a.machines[0].ID()
 	if a.random.IntN(2) == 0 {
 		old.kill()
 	}
@@ -106,7 +106,7 @@ func (a *agingNetwork) replace(i int) {
 
 	// The current root can evict only its own branch. For any other machine, it plans the records, and the founder key
 	// signs them.
-	rule := adminBackend{a.machines[0].Node}.Rule
+	rule := a.machines[0].parts.Admin.Rule
 	plan, err := rule(a.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true, Founder: !ownBranch}})
 	testutil.NoError(a.t, err)
 	if !ownBranch {
@@ -127,7 +127,7 @@ func (a *agingNetwork) runPods() {
 	root.newToken(gossip.NominateRequest{Roles: roleSet("unused")})
 	token := root.roleToken("pod", 2*halfYear).Reveal()
 	a.settle()
-	testutil.NoError(a.t, a.pod.enroller.UseToken(a.t.Context(), token, ""))
+	testutil.NoError(a.t, a.pod.parts.Enroller.UseToken(a.t.Context(), token, ""))
 	pods := a.joinManyWithToken(a.hosts+1, 2+a.random.IntN(2), token, root)
 	a.hosts += len(pods)
 	a.settle()
@@ -150,7 +150,7 @@ type footprint struct {
 func (a *agingNetwork) measure() (f footprint) {
 	sent := func() (n int64) {
 		for _, tn := range a.nodes() {
-			traffic := tn.self.Member().Registry.Traffic()
+			traffic := tn.parts.Self.Member().Registry.Traffic()
 			n += int64(traffic.Socket.Written + traffic.Handshake.Written)
 		}
 		return n
