@@ -57,7 +57,7 @@ func TestCoreNamesHaveExamples(t *testing.T) {
 // The program in the package comment works when it is run as the comment says.
 func TestPackageCommentProgram(t *testing.T) {
 	testenv.Long(t)
-	parallel(t)
+	t.Parallel()
 	dir := t.TempDir()
 	source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "hello")
 	testutil.NoError(t, os.WriteFile(source, []byte(firstBlock[*comment.Code](t, packageDoc(t)).Text), 0o600))

@@ -1,0 +1,300 @@
+package integration
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"math/big"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const benchOwn, benchRouted = "test.Own", "test.Routed"
+
+// benchService registers a service that echoes its request.
+func benchService(r grpc.ServiceRegistrar, name string) {
+	r.RegisterService(&grpc.ServiceDesc{ServiceName: name, Methods: []grpc.MethodDesc{{
+		MethodName: "Call",
+		Handler: func(_ any, ctx context.Context, decode func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
+			in := &wrapperspb.BytesValue{}
+			if err := decode(in); err != nil {
+				return nil, err
+			}
+			answer := func(context.Context, any) (any, error) { return in, nil }
+			if wrap == nil {
+				return answer(ctx, in)
+			}
+			return wrap(ctx, in, &grpc.UnaryServerInfo{FullMethod: "/" + name + "/Call"}, answer)
+		},
+	}}}, nil)
+}
+
+// benchServer serves benchService on loopback with plain gRPC, and returns its address.
+func benchServer(b *testing.B, creds credentials.TransportCredentials) (at string) {
+	b.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		b.Fatal(err)
+	}
+	s := grpc.NewServer(grpc.Creds(creds))
+	benchService(s, benchRouted)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(l) }()
+	b.Cleanup(func() {
+		s.Stop()
+		<-served
+	})
+	return l.Addr().String()
+}
+
+// benchDial returns a plain gRPC connection to the address at, which is closed when the benchmark ends.
+func benchDial(b *testing.B, at string, creds credentials.TransportCredentials) *grpc.ClientConn {
+	b.Helper()
+	conn, err := grpc.NewClient(at, grpc.WithTransportCredentials(creds))
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// staticTLS returns a mutual TLS configuration that does not use g2g: both ends share one fixed certificate.
+func staticTLS(b *testing.B) *tls.Config {
+	b.Helper()
+	public, key, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		b.Fatal(err)
+	}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"bench"},
+		IsCA: true, BasicConstraintsValid: true,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, key)
+	if err != nil {
+		b.Fatal(err)
+	}
+	pool := x509.NewCertPool()
+	certificate, err := x509.ParseCertificate(der)
+	if err != nil {
+		b.Fatal(err)
+	}
+	pool.AddCert(certificate)
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, RootCAs: pool, ClientCAs: pool,
+		ClientAuth: tls.RequireAndVerifyClientCert, ServerName: "bench", MinVersion: tls.VersionTLS13,
+	}
+}
+
+// benchNode runs a node on loopback until the benchmark ends. A node named "far" founds a network, and any other starts
+// unjoined.
+func benchNode(b *testing.B, name string, opt node.Options, change func(*config.Config)) *node.Node {
+	b.Helper()
+	dir := b.TempDir()
+	c := config.Default()
+	c.Name, c.Gossip.Listen, c.Register.Listen = name, "127.0.0.1:0", "127.0.0.1:0"
+	change(&c)
+	if name == "far" {
+		if _, err := node.Found(dir, c, "bench"); err != nil {
+			b.Fatal(err)
+		}
+	}
+	opt.NoAdmin = true
+	n, err := node.OpenWith(dir, c, opt)
+	if err != nil {
+		b.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- n.Run(ctx) }()
+	b.Cleanup(func() {
+		stop()
+		if err := <-done; err != nil {
+			b.Error(err)
+		}
+	})
+	<-n.Ready()
+	return n
+}
+
+// A benchWay is one way to call a service.
+type benchWay struct {
+	name   string
+	conn   grpc.ClientConnInterface
+	method string
+}
+
+// benchWays returns the ways to call a service, with both hosts on this machine: plain gRPC with mutual TLS and without
+// TLS, a Go service over the nodes' connection, and a route over that connection, without and with a forward.
+func benchWays(b *testing.B) []benchWay {
+	b.Helper()
+	mutualTLS := credentials.NewTLS(staticTLS(b))
+	plaintext := insecure.NewCredentials()
+	backend := benchServer(b, plaintext)
+	withOwnService := node.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }}
+	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
+		c.Routes = []config.Passage{{Service: benchRouted, Address: backend}}
+	})
+	near := benchNode(b, "near", node.Options{}, func(c *config.Config) {
+		c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0"}}
+	})
+	token, _, err := far.Nominate(context.Background(), gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1})
+	if err != nil {
+		b.Fatal(err)
+	}
+	if _, err := near.Join(context.Background(), token, ""); err != nil {
+		b.Fatal(err)
+	}
+	// Wait until the near node knows the provider of the routed service.
+	for replaced := near.OrderReplaced(); len(near.Serving(benchRouted)) == 0; replaced = near.OrderReplaced() {
+		<-replaced
+	}
+	toFar, err := near.Dial(context.Background(), "far")
+	if err != nil {
+		b.Fatal(err)
+	}
+	return []benchWay{
+		{"mTLS", benchDial(b, benchServer(b, mutualTLS), mutualTLS), benchRouted},
+		{"secured", toFar, benchOwn},
+		{"direct", benchDial(b, backend, plaintext), benchRouted},
+		{"routed", toFar, benchRouted},
+		{"proxied", benchDial(b, near.Info().Forwards[0], plaintext), benchRouted},
+	}
+}
+
+func (w benchWay) call(b *testing.B, message *wrapperspb.BytesValue) {
+	if err := w.conn.Invoke(context.Background(), "/"+w.method+"/Call", message, &wrapperspb.BytesValue{}); err != nil {
+		b.Error(w.name, err)
+	}
+}
+
+// BenchmarkCalls compares the latency of sequential 100-byte calls. Each iteration makes one call in each way, so that
+// load on the machine affects all of them equally.
+//
+// The published figures are the medians of three runs.
+func BenchmarkCalls(b *testing.B) {
+	ways := benchWays(b)
+	message := wrapperspb.Bytes(make([]byte, 100))
+	for _, w := range ways {
+		w.call(b, message) // connects
+	}
+	spent := map[string][]time.Duration{}
+	for b.Loop() {
+		for _, w := range ways {
+			began := time.Now()
+			w.call(b, message)
+			spent[w.name] = append(spent[w.name], time.Since(began))
+		}
+	}
+	reportCalls(b, spent)
+}
+
+// BenchmarkCallCost measures a small unary call in each way by itself, to compare two versions. With -cpu 1, the time is the
+// CPU time of the client, both nodes and the server together.
+func BenchmarkCallCost(b *testing.B) {
+	message := wrapperspb.Bytes(make([]byte, 100))
+	for _, w := range benchWays(b) {
+		b.Run(w.name, func(b *testing.B) {
+			w.call(b, message) // connects
+			b.ReportAllocs()
+			for b.Loop() {
+				w.call(b, message)
+			}
+		})
+	}
+}
+
+// BenchmarkCallsAtOnce compares the time that 64 concurrent callers need for 256 calls, in each way in turn.
+func BenchmarkCallsAtOnce(b *testing.B) {
+	ways := benchWays(b)
+	message := wrapperspb.Bytes(make([]byte, 100))
+	spent := map[string][]time.Duration{}
+	for b.Loop() {
+		for _, w := range ways {
+			began := time.Now()
+			var all sync.WaitGroup
+			for range 64 {
+				all.Go(func() {
+					for range 4 {
+						w.call(b, message)
+					}
+				})
+			}
+			all.Wait()
+			spent[w.name] = append(spent[w.name], time.Since(began)/256)
+		}
+	}
+	reportCalls(b, spent)
+}
+
+// BenchmarkRoleCheck compares a forwarded call between members without grants, whose lists allow
+// everyone, with one whose forward and route each require a role. The two alternate.
+func BenchmarkRoleCheck(b *testing.B) {
+	backend := benchServer(b, insecure.NewCredentials())
+	// way starts a pair of nodes whose route allows callers, and whose forward allows providers.
+	way := func(callers, providers string) benchWay {
+		far := benchNode(b, "far", node.Options{}, func(c *config.Config) {
+			c.Routes = []config.Passage{{Service: benchRouted, Address: backend, Allow: node.Allow(callers)}}
+		})
+		near := benchNode(b, "near", node.Options{}, func(c *config.Config) {
+			c.Forwards = []config.Passage{{Service: benchRouted, Address: "127.0.0.1:0", Allow: node.Allow(providers)}}
+		})
+		request := gossip.NominateRequest{Mode: pki.Server, Life: time.Minute, Uses: 1}
+		if callers != config.AnyMember {
+			request.Roles = roleSet("web")
+			testutil.NoError(b, far.SetRoles(b.Context(), node.Grant{Peer: far.ID(), Roles: roleSet("db"), MayGrant: roleSet(pki.AnyRole)}))
+		}
+		token, _, err := far.Nominate(b.Context(), request)
+		testutil.NoError(b, err)
+		testutil.Must(near.Join(b.Context(), token, ""))
+		return benchWay{callers, benchDial(b, near.Info().Forwards[0], insecure.NewCredentials()), benchRouted}
+	}
+	ways, message := []benchWay{way("*", "*"), way("role:web", "role:db")}, wrapperspb.Bytes(make([]byte, 100))
+	spent := map[string][]time.Duration{}
+	for b.Loop() {
+		slices.Reverse(ways)
+		for _, w := range ways {
+			began := time.Now()
+			w.call(b, message)
+			spent[w.name] = append(spent[w.name], time.Since(began))
+		}
+	}
+	open, roles := medianMicros(spent["*"]), medianMicros(spent["role:web"])
+	b.ReportMetric(open, "open-µs")
+	b.ReportMetric(roles, "roles-µs")
+	b.ReportMetric(roles/open, "roles/open")
+	b.ReportMetric(0, "ns/op")
+}
+
+// medianMicros returns the median in microseconds. It sorts times in place.
+func medianMicros(times []time.Duration) float64 {
+	slices.Sort(times)
+	return float64(times[len(times)/2]) / float64(time.Microsecond)
+}
+
+// reportCalls reports the median times in microseconds, and their ratios.
+func reportCalls(b *testing.B, spent map[string][]time.Duration) {
+	median := func(way string) float64 { return medianMicros(spent[way]) }
+	for _, way := range []string{"mTLS", "secured", "direct", "routed", "proxied"} {
+		b.ReportMetric(median(way), way+"-µs")
+	}
+	b.ReportMetric(median("secured")/median("mTLS"), "secured/mTLS")
+	b.ReportMetric(median("routed")/median("direct"), "routed/direct")
+	b.ReportMetric(median("proxied")/median("direct"), "proxied/direct")
+	b.ReportMetric(0, "ns/op") // the time of an iteration covers all ways, so it is meaningless
+}

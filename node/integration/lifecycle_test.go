@@ -1,0 +1,225 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/testaccess"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// stoppableMethods calls each method that can return ErrStopped, except Reload, which needs the node's settings.
+var stoppableMethods = map[string]func(context.Context, *node.Node) error{
+	"AddService":    func(ctx context.Context, n *node.Node) error { return n.AddService(ctx, "mesh.example:7401") },
+	"RemoveService": func(ctx context.Context, n *node.Node) error { return n.RemoveService(ctx, "mesh.example:7401") },
+	"Services":      func(ctx context.Context, n *node.Node) error { _, err := n.Services(ctx); return err },
+	"DataStat":      func(ctx context.Context, n *node.Node) error { _, err := n.DataStat(ctx); return err },
+	"DrawData":      func(ctx context.Context, n *node.Node) error { _, err := n.DrawData(ctx, 1); return err },
+	"ClearData":     func(ctx context.Context, n *node.Node) error { _, err := n.ClearData(ctx, false); return err },
+	"ReplaceData": func(ctx context.Context, n *node.Node) error {
+		_, err := n.ReplaceData(ctx, func() ([][]float32, bool, error) { return [][]float32{{1}}, false, nil })
+		return err
+	},
+	"LoadData": func(ctx context.Context, n *node.Node) error {
+		_, err := n.LoadData(ctx, func() ([][]float32, bool, error) { return [][]float32{{1}}, false, nil })
+		return err
+	},
+	"Dial":        func(ctx context.Context, n *node.Node) error { _, err := n.Dial(ctx, "n0"); return err },
+	"NewClient":   func(_ context.Context, n *node.Node) error { _, err := n.NewClient("g2g:///a.B"); return err },
+	"DialOptions": func(_ context.Context, n *node.Node) error { _, err := n.DialOptions(); return err },
+	"Join": func(ctx context.Context, n *node.Node) error {
+		_, err := n.Join(ctx, pki.Token{}, "10.0.0.1:1")
+		return err
+	},
+	"Nominate": func(ctx context.Context, n *node.Node) error {
+		_, _, err := n.Nominate(ctx, node.NominateRequest{})
+		return err
+	},
+	"Revoke":  func(ctx context.Context, n *node.Node) error { _, err := n.Revoke(ctx, "x"); return err },
+	"Peers":   func(ctx context.Context, n *node.Node) error { _, err := n.Peers(ctx); return err },
+	"Picture": func(ctx context.Context, n *node.Node) error { _, err := n.Picture(ctx); return err },
+	"Ping":    func(ctx context.Context, n *node.Node) error { return n.Ping(ctx, n.ID(), 1, nil) },
+	"Publish": func(ctx context.Context, n *node.Node) error {
+		_, err := n.Publish(ctx, []float64{1}, []float64{1}, 1)
+		return err
+	},
+	"Query": func(ctx context.Context, n *node.Node) error { _, err := n.Query(ctx, fanout.Query{}); return err },
+	"HandleQuery": func(_ context.Context, n *node.Node) error {
+		return n.HandleQuery("late", func(context.Context, []byte) ([]byte, error) { return nil, nil })
+	},
+	"Rotate":        func(ctx context.Context, n *node.Node) error { _, err := n.Rotate(ctx, false); return err },
+	"ShowSignature": func(ctx context.Context, n *node.Node) error { _, err := n.ShowSignature(ctx, node.ID{}); return err },
+	"Run":           func(ctx context.Context, n *node.Node) error { return n.Run(ctx) },
+}
+
+// Close stops a running node and waits for it: the data directory is released, Run has returned, and every method
+// returns ErrStopped.
+func TestCloseStopsTheNode(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		ctx := context.Background()
+		founder := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
+		events := founder.Events(ctx)
+		if err := founder.Run(ctx); !errors.Is(err, node.ErrRunning) {
+			t.Errorf("a second Run: got %v, want ErrRunning", err)
+		}
+		if _, err := founder.Peers(ctx); err != nil {
+			t.Errorf("Peers after a second Run: %v", err)
+		}
+		for range 2 { // a second Close succeeds too
+			if err := founder.Close(); err != nil {
+				t.Error(err)
+			}
+		}
+		if err := <-founder.runErr; err != nil {
+			t.Errorf("Run: %v", err)
+		}
+		for range events {
+			continue // the sequence must end
+		}
+		for name, use := range stoppableMethods {
+			if err := use(ctx, founder.Node); !errors.Is(err, node.ErrStopped) {
+				t.Errorf("%s on a stopped node: got %v, want ErrStopped", name, err)
+			}
+		}
+		if err := founder.Reload(ctx, founder.cfg); !errors.Is(err, node.ErrStopped) {
+			t.Errorf("Reload on a stopped node: got %v, want ErrStopped", err)
+		}
+		if err := founder.Leave(ctx); err != nil {
+			t.Errorf("Leave of a stopped node: %v", err)
+		}
+		founder.start() // in the same data directory
+		founder.stop()
+	})
+}
+
+// Close and Leave release a node that never ran, and it cannot be run afterward.
+func TestCloseOrLeaveBeforeRun(t *testing.T) {
+	for name, end := range map[string]func(*node.Node) error{
+		"Close": (*node.Node).Close,
+		"Leave": func(n *node.Node) error { return n.Leave(context.Background()) },
+	} {
+		dir := t.TempDir()
+		var parts *testaccess.Parts
+		t.Cleanup(testaccess.Register(dir, testaccess.Access{Opened: func(p *testaccess.Parts) { parts = p }}))
+		n, err := node.Open(dir, node.DefaultConfig(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg := node.DefaultConfig()
+		cfg.Stop.Timeout = time.Second
+		if err := n.Reload(t.Context(), cfg); err != nil || parts.Settings().Stop.Timeout != time.Second {
+			t.Errorf("Reload before Run: %v", err)
+		}
+		if err := end(n); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := n.Run(t.Context()); !errors.Is(err, node.ErrStopped) {
+			t.Errorf("Run after %s: got %v, want ErrStopped", name, err)
+		}
+		again, err := node.Open(dir, node.DefaultConfig(), nil)
+		if err != nil {
+			t.Fatalf("Open after %s: %v", name, err)
+		}
+		if err := errors.Join(again.Close(), n.Close()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// Info is safe to call while the node starts. The race detector does the checking.
+func TestInfoDuringStart(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.startFounder()
+		a.stop()
+		if err := a.startAsync(); err != nil {
+			t.Fatal(err)
+		}
+		for !a.Info().Member {
+			nw.advance(time.Microsecond)
+		}
+		a.stop()
+	})
+}
+
+// A stopping node lets unary and streaming application calls finish. Meanwhile, its snapshot shows that it is leaving.
+func TestStopLetsCallsFinish(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder(withEcho)
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		conn := n1.dialPeer("n0")
+		const callTime = 10 * time.Second
+		unary, stream := make(chan error, 1), make(chan error, 1)
+		go func() { unary <- callEcho(conn, callTime) }()
+		go func() {
+			s, err := conn.NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, echoStream)
+			if err == nil {
+				err = errors.Join(s.SendMsg(durationpb.New(callTime)), s.CloseSend(), s.RecvMsg(new(durationpb.Duration)))
+			}
+			stream <- err
+		}()
+		nw.advance(time.Second)
+		leaving := make(chan bool, 1)
+		time.AfterFunc(callTime/2, func() {
+			p, err := founder.Picture(context.Background())
+			leaving <- err == nil && p.Leaving && p.Gossip != nil
+		})
+		began := time.Now()
+		founder.stop()
+		if !<-leaving {
+			t.Error("the snapshot does not show Leaving while calls finish")
+		}
+		if took := time.Since(began); took < callTime-2*time.Second || took > callTime+2*time.Second {
+			t.Errorf("the node stopped after %s, want about %s", took, callTime)
+		}
+		for _, ended := range []chan error{unary, stream} {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		}
+		n1.stop()
+	})
+}
+
+// The handler of a long-lived stream learns from Stopping that its node stops, and so does not delay the shutdown.
+func TestLongLivedStreamsEndOnStopping(t *testing.T) {
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		var founder *testNode
+		founder = nw.startFounder(func(tn *testNode) {
+			tn.editOptions = func(o *openOptions) {
+				o.Services = func(r grpc.ServiceRegistrar) {
+					r.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Watch", Streams: []grpc.StreamDesc{{
+						StreamName: "Stream", ServerStreams: true, Handler: func(any, grpc.ServerStream) error { <-founder.Stopping(); return nil },
+					}}}, nil)
+				}
+			}
+		})
+		n1 := nw.joinServer(1, founder)
+		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
+		s, err := n1.dialPeer("n0").NewStream(context.Background(), &grpc.StreamDesc{ServerStreams: true}, "/test.Watch/Stream")
+		if err == nil {
+			err = errors.Join(s.SendMsg(new(durationpb.Duration)), s.CloseSend())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		nw.advance(time.Second)
+		began := time.Now()
+		founder.stop()
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("the node stopped after %s, want at most 5s", took)
+		}
+		if err := s.RecvMsg(new(durationpb.Duration)); !errors.Is(err, io.EOF) {
+			t.Errorf("the stream ended with %v, want io.EOF", err)
+		}
+		n1.stop()
+	})
+}

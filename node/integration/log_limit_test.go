@@ -1,0 +1,44 @@
+package integration
+
+import (
+	"crypto/rand"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An unauthenticated client provokes refusals as fast as the registration limits allow, to push older events out of the
+// list. After a burst, its refusals are suppressed and counted. The refusal of a real token is still listed.
+func TestRefusalsDoNotFloodTheEvents(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		mallory := nw.unauthenticatedAttacker("10.0.9.1", founder)
+		guess, err := pki.NewToken(rand.Reader, pki.Server, time.Now().Add(time.Hour), founder.genesis().Network(), founder.ID(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		const suppressed = 20
+		for range eventlog.Burst + suppressed {
+			expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+			nw.advance(time.Second / 4)
+		}
+
+		// A real token, which is meant for another node, is refused while guesses are suppressed.
+		expectErrorContains(t, mallory.claimAt(founder.Info().Register,
+			founder.newToken(gossip.NominateRequest{For: pki.ID{1}}), mallory.contact()), "the token is for node")
+
+		// The next guess that is listed carries the count of the suppressed ones.
+		nw.advance(eventlog.Spacing)
+		expectErrorContains(t, mallory.claimAt(founder.Info().Register, guess, mallory.contact()), pki.ErrUniform)
+		events := founder.eventDetails(gossip.KindRefused)
+		if n := len(events); n != eventlog.Burst+2 || !strings.Contains(events[n-2], "the token is for node") || !strings.HasSuffix(events[n-1], " (20 similar events suppressed)") {
+			t.Errorf("got %d refusal events that end with %q, want %d that end with the real token's and a summary",
+				n, events[max(0, n-2):], eventlog.Burst+2)
+		}
+		stopAll([]*testNode{founder})
+	})
+}

@@ -1,0 +1,100 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/linked"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+)
+
+// Tags can be set and removed in Options.Setup, before the node runs, and peers see the result.
+func TestTagsSetInSetupReachPeers(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		a := nw.startFounder()
+		b := nw.newNode(1)
+		defer a.stop()
+		testutil.NoError(t, b.startWith(ctx, node.Options{Token: a.newToken(node.NominateRequest{}).Reveal(), Setup: func(n *node.Node) error {
+			if err := n.SetTags(ctx, map[string]string{"a=b": "c"}); !errors.Is(err, node.ErrInvalid) {
+				t.Errorf("invalid tag: got %v, want ErrInvalid", err)
+			}
+			return errors.Join(n.SetTags(ctx, map[string]string{"zone": "eu", "draft": "yes"}), n.RemoveTags(ctx, "draft"))
+		}}))
+		defer b.Close()
+		nw.waitFor(10*time.Second, "the peer sees the tags", func() bool {
+			peers, err := a.Peers(ctx)
+			return err == nil && len(peers) == 1 && maps.Equal(peers[0].Tags, map[string]string{"zone": "eu"})
+		})
+	})
+}
+
+// No method blocks when Options.Setup calls it, and an ErrNoNetwork says that the node is not running yet. The event loop
+// starts after Setup returns, so a method that waited for the loop would hang Start.
+func TestNoMethodBlocksInSetup(t *testing.T) {
+	calls := map[string]func(context.Context, *node.Node) error{
+		"AllPeers":  func(ctx context.Context, n *node.Node) error { _, err := n.AllPeers(ctx, nil); return err },
+		"Broadcast": func(ctx context.Context, n *node.Node) error { return n.Broadcast(ctx, "hello", nil) },
+		"Evict":     func(ctx context.Context, n *node.Node) error { return n.Evict(ctx, node.ID{1}, "") },
+		"Vouch":     func(ctx context.Context, n *node.Node) error { return n.Vouch(ctx, node.ID{1}) },
+		"SetTags":   func(ctx context.Context, n *node.Node) error { return n.SetTags(ctx, map[string]string{"a": "b"}) },
+	}
+	maps.Copy(calls, stoppableMethods)
+	delete(calls, "Run")
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		a := nw.newNode(0)
+		a.cfg.Signature.Source = config.SourceApplication
+		testutil.NoError(t, a.startWith(context.Background(), node.Options{Found: "test", Setup: func(n *node.Node) error {
+			for name, call := range calls {
+				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				err := call(ctx, n)
+				if ctx.Err() != nil {
+					t.Errorf("%s blocked: %v", name, err)
+				}
+				if errors.Is(err, node.ErrNoNetwork) && !strings.Contains(err.Error(), "not running yet") {
+					t.Errorf("%s does not name the cause: %v", name, err)
+				}
+				cancel()
+			}
+			return nil
+		}}))
+		testutil.NoError(t, a.Close())
+	})
+}
+
+// A node warns about Options.Items and Monitor.Listen exactly when they have no effect.
+func TestIgnoredSettingsAreLogged(t *testing.T) {
+	defer func(was bool) { linked.Monitor = was }(linked.Monitor)
+	for _, c := range []struct {
+		name, source, listen string
+		items                node.Items
+		monitorLinked        bool
+		want                 string // part of the warning; empty if there must be none
+	}{
+		{name: "items with the default source", source: config.SourceData, items: struct{ node.Items }{}, want: "ignoring Options.Items"},
+		{name: "items with the application source", source: config.SourceApplication, items: struct{ node.Items }{}},
+		{name: "monitor address", source: config.SourceData, listen: "127.0.0.1:0", want: "node/monitor"},
+		{name: "monitor address with package monitor", source: config.SourceData, listen: "127.0.0.1:0", monitorLinked: true},
+		{name: "defaults", source: config.SourceData},
+	} {
+		var log strings.Builder
+		cfg := node.DefaultConfig()
+		cfg.Signature.Source = c.source
+		cfg.Monitor.Listen = c.listen
+		linked.Monitor = c.monitorLinked
+		n, err := node.OpenWith(t.TempDir(), cfg, node.Options{Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		testutil.NoError(t, err)
+		testutil.NoError(t, n.Close())
+		if got := log.String(); strings.Contains(got, "ignoring") != (c.want != "") || !strings.Contains(got, c.want) {
+			t.Errorf("%s: logged %q, want %q", c.name, got, c.want)
+		}
+	}
+}
