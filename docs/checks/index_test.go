@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"os"
@@ -41,7 +41,7 @@ func unmapped(page string, names []string) (complaints []string) {
 }
 
 func TestEveryGossipToGossipNameIsMapped(t *testing.T) {
-	page, err := os.ReadFile("internals/requirements.md")
+	page, err := os.ReadFile(inManual("internals/requirements.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

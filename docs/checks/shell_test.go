@@ -1,7 +1,8 @@
-package docs_test
+package checks
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"regexp"
@@ -52,8 +53,8 @@ func problemInZsh(line string) string {
 }
 
 func TestCommandsCanBePastedIntoZsh(t *testing.T) {
-	const examples = "../node/example/libraries/README.md"
-	text, err := os.ReadFile(examples)
+	const examples = "node/example/libraries/README.md"
+	text, err := fs.ReadFile(os.DirFS(root), examples)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,9 +1,4 @@
-// Package docs_test checks the manual and the repository conventions that the compiler cannot.
-//
-// Each rule is a function from one source file to complaints of the form "file:line: what is
-// wrong". It runs on the whole repository, and on short samples that violate it, so that a rule
-// that no longer detects anything fails too.
-package docs_test
+package checks
 
 import (
 	"fmt"
@@ -22,9 +17,12 @@ import (
 )
 
 const (
-	root   = ".."                     // the repository, relative to this package's directory
+	root   = "../.."                  // the repository, relative to this package's directory
 	module = "github.com/g2g-net/g2g" // as in go.mod
 )
+
+// inManual returns the path of a file of the manual, given its name within docs.
+func inManual(name string) string { return filepath.Join(root, "docs", filepath.FromSlash(name)) }
 
 // A source is one parsed Go file of the repository.
 type source struct {

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"fmt"
@@ -79,7 +79,7 @@ func exists(name string) bool {
 }
 
 func TestEveryRequirementHasItsRow(t *testing.T) {
-	page, err := os.ReadFile("internals/requirements.md")
+	page, err := os.ReadFile(inManual("internals/requirements.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

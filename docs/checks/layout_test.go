@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"os"
@@ -88,7 +88,7 @@ func TestLayoutRuleRejectsViolations(t *testing.T) {
 // .gitattributes must turn off the conversion of line endings. A default clone on Windows would otherwise convert those of
 // scripts, templates and expected output.
 func TestGitKeepsLineEndings(t *testing.T) {
-	attributes, err := os.ReadFile("../.gitattributes")
+	attributes, err := os.ReadFile(filepath.Join(root, ".gitattributes"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"go/ast"
@@ -37,7 +37,7 @@ func literals(t *testing.T) []string {
 
 func protocolPage(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("internals/protocol.md")
+	page, err := os.ReadFile(inManual("internals/protocol.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"fmt"
@@ -30,15 +30,20 @@ type manual map[string]string
 
 func readManual(t *testing.T) manual {
 	t.Helper()
-	guides, _ := filepath.Glob("*.md") // Glob fails only on a malformed pattern.
-	others, _ := filepath.Glob("*/*.md")
+	repository := os.DirFS(root)
+	guides, _ := fs.Glob(repository, "docs/*.md") // Glob fails only on a malformed pattern.
+	others, _ := fs.Glob(repository, "docs/*/*.md")
+	if len(guides) == 0 {
+		t.Fatal("found no page of the manual")
+	}
+
 	m := manual{}
-	for _, name := range slices.Concat(guides, others, []string{"../README.md"}) {
-		text, err := os.ReadFile(name)
+	for _, name := range slices.Concat(guides, others, []string{"README.md"}) {
+		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m[path.Join("docs", filepath.ToSlash(name))] = string(text)
+		m[name] = string(text)
 	}
 	return m
 }
@@ -135,7 +140,7 @@ func TestCitedPagesExist(t *testing.T) {
 			return fs.SkipDir
 		case !entry.Type().IsRegular() || name == filepath.Join(root, "g2g"): // the binary of go build
 			return nil
-		case filepath.Dir(name) == filepath.Join(root, "docs") && filepath.Ext(name) == ".go": // samples of bad links
+		case filepath.Dir(name) == inManual("checks"): // samples of bad links
 			return nil
 		}
 		text, err := os.ReadFile(name)

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ var example = []struct {
 // calculation independently, using the formulas on the page.
 func TestWorkedExample(t *testing.T) {
 	const page = "internals/algorithms.md"
-	text, err := os.ReadFile(page)
+	text, err := os.ReadFile(inManual(page))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestWorkedExample(t *testing.T) {
 	if !*update {
 		t.Fatalf("the example in %s is out of date; run go test ./docs -run TestWorkedExample -update. Want:\n%s", page, want)
 	}
-	if err := os.WriteFile(page, []byte(before+exampleBegin+want+exampleEnd+after), 0o600); err != nil {
+	if err := os.WriteFile(inManual(page), []byte(before+exampleBegin+want+exampleEnd+after), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }

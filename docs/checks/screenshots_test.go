@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"bytes"
@@ -35,12 +35,12 @@ func TestScreenshotsAreCurrent(t *testing.T) {
 	for _, p := range screenshots {
 		got := drawing(screen(t, p.recording, p.theme, p.size), p.size, p.theme)
 		if *update {
-			if err := os.WriteFile(p.file, got, 0o644); err != nil {
+			if err := os.WriteFile(inManual(p.file), got, 0o644); err != nil {
 				t.Fatal(err)
 			}
 			continue
 		}
-		if want, err := os.ReadFile(p.file); err != nil || !bytes.Equal(got, want) {
+		if want, err := os.ReadFile(inManual(p.file)); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%s is out of date (%v): run go test ./docs -run TestScreenshotsAreCurrent -update", p.file, err)
 		}
 	}

@@ -1,8 +1,7 @@
-package docs_test
+package checks
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -36,7 +35,7 @@ func untested(rows []string, tests map[string]bool) (complaints []string) {
 }
 
 func TestEveryThreatHasItsTest(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "internals", "threats.md"))
+	page, err := os.ReadFile(inManual("internals/threats.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

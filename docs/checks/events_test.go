@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"go/ast"
@@ -40,7 +40,7 @@ func eventKinds(s source) (kinds []string) {
 
 // Every kind of event that g2g events shows must be documented.
 func TestEveryEventIsExplained(t *testing.T) {
-	page, err := os.ReadFile("reference/events.md")
+	page, err := os.ReadFile(inManual("reference/events.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"go/ast"
@@ -17,7 +17,7 @@ var fixedPort = regexp.MustCompile(`:0*[1-9][0-9]*$`)
 // Listen..., fields and variables named Listen or Register, and the values of the flags with those
 // names. The tests of the configuration are exempt, because they only parse such values.
 func ports(s source) []string {
-	if !s.test() || s.pkg() == "node/config" || s.pkg() == "docs" {
+	if !s.test() || s.pkg() == "node/config" || s.pkg() == "docs/checks" {
 		return nil
 	}
 	var complaints []string

@@ -1,4 +1,4 @@
-package docs_test
+package checks
 
 import (
 	"flag"
@@ -297,11 +297,11 @@ func TestLimitsPagesAreCurrent(t *testing.T) {
 			protocolLimits),
 	} {
 		if *update {
-			if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+			if err := os.WriteFile(inManual(page), []byte(want), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if got, err := os.ReadFile(page); err != nil || string(got) != want {
+		if got, err := os.ReadFile(inManual(page)); err != nil || string(got) != want {
 			t.Errorf("docs/%s is out of date (%v): run go test ./docs -run TestLimits -update", page, err)
 		}
 	}
