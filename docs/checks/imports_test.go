@@ -106,8 +106,9 @@ var layers = map[string]int{
 	"cmd/internal/peerfilter":         api + 3,
 	"cmd/internal/complete":           api + 4,
 	"cmd/internal":                    api + 5, // the command packages, which therefore cannot import each other
-	"cmd":                             api + 6,
-	"":                                api + 7, // main
+	"cmd/internal/root":               api + 6,
+	"cmd":                             api + 7,
+	"":                                api + 8, // main
 }
 
 const (
@@ -145,7 +146,7 @@ var importers = map[string][]string{
 // otherwise become dependencies of every program that embeds a node.
 var restrictedModules = map[string][]string{
 	"github.com/prometheus":    {"node/monitor"},
-	"github.com/charmbracelet": {"tui", "tui/", "cmd"},
+	"github.com/charmbracelet": {"tui", "tui/", "cmd/internal/root"},
 	"github.com/spf13":         {"cmd", "cmd/"},
 }
 

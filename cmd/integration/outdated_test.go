@@ -1,0 +1,58 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// pickyNode rejects every g2g.toml, like an older node that does not know one of the settings in it.
+type pickyNode struct{ clitest.FakeNode }
+
+func (*pickyNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
+	return &adminpb.ConfigResponse{Reloadable: true, Error: "unknown key"}, nil
+}
+
+func (*pickyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.ReloadResponse, error) {
+	return nil, errors.New("unknown key")
+}
+
+// A failing command suggests a restart, once, only if the running node is an earlier release than the command.
+func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
+	for version, earlier := range map[string]bool{"(devel)": true, "v0.4.0+20260101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false, "shop 2": false} {
+		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
+		node.Shows[0].Self.Version, node.Shows[0].Self.RolesState = version, "synchronized"
+		// A program that embeds a node reports its own version, and the release of g2g separately.
+		if version == "shop 2" {
+			node.Shows[0].Self.Release = cli.BuildVersion().Version
+		}
+		clitest.ServeAdmin(t, &node.FakeNode, node)
+		check := func(command string, code int) {
+			t.Helper()
+			got := run(t, "", nil, append(strings.Fields(command), "--dir", node.Dir)...)
+			if suggestions := strings.Count(got.err, "restart it with this version"); got.code != code || suggestions > 1 || (suggestions == 1) != earlier {
+				t.Errorf("g2g %s on %s: exit %d (want %d), stderr %q", command, version, got.code, code, got.err)
+			}
+		}
+		check("why echo", cli.ExitNobody)
+		check("reload", cli.ExitFailed)
+		check("data stat", cli.ExitFailed)
+		check("config set relay.direct false", cli.ExitFailed)
+		if _, err := os.Stat(filepath.Join(node.Dir, config.FileName)); err == nil {
+			t.Errorf("%s: the rejected file was kept", version)
+		}
+		check("config set relay.direct false --no-reload", cli.ExitDone)
+		node.Answers = &adminpb.QueryResponse{}
+		if got := run(t, "", nil, "query", "--require-answers", "--dir", node.Dir); strings.Contains(got.err, "too old to count") != earlier {
+			t.Errorf("--require-answers on %s: %q", version, got.err)
+		}
+	}
+}

@@ -1,0 +1,30 @@
+package root
+
+import (
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/inspect"
+	"github.com/g2g-net/g2g/cmd/internal/members"
+	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/cmd/internal/settings"
+	"github.com/g2g-net/g2g/tui"
+)
+
+// console implements tui.Console with the code of the corresponding commands.
+type console struct {
+	inspect.Explainer
+	members.Actions
+	settings.TagEditor
+}
+
+// connectDashboard points a dashboard at the node in dir. Packages top and demo receive it as an
+// argument, so that they need not import other commands.
+func connectDashboard(opt *tui.Options, dir string) {
+	c := api.Console{Dir: dir}
+	if opt.Dir != "" {
+		c.DirFlag = " --dir " + opt.Dir
+	}
+	opt.Name = dir
+	opt.Dial = api.TopDial(dir)
+	opt.ParseFilter = peerfilter.ForDashboard
+	opt.Console = console{inspect.Explainer{Console: c}, members.Actions{Console: c}, settings.TagEditor{Console: c}}
+}
