@@ -18,7 +18,7 @@ import (
 // referenceFormat lays out the page: the index, the global and shared flags, the notes and the commands.
 var referenceFormat = strings.ReplaceAll(`# Command reference
 
-<!-- Generated from the help text by: go test ./cmd -run TestCommandReference -update -->
+<!-- Generated from the help text by: go test ./cmd/integration -run TestCommandReference -update -->
 
 The same text is available from ~g2g help COMMAND~ and as man pages. Each command's section shows its usage, its flags
 and examples. The [flags](#shared-flags) and [notes](#shared-notes) that several commands share appear only once.
@@ -88,7 +88,7 @@ func TestCommandReference(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(page); err != nil || string(got) != want {
-		t.Errorf("docs/reference/cli.md is out of date (%v): run go test ./cmd -run TestCommandReference -update", err)
+		t.Errorf("docs/reference/cli.md is out of date (%v): run go test ./cmd/integration -run TestCommandReference -update", err)
 	}
 }
 

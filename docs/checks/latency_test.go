@@ -44,7 +44,7 @@ func TestWorkedExample(t *testing.T) {
 		return
 	}
 	if !*update {
-		t.Fatalf("the example in %s is out of date; run go test ./docs -run TestWorkedExample -update. Want:\n%s", page, want)
+		t.Fatalf("the example in %s is out of date; run go test ./docs/checks -run TestWorkedExample -update. Want:\n%s", page, want)
 	}
 	if err := os.WriteFile(inManual(page), []byte(before+exampleBegin+want+exampleEnd+after), 0o600); err != nil {
 		t.Fatal(err)

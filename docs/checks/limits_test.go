@@ -256,7 +256,7 @@ func (l limit) String() string {
 
 func limitsPage(title, introduction string, groups []limitGroup) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n\n<!-- Generated from the table in docs/limits_test.go by: go test ./docs -run TestLimits -update -->\n\n%s\n",
+	fmt.Fprintf(&b, "# %s\n\n<!-- Generated from the table in docs/checks/limits_test.go by: go test ./docs/checks -run TestLimits -update -->\n\n%s\n",
 		title, introduction)
 	for _, group := range groups {
 		fmt.Fprintf(&b, "\n## %s\n\n| Quantity | Limit |\n| --- | --- |\n", group.subject)
@@ -302,7 +302,7 @@ func TestLimitsPagesAreCurrent(t *testing.T) {
 			}
 		}
 		if got, err := os.ReadFile(inManual(page)); err != nil || string(got) != want {
-			t.Errorf("docs/%s is out of date (%v): run go test ./docs -run TestLimits -update", page, err)
+			t.Errorf("docs/%s is out of date (%v): run go test ./docs/checks -run TestLimits -update", page, err)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func TestScreenshotsAreCurrent(t *testing.T) {
 			continue
 		}
 		if want, err := os.ReadFile(inManual(p.file)); err != nil || !bytes.Equal(got, want) {
-			t.Errorf("%s is out of date (%v): run go test ./docs -run TestScreenshotsAreCurrent -update", p.file, err)
+			t.Errorf("%s is out of date (%v): run go test ./docs/checks -run TestScreenshotsAreCurrent -update", p.file, err)
 		}
 	}
 }

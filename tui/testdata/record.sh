@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records the scenarios in this directory from a running demo. Usage: tui/testdata/record.sh [G2G]
-# It needs jq and takes about ten minutes. Afterward, `go test ./tui ./docs -update` regenerates the screens and images.
+# It needs jq and takes about ten minutes. Afterward, `go test ./tui ./docs/checks -update` regenerates the screens and images.
 # released.jsonl tests replay of a recording from an older version, so it must not be recorded again.
 # The recordings in faults/ are of four separate processes; see TestFourNodeFaults.
 set -euo pipefail
