@@ -1,106 +1,115 @@
 package checks
 
 import (
+	"maps"
 	"path"
 	"slices"
 	"strings"
 	"testing"
 )
 
-// layers assigns each package to a layer. A package may import only its own subpackages and those in
-// lower layers. A package under node that is not listed is in the same layer as transport.
+// groups lists the groups of node/internal from the highest to the lowest. A package in one may import only its own
+// group and lower ones. See docs/internals/design.md#packages.
+var groups = []string{"subsystem", "core", "call", "query", "conn", "trust", "data", "base"}
+
+// ungrouped lists the only packages directly under node/internal. They serve tests.
+var ungrouped = []string{"node/internal/testaccess", "node/internal/testhook", "node/internal/testutil"}
+
+// layers assigns each package to a layer. The groups alone cannot order the packages, because released ones lie
+// between the members of a group. A package may import only its own subpackages and those in lower layers.
+// A package under node that is not listed is in the same layer as transport.
 var layers = map[string]int{
+	"node/internal/base/libtext":      -1,
 	"pki":                             -1,
 	"proto/reason":                    -1,
-	"node/internal/base/libtext":      -1,
-	"node/internal/trust/allow":       0,
-	"proto/gossippb":                  0,
-	"proto/adminpb":                   0,
-	"proto/health":                    1,
-	"node/config":                     2,
-	"node/internal/conn/outbound":     0,
-	"node/internal/conn/codec":        0,
+	"node/internal/base/chans":        0,
+	"node/internal/base/errno":        0,
+	"node/internal/base/interim":      0,
+	"node/internal/base/linked":       0,
+	"node/internal/base/lists":        0,
+	"node/internal/base/meter":        0,
 	"node/internal/base/panics":       0,
+	"node/internal/base/sharing":      0,
+	"node/internal/base/stopwatch":    0,
+	"node/internal/call/callstats":    0,
+	"node/internal/call/http1":        0,
+	"node/internal/call/memberaddr":   0,
+	"node/internal/conn/codec":        0,
+	"node/internal/conn/frames":       0,
+	"node/internal/conn/handoff":      0,
+	"node/internal/conn/outbound":     0,
+	"node/internal/conn/resume":       0,
+	"node/internal/testhook":          0,
+	"node/internal/trust/allow":       0,
+	"node/internal/trust/audit":       0,
+	"node/internal/trust/records":     0,
 	"node/spelling":                   0,
 	"node/testenv":                    0,
 	"node/text":                       0,
-	"node/internal/testhook":          0,
-	"node/internal/base/linked":       0,
+	"proto/adminpb":                   0,
+	"proto/gossippb":                  0,
+	"node/broadcasts":                 1,
+	"node/internal/call/balance":      1,
+	"node/internal/call/drain":        1,
+	"node/internal/conn/flowctl":      1,
+	"node/internal/conn/patience":     1,
 	"node/internal/conn/refusal":      1,
-	"node/signature":                  1,
+	"node/internal/conn/relay":        1,
+	"node/internal/data/manifest":     1,
+	"node/internal/trust/admissions":  1,
+	"node/internal/trust/replay":      1,
+	"node/internal/trust/roles":       1,
 	"node/latency":                    1,
+	"node/rulings":                    1,
+	"node/signature":                  1,
 	"node/stale":                      1,
 	"node/tokens":                     1,
-	"node/rulings":                    1,
-	"node/broadcasts":                 1,
 	"node/transfers":                  1,
-	"node/view":                       2,
-	"node/order":                      2,
-	"node/distance":                   3,
-	"node/liveness":                   3,
-	"node/internal/data/summary":      3,
-	"node/internal/trust/revocations": 3,
-	"node/internal/base/errno":        0,
-	"node/internal/base/sharing":      0,
-	"node/internal/base/stopwatch":    0,
-	"node/internal/base/lists":        0,
-	"node/internal/base/chans":        0,
-	"node/internal/base/interim":      0,
-	"node/internal/trust/records":     0,
-	"node/internal/trust/admissions":  1,
-	"node/internal/trust/roles":       1,
-	"node/internal/trust/audit":       0,
-	"node/internal/conn/flowctl":      1,
+	"proto/health":                    1,
+	"node/config":                     2,
 	"node/internal/call/inflight":     2,
-	"node/internal/call/callstats":    0,
-	"node/internal/conn/handoff":      0,
-	"node/internal/call/http1":        0,
-	"node/internal/conn/frames":       0,
-	"node/internal/call/drain":        1,
-	"node/internal/call/memberaddr":   0,
-	"node/internal/conn/resume":       0,
-	"node/internal/conn/patience":     1,
+	"node/internal/trust/access":      2,
+	"node/order":                      2,
+	"node/view":                       2,
+	"node/distance":                   3,
+	"node/fanout":                     3,
 	"node/internal/call/attempt":      3,
-	"node/internal/call/provider":     5,
-	"node/internal/call/balancer":     6,
-	"node/internal/call/upstream":     ioLayer,
-	"node/internal/call/proxy":        ioLayer + 1,
-	"node/internal/data/manifest":     1,
 	"node/internal/conn/direct":       3,
 	"node/internal/conn/nat64":        3,
-	"node/internal/conn/relay":        1,
-	"node/internal/call/balance":      1,
-	"node/internal/trust/replay":      1,
-	"node/internal/trust/access":      2,
-	"node/internal/query/overlay":     5,
+	"node/internal/data/summary":      3,
+	"node/internal/trust/revocations": 3,
+	"node/liveness":                   3,
 	"node/gossip":                     4,
+	"node/internal/call/provider":     5,
+	"node/internal/query/overlay":     5,
 	"node/wire":                       5,
-	"node/fanout":                     3,
+	"node/internal/call/balancer":     6,
 	"node/internal/query/lookup":      ioLayer - 1,
-	"node/transport":                  ioLayer,
-	"node/store":                      ioLayer,
-	"node/sim":                        ioLayer,
-	"node/internal/base/meter":        0,
+	"node/internal/call/upstream":     ioLayer,
 	"node/internal/core/report":       ioLayer,
 	"node/internal/core/sockfile":     ioLayer,
-	"node/internal/core/nodeerr":      ioLayer + 1,
+	"node/sim":                        ioLayer,
+	"node/store":                      ioLayer,
+	"node/transport":                  ioLayer,
+	"node/internal/call/proxy":        ioLayer + 1,
 	"node/internal/core/eventlog":     ioLayer + 1,
+	"node/internal/core/nodeerr":      ioLayer + 1,
 	"node/internal/core/lifecycle":    ioLayer + 2,
 	"node/internal/core/driver":       ioLayer + 3,
 	"node/internal/core/membership":   ioLayer + 4,
+	"node/client":                     subsystem, // likewise
 	"node/internal/subsystem":         subsystem,
 	"node/proxy":                      subsystem,     // an adapter, which the node itself must not use
-	"node/client":                     subsystem,     // likewise
 	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
 	"node/internal/testaccess":        subsystem + 2,
 	"node":                            api,
 	"node/monitor":                    api,
 	"node/preflight":                  api,
-	"node/nodetest":                   api + 1,
-	"node/example":                    api + 1,
 	"tui":                             api,
-	"cmd/internal/clitest":            api + 1,
 	"cmd/internal/cli":                api + 1,
+	"cmd/internal/clitest":            api + 1,
+	"node/example":                    api + 1,
+	"node/nodetest":                   api + 1,
 	"cmd/internal/api":                api + 2,
 	"cmd/internal/local":              api + 3,
 	"cmd/internal/peerfilter":         api + 3,
@@ -169,6 +178,27 @@ func layer(pkg string) int {
 	return ioLayer
 }
 
+// group returns the position in groups of a package's group, and whether it has one.
+func group(pkg string) (int, bool) {
+	i := slices.IndexFunc(groups, func(g string) bool { return strings.HasPrefix(pkg, "node/internal/"+g+"/") })
+	return i, i >= 0
+}
+
+// inHigherGroup reports whether both packages are in groups, and that of target is above that of pkg.
+func inHigherGroup(target, pkg string) bool {
+	targetGroup, targetHasOne := group(target)
+	pkgGroup, pkgHasOne := group(pkg)
+	return targetHasOne && pkgHasOne && targetGroup < pkgGroup
+}
+
+// grouped checks that a file in node/internal is in a package of one of the groups.
+func grouped(s source) []string {
+	if _, ok := group(s.pkg()); ok || !inside(s.pkg(), "node/internal") || slices.Contains(ungrouped, s.pkg()) {
+		return nil
+	}
+	return []string{s.complain(s.file.Name, "put the package below one of these groups: %s", strings.Join(groups, ", "))}
+}
+
 // mayImport reports whether pkg matches an entry of importers.
 func mayImport(importers []string, pkg string) bool {
 	return slices.ContainsFunc(importers, func(r string) bool {
@@ -231,6 +261,8 @@ func importRefusal(s source, target string) string {
 		return "only main may"
 	case inside(targetPkg, pkg) || inside(pkg, targetPkg):
 		return ""
+	case inHigherGroup(targetPkg, pkg):
+		return "a group of node/internal may import only lower groups"
 	case layer(targetPkg) >= layer(pkg):
 		return "a package may import only lower layers"
 	}
@@ -238,6 +270,28 @@ func importRefusal(s source, target string) string {
 }
 
 func TestImportsFollowTheLayers(t *testing.T) { checkRepository(t, imports) }
+
+func TestInternalPackagesAreInGroups(t *testing.T) { checkRepository(t, grouped) }
+
+func TestGroupRuleRejectsViolations(t *testing.T) {
+	why := ":1: put the package below one of these groups: " + strings.Join(groups, ", ")
+	checkSamples(t, grouped, []sample{
+		{"node/internal/conn/a/a.go", "package a", nil},
+		{"node/internal/testutil/a.go", "package testutil", nil},
+		{"node/internal/a/a.go", "package a", []string{"node/internal/a/a.go" + why}},
+		{"node/internal/a/b/a.go", "package b", []string{"node/internal/a/b/a.go" + why}},
+		{"node/internal/conn/a.go", "package conn", []string{"node/internal/conn/a.go" + why}},
+	})
+}
+
+// A rule about a package that has moved would silently stop applying to it.
+func TestRulesNamePackagesThatExist(t *testing.T) {
+	for _, pkg := range slices.Concat(slices.Collect(maps.Keys(layers)), ungrouped, testOnly, pure) {
+		if !exists(pkg) {
+			t.Errorf("there is no package %s", pkg)
+		}
+	}
+}
 
 func TestImportsRuleRejectsViolations(t *testing.T) {
 	file := func(pkg string, imports ...string) string {
@@ -259,7 +313,9 @@ func TestImportsRuleRejectsViolations(t *testing.T) {
 		{"node/node.go", file("node", ours+"node/transport", ours+"node/admin", ours+"node/store"), nil},
 		{"node/node.go", file("node", ours+"node/sim"), []string{"node/node.go:2: node imports " + ours + "node/sim: only these may: cmd/internal/sim"}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/core/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: a package may import only lower layers"}},
-		{"node/internal/core/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/core/driver/a.go:2: node/internal/core/driver imports " + ours + "node/internal/subsystem/certs: a package may import only lower layers"}},
+		{"node/internal/core/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/core/driver/a.go:2: node/internal/core/driver imports " + ours + "node/internal/subsystem/certs: a group of node/internal may import only lower groups"}},
+		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/conn/frames"), []string{"node/internal/trust/roles/a.go:2: node/internal/trust/roles imports " + ours + "node/internal/conn/frames: a group of node/internal may import only lower groups"}},
+		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/base/lists", ours+"node/internal/trust/records"), nil},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node: " + nodeImporters}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/admin"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node/admin: only these may: " + strings.Join(importers["node/admin"], ", ")}},
 		{"node/node_test.go", file("node", ours+"node/sim"), nil},
