@@ -24,7 +24,7 @@ type use uint8
 
 const (
 	forGossip   use = iota
-	forFallback     // a second connection for gossip while the first is in doubt; see freshen.go
+	forFallback     // a second connection for gossip while the first is in doubt; see gossip_fallback.go
 	forPrograms
 	forPatient  // like forPrograms, but its calls outlast a verdict; see package patience
 	forBulk     // transfers of large batches; see bulkOptions
