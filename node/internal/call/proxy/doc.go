@@ -1,5 +1,5 @@
 // Package proxy implements routes and forwards, which let programs in any language use a node's
-// mTLS connections. gRPC messages are relayed as raw bytes and never decoded. A TCP connection is
+// mTLS connections. gRPC messages are passed on as raw bytes and never decoded. A TCP connection is
 // tunneled through one gRPC stream.
 //
 // [Routes] passes inbound calls from members to local backends. [Forwards] passes outbound calls

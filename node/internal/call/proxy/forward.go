@@ -27,8 +27,8 @@ type forward struct {
 // application reports whether the forward carries every service of a gRPC application.
 func (f *forward) application() bool { return f.protocol == config.ProtocolGRPCApp }
 
-// relay passes a gRPC call to a provider.
-func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string) error {
+// pass hands a gRPC call to a provider.
+func (f *forward) pass(in grpc.ServerStream, conn *inflight.Conn, method string) error {
 	ctx := in.Context()
 	call, err := f.rule.BeginMethod(ctx, conn, pki.Member{}, method, conn.Aborter(ctx))
 	if err != nil {
@@ -38,21 +38,21 @@ func (f *forward) relay(in grpc.ServerStream, conn *inflight.Conn, method string
 	if f.application() {
 		method = "/" + f.service + method
 	}
-	relay := newRelay(in, call, method, f.maxMessage, f.application())
-	defer relay.close()
-	if size := sizeOf(relay.headers) + len(method); size > maxHeaders {
+	through := newPassthrough(in, call, method, f.maxMessage, f.application())
+	defer through.close()
+	if size := sizeOf(through.headers) + len(method); size > maxHeaders {
 		return call.End(headersTooLarge("request headers", size))
 	}
 
-	relay.source.keepFirst = f.upstreams.Current().Wait
+	through.source.keepFirst = f.upstreams.Current().Wait
 	var trailer metadata.MD
 	err = f.upstreams.Dispatch(ctx, f.rule, call, func(conn grpc.ClientConnInterface, seen *upstream.Attempt) (again bool, err error) {
-		trailer, err = relay.run(ctx, conn, &seen.Attempt, compressionFor(ctx, seen.Upstream()))
+		trailer, err = through.run(ctx, conn, &seen.Attempt, compressionFor(ctx, seen.Upstream()))
 		again = seen.Unseen(err)
 		if again { // the trailers of a refusal are not for the caller
 			trailer = nil
 		}
-		return again && !relay.source.settled.Load(), err
+		return again && !through.source.settled.Load(), err
 	})
 
 	in.SetTrailer(trailer)

@@ -20,9 +20,9 @@ const maxRequestWait = 15 * time.Second
 
 // A pacer keeps gRPC's write queue for one stream short while memory is scarce.
 //
-// SendMsg blocks only once 64 KiB are queued, and by then the relay has read yet another message. Together, that is up to
-// twice the smallest window, and a call through the node's own route pays it in both relays. Queued responses also outlive
-// their call. A relay that waits for the write instead leaves the data with the sender.
+// SendMsg blocks only once 64 KiB are queued, and by then the passthrough has read yet another message. Together, that is
+// up to twice the smallest window, and a call through the node's own route pays it in both passthroughs. Queued responses
+// also outlive their call. A passthrough that waits for the write instead leaves the data with the sender.
 type pacer struct {
 	call     *inflight.Call
 	unmarked int              // bytes since the last mark

@@ -26,7 +26,7 @@ var bidiStream = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 
 var rawCodec = grpc.ForceCodecV2(Codec())
 
-// A relay passes one gRPC call on, and its response back.
+// A passthrough passes one gRPC call on, and its response back.
 //
 // Calls go through grpc-go, although a proxy at the level of HTTP/2 frames would avoid gRPC's work and be faster.
 // Such a proxy would be a third data path of about 4,000 lines beside calls and tunnels, and each path has to get
@@ -36,7 +36,7 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 //
 // Tuning this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
 // net/http 0.36. Profile-guided optimization makes no difference.
-type relay struct {
+type passthrough struct {
 	source     source
 	method     string
 	headers    metadata.MD // of the outbound call
@@ -48,64 +48,64 @@ type relay struct {
 	encodings   encodings
 }
 
-// newRelay prepares to relay in, which is a call to an application or to one gRPC service. The caller must close the
-// result.
-func newRelay(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int, application bool) *relay {
+// newPassthrough returns the passthrough for in, which is a call to an application or to one gRPC service. The caller
+// must close the result.
+func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int, application bool) *passthrough {
 	requests := flowctl.Inbound(in.Context())
-	r := &relay{
+	p := &passthrough{
 		source: source{in: in, reader: requests, call: call, maxMessage: maxMessage, pace: pacer{call: call}},
 		method: method, maxMessage: maxMessage, application: application,
 	}
-	r.source.attached.L = &r.source.mu
-	r.split(requests)
+	p.source.attached.L = &p.source.mu
+	p.split(requests)
 	call.Watch(inflight.Request, requests)
-	r.headers, _ = metadata.FromIncomingContext(in.Context())
-	for _, value := range r.headers["content-type"] {
-		_, r.subtype, _ = strings.Cut(value, "+")
+	p.headers, _ = metadata.FromIncomingContext(in.Context())
+	for _, value := range p.headers["content-type"] {
+		_, p.subtype, _ = strings.Cut(value, "+")
 	}
 	if application {
-		r.source.maxMessage = math.MaxInt32
-		r.encodings = encodingsOf(in.Context(), r.headers)
+		p.source.maxMessage = math.MaxInt32
+		p.encodings = encodingsOf(in.Context(), p.headers)
 		requests.KeepCompressed()
 	}
-	r.headers = strip(r.headers)
-	r.encodings.addTo(r.headers)
-	return r
+	p.headers = strip(p.headers)
+	p.encodings.addTo(p.headers)
+	return p
 }
 
 // split lets a reader return large messages in pieces.
-func (r *relay) split(reader *flowctl.Reader) {
-	if r.application {
-		reader.SplitAbove(r.maxMessage)
+func (p *passthrough) split(reader *flowctl.Reader) {
+	if p.application {
+		reader.SplitAbove(p.maxMessage)
 	} else {
 		reader.Split()
 	}
 }
 
-func (r *relay) close() { r.source.close() }
+func (p *passthrough) close() { p.source.close() }
 
-// run makes the call on conn and relays it to its end. The trailers are for the caller, unless the
+// run makes the call on conn and carries it to its end. The trailers are for the caller, unless the
 // call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
-func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *attempt.Attempt, compression string) (metadata.MD, error) {
-	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, r.headers))
+func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, seen *attempt.Attempt, compression string) (metadata.MD, error) {
+	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, p.headers))
 	defer cancel()
 
 	responses, readerOption := flowctl.Outbound()
-	r.split(responses)
-	r.source.call.Watch(inflight.Response, responses)
-	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(r.maxMessage))
-	if r.subtype != "" {
-		options = append(options, grpc.CallContentSubtype(r.subtype))
+	p.split(responses)
+	p.source.call.Watch(inflight.Response, responses)
+	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(p.maxMessage))
+	if p.subtype != "" {
+		options = append(options, grpc.CallContentSubtype(p.subtype))
 	}
 	switch {
-	case !r.application && compression != "":
+	case !p.application && compression != "":
 		options = append(options, grpc.UseCompressor(compression))
-	case seen.Backend && r.encodings.request != "":
-		options = append(options, grpc.PerRPCCredentials(backendEncoding(r.encodings.request)))
+	case seen.Backend && p.encodings.request != "":
+		options = append(options, grpc.PerRPCCredentials(backendEncoding(p.encodings.request)))
 	}
 
 	seen.WatchEncoding()
-	out, err := conn.NewStream(attempt.NewContext(ctx, seen), bidiStream, r.method, options...)
+	out, err := conn.NewStream(attempt.NewContext(ctx, seen), bidiStream, p.method, options...)
 	if err == nil {
 		err = seen.CheckAllowed()
 	}
@@ -113,30 +113,30 @@ func (r *relay) run(ctx context.Context, conn grpc.ClientConnInterface, seen *at
 		return nil, err
 	}
 
-	r.source.attach(out, cancel)
-	trailer, err := r.relayResponse(out, responses, seen)
+	p.source.attach(out, cancel)
+	trailer, err := p.passResponse(out, responses, seen)
 	cancel() // unblocks the source
-	if sourceErr := r.source.detach(); sourceErr != nil {
+	if sourceErr := p.source.detach(); sourceErr != nil {
 		return nil, sourceErr
 	}
 	return fitTrailers(trailer, err)
 }
 
-// relayResponse relays the response, and returns its trailers and status.
-func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt) (metadata.MD, error) {
-	in, call := r.source.in, r.source.call
+// passResponse passes on the response, and returns its trailers and status.
+func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt) (metadata.MD, error) {
+	in, call := p.source.in, p.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	compression := ""
-	limited := !r.application // whether proxy.max_message can be why the call fails
+	limited := !p.application // whether proxy.max_message can be why the call fails
 	if header != nil {
-		r.source.settle() // the call was accepted, so it will not be tried again
+		p.source.settle() // the call was accepted, so it will not be tried again
 		header = strip(header)
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
 		}
 
 		compression = seen.ResponseEncoding(in.Context())
-		if decompresses := r.setResponseEncoding(reader, compression); decompresses {
+		if decompresses := p.setResponseEncoding(reader, compression); decompresses {
 			limited = true
 		}
 		if err := in.SendHeader(addPeerID(header, seen)); err != nil {
@@ -147,7 +147,7 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 	var f frame
 	pace := pacer{call: call}
 	for {
-		if err := f.receive(out, reader, r.source.maxMessage); errors.As(err, new(attempt.SizeError)) {
+		if err := f.receive(out, reader, p.source.maxMessage); errors.As(err, new(attempt.SizeError)) {
 			return nil, err // the stream has not ended, so it has no trailers
 		} else if err != nil {
 			trailer := strip(out.Trailer())
@@ -189,9 +189,9 @@ func (r *relay) relayResponse(out grpc.ClientStream, reader *flowctl.Reader, see
 
 // setResponseEncoding chooses the encoding of the response to the caller, given the one in which it arrives. It reports
 // whether the node will decompress the messages.
-func (r *relay) setResponseEncoding(reader *flowctl.Reader, arriving string) (decompresses bool) {
-	ctx := r.source.in.Context()
-	if r.application && r.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
+func (p *passthrough) setResponseEncoding(reader *flowctl.Reader, arriving string) (decompresses bool) {
+	ctx := p.source.in.Context()
+	if p.application && p.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
 		reader.KeepCompressed()
 		return false
 	}

@@ -34,7 +34,7 @@ func (h *headerRecorder) SendHeader(metadata.MD) error {
 }
 
 // gRPC returns a response header to the caller before it reports the header's compression to the stats handler. The
-// relay must wait for that report before it passes the header on.
+// passthrough must wait for that report before it passes the header on.
 func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		in := new(headerRecorder)
@@ -42,7 +42,7 @@ func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 		seen.WatchEncoding()
 		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
 		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.OutHeader{})
-		go newRelay(in, new(inflight.Call), "/test.Service/Method", 1, false).relayResponse(answeredCall{}, nil, seen)
+		go newPassthrough(in, new(inflight.Call), "/test.Service/Method", 1, false).passResponse(answeredCall{}, nil, seen)
 		synctest.Wait()
 		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")

@@ -168,7 +168,7 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	}
 	s.usage.note(service, f != nil)
 	if f != nil {
-		return f.relay(in, loadOf(in.Context()), method)
+		return f.pass(in, loadOf(in.Context()), method)
 	}
 	if service == provider.HealthService {
 		return s.health(in, method)

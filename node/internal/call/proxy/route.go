@@ -269,7 +269,7 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		err = unsent(in, status.Errorf(codes.Unimplemented, "route %s carries TCP, not gRPC", service))
 	default:
 		call.Audit(ctx)
-		err = r.relay(rt, in, call, caller, path.method)
+		err = r.pass(rt, in, call, caller, path.method)
 	}
 	return call.End(err)
 }
@@ -285,8 +285,8 @@ func (r *Routes) logRefusal(in grpc.ServerStream, path callPath, caller pki.Memb
 	r.config.Calls.LogUnmatched(inflight.Server, inflight.Failure{Service: path.route, Method: path.method, Peer: caller.ID, Code: code})
 }
 
-// relay passes one gRPC call to the route's backend, with the caller's identity in its headers.
-func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
+// pass hands one gRPC call to the route's backend, with the caller's identity in its headers.
+func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, method string) error {
 	ctx := in.Context()
 	call.Attribute(inflight.ByBackend, false)
 	err := rt.admit(ctx)
@@ -304,18 +304,18 @@ func (r *Routes) relay(rt *route, in grpc.ServerStream, call *inflight.Call, cal
 	}
 	defer conn.release()
 
-	relay := newRelay(in, call, method, r.config.MaxMessage, rt.application())
-	defer relay.close()
-	delete(relay.headers, opaqueEncodingKey) // run gives the backend the standard header
-	relay.source.settle()                    // a route has only one backend, so it keeps no messages for a retry
-	relay.headers[PeerID] = []string{textOf(caller.ID)}
-	relay.headers[PeerMode] = []string{caller.Mode().String()}
+	through := newPassthrough(in, call, method, r.config.MaxMessage, rt.application())
+	defer through.close()
+	delete(through.headers, opaqueEncodingKey) // run gives the backend the standard header
+	through.source.settle()                    // a route has only one backend, so it keeps no messages for a retry
+	through.headers[PeerID] = []string{textOf(caller.ID)}
+	through.headers[PeerMode] = []string{caller.Mode().String()}
 	if !call.Roles.IsZero() {
-		relay.headers[PeerRoles] = []string{call.Roles.String()}
+		through.headers[PeerRoles] = []string{call.Roles.String()}
 	}
 
 	seen := &attempt.Attempt{Backend: true}
-	trailer, err := relay.run(ctx, conn, seen, inflight.Compression(ctx))
+	trailer, err := through.run(ctx, conn, seen, inflight.Compression(ctx))
 	endedBy := inflight.ByBackend
 	if seen.HitOwnLimit(err) {
 		endedBy = inflight.ByRoute
