@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -183,16 +184,11 @@ func labels(groups []latency.Group) string {
 
 // names formats peers for a message, naming at most maxNamed of them.
 func (t *Tracker) names(ids []pki.ID) string {
-	var names []string
-	for _, id := range ids[:min(len(ids), maxNamed)] {
-		name := id.Short()
+	nameOf := func(id pki.ID) string {
 		if e := t.cfg.View.Get(id); e != nil {
-			name = e.Name
+			return e.Name
 		}
-		names = append(names, name)
+		return id.Short()
 	}
-	if more := len(ids) - len(names); more > 0 {
-		names = append(names, fmt.Sprintf("%d more", more))
-	}
-	return strings.Join(names, ", ")
+	return lists.JoinFirst(lists.Map(ids, nameOf), maxNamed)
 }

@@ -3,7 +3,6 @@ package fanout
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
@@ -53,11 +52,8 @@ func (r Result) gap() string {
 	const maxNamed = 5
 	switch {
 	case len(r.Missed) > 0:
-		names := lists.Map(r.Missed[:min(len(r.Missed), maxNamed)], func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
-		if more := len(r.Missed) - maxNamed; more > 0 {
-			names = append(names, fmt.Sprintf("and %d more", more))
-		}
-		return "missed " + strings.Join(names, ", ")
+		names := lists.Map(r.Missed, func(m Member) string { return fmt.Sprintf("%s (%s)", m.Name, m.Reason) })
+		return "missed " + lists.JoinFirst(names, maxNamed)
 	case r.Coverage == Partial:
 		return "part of the result did not arrive in time or exceeded a size limit"
 	}

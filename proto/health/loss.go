@@ -101,11 +101,16 @@ func (l Loss) text() string {
 		names = append(names, p.GetName())
 	}
 	slices.Sort(names)
-	list := strings.Join(names[:min(len(names), namesListed)], ", ")
-	if more := len(names) - namesListed; more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
+	list := joinFirst(names, namesListed)
 	return fmt.Sprintf("%d of %d peers went silent %s ago (%s)", len(l.Peers), l.Known, span(silence(l.Peers[0])), list)
+}
+
+// joinFirst joins the first limit names and counts the rest, as in "a, b and 3 more".
+func joinFirst(names []string, limit int) string {
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
+	}
+	return strings.Join(names, ", ")
 }
 
 // silence returns how long a peer has been silent: the age of its heartbeat, less the delay of gossip.

@@ -40,8 +40,8 @@ func RateAdvice(relays ...string) string {
 
 // listRelays joins names for a sentence, as in "a, b and c". It only counts those beyond maxNamedRelays.
 func listRelays(names []string) string {
-	if more := len(names) - maxNamedRelays; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamedRelays], ", "), more)
+	if len(names) > maxNamedRelays {
+		return joinFirst(names, maxNamedRelays)
 	}
 	if last := len(names) - 1; last > 0 {
 		return strings.Join(names[:last], ", ") + " and " + names[last]

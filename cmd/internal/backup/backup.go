@@ -240,9 +240,5 @@ func reportBackup(a *cli.App, view backupView, noSamples bool) {
 func leftOutText(names []string, count int) string {
 	const shown = 10
 	names = names[:min(len(names), shown)]
-	text := cli.Printable(strings.Join(names, ", "))
-	if count > len(names) {
-		text += fmt.Sprintf(" and %d more", count-len(names))
-	}
-	return text
+	return cli.AndMore(cli.Printable(strings.Join(names, ", ")), count-len(names))
 }

@@ -103,11 +103,16 @@ const MaxNamed = 8
 
 // ListFirst joins the first MaxNamed names, and counts the rest.
 func ListFirst(names []string) string {
-	text := strings.Join(names[:min(len(names), MaxNamed)], ", ")
-	if more := len(names) - MaxNamed; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
+	named := names[:min(len(names), MaxNamed)]
+	return AndMore(strings.Join(named, ", "), len(names)-len(named))
+}
+
+// AndMore appends the number of omitted items, if there are any, to the text of a list.
+func AndMore(list string, omitted int) string {
+	if omitted <= 0 {
+		return list
 	}
-	return text
+	return fmt.Sprintf("%s and %d more", list, omitted)
 }
 
 // ShellWord quotes a word so that a shell reads it back as one.

@@ -109,8 +109,5 @@ func evictionReason(r api.RevocationView) string { return r.Reason }
 // alsoEvicts names the first few members that lose access with the target, and counts the rest.
 func alsoEvicts(r api.RevocationView) string {
 	named := r.Members[:min(len(r.Members), cli.MaxNamed)]
-	if more := r.MemberCount - len(named); more > 0 {
-		return fmt.Sprintf("%s and %d more", cli.List(named), more)
-	}
-	return cli.List(named)
+	return cli.AndMore(cli.List(named), r.MemberCount-len(named))
 }

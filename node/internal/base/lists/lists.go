@@ -1,8 +1,12 @@
 // Package lists has the operations on slices that the standard library lacks. A result never shares
-// memory with its input, and is nil if it is empty. The package must not know what a slice holds.
+// memory with its input, and is nil if it is empty. The package must not know what an element means.
 package lists
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // Map returns the result of f for each element of list.
 func Map[T, R any](list []T, f func(T) R) []R {
@@ -44,4 +48,12 @@ func Find[T any](list []T, match func(T) bool) (found T) {
 // ToFront returns v, followed by the other elements of list.
 func ToFront[T comparable](list []T, v T) []T {
 	return append([]T{v}, Filter(list, func(o T) bool { return o != v })...)
+}
+
+// JoinFirst joins the first limit names for a message and counts the rest, as in "a, b and 3 more".
+func JoinFirst(names []string, limit int) string {
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
+	}
+	return strings.Join(names, ", ")
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
@@ -106,10 +105,7 @@ func withoutRecords(s *overlay.Snapshot) (names []string) {
 // nameSome sorts names, joins the first few and counts the others.
 func nameSome(names []string) string {
 	slices.Sort(names)
-	if len(names) > maxNamed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
-	}
-	return strings.Join(names, ", ")
+	return lists.JoinFirst(names, maxNamed)
 }
 
 // gap says why a result is not exhaustive.

@@ -1,12 +1,11 @@
 package eviction
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -94,8 +93,9 @@ func unaware(network *access.Network, missed []fanout.Member, classify func(acce
 	}
 	names := slices.Concat(machines, pods)
 	limit := min(maxUnaware, len(machines)+maxUnawarePods)
-	if more := len(names) - limit; more > 0 {
-		names = append(names[:limit], fmt.Sprintf("%d more (see g2g peers --admitted)", more))
+	text := lists.JoinFirst(names, limit)
+	if len(names) > limit {
+		text += " (see g2g peers --admitted)"
 	}
-	return strings.Join(names, ", ")
+	return text
 }

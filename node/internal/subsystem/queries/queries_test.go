@@ -15,7 +15,7 @@ func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
 		peers = append(peers, Peer{ID: pki.ID{byte(i)}, Name: "n"})
 	}
 	_, err := pick(peers, "n")
-	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.HasSuffix(err.Error(), ", 12 more") {
+	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.HasSuffix(err.Error(), " and 12 more") {
 		t.Errorf("got %v, want an error that names %d peers and counts 12 more", err, maxNamed)
 	}
 }

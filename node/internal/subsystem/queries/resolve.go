@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -129,10 +128,7 @@ func holders(named []Peer) []Peer {
 
 // list formats peers for an error. It names at most maxNamed of them, and counts the rest.
 func list(peers []Peer) string {
-	texts := lists.Map(peers[:min(len(peers), maxNamed)], func(p Peer) string { return fmt.Sprintf("%s (%s)", p.ID, p.Name) })
+	texts := lists.Map(peers, func(p Peer) string { return fmt.Sprintf("%s (%s)", p.ID, p.Name) })
 	slices.Sort(texts)
-	if more := len(peers) - maxNamed; more > 0 {
-		texts = append(texts, fmt.Sprintf("%d more", more))
-	}
-	return strings.Join(texts, ", ")
+	return lists.JoinFirst(texts, maxNamed)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/trust/records"
@@ -85,15 +84,7 @@ func (n *Network) howToFree(u usage) string {
 }
 
 // listFirst joins the first few names, and counts the others.
-func listFirst(names []string) string { return listUpTo(16, names) }
-
-// listUpTo joins at most the given number of names, and counts the others.
-func listUpTo(shown int, names []string) string {
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-	}
-	return strings.Join(names, ", ")
-}
+func listFirst(names []string) string { return lists.JoinFirst(names, 16) }
 
 // chainOf returns the chain of a signer, which is zero for the founder key.
 func (n *Network) chainOf(signer pki.Key) (c pki.Chain) {

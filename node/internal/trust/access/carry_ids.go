@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -69,7 +70,7 @@ func (p *planner) carryByID(space float64) {
 	}
 	if len(omitted) > 0 {
 		p.warn("there is no space to sign these evictions again, so their IDs can join through a kept member or token; "+
-			"evict those that matter again: %s", listUpTo(maxCarried, omitted))
+			"evict those that matter again: %s", lists.JoinFirst(omitted, maxCarried))
 	}
 }
 
