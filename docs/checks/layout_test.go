@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,6 +49,34 @@ func TestTopLevelHasOnlyAllowedEntries(t *testing.T) {
 	}
 	for _, complaint := range misplaced(strings.Split(strings.TrimSuffix(string(files), "\x00"), "\x00")) {
 		t.Error(complaint)
+	}
+}
+
+// node/README.md maps its directory, so it must link every subdirectory and nothing that is missing.
+func TestNodeReadmeLinksEveryDirectory(t *testing.T) {
+	const readme = "node/README.md"
+	repository := os.DirFS(root)
+	text, err := fs.ReadFile(repository, readme)
+	if err != nil {
+		t.Fatal(err)
+	}
+	targets := manual{readme: string(text)}.targets(readme)
+	for _, target := range targets {
+		if !exists(target[0]) {
+			t.Errorf("%s: there is no %s", readme, target[0])
+		}
+	}
+
+	entries, err := fs.ReadDir(repository, "node")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range entries {
+		dir := "node/" + entry.Name()
+		isPackage := entry.IsDir() && entry.Name() != "testdata" && !strings.HasPrefix(entry.Name(), ".")
+		if isPackage && !slices.Contains(targets, [2]string{dir, ""}) {
+			t.Errorf("%s does not link %s", readme, dir)
+		}
 	}
 }
 
