@@ -12,6 +12,22 @@ import (
 // group and lower ones. See docs/internals/design.md#packages.
 var groups = []string{"subsystem", "core", "call", "query", "conn", "trust", "data", "base"}
 
+// diagram lists the rows of the diagram in docs/internals/design.md#packages from the top. No import may point up. A name
+// includes the packages below it, except for node.
+var diagram = [][]string{
+	{"cmd", "tui"},
+	{"node"},
+	{"node/admin"},
+	{"node/internal/subsystem"},
+	{"node/internal/core"},
+	{"node/transport", "node/store"},
+	{"node/internal/call", "node/internal/query"},
+	{"node/gossip", "node/wire", "node/config"},
+	{"node/internal/conn", "node/internal/trust", "node/internal/data"},
+	{"node/view", "node/signature"},
+	{"node/internal/base", "proto", "pki"},
+}
+
 // ungrouped lists the only packages directly under node/internal. They serve tests.
 var ungrouped = []string{"node/internal/testaccess", "node/internal/testhook", "node/internal/testutil"}
 
@@ -191,13 +207,35 @@ func inHigherGroup(target, pkg string) bool {
 	return targetHasOne && pkgHasOne && targetGroup < pkgGroup
 }
 
-// grouped checks that a file in node/internal is in a package of one of the groups.
-func grouped(s source) []string {
-	if _, ok := group(s.pkg()); ok || !inside(s.pkg(), "node/internal") || slices.Contains(ungrouped, s.pkg()) {
-		return nil
-	}
-	return []string{s.complain(s.file.Name, "put the package below one of these groups: %s", strings.Join(groups, ", "))}
+// diagramRow returns the row of the diagram that shows a package, or -1.
+func diagramRow(pkg string) int {
+	shows := func(name string) bool { return pkg == name || name != "node" && inside(pkg, name) }
+	return slices.IndexFunc(diagram, func(row []string) bool { return slices.ContainsFunc(row, shows) })
 }
+
+// pointsUp reports whether the diagram shows both packages, and target above pkg.
+func pointsUp(target, pkg string) bool {
+	targetRow := diagramRow(target)
+	return targetRow >= 0 && targetRow < diagramRow(pkg)
+}
+
+// grouped checks that a file in node/internal is in a package of one of the groups, and that the package has a layer.
+func grouped(s source) []string {
+	pkg := s.pkg()
+	_, hasGroup := group(pkg)
+	_, hasLayer := layers[pkg]
+	switch {
+	case !inside(pkg, "node/internal"), slices.Contains(ungrouped, pkg):
+		return nil
+	case !hasGroup:
+		return []string{s.complain(s.file.Name, "put the package below one of these groups: %s", strings.Join(groups, ", "))}
+	case !hasLayer && !inside(pkg, "node/internal/subsystem"):
+		return []string{s.complain(s.file.Name, "%s", needsLayer)}
+	}
+	return nil
+}
+
+const needsLayer = "add the package to layers in docs/checks/imports_test.go, just above the packages that it imports"
 
 // mayImport reports whether pkg matches an entry of importers.
 func mayImport(importers []string, pkg string) bool {
@@ -265,6 +303,8 @@ func importRefusal(s source, target string) string {
 		return "a group of node/internal may import only lower groups"
 	case layer(targetPkg) >= layer(pkg):
 		return "a package may import only lower layers"
+	case pointsUp(targetPkg, pkg):
+		return "no import may point up in the design page's diagram"
 	}
 	return ""
 }
@@ -276,7 +316,9 @@ func TestInternalPackagesAreInGroups(t *testing.T) { checkRepository(t, grouped)
 func TestGroupRuleRejectsViolations(t *testing.T) {
 	why := ":1: put the package below one of these groups: " + strings.Join(groups, ", ")
 	checkSamples(t, grouped, []sample{
-		{"node/internal/conn/a/a.go", "package a", nil},
+		{"node/internal/conn/relay/a.go", "package relay", nil},
+		{"node/internal/subsystem/a/a.go", "package a", nil},
+		{"node/internal/conn/a/a.go", "package a", []string{"node/internal/conn/a/a.go:1: " + needsLayer}},
 		{"node/internal/testutil/a.go", "package testutil", nil},
 		{"node/internal/a/a.go", "package a", []string{"node/internal/a/a.go" + why}},
 		{"node/internal/a/b/a.go", "package b", []string{"node/internal/a/b/a.go" + why}},
@@ -286,8 +328,16 @@ func TestGroupRuleRejectsViolations(t *testing.T) {
 
 // A rule about a package that has moved would silently stop applying to it.
 func TestRulesNamePackagesThatExist(t *testing.T) {
-	for _, pkg := range slices.Concat(slices.Collect(maps.Keys(layers)), ungrouped, testOnly, pure) {
-		if !exists(pkg) {
+	named := slices.Concat(slices.Collect(maps.Keys(layers)), slices.Concat(diagram...), ungrouped, testOnly, stable, pure)
+	for target, allowed := range importers {
+		named = append(append(named, target), allowed...)
+	}
+	for _, allowed := range restrictedModules {
+		named = append(named, allowed...)
+	}
+
+	for _, pkg := range named {
+		if pkg != protobuf && !exists(pkg) {
 			t.Errorf("there is no package %s", pkg)
 		}
 	}
@@ -315,6 +365,7 @@ func TestImportsRuleRejectsViolations(t *testing.T) {
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/internal/core/driver", ours+"node/internal/subsystem/dialer"), []string{"node/internal/subsystem/certs/a.go:3: node/internal/subsystem/certs imports " + ours + "node/internal/subsystem/dialer: a package may import only lower layers"}},
 		{"node/internal/core/driver/a.go", file("driver", ours+"node/internal/subsystem/certs"), []string{"node/internal/core/driver/a.go:2: node/internal/core/driver imports " + ours + "node/internal/subsystem/certs: a group of node/internal may import only lower groups"}},
 		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/conn/frames"), []string{"node/internal/trust/roles/a.go:2: node/internal/trust/roles imports " + ours + "node/internal/conn/frames: a group of node/internal may import only lower groups"}},
+		{"node/view/a.go", file("view", ours+"node/internal/trust/roles"), []string{"node/view/a.go:2: node/view imports " + ours + "node/internal/trust/roles: no import may point up in the design page's diagram"}},
 		{"node/internal/trust/roles/a.go", file("roles", ours+"node/internal/base/lists", ours+"node/internal/trust/records"), nil},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node: " + nodeImporters}},
 		{"node/internal/subsystem/certs/a.go", file("certs", ours+"node/admin"), []string{"node/internal/subsystem/certs/a.go:2: node/internal/subsystem/certs imports " + ours + "node/admin: only these may: " + strings.Join(importers["node/admin"], ", ")}},

@@ -52,6 +52,24 @@ func TestTopLevelHasOnlyAllowedEntries(t *testing.T) {
 	}
 }
 
+// testDirectories hold only tests. A source file in one would make it a package that programs can import.
+var testDirectories = []string{"cmd/e2e", "cmd/integration", "docs/checks", "node/integration"}
+
+func onlyTests(s source) []string {
+	if s.test() || !slices.Contains(testDirectories, s.pkg()) {
+		return nil
+	}
+	return []string{s.complain(s.file.Name, "this directory may hold only tests")}
+}
+
+func TestTestDirectoriesHoldOnlyTests(t *testing.T) {
+	checkRepository(t, onlyTests)
+	checkSamples(t, onlyTests, []sample{
+		{"node/integration/a_test.go", "package a", nil},
+		{"node/integration/a.go", "package a", []string{"node/integration/a.go:1: this directory may hold only tests"}},
+	})
+}
+
 // node/README.md maps its directory, so it must link every subdirectory and nothing that is missing.
 func TestNodeReadmeLinksEveryDirectory(t *testing.T) {
 	const readme = "node/README.md"

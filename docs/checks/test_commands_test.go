@@ -1,7 +1,6 @@
 package checks
 
 import (
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -13,68 +12,84 @@ import (
 )
 
 var (
-	// goTest matches a go test command up to the end of its line or code span. The groups are the directory of -C
-	// and the arguments.
-	goTest = regexp.MustCompile("\\bgo (?:-C (\\S+) )?test ([-.\"][^`\n]*)")
+	// goTest matches the start of a go test command. The group is the directory of -C.
+	goTest = regexp.MustCompile(`\bgo (?:-C (\S+) )?test `)
+
+	// commandEnd matches what ends a command in a script, a code span or an HTML comment.
+	commandEnd = regexp.MustCompile("[`\n]|; | (\\||\\|\\||&&|#|-->)( |$)")
+
+	// wrappedSpan matches a Markdown code span with a command that continues on the next line.
+	wrappedSpan = regexp.MustCompile("`[^`\n]*go test[^`\n]*\n[^`\n]+`")
 
 	shellWord     = regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
 	shellVariable = regexp.MustCompile(`\$[\w{(@]`)
 	packagePath   = regexp.MustCompile(`^\.(/[\w.-]+)*`)
 	regexpGroup   = regexp.MustCompile(`\(([^()]*)\)`)
 	testFunction  = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example|Benchmark)\w*)\(`)
-
-	// commandEnds are the words that end a command in a shell or in an HTML comment.
-	commandEnds = []string{"|", "||", "&&", "#", "-->"}
 )
 
 // A testCommand is what a go test command line selects.
 type testCommand struct {
-	packages   []string // from the repository's root; a path that ends in ... includes those below it
-	run, bench string   // the patterns, without their parts for subtests
+	packages []string // from the repository's root; a path that ends in ... includes those below it
+
+	// The alternatives of -run and -fuzz, and of -bench, without their parts for subtests. Only a run can check those.
+	tests, benchmarks []string
 }
 
 // parseTestCommand reads the arguments of a go test that runs in dir. It reports false for prose, and for a
-// command whose packages a script computes, which cannot be out of date.
+// command whose packages a script computes.
 func parseTestCommand(dir, args string) (c testCommand, ok bool) {
-	words := shellWord.FindAllString(args, -1)
-	if end := slices.IndexFunc(words, func(w string) bool { return slices.Contains(commandEnds, w) }); end >= 0 {
-		words = words[:end]
-	}
-
 	previous := ""
-	for _, word := range words {
-		switch {
-		case previous == "-run":
-			c.run = topLevelPattern(word)
-		case previous == "-bench":
-			c.bench = topLevelPattern(word)
-		case strings.HasPrefix(word, "-run="):
-			c.run = topLevelPattern(strings.TrimPrefix(word, "-run="))
-		case strings.HasPrefix(word, "-bench="):
-			c.bench = topLevelPattern(strings.TrimPrefix(word, "-bench="))
-		case packagePath.MatchString(word):
-			c.packages = append(c.packages, path.Join(dir, packagePath.FindString(word)))
+	for _, word := range shellWord.FindAllString(args, -1) {
+		flag, value := previous, unquote(word)
+		if name, attached, found := strings.Cut(word, "="); found && strings.HasPrefix(name, "-") {
+			flag, value = name, unquote(attached)
 		}
 		previous = word
+
+		switch {
+		case shellVariable.MatchString(value): // only a run knows it
+		case flag == "-C":
+			dir = value
+		case flag == "-run" && (value == "^$" || value == "-"): // turns the tests off, for benchmarks or fuzzing
+		case flag == "-run", flag == "-fuzz":
+			c.tests = append(c.tests, functionPatterns(value)...)
+		case flag == "-bench":
+			c.benchmarks = functionPatterns(value)
+		case inside(value, module):
+			c.packages = append(c.packages, path.Clean("."+strings.TrimPrefix(value, module)))
+		case packagePath.MatchString(value):
+			c.packages = append(c.packages, path.Join(dir, packagePath.FindString(value)))
+		}
 	}
 
-	hasPattern := c.run != "" || c.bench != ""
-	if c.packages == nil && hasPattern && !shellVariable.MatchString(args) {
+	hasPattern := len(c.tests)+len(c.benchmarks) > 0
+	isLiteral := strings.HasPrefix(args, "-") && !shellVariable.MatchString(args)
+	if c.packages == nil && hasPattern && isLiteral {
 		c.packages = []string{path.Clean(dir)}
+	}
+	if !hasPattern {
+		c.tests = []string{""} // every test
 	}
 	return c, c.packages != nil
 }
 
-// topLevelPattern returns the part of a -run or -bench argument that selects functions.
-func topLevelPattern(word string) string {
-	if strings.HasPrefix(word, "'") || strings.HasPrefix(word, `"`) {
-		word = word[1 : len(word)-1]
-	} else {
-		word = strings.TrimRight(word, `.,;")`) // the punctuation of a sentence or a Go string
+// unquote removes the shell's quotes around a word.
+func unquote(word string) string {
+	if len(word) >= 2 && strings.Contains(`'"`, word[:1]) && strings.HasSuffix(word, word[:1]) {
+		return word[1 : len(word)-1]
 	}
-	word = strings.ReplaceAll(word, `\|`, "|") // as a Markdown table escapes it
-	pattern, _, _ := strings.Cut(word, "/")
-	return pattern
+	return word
+}
+
+// functionPatterns returns the alternatives with which the value of -run or -bench selects functions.
+func functionPatterns(value string) (patterns []string) {
+	value = strings.ReplaceAll(value, `\|`, "|") // as a Markdown table escapes it
+	for _, choice := range alternatives(value) {
+		pattern, _, _ := strings.Cut(choice, "/")
+		patterns = append(patterns, strings.TrimRight(pattern, `.,")`)) // the punctuation of a sentence or a Go string
+	}
+	return patterns
 }
 
 // alternatives expands a pattern such as "A(B|C)|D" into those that it combines.
@@ -92,10 +107,10 @@ func alternatives(pattern string) (all []string) {
 // A testIndex maps each directory to the names of its tests, examples, fuzz targets and benchmarks.
 type testIndex map[string][]string
 
-// selects reports whether the pattern matches a benchmark of one of the packages or, without benchmarks, a test.
-func (x testIndex) selects(packages []string, pattern string, benchmarks bool) bool {
-	re, err := regexp.Compile(pattern)
-	if err != nil {
+// selects reports whether one of the patterns matches a benchmark of the packages or, without benchmarks, a test.
+func (x testIndex) selects(packages, patterns []string, benchmarks bool) bool {
+	re, err := regexp.Compile(strings.Join(patterns, "|"))
+	if err != nil || len(patterns) == 0 {
 		return false
 	}
 	matches := func(name string) bool {
@@ -114,32 +129,42 @@ func (x testIndex) selects(packages []string, pattern string, benchmarks bool) b
 	return false
 }
 
-// stale reports the go test commands in text that name a package without a selected test, or whose pattern has
-// an alternative that selects nothing. go test passes in both cases.
+// problem returns why a command does not run all that it names, or "". go test passes even then.
+func (x testIndex) problem(c testCommand) string {
+	for _, pkg := range c.packages {
+		hasTest := x.selects([]string{pkg}, c.tests, false)
+		if !hasTest && !x.selects([]string{pkg}, c.benchmarks, true) {
+			return "selects nothing in " + pkg
+		}
+	}
+	for _, pattern := range c.tests {
+		if !x.selects(c.packages, []string{pattern}, false) {
+			return "no test matches " + pattern
+		}
+	}
+	for _, pattern := range c.benchmarks {
+		if !x.selects(c.packages, []string{pattern}, true) {
+			return "no benchmark matches " + pattern
+		}
+	}
+	return ""
+}
+
+// stale reports the problems of the go test commands in text.
 func (x testIndex) stale(text string) (complaints []string) {
-	for _, m := range goTest.FindAllStringSubmatch(text, -1) {
-		c, ok := parseTestCommand(m[1], m[2])
+	text = strings.ReplaceAll(text, "\\\n", " ")
+	text = wrappedSpan.ReplaceAllStringFunc(text, func(span string) string { return strings.ReplaceAll(span, "\n", " ") })
+
+	for _, at := range goTest.FindAllStringIndex(text, -1) {
+		start := text[at[0]:at[1]]
+		dir := goTest.FindStringSubmatch(start)[1]
+		args := commandEnd.Split(text[at[1]:], 2)[0]
+		c, ok := parseTestCommand(dir, args)
 		if !ok {
 			continue
 		}
-
-		// A command that runs benchmarks has -run only to turn the tests off.
-		pattern, benchmarks := c.run, c.bench != ""
-		if benchmarks {
-			pattern = c.bench
-		}
-
-		for _, pkg := range c.packages {
-			if !x.selects([]string{pkg}, pattern, benchmarks) {
-				complaints = append(complaints, fmt.Sprintf("%s: selects nothing in %s", m[0], pkg))
-			}
-		}
-		if choices := alternatives(pattern); len(choices) > 1 {
-			for _, choice := range choices {
-				if !x.selects(c.packages, choice, benchmarks) {
-					complaints = append(complaints, fmt.Sprintf("%s: nothing matches %s", m[0], choice))
-				}
-			}
+		if why := x.problem(c); why != "" {
+			complaints = append(complaints, start+args+": "+why)
 		}
 	}
 	return complaints
@@ -191,7 +216,7 @@ func TestGoTestCommandsSelectTests(t *testing.T) {
 
 	delete(files, "docs/checks/test_commands_test.go") // samples of stale commands
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		if !strings.Contains(files[name], " test ") {
+		if !strings.Contains(files[name], "go test") && !strings.Contains(files[name], "go -C") {
 			continue // most files have no command, and the pattern is slow
 		}
 		for _, complaint := range index.stale(files[name]) {
@@ -214,7 +239,8 @@ func TestGoTestRuleRejectsViolations(t *testing.T) {
 		"go test -v ./a ./a/b -run 'One|Three' -update":    "",
 		"| `go test ./a -run 'One\\|Two'` | ./empty |":     "",
 		"See go test ./a -run TestOne.":                    "",
-		"go test ./a -run 'TestOne/sub|test' | tee ./log":  "",
+		"go test ./a -run 'TestOne/(a|b)' | tee ./log":     "",
+		"go test -C a/b -run Three":                        "",
 		"go test ./a -run '^$' -bench One":                 "",
 		"go -C .ci/m test -run 'Four$'":                    "",
 		`go test -run "$pattern" $packages`:                "",
@@ -230,7 +256,16 @@ func TestGoTestRuleRejectsViolations(t *testing.T) {
 		"windows-go test ./a ./a/b -run One": "selects nothing in a/b",
 		"go -C .ci/m test -run One":          "selects nothing in .ci/m",
 		"go test -run One":                   "selects nothing in .",
-		"go test ./a -run '^Test(One|Six)$'": "nothing matches ^TestSix$",
+		"go test ./a -run '^Test(One|Six)$'": "no test matches ^TestSix$",
+		"go test ./a -run 'One/sub|Six'":     "no test matches Six",
+		"go test ./a -run Six -bench One":    "no test matches Six",
+		"go test ./a -run One -bench Six":    "no benchmark matches Six",
+		"go test ./a -run '^$' -fuzz Six":    "selects nothing in a",
+		"go test ./a \\\n\t-run Six":         "selects nothing in a",
+		"Run `go test ./a\n-run Six` now.":   "selects nothing in a",
+		"go test ./a && go test ./empty":     "selects nothing in empty",
+		`go test $flags "./empty"`:           "selects nothing in empty",
+		"go test " + module + "/empty":       "selects nothing in empty",
 	} {
 		got := index.stale(text)
 		switch {

@@ -19,7 +19,7 @@ type Variable struct {
 	Doc  string
 }
 
-// otherVariables lists the G2G_ variables that are not settings. Package cmd reads or sets them.
+// otherVariables lists the G2G_ variables that are not settings. The commands read or set them.
 var otherVariables = []Variable{
 	{"G2G_DIR", "The node's data directory. The --dir flag overrides it."},
 	{"G2G_TOKEN", "The join token, or @FILE to read it from a file. A token argument overrides it."},

@@ -16,7 +16,7 @@ import (
 var seeds = flag.Uint64("seeds", 60, "number of random networks in TestPlansDoWhatTheyReport")
 
 // Whatever was evicted, kept and reinstated before, a plan lists exactly the members whose access it
-// changes, and only a reinstatement gives access. TestAccessModel in package node adds real nodes.
+// changes, and only a reinstatement gives access. TestAccessModel in node/integration adds real nodes.
 func TestPlansDoWhatTheyReport(t *testing.T) {
 	testenv.Long(t)
 	count := *seeds
