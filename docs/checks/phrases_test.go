@@ -3,7 +3,6 @@ package checks
 import (
 	"go/ast"
 	"go/token"
-	"go/types"
 	"regexp"
 	"slices"
 	"testing"
@@ -102,7 +101,13 @@ func joinsNames(e ast.Expr) bool {
 	return true
 }
 
-func isEmpty(e ast.Expr) bool { return slices.Contains([]string{`""`, "nil"}, types.ExprString(e)) }
+func isEmpty(e ast.Expr) bool {
+	if name, ok := e.(*ast.Ident); ok {
+		return name.Name == "nil"
+	}
+	literal, ok := e.(*ast.BasicLit)
+	return ok && literal.Value == `""`
+}
 
 func TestProductCodeDoesNotMatchMessages(t *testing.T) { checkRepository(t, noTextMatching) }
 

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"go/ast"
-	"go/types"
 	"maps"
 	"slices"
 	"strings"
@@ -182,7 +181,7 @@ func TestOneFunctionAppliesTheRevocationRecordsOfPeers(t *testing.T) {
 		if !ok {
 			return
 		}
-		name := strings.Replace(types.ExprString(selector), "m.records.", "sr.", 1)
+		name := strings.Replace(dottedName(selector), "m.records.", "sr.", 1)
 		if want[name] != nil {
 			got[name] = slices.Sorted(slices.Values(append(got[name], function)))
 		}
@@ -190,4 +189,15 @@ func TestOneFunctionAppliesTheRevocationRecordsOfPeers(t *testing.T) {
 	if !maps.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("callers: got %v, want %v", got, want)
 	}
+}
+
+// dottedName returns the text of a chain of selectors such as a.b.c, with "?" for an operand that is not a name.
+func dottedName(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.Ident:
+		return e.Name
+	case *ast.SelectorExpr:
+		return dottedName(e.X) + "." + e.Sel.Name
+	}
+	return "?"
 }
