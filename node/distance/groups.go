@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/latency"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -184,11 +183,16 @@ func labels(groups []latency.Group) string {
 
 // names formats peers for a message, naming at most maxNamed of them.
 func (t *Tracker) names(ids []pki.ID) string {
-	nameOf := func(id pki.ID) string {
+	var names []string
+	for _, id := range ids[:min(len(ids), maxNamed)] {
+		name := id.Short()
 		if e := t.cfg.View.Get(id); e != nil {
-			return e.Name
+			name = e.Name
 		}
-		return id.Short()
+		names = append(names, name)
 	}
-	return lists.JoinFirst(lists.Map(ids, nameOf), maxNamed)
+	if more := len(ids) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("%d more", more))
+	}
+	return strings.Join(names, ", ")
 }
