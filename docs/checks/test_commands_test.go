@@ -76,8 +76,10 @@ func parseTestCommand(dir, args string) (c testCommand, ok bool) {
 
 // unquote removes the shell's quotes around a word.
 func unquote(word string) string {
-	if len(word) >= 2 && strings.Contains(`'"`, word[:1]) && strings.HasSuffix(word, word[:1]) {
-		return word[1 : len(word)-1]
+	for _, quote := range []string{`'`, `"`} {
+		if inner, ok := strings.CutPrefix(word, quote); ok {
+			return strings.TrimSuffix(inner, quote)
+		}
 	}
 	return word
 }

@@ -27,6 +27,8 @@ var (
 )
 
 // The state of a node, and the requests and results of its operations. Package [report] documents them.
+//
+//nolint:revive // a comment on each alias could only repeat that of its target
 type (
 	Admissions      = report.Admissions
 	DataOrigin      = report.DataOrigin
@@ -60,11 +62,11 @@ const (
 	DNSAdvice = report.DNSAdvice
 )
 
-// The latest events of a node. Package [eventlog] documents them.
-type (
-	Event = eventlog.Event
-	Ring  = eventlog.Ring
-)
+// An Event is one of a node's events. See [eventlog.Event].
+type Event = eventlog.Event
+
+// A Ring keeps a node's latest events. See [eventlog.Ring].
+type Ring = eventlog.Ring
 
 // The limits of a [Ring], and the kind of the event that replaces those that a slow reader has missed.
 const (
