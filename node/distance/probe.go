@@ -16,6 +16,7 @@ const (
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
 	idleSpacing   = 2 * time.Second  // replaces firstSpacing on an idle node with many peers, for those without relays
 	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
+	copiedSpacing = 2 * time.Minute  // interval between round-robin probes of copied peers; see Tracker.copied
 	probePings    = 5                // samples per round-robin probe
 	busySpacing   = 5 * time.Second  // a busy node still measures this often
 	peersPerTurn  = 16               // round-robin peers per extra turn in a batch
@@ -73,12 +74,24 @@ func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func
 		return pings
 	}
 	t.nextProbe = now.Add(probeSpacing)
-	if next, ok := t.nextTurn(); ok {
+	if next, ok := t.nextTurn(now); ok {
 		e := t.cfg.View.Get(next.id)
+		if t.copied(e) {
+			t.nextCopied = now.Add(copiedSpacing)
+		}
 		t.nextProbe = now.Add(t.spacing(now, e, next.probed.IsZero()))
 		pings = append(pings, t.ping(now, e))
 	}
 	return pings
+}
+
+// copied reports whether a partial view lists a peer only because a neighbor did. Nearly every view lists such a peer,
+// and each probe costs it a handshake, so these peers get few turns.
+func (t *Tracker) copied(e *view.Entry) bool { return t.Partial && !e.Sampled && !e.Pinned }
+
+// mustWait reports whether a peer is passed over, because a copied peer has just had a turn.
+func (t *Tracker) mustWait(now time.Time, e *view.Entry) bool {
+	return t.copied(e) && now.Before(t.nextCopied)
 }
 
 // spacing returns the time from a round-robin probe of e to the next one. unmeasured is set if e was never
@@ -190,20 +203,20 @@ func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
 
 // nextTurn returns the next peer to probe. Turns are drawn in batches to avoid scanning the view
 // each time.
-func (t *Tracker) nextTurn() (turn, bool) {
-	if next, ok := t.takeTurn(); ok {
+func (t *Tracker) nextTurn(now time.Time) (turn, bool) {
+	if next, ok := t.takeTurn(now); ok {
 		return next, true
 	}
-	t.drawTurns()
-	return t.takeTurn()
+	t.drawTurns(now)
+	return t.takeTurn(now)
 }
 
 // takeTurn removes and returns the first turn that is still valid.
-func (t *Tracker) takeTurn() (turn, bool) {
+func (t *Tracker) takeTurn(now time.Time) (turn, bool) {
 	for len(t.turns) > 0 {
 		next := t.turns[0]
 		t.turns = t.turns[1:]
-		if e := t.cfg.View.Get(next.id); e == nil || !measurable(e) || e.Active {
+		if e := t.cfg.View.Get(next.id); e == nil || !measurable(e) || e.Active || t.mustWait(now, e) {
 			continue
 		}
 		if p := t.path(next.id); !p.probing && p.probed.Equal(next.probed) {
@@ -215,7 +228,7 @@ func (t *Tracker) takeTurn() (turn, bool) {
 
 // drawTurns counts the round-robin peers and queues those that were measured least recently.
 // Unmeasured peers are shuffled, or all nodes would probe the same ones.
-func (t *Tracker) drawTurns() {
+func (t *Tracker) drawTurns(now time.Time) {
 	t.roundRobin = 0
 	all, ids := t.cfg.Scratch.turns[:0], t.cfg.View.IDs()
 	for i, e := range t.cfg.View.Entries() {
@@ -226,6 +239,9 @@ func (t *Tracker) drawTurns() {
 			continue
 		}
 		t.roundRobin++
+		if t.mustWait(now, e) {
+			continue
+		}
 		if p := t.paths[ids[i]]; p == nil {
 			all = append(all, turn{id: ids[i]})
 		} else if !p.probing {

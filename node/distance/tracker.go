@@ -45,8 +45,9 @@ type Scratch struct {
 //     since.
 //   - places reflects groups and the view as of when stale was last false.
 type Tracker struct {
-	Idle  bool // this node has slowed its exchanges
-	Quiet bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
+	Idle    bool // this node has slowed its exchanges
+	Partial bool // the network is larger than the view
+	Quiet   bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
 
 	cfg   Config
 	paths map[pki.ID]*path
@@ -54,6 +55,7 @@ type Tracker struct {
 	roundRobin int    // number of peers that are probed in round-robin order
 	turns      []turn // the next few of them
 	nextProbe  time.Time
+	nextCopied time.Time // no copied peer gets a turn before this time
 	shifted    time.Time // when a probe last contradicted an estimate
 	nextBusy   time.Time // a busy node sends no probes before this time
 

@@ -86,12 +86,21 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
 		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
 		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
-		Gives: m.cfg.Gives, DataHash: m.dataHash, Returning: m.records.catchUp.returning(now),
+		Gives: m.cfg.Gives, DataHash: m.dataHash, Returning: m.records.catchUp.returning(now), Refill: m.refill(now),
 	})
 	c.held = held
 	if state.warm { // a new connection needs longer, and an abandoned dial must be repeated
 		m.effects.lastSend().Timeout = m.responseTimeout(to)
 	}
+}
+
+// refill returns ExchangeRequest.Refill. Two partial views differ in many members, so without that limit, one free slot
+// would fetch a whole message of member records.
+func (m *Machine) refill(now time.Time) int {
+	if m.view.Full() || m.Whole(now) {
+		return 0
+	}
+	return min(max(m.view.FreeSlots(), minRefill), MaxContacts)
 }
 
 // freshHeartbeats returns this node's heartbeat and those received after since, up to MaxBeats. Held has the view
@@ -147,14 +156,15 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 
 	if req.Full {
 		m.crowded = now
-		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know. A
-		// caller with even one free slot gets a full response. Sending only as many members as it has free slots would
-		// halve the traffic of a rolling update, but in simulation it makes the last nodes slower to detect a failure.
+		// The caller has little space, so one in unknownPeerEvery responses brings one member that it does not know.
 		reader.LimitUnknown(max(0, 1-m.cfg.Random.IntN(unknownPeerEvery)))
+	} else if req.Refill > 0 {
+		reader.LimitUnknown(req.Refill)
 	}
 
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
+	resp.Contacts = m.leaves.addMissed(now, resp.Contacts, reader.Misses)
 	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
 		resp.Hashes[Grants] = 0 // like an equal hash, 0 means that there is nothing to pull, but it is not sent

@@ -51,6 +51,7 @@ func (m *Machine) measure(now time.Time) {
 		return
 	}
 	m.distances.Idle = m.idle(now)
+	m.distances.Partial = !m.Whole(now)
 	var dialable func(pki.ID) bool
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && m.peerState(id).mayDial(now) }

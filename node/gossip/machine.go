@@ -2,9 +2,9 @@
 // which peers to contact, what to send them and which of their updates to accept.
 // This package is not meant for programs to import.
 //
-// A [Machine] owns the view, the active peers and the address cache, and has three parts: signed
-// records, reachability and absent members. Its driver, such as a node's event loop or the simulator,
-// passes in the current time with each input and then carries out the resulting [Effects].
+// A [Machine] owns the view, the active peers and the address cache, and has four parts: signed
+// records, reachability, absent members and recent leaves. Its driver, such as a node's event loop or the
+// simulator, passes in the current time with each input and then carries out the resulting [Effects].
 //
 // The package must not use a clock, socket, file, lock, goroutine or protobuf type. It does not
 // validate network input, which package wire has done. Package liveness decides which peers have
@@ -56,6 +56,7 @@ const (
 	maxPending        = 64                    // member records waiting to be pushed
 	maxHashes         = 8 * view.LadderLength // hashes that the heartbeats in one message may cost
 	unknownPeerEvery  = 10                    // one in this many responses to a full view brings an unknown member
+	minRefill         = 2                     // unknown members that a partial view with a free slot asks for, since it may reject one
 	jitter            = 0.2                   // fraction by which an interval varies in each direction
 	firstRetry        = time.Second           // after a failed call; doubles up to lastRetry
 	lastRetry         = 30 * time.Second
@@ -120,6 +121,7 @@ type Machine struct {
 	records *signedRecords
 	reach   *reachability
 	absent  *absentMembers
+	leaves  *recentLeaves
 
 	id         pki.ID
 	own        Own
@@ -205,6 +207,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	revocationRecords := rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)
 	m.records = newSignedRecords(newPart[recordsHost](m, partHost{m}), revocationRecords, m.absent, now, saved)
+	m.leaves = newRecentLeaves(newPart[leavesHost](m, partHost{m}))
 
 	m.view.Keep(cfg.DeadKeep)
 	m.view.Size(cfg.ViewSize)
@@ -261,7 +264,7 @@ func (m *Machine) Deadline() time.Time {
 	if !m.left {
 		next = earliest(next, m.distances.NextRound())
 	}
-	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.early.next, m.ring.control, m.detector.Deadline()} {
+	for _, t := range [...]time.Time{m.nextExchange, m.outbox.next, m.leaves.nextPush, m.early.next, m.ring.control, m.detector.Deadline()} {
 		if !t.IsZero() && t.Before(next) {
 			next = t
 		}
@@ -278,6 +281,7 @@ func (m *Machine) Advance(now time.Time) {
 		// A node that has left makes no more periodic calls.
 		m.nextExchange = time.Time{}
 		m.outbox.next = time.Time{}
+		m.leaves.nextPush = time.Time{}
 		m.early.next = time.Time{}
 		m.ring = ring{}
 		m.detector.Stop()
@@ -296,6 +300,9 @@ func (m *Machine) Advance(now time.Time) {
 
 	if !m.outbox.next.IsZero() && !now.Before(m.outbox.next) {
 		m.push(now)
+	}
+	if !m.leaves.nextPush.IsZero() && !now.Before(m.leaves.nextPush) {
+		m.leaves.push(now)
 	}
 	if !m.early.next.IsZero() && !now.Before(m.early.next) {
 		m.runEarlyExchanges(now)

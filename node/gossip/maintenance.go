@@ -31,6 +31,7 @@ func (m *Machine) maintain(now time.Time) {
 	m.detector.Partial = !m.Whole(now)
 
 	m.reportForgotten(now)
+	m.leaves.maintain(now)
 	m.pinRelays(now)
 	m.tendPins(now)
 	m.pruneLinks()

@@ -30,7 +30,15 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	}
 
 	m.records.takeRevocations(now, from, c) // even if the view is full
+	if m.leaves.outdates(c) {
+		return view.Old
+	}
+
 	verdict := m.view.Judge(now, c)
+	if c.Left && c.Mode == pki.Server && verdict == view.Newer && !m.Whole(now) {
+		return m.learnLeave(now, from, c)
+	}
+
 	switch verdict {
 	case view.Newer:
 		e := m.storeRecord(now, c)
@@ -51,6 +59,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 
 	if verdict == view.Newer || verdict == view.Same {
 		m.noteSender(from, c.ID)
+		m.leaves.noteSender(from, c)
 	}
 	return verdict
 }
@@ -131,13 +140,7 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 	}
 
 	if c.Left && !hadLeft {
-		if before != nil || !m.view.Full() { // otherwise, the view has lost nothing
-			m.markChanged(now)
-		}
-		m.deactivate(c.ID)
-		m.absent.noteLeave(now, c.ID)
-		m.emit(KindLeft, Info, c.ID, "shut down gracefully")
-		m.aliveChanged(now)
+		m.peerLeft(now, c.ID)
 	}
 	if modeChanged {
 		m.deactivate(c.ID) // a server is joined again

@@ -66,6 +66,7 @@ type ExchangeRequest struct {
 	Summary     *view.Summary // the caller's data signature; nil if the responder has it
 	SummaryHeld uint64        // hash of the caller's copy of the responder's; 0 for none
 	Full        bool          // the caller has little space for members outside its digest
+	Refill      int           // unless Full is set, how many of those it wants, up to MaxContacts; 0 for any number
 	Active      bool          // the caller has the responder as an active peer
 	Returning   bool          // the caller has been away, and may still lack access records
 	Gives       bool          // peers may replicate the sender's data

@@ -11,11 +11,12 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The machine has three parts. Each is a type with its own state, whose files share a prefix:
+// The machine has four parts. Each is a type with its own state, whose files share a prefix:
 //
 //	signedRecords  records*.go  the tables of signed records, and how they spread and apply
 //	reachability   reach*.go    whether peers can connect to this node, and its relays
 //	absentMembers  absent*.go   the members that the view does not list, and which of them are missing
+//	recentLeaves   leaves*.go   the graceful leaves in a network that is larger than the view
 //
 // A part never sees the Machine. It uses the state in [part] and what its constructor is given, and asks
 // its host for everything else.

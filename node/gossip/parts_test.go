@@ -130,10 +130,10 @@ func inspectSources(t *testing.T, pattern string, f func(file, function string, 
 	}
 }
 
-// The files of the three parts must not name the Machine or its adapter, so that a part depends only on its host
+// The files of the parts must not name the Machine or its adapter, so that a part depends only on its host
 // interface.
 func TestPartsDoNotUseTheMachine(t *testing.T) {
-	for _, pattern := range []string{"parts.go", "records*.go", "reach*.go", "absent*.go"} {
+	for _, pattern := range []string{"parts.go", "records*.go", "reach*.go", "absent*.go", "leaves*.go"} {
 		inspectSources(t, pattern, func(file, _ string, n ast.Node) {
 			if name, ok := n.(*ast.Ident); ok && (name.Name == "Machine" || name.Name == "partHost") {
 				t.Errorf("%s uses %s; a part must ask its host instead", file, name.Name)

@@ -51,7 +51,8 @@ func (m *Machine) Stranded() bool {
 // [PinLife]. It probes the member unless that has responded recently, or was just probed at the same
 // addresses. If too many are pinned, the one that was used least recently is released.
 func (m *Machine) Pin(now time.Time, c *view.Contact) {
-	if c.Mode != pki.Server || c.Left || c.ID == m.id || m.left || m.records.checkChain(now, c.Chain) != nil {
+	gone := c.Left || m.leaves.outdates(c)
+	if c.Mode != pki.Server || gone || c.ID == m.id || m.left || m.records.checkChain(now, c.Chain) != nil {
 		return
 	}
 

@@ -72,6 +72,7 @@ func encodeExchangeRequest(m gossip.ExchangeRequest) proto.Message {
 	pb.Hints = hintBytes(m.Hints)
 	pb.Exited = exitedBits(m.Hints)
 	pb.Full = m.Full
+	pb.Refill = uint32(m.Refill) //nolint:gosec // at most MaxContacts
 	pb.Active = m.Active
 	pb.Signature = summaryEnvelope(m.Summary)
 	pb.SignatureHeld = m.SummaryHeld

@@ -222,6 +222,7 @@ func (g *Gate) exchangeRequest(pb *gossippb.ExchangeRequest) (m gossip.ExchangeR
 	m.DataHash = pb.GetDataHash()
 	m.SummaryHeld = pb.GetSignatureHeld()
 	m.Full = pb.GetFull()
+	m.Refill = int(min(pb.GetRefill(), gossip.MaxContacts))
 	m.Active = pb.GetActive()
 	m.Returning = pb.GetReturning()
 	m.Gives = pb.GetGives()

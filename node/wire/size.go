@@ -19,7 +19,7 @@ func Size(m gossip.Message) int {
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
 			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
-			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTagFlagSize(m.Returning)
+			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTagFlagSize(m.Returning) + smallNumberSize(m.Refill)
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
@@ -144,3 +144,6 @@ func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Conta
 
 // longTagFlagSize is like flagSize for a field with a two-byte tag, which takes 3 bytes instead of 2.
 func longTagFlagSize(set bool) int { return flagSize(set) * 3 / 2 }
+
+// smallNumberSize returns the size of a field with a two-byte tag that holds a number below 128.
+func smallNumberSize(n int) int { return longTagFlagSize(n != 0) }

@@ -1274,7 +1274,10 @@ type ExchangeRequest struct {
 	// The table hash of the sender's records of this kind.
 	GrantsHash uint64 `protobuf:"fixed64,20,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
 	// Set if the sender has been away and is not a witness yet. See "Catching up".
-	Returning     bool `protobuf:"varint,21,opt,name=returning,proto3" json:"returning,omitempty"`
+	Returning bool `protobuf:"varint,21,opt,name=returning,proto3" json:"returning,omitempty"`
+	// Unless `full` is set, the most members outside the digest that the response should bring, or 0 for
+	// no limit. A caller sets it while it fills the free slots of a partial view. A responder may ignore it.
+	Refill        uint32 `protobuf:"varint,22,opt,name=refill,proto3" json:"refill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1433,6 +1436,13 @@ func (x *ExchangeRequest) GetReturning() bool {
 		return x.Returning
 	}
 	return false
+}
+
+func (x *ExchangeRequest) GetRefill() uint32 {
+	if x != nil {
+		return x.Refill
+	}
+	return 0
 }
 
 type ExchangeResponse struct {
@@ -4652,7 +4662,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
 	"\x10observed_address\x18\x03 \x01(\tR\x0fobservedAddress\x12\x16\n" +
 	"\x06active\x18\x04 \x01(\bR\x06active\x123\n" +
-	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xbe\x04\n" +
+	"\bcontacts\x18\x05 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\"\xd6\x04\n" +
 	"\x0fExchangeRequest\x12\x12\n" +
 	"\x04salt\x18\x01 \x01(\x06R\x04salt\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -4674,7 +4684,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06exited\x18\x13 \x01(\x06R\x06exited\x12\x1f\n" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
 	"grantsHash\x12\x1c\n" +
-	"\treturning\x18\x15 \x01(\bR\treturning\"\xca\x04\n" +
+	"\treturning\x18\x15 \x01(\bR\treturning\x12\x16\n" +
+	"\x06refill\x18\x16 \x01(\rR\x06refill\"\xca\x04\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +

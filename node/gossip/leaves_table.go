@@ -1,0 +1,86 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A leave is a graceful leave that this node has heard of, whether or not it lists the member.
+type leave struct {
+	record  *view.Contact
+	at      time.Time // when it arrived
+	waiting bool      // it is queued for a push
+	senders []pki.ID  // the peers that have sent it while it was waiting, and need no push
+}
+
+// noteSender records that a peer has the leave.
+func (l *leave) noteSender(id pki.ID) {
+	if l.waiting && len(l.senders) < MaxActive && !slices.Contains(l.senders, id) {
+		l.senders = append(l.senders, id)
+	}
+}
+
+// A leaveTable holds the latest leaves, for at most view.Forget, and queues those that are to be pushed.
+type leaveTable[K comparable] struct {
+	limit   int
+	byKey   map[K]*leave
+	keys    []K      // oldest first
+	waiting []*leave // oldest first
+}
+
+func newLeaveTable[K comparable](limit int) leaveTable[K] {
+	return leaveTable[K]{limit: limit, byKey: map[K]*leave{}}
+}
+
+// put stores a leave. It replaces one with the same key, or else the oldest if the table is full.
+func (t *leaveTable[K]) put(key K, l *leave) {
+	switch {
+	case t.byKey[key] != nil:
+		t.keys = slices.DeleteFunc(t.keys, func(other K) bool { return other == key })
+	case len(t.keys) == t.limit:
+		t.dropOldest()
+	}
+	t.byKey[key] = l
+	t.keys = append(t.keys, key)
+}
+
+func (t *leaveTable[K]) dropOldest() {
+	delete(t.byKey, t.keys[0])
+	t.keys = t.keys[1:]
+}
+
+// expire drops the leaves that are older than view.Forget.
+func (t *leaveTable[K]) expire(now time.Time) {
+	for len(t.keys) > 0 && now.Sub(t.byKey[t.keys[0]].at) > view.Forget {
+		t.dropOldest()
+	}
+}
+
+// newestFirst iterates over the leaves.
+func (t *leaveTable[K]) newestFirst(yield func(*leave) bool) {
+	for _, key := range slices.Backward(t.keys) {
+		if !yield(t.byKey[key]) {
+			return
+		}
+	}
+}
+
+// queue adds a leave to those that wait for a push, unless there are too many.
+func (t *leaveTable[K]) queue(l *leave) {
+	if !l.waiting && len(t.waiting) < t.limit {
+		l.waiting = true
+		t.waiting = append(t.waiting, l)
+	}
+}
+
+// dequeue removes the first count waiting leaves, which have been pushed.
+func (t *leaveTable[K]) dequeue(count int) {
+	for _, l := range t.waiting[:count] {
+		l.waiting = false
+		l.senders = nil
+	}
+	t.waiting = slices.Delete(t.waiting, 0, count)
+}
