@@ -36,7 +36,7 @@ const (
 // merely moved either leaves first or stays at its new address, and one whose host alternates
 // between networks keeps its incarnation.
 func (m *Machine) watchDuplicate(now time.Time, before *view.Entry, c *view.Contact) {
-	if before == nil || before.Left || c.Incarnation == before.Incarnation || slices.Equal(c.Addresses, before.Addresses) {
+	if before == nil || before.State == view.Left || c.Incarnation == before.Incarnation || slices.Equal(c.Addresses, before.Addresses) {
 		return
 	}
 	watch := &m.peerState(c.ID).duplicate

@@ -164,7 +164,8 @@ func (m *Machine) receiveExchange(now time.Time, from pki.ID, req ExchangeReques
 
 	m.takeSummary(from, req.Summary, req.SummaryHeld)
 	resp := m.answer(now, reader)
-	resp.Contacts = m.leaves.addMissed(now, resp.Contacts, reader.Misses)
+	m.leaves.addMissed(now, &resp.Contacts, &resp.LeaveNotices, reader.Misses)
+	resp.FullLeaves = m.leaves.fullLeaves(now)
 	m.records.inviteOffers(from, &resp.Hashes, req.Hashes)
 	if resp.Hashes[Grants] == req.Hashes[Grants] {
 		resp.Hashes[Grants] = 0 // like an equal hash, 0 means that there is nothing to pull, but it is not sent
@@ -218,6 +219,8 @@ func (m *Machine) exchanged(now time.Time, c *call, resp ExchangeResponse) {
 		m.queueExchange(now, c.to)
 	}
 	m.takeSummary(c.to, resp.Summary, resp.SummaryHeld)
+	m.leaves.fallBack(now, resp.FullLeaves)
+	m.leaves.takeNotices(now, c.to, resp.LeaveNotices)
 
 	queuedBefore := len(m.outbox.pending)
 	newer := m.learnAll(now, c.to, resp.Contacts)

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -10,10 +11,11 @@ import (
 
 // A leave is a graceful leave that this node has heard of, whether or not it lists the member.
 type leave struct {
-	record  *view.Contact
-	at      time.Time // when it arrived
-	waiting bool      // it is queued for a push
-	senders []pki.ID  // the peers that have sent it while it was waiting, and need no push
+	notice  view.LeaveNotice
+	record  *view.Contact // nil in the table of notices
+	at      time.Time     // when it arrived
+	waiting bool          // it is queued for a push
+	senders []pki.ID      // the peers that have sent it while it was waiting, and need no push
 }
 
 // noteSender records that a peer has the leave.
@@ -73,6 +75,17 @@ func (t *leaveTable[K]) queue(l *leave) {
 	if !l.waiting && len(t.waiting) < t.limit {
 		l.waiting = true
 		t.waiting = append(t.waiting, l)
+	}
+}
+
+// lackedBy iterates over those of the first count waiting leaves that a peer has not sent.
+func (t *leaveTable[K]) lackedBy(id pki.ID, count int) iter.Seq[*leave] {
+	return func(yield func(*leave) bool) {
+		for _, l := range t.waiting[:count] {
+			if !slices.Contains(l.senders, id) && !yield(l) {
+				return
+			}
+		}
 	}
 }
 

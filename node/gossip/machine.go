@@ -13,6 +13,7 @@ package gossip
 
 import (
 	"cmp"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"time"
@@ -87,7 +88,7 @@ type Config struct {
 	Rebuild  time.Duration // between rebuilds of the order and, with few peers, the groups; 0 for 30 s
 	Stacks   bool          // keep the members of a group in their order of arrival
 	Random   *rand.Rand    // for all random choices; the same seed reproduces a run
-	Secrets  io.Reader     // for tokens and hash chains; crypto/rand except in tests and simulations
+	Secrets  io.Reader     // for tokens, hash chains and leaves; crypto/rand except in tests and simulations
 
 	// Terse omits query order events and all Info events except leaves, for simulations.
 	Terse bool
@@ -132,6 +133,9 @@ type Machine struct {
 	ownSummary summary.Own
 	dataHash   uint64 // 0 if unknown
 	left       bool
+
+	// leaveSecret proves the end of this run. It is never saved, so a notice cannot be replayed against a later run.
+	leaveSecret view.Link
 
 	view       *view.View
 	active     activePeers
@@ -220,6 +224,9 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.aliveChanged(now)
 	m.aliveHash() // computes the initial hash
 
+	if _, err := io.ReadFull(cfg.Secrets, m.leaveSecret[:]); err != nil {
+		return nil, fmt.Errorf("generate the secret for a leave: %w", err)
+	}
 	m.own.Epoch = nextCounter(m.own.Epoch, now)
 	if err := m.newIncarnation(now); err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/view"
@@ -21,6 +22,12 @@ func (m *Machine) learnLeave(now time.Time, from pki.ID, c *view.Contact) view.V
 	return view.Newer
 }
 
+// markLeft carries out the verified leave notice of a peer.
+func (h partHost) markLeft(now time.Time, e *view.Entry) {
+	h.view.MarkLeft(now, e)
+	h.peerLeft(now, e.ID)
+}
+
 // peerLeft carries out the leave of a peer that the view has just marked as left.
 func (m *Machine) peerLeft(now time.Time, id pki.ID) {
 	// In a large network, some peer has always just left, so the view would never be calm. It is not calm anyway until
@@ -32,4 +39,26 @@ func (m *Machine) peerLeft(now time.Time, id pki.ID) {
 	m.absent.noteLeave(now, id)
 	m.emit(KindLeft, Info, id, "shut down gracefully")
 	m.aliveChanged(now)
+}
+
+// addSuspectsLeaves answers the hints about members that have left.
+func (m *Machine) addSuspectsLeaves(now time.Time, hints []Hint, resp *HintResponse) {
+	suspected := func(n view.LeaveNotice) bool {
+		return slices.ContainsFunc(hints, func(h Hint) bool { return h.ID.Prefix() == n.Prefix })
+	}
+	m.leaves.addMissed(now, &resp.Contacts, &resp.LeaveNotices, suspected)
+}
+
+// leaveProof returns Contact.LeaveProof for this node's next member record. A client's leave does not spread, so it
+// needs none.
+func (m *Machine) leaveProof() view.Link {
+	// Peers that hold a record without the hash could not verify a notice. Such a record had no space for it.
+	omitted := m.ownRecord != nil && m.ownRecord.LeaveProof == view.Link{}
+	switch {
+	case omitted || m.mode() != pki.Server:
+		return view.Link{}
+	case m.left:
+		return m.leaveSecret
+	}
+	return view.LeaveNotice{Prefix: m.id.Prefix(), Secret: m.leaveSecret}.Hash()
 }

@@ -18,6 +18,8 @@ const (
 	MaxContactBytes = 48 << 10          // total size of the signed member records; leaves space for the other fields
 	MaxIntroduced   = 8                 // other peers in the response to a join
 	MaxHints        = liveness.MaxHints // per message
+	MaxLeaveNotices = 128               // per message
+	MaxFullLeaves   = 2 * time.Minute   // see PushRequest.FullLeaves
 )
 
 // A Message is one of the requests and responses below. Package wire has validated its content.
@@ -87,6 +89,9 @@ type ExchangeResponse struct {
 	Returning   bool          // as in a request
 	Gives       bool          // peers may replicate the sender's data
 	DataHash    uint64        // 0 if unknown
+
+	LeaveNotices []view.LeaveNotice // of members that the digest lists as running
+	FullLeaves   time.Duration      // as in a push
 }
 
 // ProbeRequest asks a peer for its newest heartbeat. It carries the caller's, so that one call
@@ -112,6 +117,8 @@ type HintResponse struct {
 	Beats    []IndexedBeat
 	Contacts []*view.Contact
 	Hints    []Hint // the responder's other suspicions
+
+	LeaveNotices []view.LeaveNotice // of the suspects that have left
 }
 
 // PushRequest spreads updates immediately. Each heartbeat's Index refers to Contacts.
@@ -123,6 +130,9 @@ type PushRequest struct {
 	Absences []admissions.Report
 	Hashes   Hashes // with broadcasts, those of the caller's revocation records and grants
 	Records
+
+	LeaveNotices []view.LeaveNotice
+	FullLeaves   time.Duration // for how much longer leaves must spread as member records, in whole seconds
 }
 
 // PushResponse acknowledges.

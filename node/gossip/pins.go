@@ -20,6 +20,10 @@ const (
 	// reveal the failure of a peer that is not active.
 	pinProbe = 10 * time.Second
 
+	// leftProbe replaces pinProbe for a peer that has left. If it restarts, only the views that list it pass on its
+	// new record, and this node's neighbors may have none of them.
+	leftProbe = 2 * time.Second
+
 	// crowdedFor is how long a network counts as larger than the view after the last sign of that.
 	crowdedFor = time.Minute
 )
@@ -148,11 +152,22 @@ func (m *Machine) tendPins(now time.Time) {
 	for i := range m.pins {
 		p := &m.pins[i]
 		e := m.view.Get(p.id)
-		if e != nil && !e.Active && !e.State.Fallen() && now.Sub(latest(p.probed, earliest(e.Direct.Met, e.Direct.Answered))) >= pinProbe {
+		if e != nil && m.pinProbeDue(now, p, e) {
 			p.probed = now
 			m.sendProbe(now, e)
 		}
 	}
+}
+
+// pinProbeDue reports whether to probe a pinned peer now.
+func (m *Machine) pinProbeDue(now time.Time, p *pin, e *view.Entry) bool {
+	switch {
+	case e.State == view.Left:
+		return !m.Whole(now) && now.Sub(latest(p.probed, e.Since)) >= leftProbe
+	case e.Active || e.State.Fallen():
+		return false
+	}
+	return now.Sub(latest(p.probed, earliest(e.Direct.Met, e.Direct.Answered))) >= pinProbe
 }
 
 // Responsive reports whether a peer is alive and has recently responded to this node.

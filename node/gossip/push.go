@@ -66,7 +66,8 @@ func (m *Machine) push(now time.Time) {
 		if p.id != m.ID() {
 			e = m.view.Get(p.id)
 		}
-		if e == nil || e.State == view.Dead || e.State == view.Unheard || !e.Current(now) {
+		leftByNotice := e != nil && e.State == view.Left && !e.Left
+		if e == nil || leftByNotice || e.State == view.Dead || e.State == view.Unheard || !e.Current(now) {
 			handled++
 			continue
 		}

@@ -23,6 +23,8 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return m.receiveExchange(now, from, req)
 	case PushRequest:
 		m.records.takeRecords(now, from, req.Records, req.Hashes)
+		m.leaves.fallBack(now, req.FullLeaves)
+		m.leaves.takeNotices(now, from, req.LeaveNotices)
 		m.learnAll(now, from, req.Contacts)
 		m.applyHeartbeats(now, from, false, req.Beats, nil, req.Contacts)
 		if req.Reached { // after the heartbeats, which may bring a peer within its limit
@@ -39,6 +41,7 @@ func (m *Machine) Receive(now time.Time, from pki.ID, req Message) Message {
 		return m.receiveProbe(now, from, req)
 	case HintRequest:
 		resp := m.receiveHint(now, from, req.Hints, false)
+		m.addSuspectsLeaves(now, req.Hints, &resp)
 		resp.Hints = m.detector.HintsFor(now, from, req.Hints)
 		return resp
 	case PingRequest:

@@ -46,7 +46,7 @@ func (m *Machine) publish(now time.Time) error {
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
 		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
-		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered,
+		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered, LeaveProof: m.leaveProof(),
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)

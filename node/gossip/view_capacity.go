@@ -75,7 +75,8 @@ func (m *Machine) readmit(now time.Time, c *view.Contact) view.Verdict {
 	if !wasOut || c.Sequence == e.Sequence {
 		return view.Full
 	}
-	if now.Before(m.active.nextDisplace) || !m.makeSpace(now, c) {
+	hasty := now.Before(m.active.nextDisplace) && !e.Pinned // calls are waiting for a pinned peer
+	if hasty || !m.makeSpace(now, c) {
 		m.drop(now, c.ID)
 		return view.Full
 	}

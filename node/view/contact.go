@@ -48,11 +48,12 @@ const (
 	FeatureIdle            = 65536  // slower exchanges while nothing changes
 	FeatureBuckets         = 131072 // comparison of bucket hashes in transfers
 	FeatureConfinedKeeps   = 262144 // kept lists that override no other signer
+	FeatureLeaveNotices    = 524288 // leave notices, and clients that part from a server
 
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed
@@ -89,6 +90,10 @@ type Contact struct {
 
 	Relays      []Relay // where callers that cannot reach Addresses connect instead
 	OffersRelay bool    // its owner passes connections on to other members
+
+	// LeaveProof is the hash of the LeaveNotice that will end this run of the owner or, if Left is set, that notice's
+	// secret. It is zero if the owner leaves only with a record.
+	LeaveProof Link
 }
 
 // quietFrom is the gossip and heartbeat interval from which a member is quiet.

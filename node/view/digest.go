@@ -64,7 +64,11 @@ func (v *View) Digest(salt uint64, own *Contact, beat uint64, limit int, version
 		if len(held) == limit {
 			return versions, held, false
 		}
-		versions = append(versions, Version{saltedHash(salt, v.prefixes[i]), e.listing.low, uint32(e.BeatSequence)}) //nolint:gosec // at most LadderLength
+		version := Version{saltedHash(salt, v.prefixes[i]), e.listing.low, uint32(e.BeatSequence)} //nolint:gosec // at most LadderLength
+		if e.State == Left {
+			version.Beat = leftBeat
+		}
+		versions = append(versions, version)
 		held = append(held, e)
 	}
 	return versions, held, true
@@ -194,7 +198,9 @@ func (r *Reader) Lacks() bool {
 			continue
 		}
 		known++
-		if int32(r.digest[i].Contact-r.v.entries[k].listing.low) > 0 { //nolint:gosec // serial number arithmetic (RFC 1982)
+		e := r.v.entries[k]
+		newerRecord := int32(r.digest[i].Contact-e.listing.low) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
+		if newerRecord && !r.bothSawLeave(e, i) {
 			return true
 		}
 	}
@@ -264,6 +270,7 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 		newerRecord := listed && int32(e.listing.low-r.digest[i].Contact) > 0 //nolint:gosec // serial number arithmetic (RFC 1982)
 		switch {
 		case !listed && (e.State == Left || unlisted == r.limit): // a leave is useless to a node that never knew the peer
+		case e.State == Left && !isSender && (!e.Left || r.bothSawLeave(e, i)): // its record has no news of the leave
 		case !listed && e.OnlySampled(): // this node could not keep supplying its heartbeats
 		case !listed, newerRecord, isSender && !sameRecord:
 			if len(d.Contacts) < maxContacts && len(d.Beats) < maxBeats && bytesLeft >= e.Size() {

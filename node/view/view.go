@@ -221,10 +221,7 @@ func (v *View) replace(now time.Time, e *Entry, c *Contact) {
 
 	switch {
 	case c.Left && e.State != Left:
-		v.setState(e, Left)
-		e.Since = now
-		e.Reason = ""
-		v.trimFallen()
+		v.MarkLeft(now, e)
 	case !c.Left && (e.State == Left || e.State == Evicted): // the peer has rejoined, with a valid chain if it was evicted
 		v.setState(e, Unheard)
 		e.Since = now

@@ -45,7 +45,7 @@ func Encode(m gossip.Message) proto.Message {
 	case gossip.HintResponse:
 		return &gossippb.HintResponse{
 			Beats: heartbeatBytes(m.Beats), Contacts: envelopes(m.Contacts),
-			Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints),
+			Hints: hintBytes(m.Hints), Exited: exitedBits(m.Hints), LeaveNotices: leaveNoticeBytes(m.LeaveNotices),
 		}
 	case gossip.SignatureRequest:
 		return &gossippb.SignatureRequest{}
@@ -91,6 +91,8 @@ func encodeExchangeResponse(m gossip.ExchangeResponse) proto.Message {
 	pb.Exited = exitedBits(m.Hints)
 	pb.Passive = m.Passive
 	pb.Idle = m.Idle
+	pb.LeaveNotices = leaveNoticeBytes(m.LeaveNotices)
+	pb.FullLeavesS = fullLeavesSeconds(m.FullLeaves)
 	pb.Signature = summaryEnvelope(m.Summary)
 	pb.SignatureHeld = m.SummaryHeld
 	pb.Returning = m.Returning
@@ -108,6 +110,8 @@ func encodePushRequest(m gossip.PushRequest) proto.Message {
 	pb.RulingsHash = m.Hashes[gossip.Rulings]
 	pb.GrantsHash = m.Hashes[gossip.Grants]
 	pb.Absences = lists.Map(m.Absences, absenceMessage)
+	pb.LeaveNotices = leaveNoticeBytes(m.LeaveNotices)
+	pb.FullLeavesS = fullLeavesSeconds(m.FullLeaves)
 	return pb
 }
 

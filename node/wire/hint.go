@@ -86,6 +86,9 @@ func hintRequest(pb *gossippb.HintRequest) (m gossip.HintRequest, err error) {
 // hintResponse validates the response to a request with hintsSent hints. Heartbeat indexes below
 // that number refer to those hints, and the others to the response's member records.
 func (g *Gate) hintResponse(now time.Time, pb *gossippb.HintResponse, hintsSent int) (m gossip.HintResponse, err error) {
+	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
+		return m, err
+	}
 	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), hintsSent, pb.GetContacts(), gossip.MaxContacts)
 	if err != nil {
 		return m, err

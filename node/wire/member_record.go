@@ -156,6 +156,9 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err
 	}
+	if c.LeaveProof, err = parseLeaveProof(pb.GetLeaveProof()); err != nil {
+		return nil, err
+	}
 
 	// A record outlives its certificate. A later certificate expiry means that the owner's clock was
 	// changed, and is ignored.

@@ -251,6 +251,10 @@ func (g *Gate) exchangeResponse(now time.Time, pb *gossippb.ExchangeResponse, di
 	m.Returning = pb.GetReturning()
 	m.Gives = pb.GetGives()
 	m.Idle = pb.GetIdle()
+	m.FullLeaves = parseFullLeaves(pb.GetFullLeavesS())
+	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
+		return m, err
+	}
 	m.Beats, m.Contacts, err = g.recordsWithHeartbeats(now, pb.GetBeats(), digestLen, pb.GetContacts(), gossip.MaxContacts)
 	if err != nil {
 		return m, err
@@ -268,6 +272,10 @@ func (g *Gate) pushRequest(now time.Time, pb *gossippb.PushRequest) (m gossip.Pu
 	m.Reached, m.Parted = pb.GetReached(), pb.GetParted()
 	m.Hashes[gossip.Rulings] = pb.GetRulingsHash()
 	m.Hashes[gossip.Grants] = pb.GetGrantsHash()
+	m.FullLeaves = parseFullLeaves(pb.GetFullLeavesS())
+	if m.LeaveNotices, err = parseLeaveNotices(pb.GetLeaveNotices()); err != nil {
+		return m, err
+	}
 	if m.Absences, err = parseAll(pb.GetAbsences(), admissions.MaxReports, "absences", parseAbsence); err != nil {
 		return m, err
 	}

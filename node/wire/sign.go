@@ -34,6 +34,11 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contac
 	c.Offers = slices.Clone(c.Offers)
 	c.Relays = slices.Clone(c.Relays)
 	b, err := encodeContact(network, c, c.Chain.Bytes())
+	if err != nil && c.LeaveProof != (view.Link{}) {
+		// The proof only makes a leave cheaper, so a record that fits without it must not be refused.
+		c.LeaveProof = view.Link{}
+		b, err = encodeContact(network, c, c.Chain.Bytes())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -110,6 +115,7 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 		Tags:         c.Tags,
 		Features:     c.Features,
 		LeafNotAfter: c.LeafEnds,
+		LeaveProof:   leaveProofBytes(c.LeaveProof),
 
 		Relays: relays, ThrottledRelays: throttled, OffersRelay: c.OffersRelay,
 	}, c.Offers)

@@ -19,22 +19,24 @@ func Size(m gossip.Message) int {
 		return fixedSize(m.Salt, m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(digestSize(m.Digest)) +
 			bytesSize(len(m.Beats)*heartbeatSize) + bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) +
-			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTagFlagSize(m.Returning) + smallNumberSize(m.Refill)
+			flagSize(m.Full) + flagSize(m.Active) + flagSize(m.Gives) + longTag(flagSize(m.Returning)) + longTag(smallNumberSize(m.Refill))
 	case gossip.ExchangeResponse:
 		return fixedSize(m.AliveHash, m.SummaryHeld) + hashesSize(m.Hashes) +
 			longTagFixedSize(m.DataHash, exitedBits(m.Hints)) + bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) +
 			bytesSize(len(m.Hints)*hintSize) + summarySize(m.Summary) + flagSize(m.Passive) +
-			flagSize(m.Gives) + longTagFlagSize(m.Idle) + longTagFlagSize(m.Returning)
+			flagSize(m.Gives) + longTag(flagSize(m.Idle)) + longTag(flagSize(m.Returning)) +
+			longTag(leaveNoticesSize(m.LeaveNotices)) + longTag(smallNumberSize(fullLeavesSeconds(m.FullLeaves)))
 	case gossip.PushRequest:
 		if !m.IsZero() || len(m.Absences) > 0 {
 			break // a push with signed records or absences is encoded below
 		}
-		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted)
+		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + flagSize(m.Reached) + flagSize(m.Parted) +
+			leaveNoticesSize(m.LeaveNotices) + smallNumberSize(fullLeavesSeconds(m.FullLeaves))
 	case gossip.HintRequest:
 		return bytesSize(len(m.Hints)*hintSize) + fixedSize(exitedBits(m.Hints))
 	case gossip.HintResponse:
 		return bytesSize(len(m.Beats)*heartbeatSize) + envelopesSize(m.Contacts) + bytesSize(len(m.Hints)*hintSize) +
-			fixedSize(exitedBits(m.Hints))
+			fixedSize(exitedBits(m.Hints)) + leaveNoticesSize(m.LeaveNotices)
 	case gossip.ProbeRequest:
 		return probeRequestSize(m)
 	case gossip.ProbeResponse:
@@ -142,8 +144,12 @@ func UnsealedContact(identity *pki.Identity, network pki.NetworkID, c view.Conta
 	return signed, nil
 }
 
-// longTagFlagSize is like flagSize for a field with a two-byte tag, which takes 3 bytes instead of 2.
-func longTagFlagSize(set bool) int { return flagSize(set) * 3 / 2 }
+// longTag converts the size of a field with a one-byte tag to that of a field with a two-byte tag.
+func longTag(size int) int { return size + min(1, size) }
 
-// smallNumberSize returns the size of a field with a two-byte tag that holds a number below 128.
-func smallNumberSize(n int) int { return longTagFlagSize(n != 0) }
+// smallNumberSize returns the size of a field with a one-byte tag that holds a number below 128.
+func smallNumberSize[T int | uint32](n T) int { return flagSize(n != 0) }
+
+func leaveNoticesSize(notices []view.LeaveNotice) int {
+	return bytesSize(len(notices) * leaveNoticeSize)
+}

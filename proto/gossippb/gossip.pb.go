@@ -259,7 +259,10 @@ type Contact struct {
 	// Bit i is set if the rate limit of `relays[i]` is delaying the node's connections.
 	ThrottledRelays uint32 `protobuf:"varint,26,opt,name=throttled_relays,json=throttledRelays,proto3" json:"throttled_relays,omitempty"`
 	// The gossip interval in seconds, or 0 if it is less than 2. It marks quiet members.
-	IntervalS     uint32 `protobuf:"varint,27,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
+	IntervalS uint32 `protobuf:"varint,27,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
+	// Empty or 16 bytes: the hash of the node's leave notice or, if `left` is set, its secret. See
+	// "Leaves".
+	LeaveProof    []byte `protobuf:"bytes,28,opt,name=leave_proof,json=leaveProof,proto3" json:"leave_proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +484,13 @@ func (x *Contact) GetIntervalS() uint32 {
 		return x.IntervalS
 	}
 	return 0
+}
+
+func (x *Contact) GetLeaveProof() []byte {
+	if x != nil {
+		return x.LeaveProof
+	}
+	return nil
 }
 
 type RegisterRequest struct {
@@ -1470,7 +1480,11 @@ type ExchangeResponse struct {
 	// Set if the responder has slowed its exchanges. The caller then raises its failure threshold.
 	Idle bool `protobuf:"varint,21,opt,name=idle,proto3" json:"idle,omitempty"`
 	// As in `ExchangeRequest`.
-	Returning     bool `protobuf:"varint,22,opt,name=returning,proto3" json:"returning,omitempty"`
+	Returning bool `protobuf:"varint,22,opt,name=returning,proto3" json:"returning,omitempty"`
+	// Up to 128 leave notices of members that the digest lists as running.
+	LeaveNotices []byte `protobuf:"bytes,23,opt,name=leave_notices,json=leaveNotices,proto3" json:"leave_notices,omitempty"`
+	// As in `PushRequest`.
+	FullLeavesS   uint32 `protobuf:"varint,24,opt,name=full_leaves_s,json=fullLeavesS,proto3" json:"full_leaves_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1624,6 +1638,20 @@ func (x *ExchangeResponse) GetReturning() bool {
 	return false
 }
 
+func (x *ExchangeResponse) GetLeaveNotices() []byte {
+	if x != nil {
+		return x.LeaveNotices
+	}
+	return nil
+}
+
+func (x *ExchangeResponse) GetFullLeavesS() uint32 {
+	if x != nil {
+		return x.FullLeavesS
+	}
+	return 0
+}
+
 type SignatureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1724,8 +1752,12 @@ type PushRequest struct {
 	// New records of this kind.
 	Grants []*Grant `protobuf:"bytes,9,rep,name=grants,proto3" json:"grants,omitempty"`
 	// With `broadcasts`, optionally the caller's hashes as in `ExchangeRequest`.
-	RulingsHash   uint64 `protobuf:"fixed64,10,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
-	GrantsHash    uint64 `protobuf:"fixed64,11,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	RulingsHash uint64 `protobuf:"fixed64,10,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
+	GrantsHash  uint64 `protobuf:"fixed64,11,opt,name=grants_hash,json=grantsHash,proto3" json:"grants_hash,omitempty"`
+	// Up to 128 leave notices. See "Leaves".
+	LeaveNotices []byte `protobuf:"bytes,12,opt,name=leave_notices,json=leaveNotices,proto3" json:"leave_notices,omitempty"`
+	// For how many more seconds leaves must spread as member records. More than 120 counts as 120.
+	FullLeavesS   uint32 `protobuf:"varint,13,opt,name=full_leaves_s,json=fullLeavesS,proto3" json:"full_leaves_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1833,6 +1865,20 @@ func (x *PushRequest) GetRulingsHash() uint64 {
 func (x *PushRequest) GetGrantsHash() uint64 {
 	if x != nil {
 		return x.GrantsHash
+	}
+	return 0
+}
+
+func (x *PushRequest) GetLeaveNotices() []byte {
+	if x != nil {
+		return x.LeaveNotices
+	}
+	return nil
+}
+
+func (x *PushRequest) GetFullLeavesS() uint32 {
+	if x != nil {
+		return x.FullLeavesS
 	}
 	return 0
 }
@@ -2106,11 +2152,14 @@ type HintResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Heartbeats of the suspects that are newer than those in the hints.
 	Beats []byte `protobuf:"bytes,1,opt,name=beats,proto3" json:"beats,omitempty"`
-	// The member records of the suspects whose incarnation is newer than the one in the hint.
+	// The member records of the suspects that have left, or whose incarnation is newer than the one in the
+	// hint.
 	Contacts []*Envelope `protobuf:"bytes,2,rep,name=contacts,proto3" json:"contacts,omitempty"`
 	// As in `HintRequest`, about peers that the request did not mention.
-	Hints         []byte `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`
-	Exited        uint64 `protobuf:"fixed64,4,opt,name=exited,proto3" json:"exited,omitempty"`
+	Hints  []byte `protobuf:"bytes,3,opt,name=hints,proto3" json:"hints,omitempty"`
+	Exited uint64 `protobuf:"fixed64,4,opt,name=exited,proto3" json:"exited,omitempty"`
+	// Up to 128 leave notices of the suspects.
+	LeaveNotices  []byte `protobuf:"bytes,5,opt,name=leave_notices,json=leaveNotices,proto3" json:"leave_notices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2171,6 +2220,13 @@ func (x *HintResponse) GetExited() uint64 {
 		return x.Exited
 	}
 	return 0
+}
+
+func (x *HintResponse) GetLeaveNotices() []byte {
+	if x != nil {
+		return x.LeaveNotices
+	}
+	return nil
 }
 
 type PingRequest struct {
@@ -4584,7 +4640,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\x95\x06\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xb6\x06\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -4614,7 +4670,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\rservice_flags\x18\x19 \x01(\fR\fserviceFlags\x12)\n" +
 	"\x10throttled_relays\x18\x1a \x01(\rR\x0fthrottledRelays\x12\x1d\n" +
 	"\n" +
-	"interval_s\x18\x1b \x01(\rR\tintervalS\"\xbb\x01\n" +
+	"interval_s\x18\x1b \x01(\rR\tintervalS\x12\x1f\n" +
+	"\vleave_proof\x18\x1c \x01(\fR\n" +
+	"leaveProof\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +
@@ -4685,7 +4743,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
 	"grantsHash\x12\x1c\n" +
 	"\treturning\x18\x15 \x01(\bR\treturning\x12\x16\n" +
-	"\x06refill\x18\x16 \x01(\rR\x06refill\"\xca\x04\n" +
+	"\x06refill\x18\x16 \x01(\rR\x06refill\"\x93\x05\n" +
 	"\x10ExchangeResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x1d\n" +
@@ -4706,10 +4764,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vgrants_hash\x18\x14 \x01(\x06R\n" +
 	"grantsHash\x12\x12\n" +
 	"\x04idle\x18\x15 \x01(\bR\x04idle\x12\x1c\n" +
-	"\treturning\x18\x16 \x01(\bR\treturning\"\x12\n" +
+	"\treturning\x18\x16 \x01(\bR\treturning\x12#\n" +
+	"\rleave_notices\x18\x17 \x01(\fR\fleaveNotices\x12\"\n" +
+	"\rfull_leaves_s\x18\x18 \x01(\rR\vfullLeavesS\"\x12\n" +
 	"\x10SignatureRequest\"J\n" +
 	"\x11SignatureResponse\x125\n" +
-	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\xd6\x03\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tsignature\"\x9f\x04\n" +
 	"\vPushRequest\x123\n" +
 	"\bcontacts\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05beats\x18\x02 \x01(\fR\x05beats\x12\x18\n" +
@@ -4725,7 +4785,9 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\frulings_hash\x18\n" +
 	" \x01(\x06R\vrulingsHash\x12\x1f\n" +
 	"\vgrants_hash\x18\v \x01(\x06R\n" +
-	"grantsHash\"P\n" +
+	"grantsHash\x12#\n" +
+	"\rleave_notices\x18\f \x01(\fR\fleaveNotices\x12\"\n" +
+	"\rfull_leaves_s\x18\r \x01(\rR\vfullLeavesS\"P\n" +
 	"\aAbsence\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x16\n" +
 	"\x06silent\x18\x02 \x01(\bR\x06silent\x12\x19\n" +
@@ -4739,12 +4801,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\";\n" +
 	"\vHintRequest\x12\x14\n" +
 	"\x05hints\x18\x01 \x01(\fR\x05hints\x12\x16\n" +
-	"\x06exited\x18\x02 \x01(\x06R\x06exited\"\x87\x01\n" +
+	"\x06exited\x18\x02 \x01(\x06R\x06exited\"\xac\x01\n" +
 	"\fHintResponse\x12\x14\n" +
 	"\x05beats\x18\x01 \x01(\fR\x05beats\x123\n" +
 	"\bcontacts\x18\x02 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\bcontacts\x12\x14\n" +
 	"\x05hints\x18\x03 \x01(\fR\x05hints\x12\x16\n" +
-	"\x06exited\x18\x04 \x01(\x06R\x06exited\"5\n" +
+	"\x06exited\x18\x04 \x01(\x06R\x06exited\x12#\n" +
+	"\rleave_notices\x18\x05 \x01(\fR\fleaveNotices\"5\n" +
 	"\vPingRequest\x12\x12\n" +
 	"\x04echo\x18\x01 \x01(\x06R\x04echo\x12\x12\n" +
 	"\x04lost\x18\x02 \x03(\x06R\x04lost\":\n" +
