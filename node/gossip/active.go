@@ -19,6 +19,7 @@ func (m *Machine) Active(id pki.ID) bool {
 type link struct {
 	state *peerState  // valid while the peer is active
 	entry *view.Entry // from the latest lookup
+	drawn bool        // a client has found it by a random walk
 }
 
 // activePeers holds the active peers and the state of seeking more.

@@ -59,7 +59,7 @@ func (m *Machine) wantActive(now time.Time) int {
 // joining returns the number of joins in flight to peers in the view.
 func (m *Machine) joining() (n int) {
 	for _, c := range m.calls {
-		if req, join := c.req.(JoinRequest); join && !req.Sample && m.view.Get(c.to) != nil {
+		if req, join := c.req.(JoinRequest); join && !req.Sample && !req.Parted && m.view.Get(c.to) != nil {
 			n++
 		}
 	}

@@ -95,8 +95,7 @@ func (a candidate) compare(b candidate) int {
 func (m *Machine) lostMembers(now time.Time, limit int) (ids []pki.ID, recent, anyDead bool) {
 	best := make([]candidate, 0, limit+1)
 	viewFull := m.view.Full()
-	// A client cannot join two parts of a network, and each server that it introduces itself to expects its calls.
-	onlyInView := m.mode() == pki.Client && len(m.active.ids) > 0 && !m.Whole(now)
+	onlyInView := m.settledClient(now)
 	entries, viewIDs := m.view.Entries(), m.view.IDs()
 	k := 0
 	for i := range m.cache.entries { // both are sorted, so one pass suffices

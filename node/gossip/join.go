@@ -14,6 +14,11 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 		return resp // already checked; a join introduces only the caller
 	}
 
+	if req.Parted && req.Contact.Mode == pki.Client {
+		resp.Contacts = m.receiveParted(now, from)
+		return resp
+	}
+
 	// A member's first join is urgent, so this is where the node records its admission.
 	if req.Urgent {
 		m.absent.recordMember(now, req.Contact, true)
@@ -76,6 +81,33 @@ func (m *Machine) introduce(to pki.ID) (out []*view.Contact) {
 		}
 	}
 	return out
+}
+
+// joinAnswered passes the response to a JoinRequest on, according to the request's purpose.
+func (m *Machine) joinAnswered(now time.Time, c *call, resp JoinResponse) {
+	switch req := c.req.(JoinRequest); {
+	case req.Sample:
+		m.stepped(now, c, resp)
+	case req.Parted:
+		m.parted(now, c, resp)
+	default:
+		m.peerState(c.to).joining = false
+		m.joined(now, c, resp)
+		m.endServerWalk(now, c)
+	}
+}
+
+// joinFailed is joinAnswered for a call that has failed.
+func (m *Machine) joinFailed(now time.Time, c *call, req JoinRequest) {
+	switch {
+	case req.Sample:
+		m.endStep()
+	case req.Parted:
+		m.partingFailed(now, c)
+	default:
+		m.peerState(c.to).joining = false
+		m.endServerWalk(now, c)
+	}
 }
 
 // joined handles the response to a join.

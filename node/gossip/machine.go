@@ -145,6 +145,7 @@ type Machine struct {
 	cache      addressCache
 	newcomers  []newcomer
 	walk       walk
+	serverWalk serverWalk
 
 	outbox  outbox
 	early   earlyExchanges

@@ -49,6 +49,7 @@ func (m *Machine) maintain(now time.Time) {
 			m.dialNewcomers(now)
 			m.dialServices(now)
 			m.keepDirectPeers(now)
+			m.spreadClient(now)
 			m.measure(now)
 		}
 	}

@@ -30,8 +30,10 @@ func (m *Machine) Addresses(id pki.ID) []string {
 	if e := m.view.Get(id); e != nil {
 		return e.Paths()
 	}
-	if next := m.walk.next; next != nil && next.ID == id {
-		return next.Addresses
+	for _, next := range [...]*view.Contact{m.walk.next, m.serverWalk.next} {
+		if next != nil && next.ID == id {
+			return next.Addresses
+		}
 	}
 	if m.cache.has(id) {
 		return m.cache.addresses(id)

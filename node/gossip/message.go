@@ -45,6 +45,7 @@ type JoinRequest struct {
 	Active   bool      // asks to be an active peer
 	Urgent   bool      // the caller has too few active peers
 	Sample   bool      // a step of the walk that fills the caller's sample
+	Parted   bool      // the caller is a client, and the responder is not to be one of its servers
 	Observed string    // the caller's host as seen by transport; not on the wire
 }
 

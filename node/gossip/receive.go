@@ -86,12 +86,7 @@ func (m *Machine) Reply(now time.Time, id uint64, resp Message) {
 
 	switch resp := resp.(type) {
 	case JoinResponse:
-		if c.req.(JoinRequest).Sample {
-			m.stepped(now, c, resp)
-			break
-		}
-		state.joining = false
-		m.joined(now, c, resp)
+		m.joinAnswered(now, c, resp)
 	case ExchangeResponse:
 		state.exchanging = false
 		m.exchanged(now, c, resp)
@@ -128,11 +123,7 @@ func (m *Machine) Fail(now time.Time, id uint64, how Failure) {
 	state := m.peerState(c.to)
 	switch req := c.req.(type) {
 	case JoinRequest:
-		if req.Sample {
-			m.endStep()
-		} else {
-			state.joining = false
-		}
+		m.joinFailed(now, c, req)
 	case ExchangeRequest:
 		state.exchanging = false
 		state.broughtNothing()

@@ -102,8 +102,12 @@ func (m *Machine) dialService(now time.Time, s *Service) {
 	if s.pending || now.Before(s.next) {
 		return
 	}
-	s.pending = true
+	dialedBefore := !s.next.IsZero()
 	s.next = now.Add(m.seedDialPause())
+	if dialedBefore && m.settledClient(now) {
+		return
+	}
+	s.pending = true
 	m.effects.Visits = append(m.effects.Visits, m.seedDial(now, s.Address))
 }
 

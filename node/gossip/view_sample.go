@@ -153,9 +153,12 @@ func (m *Machine) receiveStep(now time.Time, caller *view.Contact, verdict view.
 	if verdict == view.Full && m.walk.callers.AllowN(now, 1) {
 		m.addToSample(now, caller)
 	}
-	next := m.drawPeer(func(e *view.Entry) bool {
-		return e.Active && e.ID != caller.ID && e.Current(now) && acceptsSteps(e.Contact)
-	})
+	return m.nextStep(now, caller.ID, acceptsSteps)
+}
+
+// nextStep returns the record of a random active peer that accepts the caller's next step, if there is one.
+func (m *Machine) nextStep(now time.Time, caller pki.ID, accepts func(*view.Contact) bool) []*view.Contact {
+	next := m.drawPeer(func(e *view.Entry) bool { return e.Active && e.ID != caller && e.Current(now) && accepts(e.Contact) })
 	if next == nil {
 		return nil
 	}

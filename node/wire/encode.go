@@ -17,7 +17,8 @@ func Encode(m gossip.Message) proto.Message {
 	switch m := m.(type) {
 	case gossip.JoinRequest:
 		return &gossippb.JoinRequest{
-			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact), Active: m.Active, Urgent: m.Urgent, Sample: m.Sample,
+			Contact: Envelope(m.Contact.Sealed), Beat: joinHeartbeatBytes(m.Beat, m.Contact),
+			Active: m.Active, Urgent: m.Urgent, Sample: m.Sample, Parted: m.Parted,
 		}
 	case gossip.JoinResponse:
 		return &gossippb.JoinResponse{

@@ -110,6 +110,7 @@ func reject[T any](value *T, err *error, prefix string) {
 func (g *Gate) joinRequest(now time.Time, pb *gossippb.JoinRequest) (m gossip.JoinRequest, err error) {
 	m.Active, m.Urgent = pb.GetActive(), pb.GetUrgent()
 	m.Sample = pb.GetSample()
+	m.Parted = pb.GetParted()
 	m.Contact, m.Beat, err = g.sender(now, pb.GetContact(), pb.GetBeat())
 	return m, err
 }

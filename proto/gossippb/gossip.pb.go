@@ -1092,7 +1092,10 @@ type JoinRequest struct {
 	// Set if the caller has fewer than 2 active peers, or may be calling across a healed partition.
 	Urgent bool `protobuf:"varint,4,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	// Set in a step of the walk that fills the caller's sample. A responder may ignore it.
-	Sample        bool `protobuf:"varint,5,opt,name=sample,proto3" json:"sample,omitempty"`
+	Sample bool `protobuf:"varint,5,opt,name=sample,proto3" json:"sample,omitempty"`
+	// Set by a client-mode caller that the responder must not list; see "Sampling". It needs feature flag
+	// 524288.
+	Parted        bool `protobuf:"varint,6,opt,name=parted,proto3" json:"parted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1162,6 +1165,13 @@ func (x *JoinRequest) GetSample() bool {
 	return false
 }
 
+func (x *JoinRequest) GetParted() bool {
+	if x != nil {
+		return x.Parted
+	}
+	return false
+}
+
 type JoinResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The responder's member record and latest heartbeat.
@@ -1172,7 +1182,7 @@ type JoinResponse struct {
 	// Set if the responder accepted the caller as an active peer.
 	Active bool `protobuf:"varint,4,opt,name=active,proto3" json:"active,omitempty"`
 	// If the request was `urgent`, the member records of up to 8 other live server-mode peers, chosen at
-	// random. If it set `sample`, the records with which the caller continues; see "Sampling".
+	// random. If it set `sample` or `parted`, the records with which the caller continues; see "Sampling".
 	Contacts      []*Envelope `protobuf:"bytes,5,rep,name=contacts,proto3" json:"contacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4708,13 +4718,14 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\rRegisterReady\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\"6\n" +
 	"\fRegisterDone\x12&\n" +
-	"\x0fdial_back_error\x18\x01 \x01(\tR\rdialBackError\"\x9c\x01\n" +
+	"\x0fdial_back_error\x18\x01 \x01(\tR\rdialBackError\"\xb4\x01\n" +
 	"\vJoinRequest\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12\x16\n" +
 	"\x06active\x18\x03 \x01(\bR\x06active\x12\x16\n" +
 	"\x06urgent\x18\x04 \x01(\bR\x06urgent\x12\x16\n" +
-	"\x06sample\x18\x05 \x01(\bR\x06sample\"\xcd\x01\n" +
+	"\x06sample\x18\x05 \x01(\bR\x06sample\x12\x16\n" +
+	"\x06parted\x18\x06 \x01(\bR\x06parted\"\xcd\x01\n" +
 	"\fJoinResponse\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
 	"\x04beat\x18\x02 \x01(\fR\x04beat\x12)\n" +
