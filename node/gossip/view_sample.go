@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -28,25 +29,25 @@ const (
 	// Nobody calls a client-mode member, so it copies the newest part of its servers' samples at this mean interval.
 	clientStepEvery = 30 * time.Second
 
-	// Callers enter the sample at most once per sampleSpacing, after a burst, because each causes events.
+	// The callers of one branch enter the sample at most once per sampleSpacing, after a burst, because each causes events.
 	sampleSpacing = 2 * time.Second
 	sampleBurst   = view.MaxSampled
 )
 
 // A walk is the state of filling the sample.
 type walk struct {
-	steps    int           // that remain to be taken
-	next     *view.Contact // the member to call next, or being called; nil to start over
-	calling  bool          // a step is in flight
-	length   int           // steps since the walk last started over
-	sampled  int           // size of the sample at the last maintenance round
-	nextIdle time.Time     // when to add a step without a cause
-	callers  *rate.Limiter
+	steps    int                       // that remain to be taken
+	next     *view.Contact             // the member to call next, or being called; nil to start over
+	calling  bool                      // a step is in flight
+	length   int                       // steps since the walk last started over
+	sampled  int                       // size of the sample at the last maintenance round
+	nextIdle time.Time                 // when to add a step without a cause
+	callers  map[pki.Key]*rate.Limiter // by branchOf; a branch without one has its whole burst
 }
 
 // startWalk prepares the walk of a node that starts.
 func (m *Machine) startWalk() {
-	m.walk.callers = rate.NewLimiter(rate.Every(sampleSpacing), sampleBurst)
+	m.walk.callers = map[pki.Key]*rate.Limiter{}
 	m.addSteps(view.MaxSampled)
 }
 
@@ -150,10 +151,43 @@ func (m *Machine) receiveStep(now time.Time, caller *view.Contact, verdict view.
 		return m.newestSampled(now)
 	}
 
-	if verdict == view.Full && m.walk.callers.AllowN(now, 1) {
-		m.addToSample(now, caller)
+	if verdict == view.Full {
+		m.sampleCaller(now, caller)
 	}
 	return m.nextStep(now, caller.ID, acceptsSteps)
+}
+
+// sampleCaller adds a caller to the sample, within the rate limit of its branch. Only a caller that enters counts
+// toward that limit, so a member can keep out no newcomers but those of its own branch.
+func (m *Machine) sampleCaller(now time.Time, caller *view.Contact) {
+	// A limiter is kept only while it has tokens to regain, and there is at most one for each slot of the view.
+	maps.DeleteFunc(m.walk.callers, func(_ pki.Key, l *rate.Limiter) bool { return l.TokensAt(now) >= sampleBurst })
+	branch := branchOf(caller.Chain, m.cfg.Chain)
+	limiter := m.walk.callers[branch]
+	if limiter == nil {
+		if len(m.walk.callers) >= m.view.Bound() {
+			return
+		}
+		limiter = rate.NewLimiter(rate.Every(sampleSpacing), sampleBurst)
+	}
+
+	if limiter.TokensAt(now) >= 1 && m.addToSample(now, caller) {
+		limiter.AllowN(now, 1)
+		m.walk.callers[branch] = limiter
+	}
+}
+
+// branchOf returns the first nominator in a chain that is not in this node's own, or else the chain's last nominator.
+// However deep a member nests the nodes that it admits, they all have the same result, unless it is an ancestor of
+// this node. The founder key is the zero key.
+func branchOf(chain, own pki.Chain) (branch pki.Key) {
+	for i := range chain.Depth() - 1 {
+		branch = chain.Member(i)
+		if i >= own.Depth() || branch != own.Member(i) {
+			break
+		}
+	}
+	return branch
 }
 
 // nextStep returns the record of a random active peer that accepts the caller's next step, if there is one.
