@@ -97,8 +97,8 @@ func portion(share float64, total int) int { return max(1, int(math.Round(share*
 func (w *world) applyFailure(a Action, nodes []*node, fail func(*node)) {
 	w.episode(a, nodes)
 	for _, n := range nodes {
+		fail(n) // first, because a leave records whether the node was healthy
 		n.healthy = never
-		fail(n)
 	}
 }
 

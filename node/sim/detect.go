@@ -110,9 +110,12 @@ func (w *world) onEvent(n *node, ev gossip.Notice) {
 	}
 	switch ev.Kind {
 	case gossip.KindDead, gossip.KindLate, gossip.KindUnreached, gossip.KindLeft:
-		if h := w.open[pair{n.index, subject.index}]; h != nil {
+		h := w.open[pair{n.index, subject.index}]
+		if h != nil {
 			h.record(w.now, ev.Kind)
-		} else {
+		}
+		// A death is the wrong verdict on a leave, even though it ends the detection.
+		if h == nil || subject.leftHealthy {
 			w.countFalsePositive(n, subject, ev.Kind)
 		}
 	case gossip.KindBroadcast:
@@ -134,11 +137,16 @@ func (h *holding) record(now int64, k gossip.Kind) {
 	}
 }
 
-// countFalsePositive counts a verdict if its subject is healthy and reachable.
+// countFalsePositive counts a verdict if its subject is healthy and reachable, or if it reports the
+// leave of such a subject as a death.
 func (w *world) countFalsePositive(observer, subject *node, k gossip.Kind) {
-	if !subject.working() || !w.faultFree(subject) || w.wasPartitioned(observer, subject) {
+	healthy := subject.working() && w.faultFree(subject)
+	leaveAsDeath := subject.leftHealthy && k == gossip.KindDead
+	wrong := healthy || leaveAsDeath
+	if !wrong || w.wasPartitioned(observer, subject) {
 		return
 	}
+
 	observerHealthy := w.faultFree(observer)
 	switch k {
 	case gossip.KindDead:

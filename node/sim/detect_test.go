@@ -5,7 +5,10 @@ package sim
 import (
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
@@ -54,5 +57,21 @@ func TestDistantSuspendedNode(t *testing.T) {
 		if detectionTimes[len(detectionTimes)/2] > c.maxMedian {
 			t.Errorf("%s: detected after %.1f s, want a median of at most %g s", c.name, detectionTimes, c.maxMedian)
 		}
+	}
+}
+
+// A member that has left is not dead, whether or not the report tracks the detection of its leave.
+func TestLeaveReportedAsDeathIsFalse(t *testing.T) {
+	w := testutil.Must(newWorld(plan("nodes 8\nstart 1s\nat 10s leave oldest 1\nat 10s kill oldest 1"), 1))
+	w.run(30 * time.Second)
+	if w.mistakes.Dead != 0 {
+		t.Fatalf("got %d false deaths, want 0", w.mistakes.Dead)
+	}
+
+	left, killed, observer := w.nodes[0], w.nodes[1], w.nodes[2]
+	w.onEvent(observer, gossip.Notice{Kind: gossip.KindDead, Peer: killed.id})
+	w.onEvent(observer, gossip.Notice{Kind: gossip.KindDead, Peer: left.id})
+	if want := (False{Dead: 1, DeadHealthy: 1}); w.mistakes != want {
+		t.Errorf("got false verdicts %+v, want %+v", w.mistakes, want)
 	}
 }

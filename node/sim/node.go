@@ -57,6 +57,7 @@ type node struct {
 	old      sides           // its partition before the last heal
 
 	healthy      int64          // when its last fault ended; never during a fault
+	leftHealthy  bool           // it was healthy when it left, and has not restarted
 	made         []int64        // when it made each heartbeat, by sequence number minus 1
 	madeOf       uint64         // the incarnation that made belongs to
 	seen         []version      // latest version of each peer seen since it started, by node index
@@ -211,6 +212,7 @@ func (w *world) start(n *node) {
 	n.blocked = false
 	n.held = nil
 	n.life++
+	n.leftHealthy = false
 	n.healthy = w.now
 	if n.life == 1 {
 		n.healthy -= int64(grace) // a new node has no earlier fault that could excuse a verdict
@@ -324,6 +326,11 @@ func (n *node) kill() {
 		return
 	}
 	n.breakConnections()
+	n.exit()
+}
+
+// exit discards the state of the running process, without any effect on its peers.
+func (n *node) exit() {
 	n.machine = nil
 	n.stopped = false
 	n.blocked = false
@@ -472,8 +479,10 @@ func (n *node) keep(e event) {
 	}
 }
 
-// leave announces that the node is leaving, then ends it.
+// leave announces that the node is leaving, then ends it. A real node shuts its connections down, so
+// its peers do not see them break.
 func (n *node) leave() {
+	n.leftHealthy = n.working() && n.w.faultFree(n)
 	n.do(n.machine.Leave)
-	n.kill()
+	n.exit()
 }

@@ -82,7 +82,8 @@ type Spread struct {
 }
 
 // False counts false positives. A false positive occurs when a node that has been healthy for the
-// last 30 seconds is marked dead or late by an observer that was not partitioned from it.
+// last 30 seconds is marked dead or late by an observer that was not partitioned from it. If
+// such a node leaves, marking it dead is a false positive too.
 type False struct {
 	Dead        int `json:"dead"`
 	DeadHealthy int `json:"dead_healthy"` // like Dead, but counting only healthy observers

@@ -14,8 +14,9 @@ The report contains these tables:
                    marks it dead, until its active peers (those it gossips with directly) drop it,
                    until the nodes that track it mark it late, and until they mark it dead. Each
                    time is shown as median/99th percentile/maximum.
-  FALSE POSITIVES  How often a healthy node was marked dead or late. The BY HEALTHY columns count
-                   only the cases in which the observer was healthy too.
+  FALSE POSITIVES  How often a healthy node was marked dead or late, or its leave was reported as a
+                   death. The BY HEALTHY columns count only the cases in which the observer was
+                   healthy too.
   COST PER NODE    Messages sent, bytes sent and state machine steps, each per second. The traffic
                    figures count requests and responses, but not headers.
   OVERLAY          The shape of the gossip graph, whose edges are the links between active peers.
