@@ -10,7 +10,8 @@ import (
 // act applies one action of the plan.
 func (w *world) act(a Action) {
 	// A skew does not count as a fault or repair, because wrong clocks must have no visible effect.
-	disturbs := a.Verb != "measure" && a.Verb != "broadcast" && a.Verb != "skew"
+	// A turnover has a phase of its own.
+	disturbs := !slices.Contains([]string{"measure", "broadcast", "skew", "turnover"}, a.Verb)
 	if disturbs {
 		w.disturbed(a)
 	}
@@ -35,28 +36,28 @@ func (w *world) act(a Action) {
 		w.each(w.choose(a.Who, func(n *node) bool { return n.stopped || n.blocked || n.flapping || n.stalled }), (*node).resume)
 	case "restart":
 		// A node without a machine is not running. If its life is 0, it has never started.
-		w.each(w.choose(a.Who, func(n *node) bool { return n.machine == nil && n.life > 0 }), w.restart)
+		w.each(w.choose(a.Who, func(n *node) bool { return n.member() && n.machine == nil && n.life > 0 }), w.restart)
 	case "join":
 		w.join(a)
+	case "turnover":
+		w.beginTurnover(a)
 	case "split":
-		w.each(w.choose(a.Who, always), func(n *node) { n.side = 1 })
+		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.side = 1 })
 	case "cut":
-		w.each(w.choose(a.Who, always), func(n *node) { n.cut, n.healthy = true, never })
+		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.cut, n.healthy = true, never })
 	case "heal":
 		w.heal()
 	case "loss":
 		w.applyLoss(a)
 	case "skew":
 		w.drifts = w.drifts || a.Amount != 0
-		w.each(w.choose(a.Who, always), func(n *node) { n.skew = skew{int64(a.Offset), a.Amount} })
+		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.skew = skew{int64(a.Offset), a.Amount} })
 	case "broadcast":
 		w.each(w.choose(a.Who, (*node).working), (*node).broadcast)
 	case "measure":
 		w.measure()
 	}
 }
-
-func always(*node) bool { return true }
 
 func (w *world) each(nodes []*node, f func(*node)) {
 	for _, n := range nodes {
@@ -227,7 +228,7 @@ func (w *world) applyLoss(a Action) {
 		w.loss = a.Amount
 		return
 	}
-	for _, n := range w.choose(a.Who, always) {
+	for _, n := range w.choose(a.Who, (*node).member) {
 		n.loss, n.healthy = a.Amount, never
 	}
 }

@@ -57,6 +57,7 @@ type node struct {
 	old      sides           // its partition before the last heal
 
 	healthy      int64          // when its last fault ended; never during a fault
+	replaced     bool           // a turnover has removed it permanently
 	leftHealthy  bool           // it was healthy when it left, and has not restarted
 	made         []int64        // when it made each heartbeat, by sequence number minus 1
 	madeOf       uint64         // the incarnation that made belongs to

@@ -33,11 +33,12 @@ func (p *parser) verbs(a *Action) map[string]func() {
 	return map[string]func(){
 		"broadcast": who, "kill": who, "stall": who, "continue": who, "restart": who, "leave": who, "split": who, "cut": who,
 		"heal": func() {}, "measure": func() {},
-		"join":   func() { p.join(a) },
-		"stop":   func() { who(); p.timing(a) },
-		"block":  func() { who(); p.timing(a) },
-		"close":  func() { who(); p.timing(a) },
-		"reject": func() { who(); p.timing(a) },
+		"join":     func() { p.join(a) },
+		"turnover": func() { a.Every = p.duration(minLife, MaxLength) },
+		"stop":     func() { who(); p.timing(a) },
+		"block":    func() { who(); p.timing(a) },
+		"close":    func() { who(); p.timing(a) },
+		"reject":   func() { who(); p.timing(a) },
 		"loss": func() {
 			a.Amount = p.share()
 			if len(p.line) > 0 {

@@ -30,6 +30,7 @@ func TestScenarioErrors(t *testing.T) {
 		"at 1m join 5 region x":            `f:1:21: unknown region "x"`,
 		"at 1m join 5 over":                "f:1:19: expected a duration",
 		"at 1m join 5 over 4m\nat 2m heal": "f: the simulation length (5m0s) must extend past the last scheduled event (at 5m0s)",
+		"at 1m turnover 1s":                `f:1:16: "1s" is not a duration between 1m0s and 48h0m0s`,
 		"rtt a x 1ms":                      `f:1:7: unknown region "x"`,
 		"region x 1\nregion y 1":           "f: missing rtt between regions x and y",
 		"at 1m":                            "f:1:7: expected an action",

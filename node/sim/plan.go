@@ -50,7 +50,7 @@ type Action struct {
 	Who    Selection
 	Text   string        // the action as written in the scenario, without its time
 	For    time.Duration // duration of a stop, block or close; 0 lasts until continue or heal
-	Every  time.Duration // repeat interval of a stop, block or close; 0 does not repeat
+	Every  time.Duration // repeat interval of a stop, block or close, where 0 does not repeat; mean life for turnover
 	Amount float64       // fraction of messages dropped (loss), or clock drift in seconds per second (skew)
 	Offset time.Duration // clock offset for skew
 	Count  int           // number of nodes that join adds

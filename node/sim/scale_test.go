@@ -22,9 +22,9 @@ import (
 )
 
 var (
-	scaleNodes = flag.Int("nodes", 0, "number of nodes in TestScale, which then have the default view")
+	scaleNodes = flag.Int("nodes", 0, "number of nodes in the tests of large networks, which then have the default view")
 	scaleChurn = flag.Int("churn", 0, "number of nodes that TestScale replaces at the end, two per second")
-	scaleSeed  = flag.Uint64("seed", 1, "seed of TestScale")
+	scaleSeed  = flag.Uint64("seed", 1, "seed of the tests of large networks")
 )
 
 const lateService = "shop.Stock"

@@ -73,6 +73,7 @@ type world struct {
 	joined         int64         // when the plan starts its last node
 	drifts         bool          // some clock runs too fast or too slow
 	savesAddresses bool          // some node restarts, so address caches must be saved
+	turnovers      int           // number of turnover actions so far; only the last one is in effect
 	spare          *gossip.Spare // reusable buffers of finished exchanges
 
 	faults
