@@ -18,42 +18,42 @@ func (w *world) act(a Action) {
 
 	switch a.Verb {
 	case "kill":
-		w.applyFailure(a, w.choose(a.Who, (*node).up), (*node).kill)
+		w.applyFailure(a, w.selected(a, (*node).up), (*node).kill)
 	case "leave":
-		w.applyFailure(a, w.choose(a.Who, (*node).up), (*node).leave)
+		w.applyFailure(a, w.selected(a, (*node).up), (*node).leave)
 	case "stall":
-		w.applyFailure(a, w.choose(a.Who, func(n *node) bool { return n.up() && !n.stalled }), func(n *node) { n.stalled = true })
+		w.applyFailure(a, w.selected(a, func(n *node) bool { return n.up() && !n.stalled }), func(n *node) { n.stalled = true })
 	case "stop":
 		w.halt(a, (*node).stop)
 	case "block":
 		w.halt(a, (*node).block)
 	case "close", "reject":
-		w.each(w.choose(a.Who, (*node).up), func(n *node) {
+		w.each(w.selected(a, (*node).up), func(n *node) {
 			n.closes, n.rejects = true, a.Verb == "reject"
 			n.close(a)
 		})
 	case "continue":
-		w.each(w.choose(a.Who, func(n *node) bool { return n.stopped || n.blocked || n.flapping || n.stalled }), (*node).resume)
+		w.each(w.selected(a, func(n *node) bool { return n.stopped || n.blocked || n.flapping || n.stalled }), (*node).resume)
 	case "restart":
 		// A node without a machine is not running. If its life is 0, it has never started.
-		w.each(w.choose(a.Who, func(n *node) bool { return n.member() && n.machine == nil && n.life > 0 }), w.restart)
+		w.each(w.selected(a, func(n *node) bool { return n.member() && n.machine == nil && n.life > 0 }), w.restart)
 	case "join":
 		w.join(a)
 	case "turnover":
 		w.beginTurnover(a)
 	case "split":
-		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.side = 1 })
+		w.each(w.selected(a, (*node).member), func(n *node) { n.side = 1 })
 	case "cut":
-		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.cut, n.healthy = true, never })
+		w.each(w.selected(a, (*node).member), func(n *node) { n.cut, n.healthy = true, never })
 	case "heal":
 		w.heal()
 	case "loss":
 		w.applyLoss(a)
 	case "skew":
 		w.drifts = w.drifts || a.Amount != 0
-		w.each(w.choose(a.Who, (*node).member), func(n *node) { n.skew = skew{int64(a.Offset), a.Amount} })
+		w.each(w.selected(a, (*node).member), func(n *node) { n.skew = skew{int64(a.Offset), a.Amount} })
 	case "broadcast":
-		w.each(w.choose(a.Who, (*node).working), (*node).broadcast)
+		w.each(w.selected(a, (*node).working), (*node).broadcast)
 	case "measure":
 		w.measure()
 	}
@@ -74,8 +74,6 @@ func (w *world) choose(s Selection, qualifies func(*node) bool) []*node {
 		count = portion(s.Share, len(eligible))
 	case s.Count > 0:
 		count = s.Count
-	case s.Region < 0 && !s.All:
-		count = 0 // a share of 0%
 	}
 	if count >= len(eligible) {
 		return eligible
@@ -106,7 +104,7 @@ func (w *world) applyFailure(a Action, nodes []*node, fail func(*node)) {
 // halt stops or blocks the nodes that an action selects, by calling pause on each. The action says
 // whether the pause ends by itself, and whether it repeats.
 func (w *world) halt(a Action, pause func(*node)) {
-	nodes := w.choose(a.Who, (*node).up)
+	nodes := w.selected(a, (*node).up)
 	w.applyFailure(a, nodes, pause)
 	for _, n := range nodes {
 		n.flapping = a.Every > 0
@@ -228,7 +226,7 @@ func (w *world) applyLoss(a Action) {
 		w.loss = a.Amount
 		return
 	}
-	for _, n := range w.choose(a.Who, (*node).member) {
+	for _, n := range w.selected(a, (*node).member) {
 		n.loss, n.healthy = a.Amount, never
 	}
 }

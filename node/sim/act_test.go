@@ -11,7 +11,7 @@ import (
 
 // "oldest" chooses among the nodes to which the action can apply, so a second action takes the next ones.
 func TestOldestAreSelected(t *testing.T) {
-	w := testutil.Must(newWorld(plan("nodes 8\nstart 1s\nat 2s kill oldest 2\nat 3s stop oldest 50%\nat 4s kill oldest 0%"), 1))
+	w := testutil.Must(newWorld(plan("nodes 8\nstart 1s\nat 2s kill oldest 2\nat 3s stop oldest 50%"), 1))
 	w.run(5 * time.Second)
 
 	up, _ := w.upNodes()

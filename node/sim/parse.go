@@ -19,6 +19,9 @@ const MaxScenario = 64 << 10
 // maxRuns bounds how many runs one scenario has.
 const maxRuns = 32
 
+// maxErrors bounds how many invalid lines are reported together.
+const maxErrors = 10
+
 // Language documents the scenario file format that Parse accepts.
 const Language = `A scenario file has one setting or action per line, and # starts a comment. Settings come first, in
 any order:
@@ -65,7 +68,7 @@ Actions follow in chronological order. Times are relative to the start of the si
 
 WHO is a node selector: a percentage (10%), a count (5), "all" or "region NAME". The simulator uses
 the seed to choose among the nodes to which the action can apply. With "oldest" before a percentage
-or a count, it chooses those that joined first.
+or a count, it chooses those that joined first. An action that selects no node is an error.
 
 To simulate a power loss, use stop: connections stay open and calls time out.
 
@@ -174,7 +177,7 @@ type broken struct{ err error }
 func (p *parser) read(lines [][]word) error {
 	var errs []error
 	for _, line := range lines {
-		if err := p.readLine(line); err != nil && len(errs) < 10 {
+		if err := p.readLine(line); err != nil && len(errs) < maxErrors {
 			errs = append(errs, err)
 		}
 	}
@@ -395,6 +398,11 @@ func (p *parser) check() (errs []error) {
 	}
 	if !slices.ContainsFunc(p.plan.Regions, func(r Region) bool { return r.Weight > 0 }) {
 		errs = append(errs, fmt.Errorf("%s: at least one region must have a weight greater than 0", p.file))
+	}
+	for i := range p.plan.Actions {
+		if err := p.plan.checkSelection(i); err != nil && len(errs) < maxErrors {
+			errs = append(errs, fmt.Errorf("%s: %w", p.file, err))
+		}
 	}
 	if err := p.plan.Check(); err != nil {
 		errs = append(errs, fmt.Errorf("%s: %w", p.file, err))

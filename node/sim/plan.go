@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -80,6 +81,14 @@ func quietPlan() Plan {
 	const near, ab, ac, bc = time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond, 90 * time.Millisecond
 	p.RTT = [][]time.Duration{{near, ab, ac}, {ab, near, bc}, {ac, bc, near}}
 	return p
+}
+
+// labeled adds the name of the run to an error, if the scenario has several runs.
+func (p *Plan) labeled(err error) error {
+	if p.Label == "" {
+		return err
+	}
+	return fmt.Errorf("run %s: %w", p.Label, err)
 }
 
 // regionNamed returns the index of a region, or -1 if there is none with that name.

@@ -27,7 +27,8 @@ const checkInterval = time.Second
 
 // Run simulates p and returns a report when the simulation finishes. If progress is not nil, Run
 // calls it once per simulated second. If ctx is canceled, Run returns the context's error and no
-// report. Invariant violations are recorded in [Report.Checks] rather than returned as errors.
+// report. An action that selects no node also ends the run with an error. Invariant violations are
+// recorded in [Report.Checks] rather than returned as errors.
 func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duration, running int)) (*Report, error) {
 	w, err := newWorld(p, seed)
 	if err != nil {
@@ -35,6 +36,9 @@ func Run(ctx context.Context, p Plan, seed uint64, progress func(at time.Duratio
 	}
 	for at := checkInterval; ; at = min(at+checkInterval, p.Length) {
 		w.run(at)
+		if w.err != nil {
+			return nil, p.labeled(w.err)
+		}
 		w.inspect()
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -74,6 +78,7 @@ type world struct {
 	drifts         bool          // some clock runs too fast or too slow
 	savesAddresses bool          // some node restarts, so address caches must be saved
 	turnovers      int           // number of turnover actions so far; only the last one is in effect
+	err            error         // of the first action that selected no node
 	spare          *gossip.Spare // reusable buffers of finished exchanges
 
 	faults

@@ -13,6 +13,11 @@ const minLife = time.Minute
 // beginTurnover starts replacing members, and ends any earlier turnover. It does not time the
 // convergence, because the network never stops changing.
 func (w *world) beginTurnover(a Action) {
+	if len(w.replaceable()) == 0 {
+		w.rejectEmpty(a)
+		return
+	}
+
 	w.beginPhase("turnover")
 	w.turnovers++
 	w.replacePeriodically(w.turnovers, a.Every)
@@ -21,12 +26,12 @@ func (w *world) beginTurnover(a Action) {
 // replacePeriodically replaces random members at even intervals, so that they have the given mean
 // life, for as long as w.turnovers equals turnover.
 func (w *world) replacePeriodically(turnover int, life time.Duration) {
-	members := w.replaceable()
-	if w.turnovers != turnover || len(members) == 0 {
+	if w.turnovers != turnover {
 		return
 	}
 
 	// A member that is down misses its turn, so that failures do not shorten the life of the others.
+	members := w.replaceable()
 	n := members[w.r.IntN(len(members))]
 	if n.working() {
 		w.replace(n)
