@@ -104,7 +104,7 @@ func NewFinder(d *Directory, engine *fanout.Engine, loop overlay.Loop) *Finder {
 
 // Find returns server-mode members that match l and respond, and pins them in the view. It searches
 // the network only if the view has none, and the last match for a name or ID does not respond. A failed search is
-// cached, and concurrent calls share one.
+// cached, and concurrent calls share one. It returns ErrBusy if other lookups keep displacing a match from the view.
 func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, error) {
 	var searchErr error
 	for {
@@ -113,13 +113,28 @@ func (f *Finder) Find(ctx context.Context, l wire.Lookup) ([]*view.Contact, erro
 		if len(found) > 0 {
 			if l.Peer != "" {
 				f.remembered.put(l.Peer, found[0])
+				f.clearFailure(l)
 			}
 			return found, nil
+		}
+		if errors.Is(err, errDisplaced) {
+			return nil, err // the view had a match, whatever the search says
 		}
 		if err := cmp.Or(searchErr, err); err != nil {
 			return nil, err
 		}
 		_, searchErr = f.extend(ctx, l, 0)
+	}
+}
+
+// clearFailure discards the cached failure of a search for a member that has since responded. The failure would
+// otherwise apply again as soon as other lookups displace the member.
+func (f *Finder) clearFailure(l wire.Lookup) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if t := f.laneOf(l).targets[key(l)]; t != nil {
+		t.pause = 0
+		t.next = time.Now()
 	}
 }
 
@@ -133,6 +148,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 		var raised <-chan struct{}
 		change := changed()
 		wait := pinRefresh
+		undecided := false // whether there is a match is unknown, because other lookups displaced it
 
 		s, err := f.directory.peers.Get(ctx)
 		if err == nil {
@@ -148,7 +164,7 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				f.inUse.set(&l, nearest)
 			}
 
-			live, _ := f.confirm(ctx, nearest) // an error means that the node has stopped or ctx is done
+			live, err := f.confirm(ctx, nearest) // other than errDisplaced, an error means that the node has stopped or ctx is done
 			found := f.matching(l, live)
 			if len(found) > 0 {
 				ready()
@@ -156,15 +172,23 @@ func (f *Finder) Maintain(ctx context.Context, l wire.Lookup, changed func() <-c
 				wait = lostProbe
 			}
 
-			if len(found) < quota {
-				next, _ := f.extend(ctx, l, len(found)) // the pause covers any error
+			switch {
+			case len(found) == 0 && errors.Is(err, errDisplaced):
+				undecided = true
+			case len(found) < quota:
+				next, err := f.extend(ctx, l, len(found)) // the pause covers any error
+				undecided = len(found) == 0 && errors.Is(err, errDisplaced)
 				wait = min(wait, time.Until(next))
-			} else if peersOf(s)[found[0].ID].Distance > farRTT { // even the nearest match is far away
+			case peersOf(s)[found[0].ID].Distance > farRTT: // even the nearest match is far away
 				wait = min(wait, f.explore(ctx, &nearer, len(found)))
 			}
 		}
 
-		ready()
+		if undecided {
+			wait = retryPause
+		} else {
+			ready()
+		}
 		select {
 		case <-change:
 		case <-raised:
@@ -246,6 +270,11 @@ func (f *Finder) extend(ctx context.Context, l wire.Lookup, have int) (next time
 	t.done = nil
 	if ctx.Err() != nil {
 		return time.Now(), ctx.Err()
+	}
+	if errors.Is(err, errDisplaced) {
+		t.err = err // for awaitRunning
+		t.next = time.Now()
+		return time.Now().Add(firstPause), err
 	}
 	t.record(err, have)
 	return t.next, err

@@ -37,10 +37,19 @@ func (u *inUse) set(l *wire.Lookup, members []*view.Contact) {
 
 // pin pins c without displacing a member that is in use. It must run on the event loop.
 func (u *inUse) pin(now time.Time, m *gossip.Machine, c *view.Contact) {
-	if e := m.Held(c.ID); e == nil || !e.Pinned {
+	if !isPinned(m, c) {
 		u.countNewPin(now, m)
 	}
 	m.Pin(now, c)
+}
+
+// renew makes the pins of the members the most recent ones. Each counts as a new pin, because it moves the members in
+// use closer to their release. It must run on the event loop.
+func (u *inUse) renew(now time.Time, m *gossip.Machine, members []*view.Contact) {
+	for _, c := range members {
+		u.countNewPin(now, m)
+		m.Pin(now, c)
+	}
 }
 
 // countNewPin renews the pins in use at every renewEvery-th call.

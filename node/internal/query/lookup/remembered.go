@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -51,23 +52,27 @@ func (r *remembered) get(peer string) *view.Contact {
 	return r.records[peer]
 }
 
-// recall pins the member that last matched l, and reports whether it responds and still matches.
+// recall pins the member that last matched l, and reports whether it responds and still matches. Its only error is
+// errDisplaced, because the search that follows reports any other.
 //
 // The record is only an address to try, and passes the same checks as one from a search. It is kept after a failure,
 // so that the end of a partition does not cause a search for every member.
-func (f *Finder) recall(ctx context.Context, l wire.Lookup) bool {
+func (f *Finder) recall(ctx context.Context, l wire.Lookup) (bool, error) {
 	c := f.remembered.get(l.Peer)
 	if c == nil || !f.directory.matches(l, c) {
-		return false
+		return false, nil
 	}
 
 	select {
 	case f.recalling <- struct{}{}:
 		defer func() { <-f.recalling }()
 	case <-ctx.Done():
-		return false
+		return false, nil
 	}
 
-	live, _ := f.confirm(ctx, []*view.Contact{c}) // the search that follows reports any error
-	return len(f.matching(l, live)) > 0
+	live, err := f.confirm(ctx, []*view.Contact{c})
+	if errors.Is(err, errDisplaced) {
+		return false, err
+	}
+	return len(f.matching(l, live)) > 0, nil
 }

@@ -1,6 +1,7 @@
 package lookup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/query/overlay"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 )
@@ -35,20 +37,23 @@ const (
 	// maxStale is how often a search continues after it has found only outdated records, or
 	// members that do not respond.
 	maxStale = 3
-
-	confirmTime = 1200 * time.Millisecond // longer than the timeout of a first probe
-	confirmPoll = 10 * time.Millisecond
 )
 
 // search looks for a match that is not in the view yet, and pins it. With optional set, the node can do without one.
 // With retry set, a search that is not optional is repeated for up to retryTime while relays throttle it.
 func (f *Finder) search(ctx context.Context, l wire.Lookup, optional, retry bool) error {
-	if !optional && f.recall(ctx, l) {
-		return nil
+	// A search follows even a recall that was displaced, because the member may have moved.
+	var recallErr error
+	if !optional {
+		var recalled bool
+		recalled, recallErr = f.recall(ctx, l)
+		if recalled {
+			return nil
+		}
 	}
 
 	if !f.laneOf(l).awaitTurn(ctx) {
-		return ErrBusy
+		return cmp.Or(recallErr, ErrBusy)
 	}
 
 	began := time.Now()
@@ -121,7 +126,10 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 		})
 
 		live, err := f.confirm(ctx, found)
-		if len(f.matching(l, live)) > 0 || err != nil {
+		if len(f.matching(l, live)) > 0 {
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		if len(found) > 0 && len(live) == 0 {
@@ -129,6 +137,29 @@ func (f *Finder) widen(ctx context.Context, l wire.Lookup, optional bool) error 
 		}
 	}
 
+	if !optional && f.anyDropped(ctx, f.directory.candidates(s, l)) {
+		return errDisplaced
+	}
+	return searchError(silent, coverage)
+}
+
+// anyDropped reports whether one of the entries is no longer in the view. A search excludes the matches in the view, so
+// its failure does not show that such a member is absent.
+func (f *Finder) anyDropped(ctx context.Context, entries []overlay.Entry) bool {
+	if len(entries) == 0 {
+		return false
+	}
+
+	var dropped bool
+	err := f.loop(ctx, func(_ time.Time, m *gossip.Machine) {
+		dropped = slices.ContainsFunc(entries, func(e overlay.Entry) bool { return m.Held(e.ID) == nil })
+	})
+	return err == nil && dropped
+}
+
+// searchError returns the error of a search that has pinned no match that responds. Silent is a match that did not
+// respond, or nil.
+func searchError(silent *view.Contact, coverage fanout.Coverage) error {
 	switch {
 	case silent != nil:
 		return unresponsive(silent)
@@ -168,37 +199,6 @@ func exclude(l *wire.Lookup, records ...*view.Contact) {
 		known = append(known, wire.Version{Node: c.ID.Prefix(), Sequence: c.Sequence})
 	}
 	l.Known = known[max(0, len(known)-wire.MaxKnown):]
-}
-
-// confirm pins the members, waits for their probes, and returns the current records of those that respond. Views can
-// list a member for minutes after it has stopped, changed its name or withdrawn a service.
-func (f *Finder) confirm(ctx context.Context, members []*view.Contact) (live []*view.Contact, err error) {
-	began := time.Now()
-	for pinned, pending := false, len(members) > 0; pending; pinned = true {
-		live, pending = nil, false
-		err := f.loop(ctx, func(now time.Time, m *gossip.Machine) {
-			for _, c := range members {
-				if !pinned {
-					f.inUse.pin(now, m, c)
-				}
-				if m.Responsive(now, c.ID) {
-					live = append(live, m.Held(c.ID).Contact)
-				} else {
-					pending = pending || m.Probing(c.ID)
-				}
-			}
-		})
-		if err != nil {
-			return nil, err
-		}
-
-		// Poll again only while no member has responded and a probe is still in flight.
-		pending = pending && len(live) == 0 && time.Since(began) < confirmTime
-		if pending && !sleep(ctx, confirmPoll) {
-			return nil, ctx.Err()
-		}
-	}
-	return live, nil
 }
 
 // sleep reports false if ctx is done before d has passed.
