@@ -24,7 +24,8 @@ func (v *View) findSlot(c *Contact) (victim *Entry, ok bool) {
 // victimFor returns the entry that the new peer c replaces in a full view, or nil. It descends the
 // admission tree for as long as c's branch is the largest among its siblings. The victim comes from
 // the first sibling with at least two more entries than c's branch. A member that admits thousands
-// of nodes, directly or indirectly, therefore displaces its own descendants first.
+// of nodes, directly or indirectly, therefore displaces others only until its branch is as large as
+// the largest sibling.
 func (v *View) victimFor(c *Contact) *Entry {
 	parent, p := &v.tree, pathOf(c)
 	for depth := range p.depth {

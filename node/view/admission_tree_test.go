@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -157,4 +158,51 @@ func referenceLargest(group []*Entry, depth int, preferred uint64) (key uint64, 
 		}
 	}
 	return key, size
+}
+
+// The records of one member's fake descendants displace honest peers only until its branch is as large as the largest
+// sibling branch, which is at most half of the view. They never displace an active or pinned peer.
+func TestFakeMembersDisplaceOnlyLargerBranches(t *testing.T) {
+	g := newNetwork()
+	descendant := func(nominator, n int) *Contact {
+		chain := g.admit(g.root, g.chain, identity(nominator).Key(), pki.Server)
+		return fakeRecord(n, g.admit(identity(nominator), chain, identity(n).Key(), pki.Server), start)
+	}
+	const attacker, firstHonest, firstFake = 0, 1000, 2000
+	var fakes []*Contact
+	for n := range MaxServers {
+		fakes = append(fakes, descendant(attacker, firstFake+n))
+	}
+
+	for _, c := range []struct {
+		name                    string
+		branches, wantDisplaced int
+	}{
+		{"one honest branch, as with a standing token", 1, MaxServers / 2},
+		{"four honest branches", 4, MaxServers / 5},
+		{"a branch for each honest peer", MaxServers, 0},
+	} {
+		v := New(g.root.ID())
+		var honest []*Entry
+		for n := 0; !v.Full(); n++ {
+			e := put(t, v, start, descendant(1+n%c.branches, firstHonest+n))
+			e.Active = n%16 == 0
+			e.Pinned = n%16 == 1
+			honest = append(honest, e)
+		}
+
+		for _, fake := range fakes {
+			if v.Judge(start, fake) == Newer {
+				v.Put(start, fake)
+			}
+		}
+
+		displaced := lists.Filter(honest, func(e *Entry) bool { return v.Get(e.ID) == nil })
+		if len(displaced) != c.wantDisplaced {
+			t.Errorf("%s: %d peers were displaced, want %d", c.name, len(displaced), c.wantDisplaced)
+		}
+		if n := lists.Count(displaced, (*Entry).protected); n > 0 {
+			t.Errorf("%s: %d active or pinned peers were displaced, want none", c.name, n)
+		}
+	}
 }
