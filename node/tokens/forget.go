@@ -30,13 +30,16 @@ func (c *clock) steady(wall time.Time, uptime time.Duration) bool {
 	return uptime-c.changedAt >= clockTrust
 }
 
-// outdated reports whether the nomination expired more than keptFor ago, so that no member needs it.
-func outdated(n pki.Nomination, now time.Time) bool {
-	return now.Add(-keptFor).Unix() > n.NotAfter
+// outdated reports whether a nomination's expiry is more than keptFor ago, so that no member needs it.
+func outdated(notAfter int64, now time.Time) bool {
+	return now.Add(-keptFor).Unix() > notAfter
 }
 
 // Forget drops nominations that expired long ago, with their claims. It is called about once a minute.
 func (t *Table) Forget(now time.Time) {
+	// This need not wait for a steady clock, because a refusal that is dropped early costs only one transfer.
+	t.forgetRefusals(now)
+
 	// Round(0) strips the monotonic reading, which leaves the wall clock.
 	if !t.clock.steady(now.Round(0), now.Sub(t.began)) {
 		return
@@ -44,7 +47,7 @@ func (t *Table) Forget(now time.Time) {
 	kept := make([]Sealed, 0, len(t.entries))
 	keptIDs := make([]pki.TokenID, 0, len(t.ids))
 	for i, n := range t.entries {
-		if outdated(n.Nomination, now) {
+		if outdated(n.NotAfter, now) {
 			t.changes.drop = append(t.changes.drop, t.ids[i])
 		} else {
 			kept = append(kept, n)

@@ -48,7 +48,7 @@ func (t *Table) revokeIfLost(now time.Time, n Sealed) (Sealed, error) {
 
 // outstanding reports whether n is a token of this node that has uses left.
 func (t *Table) outstanding(now time.Time, n pki.Nomination) bool {
-	return t.own(n) && n.RevokedAt == 0 && n.Used < n.Uses && !outdated(n, now)
+	return t.own(n) && n.RevokedAt == 0 && n.Used < n.Uses && !outdated(n.NotAfter, now)
 }
 
 // finalRevocation revokes n with a version above any that peers may hold. They may hold one more

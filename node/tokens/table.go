@@ -70,6 +70,7 @@ type Table struct {
 	cfg     Config
 	entries []Sealed
 	ids     []pki.TokenID
+	refused []refusal // oldest first; neither saved nor hashed
 	claims  map[claimKey]ClaimRecord
 	hash    uint64
 	began   time.Time
@@ -127,13 +128,14 @@ func (t *Table) Nomination(token pki.TokenID) (pki.Nomination, bool) {
 // Hash identifies the table's content.
 func (t *Table) Hash() uint64 { return t.hash }
 
-// Versions returns the version of each nomination.
+// Versions returns up to [MaxNominations] versions that a peer need not send: that of each stored
+// nomination, and those that were refused because their nominators are still unknown.
 func (t *Table) Versions() []Version {
 	out := make([]Version, 0, len(t.entries))
 	for i, n := range t.entries {
 		out = append(out, Version{t.ids[i], n.Version})
 	}
-	return out
+	return t.addRefused(out)
 }
 
 // Newer returns one batch of the nominations that a peer needs, given the versions that it holds:

@@ -14,6 +14,7 @@ func (t *Table) Take(now time.Time, list []Sealed) (taken int) {
 	for _, n := range list {
 		victim, ok := t.decide(now, n.Nomination)
 		if !ok {
+			t.rememberRefusal(now, n.Nomination)
 			continue
 		}
 		if n, err := t.revokeIfLost(now, n); err == nil { // a token whose revocation cannot be signed is skipped
@@ -49,14 +50,13 @@ func (t *Table) take(n Sealed, victim pki.TokenID) {
 func (t *Table) decide(now time.Time, n pki.Nomination) (victim pki.TokenID, ok bool) {
 	own := t.own(n) // after a restore, peers may have a newer version
 	authorized := own || t.mayNominate(n.Nominator)
-	postdated := n.NotBefore > now.Add(pki.MaxTokenLife).Unix()
-	if !authorized || outdated(n, now) || postdated {
+	if !authorized || !timely(n, now) {
 		return victim, false
 	}
 
-	// An update needs no capacity. The nominators can differ only if two token IDs collide.
+	// An update needs no capacity.
 	if i, ok := t.find(n.TokenID()); ok {
-		return victim, t.entries[i].Nominator == n.Nominator && t.entries[i].Version < n.Version
+		return victim, supersedes(n, t.entries[i].Nomination)
 	}
 
 	others := len(t.entries) - t.count(t.cfg.Identity.Key()) // MaxOfOne is reserved for this node's own
@@ -74,6 +74,18 @@ func (t *Table) decide(now time.Time, n pki.Nomination) (victim pki.TokenID, ok 
 		return victim, false
 	}
 	return t.fairShareVictim(n.Nominator)
+}
+
+// timely reports whether the nomination is neither outdated nor too far in the future.
+func timely(n pki.Nomination, now time.Time) bool {
+	postdated := n.NotBefore > now.Add(pki.MaxTokenLife).Unix()
+	return !outdated(n.NotAfter, now) && !postdated
+}
+
+// supersedes reports whether n is a newer version of the stored nomination with its token ID. The
+// nominators can differ only if two token IDs collide.
+func supersedes(n, stored pki.Nomination) bool {
+	return stored.Nominator == n.Nominator && stored.Version < n.Version
 }
 
 // mayNominate reports whether this node knows the member, and its chain allows it to nominate.

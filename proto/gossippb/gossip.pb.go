@@ -2594,7 +2594,7 @@ func (x *RelayResponse) GetCallerPort() uint32 {
 
 type NominationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The nominations that the caller already has.
+	// The nominations that the caller already has, or refused because it does not know their nominators.
 	Versions      []*NominationVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2637,7 +2637,7 @@ func (x *NominationsRequest) GetVersions() []*NominationVersion {
 	return nil
 }
 
-// NominationVersion identifies a nomination that the caller already has.
+// NominationVersion identifies a nomination that the caller does not need.
 type NominationVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The token ID, 8 bytes.
