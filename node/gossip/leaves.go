@@ -54,8 +54,9 @@ type recentLeaves struct {
 	announced time.Time // fullUntil as of the last push that announced it
 
 	lastPush  time.Time
-	nextPush  time.Time // zero for none
-	pushToAll bool      // the next push goes to every active peer
+	nextPush  time.Time          // zero for none
+	pushToAll bool               // the next push goes to every active peer
+	repeats   []view.LeaveNotice // of the last push
 }
 
 func newRecentLeaves(p part[leavesHost]) *recentLeaves {

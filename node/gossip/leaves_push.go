@@ -3,12 +3,19 @@ package gossip
 import (
 	"time"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// noticeSpacing is the time between pushes of notices. A call costs more in framing than ten notices do.
-const noticeSpacing = time.Second
+const (
+	// noticeSpacing is the time between pushes of notices. A call costs more in framing than ten notices do.
+	noticeSpacing = time.Second
+
+	// maxRepeated is how many notices of one batch the next repeats. Pushes to fanOut peers miss one node in twenty,
+	// and the exchanges of a calm view are slow to repair that. A repeat is much cheaper than a call to another peer.
+	maxRepeated = 8
+)
 
 // schedulePush makes a push due once spacing has passed since the last one.
 func (rl *recentLeaves) schedulePush(now time.Time, spacing time.Duration) {
@@ -43,10 +50,15 @@ func (rl *recentLeaves) push(now time.Time) {
 	}
 	if rl.mode() == pki.Server {
 		for _, id := range rl.pushTargets(targets, hasNews) {
-			rl.host.send(now, id, rl.pushFor(rl.view.Get(id), batch))
+			req := rl.pushFor(rl.view.Get(id), batch)
+			if len(req.LeaveNotices) > 0 {
+				req.LeaveNotices = append(req.LeaveNotices, rl.repeats...)
+			}
+			rl.host.send(now, id, req)
 		}
 	}
 
+	rl.repeats = lists.Map(rl.notices.waiting[:min(batch.notices, maxRepeated)], func(l *leave) view.LeaveNotice { return l.notice })
 	rl.records.dequeue(batch.records)
 	rl.notices.dequeue(batch.notices)
 	if batch.announces {
@@ -71,7 +83,7 @@ func (rl *recentLeaves) nextBatch(now time.Time) leaveBatch {
 	}
 	return leaveBatch{
 		records:    len(records),
-		notices:    min(len(rl.notices.waiting), MaxLeaveNotices),
+		notices:    min(len(rl.notices.waiting), MaxLeaveNotices-maxRepeated),
 		fullLeaves: rl.fullLeaves(now),
 		announces:  rl.mustAnnounce(),
 	}

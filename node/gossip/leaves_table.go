@@ -29,8 +29,13 @@ func (l *leave) noteSender(id pki.ID) {
 type leaveTable[K comparable] struct {
 	limit   int
 	byKey   map[K]*leave
-	keys    []K      // oldest first
-	waiting []*leave // oldest first
+	order   []keyedLeave[K] // oldest first
+	waiting []*leave        // oldest first
+}
+
+type keyedLeave[K comparable] struct {
+	key K
+	*leave
 }
 
 func newLeaveTable[K comparable](limit int) leaveTable[K] {
@@ -41,30 +46,30 @@ func newLeaveTable[K comparable](limit int) leaveTable[K] {
 func (t *leaveTable[K]) put(key K, l *leave) {
 	switch {
 	case t.byKey[key] != nil:
-		t.keys = slices.DeleteFunc(t.keys, func(other K) bool { return other == key })
-	case len(t.keys) == t.limit:
+		t.order = slices.DeleteFunc(t.order, func(other keyedLeave[K]) bool { return other.key == key })
+	case len(t.order) == t.limit:
 		t.dropOldest()
 	}
 	t.byKey[key] = l
-	t.keys = append(t.keys, key)
+	t.order = append(t.order, keyedLeave[K]{key, l})
 }
 
 func (t *leaveTable[K]) dropOldest() {
-	delete(t.byKey, t.keys[0])
-	t.keys = t.keys[1:]
+	delete(t.byKey, t.order[0].key)
+	t.order = t.order[1:]
 }
 
 // expire drops the leaves that are older than view.Forget.
 func (t *leaveTable[K]) expire(now time.Time) {
-	for len(t.keys) > 0 && now.Sub(t.byKey[t.keys[0]].at) > view.Forget {
+	for len(t.order) > 0 && now.Sub(t.order[0].at) > view.Forget {
 		t.dropOldest()
 	}
 }
 
 // newestFirst iterates over the leaves.
 func (t *leaveTable[K]) newestFirst(yield func(*leave) bool) {
-	for _, key := range slices.Backward(t.keys) {
-		if !yield(t.byKey[key]) {
+	for _, l := range slices.Backward(t.order) {
+		if !yield(l.leave) {
 			return
 		}
 	}

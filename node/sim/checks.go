@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/view"
 )
 
@@ -73,9 +74,18 @@ func (c *checks) message(n *node, m gossip.Message) {
 	case gossip.ExchangeResponse:
 		c.contacts(n, m.Contacts, gossip.MaxContacts)
 		c.beats(n, m.Beats, gossip.MaxDigest+len(m.Contacts))
+		c.leaveNotices(n, m.LeaveNotices)
 	case gossip.PushRequest:
 		c.contacts(n, m.Contacts, gossip.MaxPushed)
 		c.beats(n, m.Beats, len(m.Contacts))
+		c.leaveNotices(n, m.LeaveNotices)
+	}
+}
+
+// leaveNotices checks the number of leave notices in a message that has some.
+func (c *checks) leaveNotices(n *node, notices []view.LeaveNotice) {
+	if len(notices) > 0 && !c.ok(len(notices) <= gossip.MaxLeaveNotices) {
+		c.fail(n, "sent too many leave notices in one message: %d", len(notices))
 	}
 }
 
@@ -108,7 +118,8 @@ func (c *checks) beats(n *node, beats []gossip.IndexedBeat, indexLimit int) {
 
 // inspect compares the views of the watched nodes with the actual state of their peers.
 func (c *checks) inspect(w *world) {
-	for _, n := range w.nodes[:min(watchedNodes, len(w.nodes))] {
+	members := lists.Filter(w.nodes, (*node).member)
+	for _, n := range members[:min(watchedNodes, len(members))] {
 		if !n.up() {
 			continue
 		}
