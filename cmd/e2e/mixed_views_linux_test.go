@@ -17,28 +17,7 @@ import (
 // members are killed. Both binaries must be built to allow small views, which ".ci/run mixed_views" does.
 func TestMixedVersionsBeyondTheView(t *testing.T) {
 	const members, viewSize, killed = 48, 20, 21
-	versions := []struct{ name, binary string }{
-		{"old", os.Getenv("SMALL_VIEW_BASELINE_BINARY")},
-		{"new", os.Getenv("SMALL_VIEW_BINARY")},
-	}
-	if versions[0].binary == "" || versions[1].binary == "" {
-		t.Skip("SMALL_VIEW_BASELINE_BINARY or SMALL_VIEW_BINARY is not set")
-	}
-
-	sites := make([]*site, members)
-	for i := range sites {
-		version := versions[i%2]
-		sites[i] = newSite(t, fmt.Sprint(version.name, "-", i))
-		sites[i].binary = version.binary
-		sites[i].env = []string{fmt.Sprint("G2G_VIEW_SIZE=", viewSize), "GOMAXPROCS=1"}
-	}
-	sites[0].found()
-	sites[0].start()
-	token := sites[0].run("nominate", "-q", "--standing")
-	for _, s := range sites[1:] {
-		s.run("join", append([]string{token, "-q", "--name", s.name}, s.flags...)...)
-		s.start()
-	}
+	sites := startMixed(t, members, viewSize, func(i int) bool { return i%2 == 0 })
 
 	expectConnected(t, sites)
 	for _, s := range sites[:2] {
@@ -53,6 +32,93 @@ func TestMixedVersionsBeyondTheView(t *testing.T) {
 	}
 	expectConnected(t, sites[killed:])
 	expectDeaths(t, sites[killed:], sites[:killed])
+}
+
+// No member of a network larger than the view reports a leave as a death, whichever of them run the latest release.
+func TestMixedVersionsBeyondTheViewReportLeaves(t *testing.T) {
+	const members, viewSize = 44, 20
+	for _, c := range []struct {
+		name       string
+		oldServers func(index int) bool
+		oldClient  bool
+	}{
+		{"none", func(int) bool { return false }, false},
+		{"one client", func(int) bool { return false }, true},
+		{"one server and one client", func(i int) bool { return i == members-1 }, true},
+		{"half", func(i int) bool { return i%2 == 0 }, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			sites := startMixed(t, members, viewSize, c.oldServers)
+			client := newMixedSite(t, members, viewSize, c.oldClient)
+			client.run("join", sites[0].run("nominate", "-q", "--mode", "client"), "-q", "--name", client.name)
+			client.flags = nil
+			client.start()
+			client.awaitAnswers(members)
+
+			// Most views list the oldest members.
+			leavers := sites[1:13]
+			observers := slices.Concat(sites[:1], sites[13:], []*site{client})
+			for _, s := range leavers {
+				s.stop()
+				for _, observer := range observers {
+					observer.awaitNotAlive(s.name)
+				}
+			}
+
+			expectDeaths(t, observers, nil)
+			for _, observer := range []*site{sites[members-1], client} {
+				if len(observer.events("left")) == 0 {
+					t.Errorf("%s reported no leave", observer.name)
+				}
+			}
+		})
+	}
+}
+
+// startMixed starts servers with small views. isOld selects those that run the latest release.
+func startMixed(t *testing.T, members, viewSize int, isOld func(index int) bool) []*site {
+	t.Helper()
+	sites := make([]*site, members)
+	for i := range sites {
+		sites[i] = newMixedSite(t, i, viewSize, isOld(i))
+	}
+	sites[0].found()
+	sites[0].start()
+	token := sites[0].run("nominate", "-q", "--standing")
+	for _, s := range sites[1:] {
+		s.run("join", append([]string{token, "-q", "--name", s.name}, s.flags...)...)
+		s.start()
+	}
+	return sites
+}
+
+// newMixedSite returns a site with a small view, which runs the latest release or this version.
+func newMixedSite(t *testing.T, index, viewSize int, old bool) *site {
+	t.Helper()
+	oldBinary, newBinary := os.Getenv("SMALL_VIEW_BASELINE_BINARY"), os.Getenv("SMALL_VIEW_BINARY")
+	if oldBinary == "" || newBinary == "" {
+		t.Skip("SMALL_VIEW_BASELINE_BINARY or SMALL_VIEW_BINARY is not set")
+	}
+
+	version, binary := "new", newBinary
+	if old {
+		version, binary = "old", oldBinary
+	}
+	s := newSite(t, fmt.Sprint(version, "-", index))
+	s.binary = binary
+	s.env = []string{fmt.Sprint("G2G_VIEW_SIZE=", viewSize), "GOMAXPROCS=1"}
+	return s
+}
+
+// awaitNotAlive returns once s does not list the named peer as alive.
+func (s *site) awaitNotAlive(name string) {
+	s.t.Helper()
+	gone := func() bool {
+		return !slices.ContainsFunc(s.snapshot().Peers, func(p api.PeerView) bool { return p.Name == name && p.State == "alive" })
+	}
+	if !awaitReady(nil, gone) {
+		s.t.Fatalf("%s still lists %s as alive", s.name, name)
+	}
 }
 
 // expectConnected has the first two and the last two sites query all sites, repeatedly for 45 s, while views change. A

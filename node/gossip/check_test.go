@@ -50,6 +50,19 @@ func carried(m Message) (contacts []*view.Contact, beats []IndexedBeat) {
 	return nil, nil
 }
 
+// carriedNotices returns the leave notices in a message.
+func carriedNotices(m Message) []view.LeaveNotice {
+	switch m := m.(type) {
+	case ExchangeResponse:
+		return m.LeaveNotices
+	case PushRequest:
+		return m.LeaveNotices
+	case HintResponse:
+		return m.LeaveNotices
+	}
+	return nil
+}
+
 // carriedSummary returns the data signature in a message, or nil.
 func carriedSummary(m Message) *view.Summary {
 	switch m := m.(type) {
@@ -115,6 +128,9 @@ func (tn *testNode) checkMessage(to pki.ID, m Message) {
 		if len(m.Nominations) > tokens.MaxBatch {
 			t.Fatalf("%s sends %d nominations, want at most %d", tn.name, len(m.Nominations), tokens.MaxBatch)
 		}
+	}
+	if notices := len(carriedNotices(m)); notices > MaxLeaveNotices {
+		t.Fatalf("%s sends %d leave notices in a %T, want at most %d", tn.name, notices, m, MaxLeaveNotices)
 	}
 	if len(contacts) > maxRecords || len(beats) > MaxBeats {
 		t.Fatalf("%s sends %d member records and %d heartbeats in a %T, want at most %d and %d",

@@ -38,7 +38,8 @@ func (m *Machine) spreadClient(now time.Time) {
 	if !ok {
 		return
 	}
-	if len(m.active.ids) > m.wantActive(now) {
+	hasDrawn := slices.ContainsFunc(m.active.links, func(l link) bool { return l.drawn })
+	if hasDrawn && len(m.active.ids) > m.wantActive(now) {
 		m.deactivate(surplus)
 		m.send(now, surplus, JoinRequest{Contact: m.ownRecord, Parted: true})
 		return

@@ -62,7 +62,10 @@ func (m *Machine) noteDeadAnswer(now time.Time, e *view.Entry, reported view.Bea
 // notices the peer's return as soon as a new TCP connection would.
 func (m *Machine) Await(now time.Time, id pki.ID) {
 	e := m.view.Get(id)
-	if e == nil || !e.Server() || e.State == view.Left || e.State == view.Evicted || m.left {
+	if e == nil || !e.Server() || e.State == view.Evicted || m.left {
+		return
+	}
+	if e.State == view.Left && !m.mayMissReturn(now, e) {
 		return
 	}
 	if state := m.peerState(id); now.Sub(state.awaited) >= probeSpacing && (!m.Overloaded() || !m.Probing(id)) {

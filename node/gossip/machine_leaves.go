@@ -41,6 +41,12 @@ func (m *Machine) peerLeft(now time.Time, id pki.ID) {
 	m.aliveChanged(now)
 }
 
+// mayMissReturn reports whether a peer has left, and gossip may not bring its return. Only the views that list a member
+// pass on its new record, and in a large network, no neighbor's may.
+func (m *Machine) mayMissReturn(now time.Time, e *view.Entry) bool {
+	return e.State == view.Left && !m.Whole(now)
+}
+
 // addSuspectsLeaves answers the hints about members that have left.
 func (m *Machine) addSuspectsLeaves(now time.Time, hints []Hint, resp *HintResponse) {
 	suspected := func(n view.LeaveNotice) bool {

@@ -30,7 +30,7 @@ func (m *Machine) learn(now time.Time, from pki.ID, c *view.Contact) view.Verdic
 	}
 
 	m.records.takeRevocations(now, from, c) // even if the view is full
-	if m.leaves.outdates(c) {
+	if c.ID != m.ID() && m.leaves.outdates(c) {
 		return view.Old
 	}
 

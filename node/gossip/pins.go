@@ -20,10 +20,6 @@ const (
 	// reveal the failure of a peer that is not active.
 	pinProbe = 10 * time.Second
 
-	// leftProbe replaces pinProbe for a peer that has left. If it restarts, only the views that list it pass on its
-	// new record, and this node's neighbors may have none of them.
-	leftProbe = 2 * time.Second
-
 	// crowdedFor is how long a network counts as larger than the view after the last sign of that.
 	crowdedFor = time.Minute
 )
@@ -162,8 +158,10 @@ func (m *Machine) tendPins(now time.Time) {
 // pinProbeDue reports whether to probe a pinned peer now.
 func (m *Machine) pinProbeDue(now time.Time, p *pin, e *view.Entry) bool {
 	switch {
-	case e.State == view.Left:
-		return !m.Whole(now) && now.Sub(latest(p.probed, e.Since)) >= leftProbe
+	case m.mayMissReturn(now, e):
+		// Most members that leave never return, so the probes become rarer.
+		pause := max(probeSpacing, now.Sub(e.Since)/3)
+		return now.Sub(latest(p.probed, e.Since)) >= pause
 	case e.Active || e.State.Fallen():
 		return false
 	}

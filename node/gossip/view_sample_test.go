@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -155,4 +156,51 @@ func TestSampleFollowsNetworkSize(t *testing.T) {
 			t.Errorf("%s has %d sampled peers in a network that fits its view, want 0", tn.name, got)
 		}
 	}
+}
+
+// A member that keeps calling, with records that cannot be sampled or with ever new descendants, keeps no newcomer of
+// another branch out of the sample.
+func TestCallersOfOneBranchKeepNoOtherOut(t *testing.T) {
+	nw := convergedNetwork(t, 6, 3, 5*time.Second)
+	holder, honest, liar := nw.nodes[0], nw.nodes[1], nw.nodes[2]
+	for i := 0; !holder.view.Full(); i++ {
+		c := descendant([]*testNode{honest, liar}[i%2], i, 1)
+		holder.putMember(c, view.Alive)
+	}
+	enters := func(c *view.Contact) bool {
+		holder.Receive(nw.now, c.ID, JoinRequest{Contact: c, Sample: true})
+		return holder.view.Get(c.ID) != nil
+	}
+
+	quiet := descendant(honest, 1000, 1)
+	quiet.Interval, quiet.Period = time.Minute, time.Minute
+	entered := 0
+	for i := range 2 * sampleBurst {
+		if enters(quiet) {
+			t.Fatal("a quiet member entered the sample")
+		}
+		if enters(descendant(liar, 2000+i, 2)) {
+			entered++
+		}
+	}
+
+	if entered != sampleBurst {
+		t.Errorf("%d callers of one branch entered at once, want %d", entered, sampleBurst)
+	}
+	if !enters(descendant(honest, 3000, 1)) {
+		t.Error("a newcomer of another branch did not enter the sample")
+	}
+}
+
+// descendant returns the record of a member that does not run, and is depth links below the ancestor.
+func descendant(ancestor *testNode, n, depth int) *view.Contact {
+	c := ancestor.fakeMember(n)
+	nominator := ancestor.identity
+	for link := range depth {
+		next := testutil.Identity(fmt.Sprint(ancestor.name, "/", n, "/", link))
+		nomination := pki.Nomination{Network: ancestor.nw.genesis.Network(), Nominator: nominator.Key(), Mode: pki.Server, MayNominate: true}
+		c.Chain = testutil.Must(c.Chain.Admit(nominator, next.Key(), nomination, startTime))
+		nominator = next
+	}
+	return c
 }

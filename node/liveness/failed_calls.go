@@ -151,7 +151,13 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.
 // If the failed calls prove little, the age must also exceed what gossip delay can explain.
+//
+// In a partial view, an old heartbeat is usual for a peer that is not active. Such a peer may also have just left, and
+// the news takes about as long to arrive as the grace period lasts.
 func (j *Detector) failedByAge(now time.Time, s *suspicion) bool {
+	if j.Partial && !s.entry.Active {
+		return false
+	}
 	if s.indirect {
 		now = now.Add(-refuteTime)
 	}

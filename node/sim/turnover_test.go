@@ -90,8 +90,8 @@ const (
 	handshakeFraming = 4800 // TLS handshake: 1,006 / 0.209
 )
 
-// idleConnection is membership.IdleConnection, after which a node closes a connection that is not kept warm.
-const idleConnection = time.Minute
+// connectionLife is membership.IdleConnection, after which a node closes a connection that is not kept warm.
+const connectionLife = time.Minute
 
 // A turnoverModel describes a measurement under steady turnover.
 type turnoverModel struct {
@@ -200,7 +200,7 @@ func (m *trafficMeter) connect(from, to *node) bool {
 	last, called := calls[int32(to.index)]
 	calls[int32(to.index)] = m.w.now
 
-	idle := m.w.now-last > int64(idleConnection)
+	idle := m.w.now-last > int64(connectionLife)
 	return !called || idle && !from.machine.Warm(to.id)
 }
 

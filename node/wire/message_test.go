@@ -32,14 +32,15 @@ func beat(index int, recordSequence uint16) gossip.IndexedBeat {
 func (nw *testNetwork) requests() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
-		gossip.JoinRequest{Contact: oak, Beat: beat(0, 2).Beat, Active: true, Urgent: true},
+		gossip.JoinRequest{Contact: oak, Beat: beat(0, 2).Beat, Active: true, Urgent: true, Sample: true, Parted: true},
 		gossip.ExchangeRequest{
 			Salt: 1<<64 - 1, Digest: []view.Version{{Hash: 1, Contact: 1<<31 - 1, Beat: 3}, {Hash: 1<<32 - 1, Contact: 1<<32 - 1, Beat: 4096}},
 			Beats: []gossip.IndexedBeat{beat(1, 9), beat(0, 8)}, AliveHash: 5, Hashes: gossip.Hashes{6, 9, 15, 11, 17}, Hints: hints(1),
-			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Returning: true, Gives: true, DataHash: 12,
+			Summary: nw.summary(200), SummaryHeld: 7, Full: true, Active: true, Returning: true, Gives: true, DataHash: 12, Refill: gossip.MaxContacts,
 		},
 		gossip.PushRequest{
 			Contacts: []*view.Contact{oak, nw.sign(nw.client, nw.clientRecord)}, Beats: []gossip.IndexedBeat{beat(1, 2)},
+			LeaveNotices: leaveNotices(2), FullLeaves: gossip.MaxFullLeaves,
 			Reached: true, Parted: true, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2},
 			Absences: []admissions.Report{{ID: oak.ID, Absence: admissions.Absence{Silent: true, Since: 7}}},
 			Records: gossip.Records{
@@ -74,12 +75,12 @@ func (nw *testNetwork) responses() []gossip.Message {
 	oak := nw.signedServerRecord()
 	return []gossip.Message{
 		gossip.JoinResponse{Contact: oak, Beat: beat(0, 2).Beat, Observed: "10.0.0.9", Active: true, Contacts: []*view.Contact{nw.sign(nw.client, nw.clientRecord)}},
-		gossip.ExchangeResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Returning: true, Gives: true, DataHash: 14},
+		gossip.ExchangeResponse{LeaveNotices: leaveNotices(9), FullLeaves: time.Second, Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, AliveHash: 1, Hashes: gossip.Hashes{2, 10, 16, 13, 18}, Summary: nw.summary(3), SummaryHeld: 8, Passive: true, Hints: hints(2), Returning: true, Gives: true, DataHash: 14},
 		gossip.PushResponse{},
 		gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: []tokens.Sealed{{Nomination: nw.nomination, Sealed: testutil.Must(nw.nomination.Seal(nw.server))}}}},
 		gossip.ReachResponse{Error: "dial 10.0.0.1:7401: refused"},
 		gossip.ProbeResponse{Beat: beat(0, 2), Contact: oak},
-		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2)},
+		gossip.HintResponse{Beats: []gossip.IndexedBeat{beat(2, 2), beat(1, 77)}, Contacts: []*view.Contact{oak}, Hints: hints(2), LeaveNotices: leaveNotices(1)},
 		gossip.SignatureResponse{Full: nw.full(1024)},
 		gossip.PullResponse{Kind: gossip.Rulings, Wanted: []byte{2}, Records: gossip.Records{Rulings: nw.rulings()}},
 		gossip.PullResponse{Kind: gossip.Broadcasts, Records: gossip.Records{Broadcasts: nw.broadcasts()}},
@@ -358,6 +359,7 @@ func TestLargestMessagesFit(t *testing.T) {
 	n.Version = 1<<64 - 1
 	n.Users = make([]pki.TokenUse, pki.MaxUsers)
 	nominations := slices.Repeat([]tokens.Sealed{{Sealed: testutil.Must(n.Seal(nw.server))}}, tokens.MaxBatch)
+	notices := leaveNotices(gossip.MaxLeaveNotices)
 	claim, _ := nw.validClaim()
 	longestAddress := strings.Repeat("a", 63) + "." + strings.Repeat("b", 63) + "." + strings.Repeat("c", 63) + "." + strings.Repeat("d", 61) + ":65535"
 	token := nw.token
@@ -368,10 +370,10 @@ func TestLargestMessagesFit(t *testing.T) {
 		"join response":        Encode(gossip.JoinResponse{Contact: contacts[0], Beat: beats[0].Beat, Observed: observed, Active: true, Contacts: contacts[1:]}),
 		"exchange":             Encode(gossip.ExchangeRequest{Salt: 1, Digest: farApart(gossip.MaxDigest), Beats: beats, AliveHash: 1, Hashes: gossip.Hashes{gossip.Nominations: 1}, Hints: hints(gossip.MaxHints)}),
 		"hint":                 Encode(gossip.HintRequest{Hints: hints(gossip.MaxHints)}),
-		"hint response":        Encode(gossip.HintResponse{Beats: beats, Contacts: fitting, Hints: hints(gossip.MaxHints)}),
+		"hint response":        Encode(gossip.HintResponse{Beats: beats, Contacts: fitting, LeaveNotices: notices, Hints: hints(gossip.MaxHints)}),
 		"probe response":       Encode(gossip.ProbeResponse{Beat: beats[0], Contact: contacts[0]}),
-		"exchange response":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, AliveHash: 1, Hashes: gossip.Hashes{gossip.Nominations: 1}, Hints: hints(gossip.MaxHints)}),
-		"push":                 Encode(gossip.PushRequest{Contacts: fitting, Beats: beats}),
+		"exchange response":    Encode(gossip.ExchangeResponse{Beats: beats, Contacts: fitting, LeaveNotices: notices, AliveHash: 1, Hashes: gossip.Hashes{gossip.Nominations: 1}, Hints: hints(gossip.MaxHints)}),
+		"push":                 Encode(gossip.PushRequest{Contacts: fitting, Beats: beats, LeaveNotices: notices}),
 		"nominations":          Encode(gossip.PullRequest{Kind: gossip.Nominations, Versions: versions}),
 		"nominations response": Encode(gossip.PullResponse{Kind: gossip.Nominations, Records: gossip.Records{Nominations: nominations}}),
 		"claim":                EncodeClaim(claim, contacts[0]),

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -42,7 +43,10 @@ func anyMessage(r *rand.Rand, contacts []*view.Contact) gossip.Message {
 		m.Beat.Sequence *= uint64(r.IntN(2)) // 0 means that there is no heartbeat
 		return m
 	}
-	return gossip.PushRequest{Beats: beats, Contacts: someRecords, Parted: r.IntN(2) > 0}
+	return gossip.PushRequest{
+		Beats: beats, Contacts: someRecords, Parted: r.IntN(2) > 0,
+		LeaveNotices: leaveNotices(r.IntN(10)), FullLeaves: time.Duration(maybeZero(uint64(gossip.MaxFullLeaves))),
+	}
 }
 
 // Size equals the length of the protobuf encoding, for the sample messages of every kind and for random ones.

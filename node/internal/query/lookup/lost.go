@@ -50,12 +50,13 @@ func (f *Finder) awaitRunning(ctx context.Context, l wire.Lookup) bool {
 	return t.err == nil
 }
 
-// probeLost probes up to MaxProviders matches of l that have recently died or become unreachable, and reports whether
-// there are any. Searches exclude them, and gossip is slow to bring news of a member that few active peers list.
+// probeLost probes up to MaxProviders matches of l that have recently died, left or become unreachable, and reports
+// whether there are any. Searches exclude them, and gossip is slow to bring news of a member that few active peers list.
 func (f *Finder) probeLost(ctx context.Context, s *overlay.Snapshot, l wire.Lookup) bool {
 	lost := lists.Filter(s.Entries, func(e overlay.Entry) bool {
 		failed := e.State == view.Dead || e.Unreachable && !e.State.Fallen()
-		return failed && e.Age < view.Forget && f.directory.matches(l, e.Contact)
+		mayRestart := e.State == view.Left && !s.Whole // gossip brings a return to a whole view
+		return (failed || mayRestart) && e.Age < view.Forget && f.directory.matches(l, e.Contact)
 	})
 	if len(lost) == 0 {
 		return false
