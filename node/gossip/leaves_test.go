@@ -372,6 +372,7 @@ func TestPinnedPeerReturnsAfterALeave(t *testing.T) {
 // declares the peer dead if none comes.
 func TestOverduePeerGetsItsGracePeriod(t *testing.T) {
 	nw, holder, peer := sampledPeer(t)
+	holder.detector.Partial = true // as after its next maintenance round
 	e := holder.view.Get(peer.ID())
 	e.Sampled = false
 	e.Seen = nw.now.Add(-3 * time.Minute)
