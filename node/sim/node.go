@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -194,11 +195,16 @@ func (w *world) start(n *node) {
 	}
 
 	n.inUse = n.skew
-	random := rand.New(rand.NewPCG(w.r.Uint64(), 2))
+	seed := w.r.Uint64()
+	random := rand.New(rand.NewPCG(seed, 2))
+	// The machine reads its leave secret first. That comes from a generator of its own, so that a seed's random choices
+	// are the same with and without leave notices.
+	leaveSecret := io.LimitReader(secrets{rand.New(rand.NewPCG(seed, 3))}, int64(len(view.Link{})))
 	m, err := gossip.New(gossip.Config{
 		Settings: gossip.Settings{Name: n.name, Serves: n.serves, Addresses: []string{n.host + ":7401"}, Interval: w.plan.Interval, ViewSize: w.plan.View},
 		Identity: n.identity, Genesis: w.genesis, Chain: n.chain, Period: w.plan.Period, LeafLife: leafLife, Strict: w.plan.Strict,
-		Random: random, Secrets: secrets{random}, Seal: n.signRecord, SealSummary: n.signSummary, Terse: true, NoAdmissions: true, Spare: w.spare,
+		Random: random, Secrets: io.MultiReader(leaveSecret, secrets{random}), Seal: n.signRecord, SealSummary: n.signSummary,
+		Terse: true, NoAdmissions: true, Spare: w.spare,
 	}, n.clock(), n.disk)
 	if err != nil {
 		w.checks.fail(n, "failed to start: %v", err)
