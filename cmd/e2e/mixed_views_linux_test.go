@@ -53,7 +53,7 @@ func TestMixedVersionsBeyondTheViewReportLeaves(t *testing.T) {
 			client.run("join", sites[0].run("nominate", "-q", "--mode", "client"), "-q", "--name", client.name)
 			client.flags = nil
 			client.start()
-			client.awaitAnswers(members)
+			client.awaitAnswers(members + 1) // it answers its own query
 
 			// Most views list the oldest members.
 			leavers := sites[1:13]
