@@ -41,7 +41,7 @@ func (m *Machine) spreadClient(now time.Time) {
 	hasDrawn := slices.ContainsFunc(m.active.links, func(l link) bool { return l.drawn })
 	if hasDrawn && len(m.active.ids) > m.wantActive(now) {
 		m.deactivate(surplus)
-		m.send(now, surplus, JoinRequest{Contact: m.ownRecord, Parted: true})
+		m.sendParted(now, surplus)
 		return
 	}
 
@@ -79,7 +79,29 @@ func (m *Machine) walkTo(now time.Time, next *view.Contact) {
 		return
 	}
 	w.length++
-	w.call = m.send(now, next.ID, JoinRequest{Contact: m.ownRecord, Parted: true})
+	w.call = m.sendParted(now, next.ID)
+}
+
+// sendParted asks a server not to list this client.
+func (m *Machine) sendParted(now time.Time, server pki.ID) *call {
+	return m.send(now, server, JoinRequest{Contact: m.ownRecord, Parted: true})
+}
+
+// partUnlessActive parts from a server that has answered a join of this client, and so lists it, but will get no further
+// calls. That join may have overtaken an earlier request to part, or the client may have no slot for the server.
+func (m *Machine) partUnlessActive(now time.Time, server *view.Contact) {
+	if m.mode() != pki.Client || m.left || server.Features&view.FeatureLeaveNotices == 0 {
+		return
+	}
+	if !m.Active(server.ID) && !m.joiningPeer(server.ID) {
+		m.sendParted(now, server.ID)
+	}
+}
+
+// joiningPeer reports whether a join to a peer is in flight.
+func (m *Machine) joiningPeer(id pki.ID) bool {
+	state := m.peerStates[id]
+	return state != nil && state.joining
 }
 
 // receiveParted stops listing a client, so that the end of its calls causes no verdict. It returns the record with
@@ -96,7 +118,7 @@ func (m *Machine) parted(now time.Time, c *call, resp JoinResponse) {
 	if m.left {
 		return
 	}
-	if m.Active(c.to) {
+	if m.Active(c.to) || m.joiningPeer(c.to) {
 		m.join(now, c.to) // this node has joined it meanwhile, and the two calls may have arrived in either order
 	}
 
@@ -119,8 +141,13 @@ func (m *Machine) parted(now time.Time, c *call, resp JoinResponse) {
 func (m *Machine) partingFailed(now time.Time, c *call) {
 	if c == m.serverWalk.call {
 		m.endServerWalk(now, c)
-	} else if !m.left {
-		m.join(now, c.to) // it may still list this node, which will then part from it again
+		return
+	}
+
+	// The server may still list this node, which therefore joins it, and parts from it again in a later round.
+	canActivate := m.view.Get(c.to) != nil && len(m.active.ids) < m.maxActive()
+	if canActivate && !m.left {
+		m.join(now, c.to)
 	}
 }
 

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -10,11 +11,12 @@ import (
 )
 
 // Clients that join through one member spread over the servers. Exactly the servers that a client uses list it, and
-// none declares it dead.
+// none declares it dead, in whatever order its concurrent calls arrive.
 func TestClientsSpreadOverServers(t *testing.T) {
 	t.Parallel()
 	const servers, clients = 40, 24
 	nw := newLargeNetwork(t, 4, servers, nil)
+	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(50)) * time.Millisecond }
 	for range clients {
 		nw.add(pki.Client, false)
 	}

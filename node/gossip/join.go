@@ -90,10 +90,14 @@ func (m *Machine) joinAnswered(now time.Time, c *call, resp JoinResponse) {
 		m.stepped(now, c, resp)
 	case req.Parted:
 		m.parted(now, c, resp)
+		return
 	default:
 		m.peerState(c.to).joining = false
 		m.joined(now, c, resp)
 		m.endServerWalk(now, c)
+	}
+	if resp.Contact.ID == c.to {
+		m.partUnlessActive(now, resp.Contact)
 	}
 }
 

@@ -147,6 +147,7 @@ func (m *Machine) Visited(now time.Time, address string, who pki.ID, resp JoinRe
 	resp.Observed = ""
 	m.learn(now, who, resp.Contact)
 	m.joined(now, &call{to: who}, resp)
+	m.partUnlessActive(now, resp.Contact)
 }
 
 // VisitFailed records a failed seed dial.
