@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"hash"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -150,11 +151,14 @@ func (nw *testNetwork) firstNode() *testNode {
 // start starts or restarts the node from its saved state.
 func (tn *testNode) start() {
 	nw := tn.nw
+	seed := nw.random.Uint64()
+	// The machine reads its leave secret first, which must not shift the network's random choices.
+	leaveSecret := io.LimitReader(randomReader{rand.New(rand.NewPCG(seed, 3))}, int64(len(view.Link{})))
 	cfg := Config{
 		Identity: tn.identity, Genesis: nw.genesis, Chain: tn.chain, Settings: Settings{Name: tn.name, Interval: cmp.Or(tn.interval, time.Second)},
 		Period:   cmp.Or(tn.interval, time.Second),
 		LeafLife: 24 * time.Hour, TableLimit: nw.tableLimit,
-		Random: rand.New(rand.NewPCG(nw.random.Uint64(), 2)), Secrets: randomReader{nw.random}, Seal: tn.sign,
+		Random: rand.New(rand.NewPCG(seed, 2)), Secrets: io.MultiReader(leaveSecret, randomReader{nw.random}), Seal: tn.sign,
 	}
 	cfg.ViewSize = nw.viewSize
 	if tn.chain.Mode() == pki.Server {
