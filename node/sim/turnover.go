@@ -18,7 +18,9 @@ func (w *world) beginTurnover(a Action) {
 		return
 	}
 
-	w.beginPhase("turnover")
+	if p := w.currentPhase(); p.name != "turnover" || p.from != w.now { // a phase without a length has no rates
+		w.beginPhase("turnover")
+	}
 	w.turnovers++
 	w.replacePeriodically(w.turnovers, a.Every)
 }
