@@ -182,6 +182,7 @@ var protocolLimits = []limitGroup{
 		{"Total size of the member records in a response or push", gossip.MaxContactBytes, "bytes"},
 		{"Records of other members in a `Join` response", gossip.MaxIntroduced, ""},
 		{"Suspicion hints per message", gossip.MaxHints, ""},
+		{"Leave notices per message", gossip.MaxLeaveNotices, ""},
 		{"Nominations per response", tokens.MaxBatch, ""},
 	}},
 	{"Tokens and certificates", []limit{
