@@ -57,6 +57,8 @@ type peerCase struct {
 	responderBeat, callerBeat     uint64 // sequence numbers of the heartbeat
 	state                         State  // at the responder
 	client                        bool
+	byNotice                      bool // the responder has a leave only as a notice, so its record does not say so
+	callerSawLeave                bool
 }
 
 // lacks is the reference rule for what the responder sends about the peer: "contact" (its member record), "beat" (its
@@ -65,7 +67,7 @@ func (c peerCase) lacks() string {
 	switch {
 	case c.responderRecord == 0 || c.client || c.state == Dead || c.state == Unheard:
 		return ""
-	case c.callerRecord == 0 && c.state == Left:
+	case c.state == Left && (c.callerRecord == 0 || c.byNotice || c.callerSawLeave):
 		return ""
 	case c.callerRecord < c.responderRecord:
 		return "contact"
@@ -89,8 +91,10 @@ func TestDelta(t *testing.T) {
 			}
 			for state := Unheard; state <= Left; state++ {
 				for _, beats := range [][2]uint64{{0, 0}, {1, 0}, {2, 2}, {2, 3}} {
-					client := len(cases)%5 == 0
-					cases = append(cases, peerCase{responderRecord, callerRecord, beats[0], beats[1], state, client})
+					cases = append(cases, peerCase{
+						responderRecord: responderRecord, callerRecord: callerRecord, responderBeat: beats[0], callerBeat: beats[1],
+						state: state, client: len(cases)%5 == 0,
+					})
 				}
 			}
 		}
@@ -107,6 +111,10 @@ func TestDelta(t *testing.T) {
 		responder, caller := New(pki.ID{1}), New(pki.ID{2})
 		for _, w := range writers {
 			c := cases[r.IntN(len(cases))]
+			if c.state == Left {
+				c.byNotice = r.IntN(3) == 0
+				c.callerSawLeave = r.IntN(3) == 0
+			}
 			peers[w.id.ID()] = c
 			c.fill(w, responder, caller)
 		}
@@ -129,14 +137,21 @@ func (c peerCase) fill(w *writer, responder, caller *View) {
 		mode = pki.Client
 	}
 	add := func(v *View, sequence, beat uint64, state State) {
-		e, _ := v.Put(start, w.contact(sequence, func(c *Contact) { c.Mode = mode }))
+		e, _ := v.Put(start, w.contact(sequence, func(record *Contact) {
+			record.Mode = mode
+			record.Left = state == Left && !c.byNotice
+		}))
 		e.BeatSequence = beat
 		v.setState(e, state)
 	}
 	if c.responderRecord > 0 {
 		add(responder, c.responderRecord, c.responderBeat, c.state)
 	}
-	if c.callerRecord > 0 {
+	switch {
+	case c.callerRecord == 0:
+	case c.callerSawLeave:
+		add(caller, c.callerRecord, c.callerBeat, Left)
+	default:
 		add(caller, c.callerRecord, c.callerBeat, Alive)
 	}
 }
