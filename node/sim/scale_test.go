@@ -23,7 +23,6 @@ import (
 
 var (
 	scaleNodes = flag.Int("nodes", 0, "number of nodes in the tests of large networks, which then have the default view")
-	scaleChurn = flag.Int("churn", 0, "number of nodes that TestScale replaces at the end, two per second")
 	scaleSeed  = flag.Uint64("seed", 1, "seed of the tests of large networks")
 )
 
@@ -35,7 +34,7 @@ const lateService = "shop.Stock"
 //
 // The simulation runs the real gossip, query and lookup code, and accounts for handshakes. The members that are looked
 // up join last. The log also has the calls per query, the cost of looking for a missing service, and how many views
-// list each node. The test takes 3 minutes with -nodes 1000 -churn 60, and 20 minutes with -nodes 10000.
+// list each node. The test takes 3 minutes with -nodes 1000, and 20 minutes with -nodes 10000.
 func TestScale(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -60,7 +59,6 @@ func TestScale(t *testing.T) {
 		s.missingService()
 		s.revocation(s.add(1)[0])
 		s.deaths()
-		s.churn()
 	})
 }
 
@@ -337,21 +335,4 @@ func (s scale) suspend(count int) map[pki.ID]bool {
 		})
 	}
 	return hung
-}
-
-// churn replaces the oldest nodes except the first, as a rolling update does, and logs the gossip payload meanwhile. It
-// runs only with -churn.
-func (s scale) churn() {
-	if *scaleChurn == 0 {
-		return
-	}
-	time.Sleep(time.Minute)
-	payload := s.payload(func() {
-		for _, m := range s.running()[1 : 1+*scaleChurn] {
-			s.add(1)
-			s.locked(m.leave)
-			time.Sleep(time.Second / 2)
-		}
-	})
-	s.Logf("while %d nodes are replaced: %d B/s per node", *scaleChurn, payload)
 }
