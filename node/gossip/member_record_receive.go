@@ -156,13 +156,18 @@ func (m *Machine) storeRecord(now time.Time, c *view.Contact) *view.Entry {
 
 	if e.Mode == pki.Server {
 		m.reroute(now, e, oldRelays)
-		firstSeen := !m.cache.has(c.ID)
-		m.cache.keep(now, c)
-		if firstSeen && m.cache.needsEarlySave() {
-			m.saveCache(now) // so that the node can rejoin after a crash
-		}
+		m.cacheAddresses(now, c)
 	}
 
 	m.enforceMinEpoch(now, c)
 	return e
+}
+
+// cacheAddresses puts the addresses in a server's member record into the address cache.
+func (m *Machine) cacheAddresses(now time.Time, c *view.Contact) {
+	firstSeen := !m.cache.has(c.ID)
+	m.cache.keep(now, c)
+	if firstSeen && m.cache.needsEarlySave() {
+		m.saveCache(now) // so that the node can rejoin after a crash
+	}
 }

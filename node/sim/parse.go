@@ -56,8 +56,8 @@ Actions follow in chronological order. Times are relative to the start of the si
   at 2m leave WHO          shut the nodes down gracefully
   at 1m join 10            add 10 new nodes; a percentage is relative to the "nodes" setting
   at 1m turnover 1h        from now on, replace random nodes other than the first at even intervals,
-                           for a mean life of 1h (1m to 48h); each leaves for good, and a new node joins;
-                           a later turnover action changes the life
+                           for a mean life of 1h (1m to 48h); each leaves permanently, and a new
+                           node joins; a later turnover action changes the mean life
   at 1m split WHO          partition the nodes, as a group, from the rest of the network
   at 1m cut WHO            isolate each of the nodes from every other node
   at 2m heal               undo all split, cut, close, reject and loss actions

@@ -54,7 +54,8 @@ func (f *Finder) awaitRunning(ctx context.Context, l wire.Lookup) bool {
 // whether there are any. Searches exclude them, and gossip is slow to bring news of a member that few active peers list.
 func (f *Finder) probeLost(ctx context.Context, s *overlay.Snapshot, l wire.Lookup) bool {
 	lost := lists.Filter(s.Entries, func(e overlay.Entry) bool {
-		failed := e.State == view.Dead || e.Unreachable && !e.State.Fallen()
+		unreachable := e.Unreachable && !e.State.Fallen()
+		failed := e.State == view.Dead || unreachable
 		mayRestart := e.State == view.Left && !s.Whole // gossip brings a return to a whole view
 		return (failed || mayRestart) && e.Age < view.Forget && f.directory.matches(l, e.Contact)
 	})
