@@ -223,7 +223,8 @@ func relayDelayed(l net.Listener, target string, delay time.Duration) {
 // start the node that it is given. The result can cut those connections.
 func distantPair(t testing.TB, far, near *site, delay time.Duration, start func(*site)) *cuttable {
 	link := &cuttable{Listener: listenLoopback(t), done: t.Context().Done()}
-	far.env = append(far.env, "G2G_GOSSIP_ADVERTISE="+link.Addr().String())
+	// With relays, far would take near as one during a cut, and the connections would bypass the link.
+	far.env = append(far.env, "G2G_GOSSIP_ADVERTISE="+link.Addr().String(), "G2G_RELAY_USE=none")
 	far.found()
 	start(far)
 	go relayDelayed(link, far.ready["gossip"], delay)
