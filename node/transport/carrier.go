@@ -7,10 +7,8 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
-	"syscall"
 	"time"
 
-	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
 )
@@ -98,30 +96,6 @@ func (c *carrier) facts(now time.Time) patience.Carrier {
 		f.BrokeAt = *broke
 	}
 	return f
-}
-
-// kindOfBreak says how the socket of a carrier has failed.
-func (c *connection) kindOfBreak() patience.Break {
-	err := c.readError.Load()
-	switch {
-	case err == nil: // the socket works, so TLS has found the data damaged
-		return patience.Reset
-	case c.wasReset.Load():
-		return patience.Reset
-	case errors.Is(*err, io.EOF), errors.Is(*err, io.ErrUnexpectedEOF):
-		return patience.FIN
-	}
-	return patience.Lost
-}
-
-// noteFailure records an error of the socket. A reset is reported only once, to a read or to a write.
-func (c *connection) noteFailure(err error, reading bool) {
-	if errno.Is(err, syscall.ECONNRESET) {
-		c.wasReset.Store(true)
-	}
-	if reading && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.readError.CompareAndSwap(nil, &err)
-	}
 }
 
 // stale reports whether c is a carrier that must not be used again. After a sleep, a read or a write can come before the

@@ -65,8 +65,11 @@ type connection struct {
 	isCarrier    bool
 	attaches     bool                      // it is a later carrier
 	carries      atomic.Pointer[resumable] // set once it is attached
-	readError    atomic.Pointer[error]     // the socket's first, beneath TLS
-	wasReset     atomic.Bool
+
+	// See breaks.go.
+	registry  atomic.Pointer[Registry] // set once it is registered
+	readError atomic.Pointer[error]    // the socket's first, beneath TLS
+	wasReset  atomic.Bool
 
 	announced sync.Once // calls ServerConfig.Accepted once per connection
 }
@@ -127,8 +130,10 @@ func (c *connection) isMember() bool {
 func (c *connection) relayed() bool { return c.via != "" && !c.session.Direct() }
 
 // socket returns the connection beneath all wrappers.
-func (c *connection) socket() net.Conn {
-	for conn := net.Conn(c.raw); ; {
+func (c *connection) socket() net.Conn { return socketOf(c.raw) }
+
+func socketOf(conn net.Conn) net.Conn {
+	for {
 		switch wrapper := conn.(type) {
 		case *hooked:
 			conn = wrapper.Conn
@@ -161,8 +166,11 @@ func (c *connection) abort(reason error) {
 }
 
 // dropUnsent makes the socket discard the data that it has not sent when it is closed.
-func (c *connection) dropUnsent() {
-	if tcp, ok := c.socket().(interface{ SetLinger(int) error }); ok {
+func (c *connection) dropUnsent() { resetOnClose(c.raw) }
+
+// resetOnClose makes the socket beneath conn send a reset when it is closed, instead of its remaining data and a FIN.
+func resetOnClose(conn net.Conn) {
+	if tcp, ok := socketOf(conn).(interface{ SetLinger(int) error }); ok {
 		_ = tcp.SetLinger(0) // fails only for a closed socket
 	}
 }

@@ -59,6 +59,7 @@ type Registry struct {
 	order  []pki.ID
 	owners map[[sha256.Size]byte]pki.ID // by certificate hash
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
+	reset  chan struct{}                // see nextReset
 
 	stopping atomic.Bool   // see EndHolds
 	refused  atomic.Uint64 // calls
@@ -73,6 +74,7 @@ func NewRegistry() *Registry {
 		calls:  make(map[any]*connection),
 		certs:  make(map[pki.ID]pki.LeafClaims),
 		owners: make(map[[sha256.Size]byte]pki.ID),
+		reset:  make(chan struct{}),
 
 		VerifyChain: pki.VerifyChain,
 		RolesOf:     func(pki.Chain) pki.Roles { return pki.Roles{} },
@@ -213,6 +215,7 @@ func (r *Registry) Chains() (chains []pki.Chain) {
 // add registers a connection until it closes. If its peer has too many, add closes an older one.
 func (r *Registry) add(c *connection) {
 	c.lastCall.Store(time.Now().UnixNano())
+	c.registry.Store(r)
 	excess := r.enter(c)
 	c.raw.whenClosed(func() {
 		r.forget(c)

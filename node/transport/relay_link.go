@@ -173,7 +173,7 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	throttled.Store(resp.GetThrottled())
 	changed := make(chan struct{}, 1)
 	ended := make(chan error, 1)
-	go l.proofs.send(ctx, stream)
+	go l.proofs.send(ctx, stream, l.Config.Registry)
 	go func() { ended <- l.receive(stream, conn, &throttled, changed) }()
 
 	if err := l.test(ctx, conn.address); err != nil {

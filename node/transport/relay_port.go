@@ -117,8 +117,16 @@ func (p *Port) pass(conn *gated, opening relay.Opening) {
 	}
 	p.hub.Pass(relay.Caller{
 		Conn: conn, Opening: opening, Host: conn.host, Port: addrPortOf(conn.RemoteAddr()).Port(),
-		Known: conn.known, Proven: func() { conn.release(true) },
+		Known: conn.known, Proven: func() { conn.release(true) }, ResetOnClose: resetLegOnClose,
 	})
+}
+
+// resetLegOnClose is like resetOnClose for a leg of a relayed connection, which may have been picked up over TLS.
+func resetLegOnClose(leg net.Conn) {
+	if outer, ok := leg.(outerTLS); ok {
+		leg = outer.NetConn()
+	}
+	resetOnClose(leg)
 }
 
 // deliver waits for the server to accept. It reports false if the port was closed first.

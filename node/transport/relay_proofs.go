@@ -55,7 +55,11 @@ func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan stru
 }
 
 // send reports tickets to the relay until the stream ends.
-func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient) {
+//
+// It also sends an empty report when another connection of the node is reset. A router that has forgotten one has
+// usually forgotten all, and the stream would otherwise find out only with its next ping.
+func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient, registry *Registry) {
+	reset := registry.nextReset()
 	for sent := 0; ; {
 		tickets, total, added := p.after(sent)
 		if sent = total; len(tickets) > 0 {
@@ -66,6 +70,11 @@ func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient) {
 		}
 		select {
 		case <-added:
+		case <-reset:
+			reset = registry.nextReset()
+			if stream.Send(&gossippb.RelayRequest{}) != nil {
+				return
+			}
 		case <-ctx.Done():
 			return
 		}

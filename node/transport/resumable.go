@@ -48,6 +48,7 @@ type resumable struct {
 	carrier   atomic.Pointer[carrier] // the latest, even if it has failed
 	allocated atomic.Int64            // bytes for unconfirmed data
 	hold      atomic.Int64            // on the caller, what the provider has last stated
+	lastFIN   atomic.Int64            // Unix nanoseconds; see patience.SessionFacts
 	open      context.Context         //nolint:containedctx // ends with the entry
 	cancel    context.CancelFunc
 

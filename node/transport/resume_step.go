@@ -127,6 +127,7 @@ func (s *resumable) facts(now time.Time, state resume.State) patience.SessionFac
 		Carrier: c.facts(now), Path: s.reviewed.path, Heard: s.reviewed.heard, PeerHeard: s.reviewed.peerHeard,
 		Caller: !s.entry.inbound, Stopping: s.registry.stopping.Load(), Attaching: s.attaching > 0,
 		Used: s.paced.used.Swap(false), Written: state.Written, OwesReceipt: s.paced.owesReceipt(),
+		LastFIN: time.Unix(0, s.lastFIN.Load()),
 	}
 	f.Detached = state.Detached
 	f.Proxied = s.proxied()

@@ -16,13 +16,16 @@ const (
 	// only an attach, which checks access, may continue the connection.
 	Stale = ResumeLimit
 
-	// A socket that was closed from afar may mean that the peer's process is gone, and the peer of a process that is not
-	// dials at once. A killed process with unread data sends a reset, but so do firewalls.
-	afterFIN   = 3 * time.Second
-	afterReset = 10 * time.Second
-
 	// longSilence is more than a working carrier ever has.
 	longSilence = Ping + PingTimeout
+
+	// A socket that was closed from afar may mean that the peer's process is gone. The better the evidence, the shorter
+	// the wait. Only the peer's own host sends a FIN on a direct path. A killed process with unread data sends a reset,
+	// but so do firewalls, and a proxy or a released relay passes on any break as a FIN. In those cases, a running peer may
+	// have seen nothing. It finds out with its next ping, on the carrier or on its link to the relay, and then connects.
+	afterDirectFIN  = 3 * time.Second
+	afterSignOfExit = 10 * time.Second
+	afterLoneBreak  = longSilence + 4*time.Second
 
 	// A caller probes a connection that has been used and then silent for probeAfter, at most once in probeEvery. The
 	// answer may take probeTime, in addition to the duration of a handshake.
@@ -65,6 +68,9 @@ type Carrier struct {
 	RelayRuns bool // another connection to its relay has outlived the break
 }
 
+// direct reports whether the socket ends at the peer's host.
+func (c Carrier) direct() bool { return !c.Relayed && !c.Proxied }
+
 // SessionFacts describe one end of a resumable connection at one moment.
 type SessionFacts struct {
 	Carrier
@@ -83,6 +89,7 @@ type SessionFacts struct {
 
 	Heard     time.Time // when anything last arrived from any node; may be zero
 	PeerHeard time.Time // the same for the peer; on the provider, only on connections that the peer has opened
+	LastFIN   time.Time // when any socket with the peer last ended as in [FIN]; may be zero
 	Yields    bool      // another connection is retrying the same peer
 }
 
@@ -257,8 +264,12 @@ func (s *Session) deadline(f SessionFacts) time.Time {
 	}
 	deadline := f.LastRead.Add(limit)
 
-	if patience, ok := s.patienceAfterBreak(f); ok {
-		return earliest(deadline, f.BrokeAt.Add(patience+2*f.Handshake))
+	if !s.mayHaveExited(f) {
+		return deadline
+	}
+	deadline = earliest(deadline, f.BrokeAt.Add(afterLoneBreak))
+	if patience, ok := s.patienceForExit(f); ok {
+		deadline = earliest(deadline, f.BrokeAt.Add(patience+2*f.Handshake))
 	}
 	return deadline
 }
@@ -270,17 +281,33 @@ func (s *Session) held(f SessionFacts) bool {
 	return f.Busy && !f.Stopping && !f.Path.Evicted && !callerIsBack
 }
 
-// patienceAfterBreak returns how long to wait if the break may mean that the peer's process is gone.
-func (s *Session) patienceAfterBreak(f SessionFacts) (patience time.Duration, ok bool) {
+// mayHaveExited reports whether the carrier has ended as it would if the peer's process were gone. The loss of its relay
+// says nothing about the peer.
+func (s *Session) mayHaveExited(f SessionFacts) bool {
 	relayRuns := f.RelayRuns || s.wait.first == NotLinked
-	switch {
-	case !closedFromAfar(f), f.Relayed && !relayRuns:
-		return 0, false
-	case f.Break == Reset || f.Proxied: // a proxy's restart looks like the peer's exit
-		return afterReset, true
-	}
-	return afterFIN, true
+	return closedFromAfar(f) && (!f.Relayed || relayRuns)
 }
+
+// patienceForExit returns how long to wait if more than the break suggests that the peer's process is gone.
+//
+// A verdict that the peer is dead is not enough, because its gossip has broken together with the carrier.
+func (s *Session) patienceForExit(f SessionFacts) (patience time.Duration, ok bool) {
+	// An exit closes all sockets of a process, and only those with unread data are reset.
+	anyClosed := f.LastFIN.After(f.BrokeAt.Add(-Heard))
+	portClosed := s.wait.first == Refused || f.Path.Refuses
+	switch {
+	case !s.mayHaveExited(f):
+		return 0, false
+	case closedByPeer(f):
+		return afterDirectFIN, true
+	case portClosed, anyClosed && f.direct(), anyClosed && f.Path.Vanished:
+		return afterSignOfExit, true
+	}
+	return 0, false
+}
+
+// closedByPeer reports whether the peer's own host has closed a working carrier.
+func closedByPeer(f SessionFacts) bool { return closedFromAfar(f) && f.Break == FIN && f.direct() }
 
 // closedFromAfar reports whether a working carrier was closed or reset. After a long silence that means nothing, because
 // waking often brings a reset.
@@ -315,8 +342,7 @@ func (s *Session) ending(now time.Time, f SessionFacts, step Step) Ending {
 // peerExited reports whether the peer has closed its socket and its port. Other refusals do not count, because firewalls
 // and foreign LANs refuse too.
 func (s *Session) peerExited(f SessionFacts) bool {
-	direct := !f.Relayed && !f.Proxied
-	return closedFromAfar(f) && f.Break == FIN && direct && s.wait.first == Refused
+	return closedByPeer(f) && s.wait.first == Refused
 }
 
 // failsOver reports whether the calls should move to another provider, because that one can be reached and this one cannot.
@@ -388,7 +414,7 @@ func (s *Session) recover(now time.Time, f SessionFacts, expectsPeer bool, step 
 		s.dial.interrupted = s.dial.interrupted || step.Interrupt
 		return
 	}
-	if _, hurried := s.patienceAfterBreak(f); f.Yields && w.failures > 0 && !hurried {
+	if _, hurried := s.patienceForExit(f); f.Yields && w.failures > 0 && !hurried {
 		return
 	}
 

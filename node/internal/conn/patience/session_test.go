@@ -82,37 +82,48 @@ func TestSessionLimits(t *testing.T) {
 			}
 		}
 	}
+	anotherFIN := func(l *timeline) { l.facts.LastFIN = zeroHour.Add(s) }
+	vanished := func(l *timeline) { l.facts.Path.Vanished = true }
+	proxied := func(l *timeline) { l.facts.Proxied = true }
 	type changes = []func(*timeline)
 
 	for name, c := range map[string]struct {
 		changes          changes
 		caller, provider time.Duration
 	}{
-		"silence":                    {nil, Limit, Limit},
-		"lost address":               {changes{func(l *timeline) { l.breakAt(s, Lost) }, refused}, Limit, Limit},
-		"hold":                       {changes{hold}, 5 * time.Minute, 5 * time.Minute},
-		"hold while stopping":        {changes{hold, stopping}, Limit, Limit},
-		"hold after an eviction":     {changes{hold, func(l *timeline) { l.facts.Path.Evicted = true }}, Limit, Limit},
-		"hold, and the peer is back": {changes{hold, heardAt(100*s, 140*s, 180*s)}, 5 * time.Minute, 180 * s},
-		"hold, and brief visits":     {changes{hold, heardAt(100*s, 101*s, 200*s, 201*s)}, 5 * time.Minute, 5 * time.Minute},
-		"FIN":                        {changes{fin, hold}, 4 * s, 4 * s},
-		"FIN and refusals":           {changes{fin, refused}, s + soon, 4 * s},
-		"FIN after a long silence":   {changes{func(l *timeline) { l.breakAt(31*s, FIN) }, refused}, Limit, Limit},
-		"FIN from a proxy":           {changes{fin, refused, func(l *timeline) { l.facts.Proxied = true }}, 11 * s, 11 * s},
-		"FIN from a lost relay":      {changes{fin, relayed, refused}, Limit, Limit},
-		"FIN from a running relay":   {changes{fin, relayed, relayRuns}, 4 * s, 4 * s},
-		"the relay has no link":      {changes{fin, relayed, func(l *timeline) { l.result = NotLinked }}, 4 * s, Limit},
-		"reset":                      {changes{reset, refused}, 11 * s, 11 * s},
-		"reset from a lost relay":    {changes{reset, relayed}, Limit, Limit},
-		"reset with an alternative":  {changes{reset, alternative}, s + soon, 11 * s},
-		"slow dial and alternative":  {changes{reset, alternative, func(l *timeline) { l.dial.began = zeroHour }}, s + failoverTime, 11 * s},
-		"no calls":                   {changes{idle, hold}, longSilence + soon, Limit},
-		"no calls and a reset":       {changes{idle, reset}, s, 11 * s},
-		"no calls while stopping":    {changes{idle, reset, stopping}, s, s},
-		"undelivered":                {changes{idle, reset, stopping, func(l *timeline) { l.facts.Undelivered = !l.facts.Caller }}, s, 11 * s},
-		"the caller is removed":      {changes{reset, func(l *timeline) { l.facts.Path.Removed = true }}, s, 11 * s},
-		"the peer has exited":        {changes{reset, func(l *timeline) { l.facts.Path.GoneAt = zeroHour }}, s, s},
-		"it had exited earlier":      {changes{reset, func(l *timeline) { l.facts.Path.GoneAt = zeroHour.Add(-2 * time.Hour) }}, 11 * s, 11 * s},
+		"silence":                         {nil, Limit, Limit},
+		"lost address":                    {changes{func(l *timeline) { l.breakAt(s, Lost) }, refused}, Limit, Limit},
+		"hold":                            {changes{hold}, 5 * time.Minute, 5 * time.Minute},
+		"hold while stopping":             {changes{hold, stopping}, Limit, Limit},
+		"hold after an eviction":          {changes{hold, func(l *timeline) { l.facts.Path.Evicted = true }}, Limit, Limit},
+		"hold, and the peer is back":      {changes{hold, heardAt(100*s, 140*s, 180*s)}, 5 * time.Minute, 180 * s},
+		"hold, and brief visits":          {changes{hold, heardAt(100*s, 101*s, 200*s, 201*s)}, 5 * time.Minute, 5 * time.Minute},
+		"FIN":                             {changes{fin, hold}, 4 * s, 4 * s},
+		"FIN and refusals":                {changes{fin, refused}, s + soon, 4 * s},
+		"FIN after a long silence":        {changes{func(l *timeline) { l.breakAt(31*s, FIN) }, refused}, Limit, Limit},
+		"FIN from a proxy":                {changes{fin, anotherFIN, proxied, hold}, 35 * s, 35 * s},
+		"FIN from a proxy, and a verdict": {changes{fin, anotherFIN, proxied, vanished}, 11 * s, 11 * s},
+		"FIN from a lost relay":           {changes{fin, anotherFIN, relayed, refused, vanished}, Limit, Limit},
+		"FIN from a running relay":        {changes{fin, anotherFIN, relayed, relayRuns, hold}, 35 * s, 35 * s},
+		"FIN from a relay, and a verdict": {changes{fin, anotherFIN, relayed, relayRuns, vanished}, 11 * s, 11 * s},
+		"the relay has no link":           {changes{fin, relayed, func(l *timeline) { l.result = NotLinked }}, 35 * s, Limit},
+		"reset":                           {changes{reset, hold}, 35 * s, 35 * s},
+		"reset and a verdict":             {changes{reset, vanished}, 35 * s, 35 * s},
+		"reset and refusals":              {changes{reset, refused}, 11 * s, 35 * s},
+		"reset, and gossip is refused":    {changes{reset, func(l *timeline) { l.facts.Path.Refuses = true }}, 11 * s, 11 * s},
+		"reset and another FIN":           {changes{reset, anotherFIN}, 11 * s, 11 * s},
+		"reset and an old FIN":            {changes{reset, func(l *timeline) { l.facts.LastFIN = zeroHour.Add(-time.Minute) }}, 35 * s, 35 * s},
+		"reset from a lost relay":         {changes{reset, relayed}, Limit, Limit},
+		"reset from a running relay":      {changes{reset, relayed, relayRuns, vanished, hold}, 35 * s, 35 * s},
+		"reset with an alternative":       {changes{reset, alternative}, s + soon, 35 * s},
+		"slow dial and alternative":       {changes{reset, alternative, func(l *timeline) { l.dial.began = zeroHour }}, s + failoverTime, 35 * s},
+		"no calls":                        {changes{idle, hold}, longSilence + soon, Limit},
+		"no calls and a reset":            {changes{idle, reset}, s, 35 * s},
+		"no calls while stopping":         {changes{idle, reset, stopping}, s, s},
+		"undelivered":                     {changes{idle, reset, stopping, func(l *timeline) { l.facts.Undelivered = !l.facts.Caller }}, s, 35 * s},
+		"the caller is removed":           {changes{reset, func(l *timeline) { l.facts.Path.Removed = true }}, s, 35 * s},
+		"the peer has exited":             {changes{reset, func(l *timeline) { l.facts.Path.GoneAt = zeroHour }}, s, s},
+		"it had exited earlier":           {changes{reset, func(l *timeline) { l.facts.Path.GoneAt = zeroHour.Add(-2 * time.Hour) }}, 35 * s, 35 * s},
 	} {
 		for caller, want := range map[bool]time.Duration{true: c.caller, false: c.provider} {
 			l := newTimeline(caller)

@@ -37,6 +37,7 @@ type Path struct {
 	DiedAt   time.Time // when it or that relay was declared dead; zero unless one of them is
 	GoneAt   time.Time // when it left, exited or stalled; zero unless it has
 	Vanished bool      // it is dead, and nothing arrives from it
+	Refuses  bool      // it has vanished, and its host refuses connections
 	Detour   bool      // only the relay is dead, and the peer has another
 	Removed  bool      // this node has recently lost its membership or a role, which a silent peer cannot know
 	Evicted  bool      // this node has lost its membership

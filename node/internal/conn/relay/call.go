@@ -4,12 +4,16 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/base/chans"
+	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -47,6 +51,9 @@ type Caller struct {
 	Port    uint16
 	Known   bool   // members have connected from Host, or advertise it
 	Proven  func() // called if the edge reports that the caller is a member; must not block
+
+	// ResetOnClose makes Close send a reset on Conn, or on the connection that picks it up. It may be nil.
+	ResetOnClose func(net.Conn)
 }
 
 // A call is a connection to an edge, from its offer to its end.
@@ -63,6 +70,7 @@ type call struct {
 	taken  bool // the ticket is used up; guarded by the hub
 	proven chan struct{}
 	prove  func()
+	broken atomic.Bool // a leg was reset or lost, and not closed by its node
 }
 
 // Serves reports whether a connection is for one of the hub's edges.
@@ -92,10 +100,17 @@ func (h *Hub) Pass(from Caller) {
 	if err != nil {
 		return
 	}
-	context.AfterFunc(c.ctx, func() {
-		_ = from.Conn.Close()
-		_ = edgeConn.Close()
+	// Each node learns how the other's leg has ended, because only a close suggests that a process has exited.
+	closeLegs := sync.OnceFunc(func() {
+		for _, leg := range []net.Conn{from.Conn, edgeConn} {
+			if c.broken.Load() && from.ResetOnClose != nil {
+				from.ResetOnClose(leg)
+			}
+			_ = leg.Close()
+		}
 	})
+	defer closeLegs()
+	context.AfterFunc(c.ctx, closeLegs)
 
 	var both sync.WaitGroup
 	// The edge's direction has no budget. The caller's starts with the opening, which counts toward UnprovenBytes.
@@ -248,10 +263,16 @@ func (h *Hub) copyOnce(c *call, dst, src net.Conn, buffer []byte, large bool, li
 	}
 	n, err := src.Read(buffer[:min(limit, len(buffer))])
 	ok = n == 0 || h.send(c, dst, buffer[:n])
-	if err != nil {
-		c.cancel()
+	if err == nil {
+		return n, ok
 	}
-	return n, ok && err == nil
+
+	closed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	if !closed && c.ctx.Err() == nil {
+		c.broken.Store(true)
+	}
+	c.cancel()
+	return n, false
 }
 
 // send waits until the rate allows b, writes it, and reports whether that succeeded. Gossip has priority, unless it
@@ -268,6 +289,9 @@ func (h *Hub) send(c *call, dst net.Conn, b []byte) bool {
 		return false
 	}
 	n, err := dst.Write(b)
+	if errno.Is(err, syscall.ECONNRESET) { // a socket reports that only once, so the next read looks like a close
+		c.broken.Store(true)
+	}
 	h.bytes.Add(uint64(n)) //nolint:gosec // not negative
 	if h.Moved != nil {
 		h.Moved(time.Now(), n)

@@ -239,7 +239,7 @@ func (s *Session) Prove(t Ticket) {
 	}
 }
 
-// Drop closes the connections with the given tickets. It ignores the tickets of other edges.
+// Drop resets the connections with the given tickets, which the edge has lost. It ignores the tickets of other edges.
 func (s *Session) Drop(tickets [][]byte) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -247,6 +247,7 @@ func (s *Session) Drop(tickets [][]byte) {
 		var t Ticket
 		copy(t[:], b)
 		if c := s.hub.calls[t]; c != nil && c.edge == s.edge {
+			c.broken.Store(true)
 			c.cancel()
 		}
 	}

@@ -217,6 +217,7 @@ func (s *Self) pathTo(now time.Time, machine *gossip.Machine, id pki.ID, relay s
 	if doubted && d.Dead {
 		path.DiedAt = e.Since
 		path.Vanished = !d.Alive
+		path.Refuses = path.Vanished && d.Closed
 	} else if dead := deadRelay(machine, relay); dead != nil {
 		path.Doubted = true
 		path.DiedAt = dead.Since
