@@ -167,6 +167,7 @@ type Machine struct {
 	renewal     renewal
 	reclaim     reclaim
 	seeds       seeds
+	search      nameSearch
 	trust       *pki.Trust
 	effects     Effects
 	aliveSet    aliveSet

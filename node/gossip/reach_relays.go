@@ -55,8 +55,8 @@ type relays struct {
 	lacking   time.Time    // since when the node has had no relay although it wants one
 	warned    bool         // about that
 	tooLarge  string       // why the member record cannot list the relays
-	lost      pki.ID       // the relay that failed last
-	lostAt    time.Time
+	lost      []lostRelay  // the MaxRelays that failed last, the latest first
+	withdrawn time.Time    // when a member record last changed the list without adding to it
 
 	edges   []*view.Contact
 	nextPin time.Time
@@ -71,6 +71,12 @@ type relayLink struct {
 	since  time.Time // when it accepted this node; zero until then
 	slowed time.Time // when it last began to throttle
 	RelayState
+}
+
+// A lostRelay is one that worked, and then failed.
+type lostRelay struct {
+	record *view.Contact
+	at     time.Time
 }
 
 // RelayState is what the driver knows about an open stream to a relay.
@@ -144,8 +150,8 @@ func (rc *reachability) relayDown(now time.Time, id pki.ID, reason string, full 
 	if full && backoff.reason != reason {
 		rc.emit(KindRelay, Warning, id, "cannot use relay %s: %s", l.record.Name, reason)
 	}
-	if l.up() && now.Sub(l.since) >= relayRetry {
-		backoff.delay = 0 // the relay has worked for a long time, so the backoff starts over
+	if l.up() {
+		backoff.delay = 0 // the link has passed its test, so earlier failures say nothing about the next attempt
 	}
 	backoff.delay = min(max(firstRetry, 2*backoff.delay), relayRetry)
 	if full {
@@ -164,13 +170,35 @@ func (rc *reachability) dropRelay(now time.Time, l *relayLink, reason string) {
 	switch {
 	case !l.up() || rc.host.hasLeft():
 	case reason != "":
-		rc.relays.lost, rc.relays.lostAt = l.record.ID, now
+		rc.relays.noteLoss(now, l.record)
 		rc.emit(KindRelay, Warning, l.record.ID, "lost relay %s: %s", l.record.Name, reason)
 	case rc.cfg.Relay.auto():
 		rc.emit(KindRelay, Info, l.record.ID, "peers can connect directly again; no longer using relay %s", l.record.Name)
 	default:
 		rc.emit(KindRelay, Info, l.record.ID, "no longer using relay %s, which is not in relay.use", l.record.Name)
 	}
+}
+
+func (r *relays) noteLoss(now time.Time, relay *view.Contact) {
+	others := slices.DeleteFunc(r.lost, func(lost lostRelay) bool { return lost.record.ID == relay.ID })
+	r.lost = slices.Insert(others[:min(len(others), MaxRelays-1)], 0, lostRelay{relay, now})
+}
+
+// missedRelays returns the lost relays that are not known to run, unless others have replaced them all.
+func (rc *reachability) missedRelays() []lostRelay {
+	if len(rc.relays.working()) >= MaxRelays {
+		return nil
+	}
+	return lists.Filter(rc.relays.lost, func(lost lostRelay) bool { return !running(rc.view.Get(lost.record.ID)) })
+}
+
+// lastRelayMayReturn reports whether a relay has just failed that this node could use again.
+func (rc *reachability) lastRelayMayReturn(now time.Time) bool {
+	if len(rc.relays.lost) == 0 || now.Sub(rc.relays.lost[0].at) >= relayMemory {
+		return false
+	}
+	e := rc.view.Get(rc.relays.lost[0].record.ID)
+	return e != nil && e.OffersRelay && e.State != view.Evicted && rc.cfg.Relay.allows(e.Contact)
 }
 
 // wantRelays returns how many relays this node should have.
@@ -315,10 +343,18 @@ func (rc *reachability) delaysAnnouncement(now time.Time, list []view.Relay) boo
 	}
 	// An empty list waits, because the last relay may be restarting. In a large network, two new member records from
 	// each edge would use up the relay's rate limit.
-	e := rc.view.Get(r.lost)
-	mayReturn := now.Sub(r.lostAt) < relayMemory && e != nil && e.OffersRelay && e.State != view.Evicted && rc.cfg.Relay.allows(e.Contact)
+	mayReturn := rc.lastRelayMayReturn(now)
 	largeNetwork := len(rc.view.IDs()) > 2*MaxActive
-	return len(list) == 0 && largeNetwork && mayReturn
+	if len(list) == 0 && largeNetwork && mayReturn {
+		return true
+	}
+	// A relay that fails again and again is withdrawn only once in relayGrace. Its returns then change nothing either.
+	return mayReturn && r.addsNothing(list) && now.Sub(r.withdrawn) < relayGrace
+}
+
+// addsNothing reports whether the member record already has every entry of list.
+func (r *relays) addsNothing(list []view.Relay) bool {
+	return !slices.ContainsFunc(list, func(relay view.Relay) bool { return !slices.Contains(r.announced, relay) })
 }
 
 // announceRelays publishes a member record if the relays or the offer to relay have changed.
@@ -327,6 +363,10 @@ func (rc *reachability) announceRelays(now time.Time) {
 	list := rc.relaysToAnnounce(now)
 	if rc.delaysAnnouncement(now, list) {
 		return
+	}
+
+	if r.addsNothing(list) && !slices.Equal(list, r.announced) {
+		r.withdrawn = now
 	}
 
 	// publish reads these two fields, so they change first and are restored if it fails.

@@ -246,6 +246,37 @@ func TestRelayCannotFloodTheMemberRecord(t *testing.T) {
 	}
 }
 
+// A relay that fails whenever it has worked is asked again at once each time, and causes few new member records.
+func TestRelayThatKeepsFailing(t *testing.T) {
+	b, relay := relayedBench(t)
+	records := map[uint64]bool{}
+	for now := startTime; now.Before(startTime.Add(time.Minute)); {
+		b.RelayUp(now, relay, RelayState{})
+		records[b.Contact().Sequence] = true
+		if len(b.Contact().Relays) == 0 {
+			t.Fatalf("after %s, the relay works but is not announced", now.Sub(startTime))
+		}
+
+		b.RelayDown(now, relay, "it is shutting down", false)
+		records[b.Contact().Sequence] = true
+		now = now.Add(2 * firstRetry)
+		b.reach.tendRelays(now)
+		if len(b.WantedRelays()) == 0 {
+			t.Fatalf("after %s, the relay is still avoided", now.Sub(startTime))
+		}
+	}
+	if len(records) > 13 {
+		t.Errorf("published %d member records in a minute, want at most 13", len(records))
+	}
+
+	b.RelayDown(startTime.Add(time.Minute), relay, "timeout", false)
+	b.reach.relays.links = nil
+	b.reach.announceRelays(startTime.Add(time.Minute + relayGrace))
+	if got := b.Contact().Relays; len(got) > 0 {
+		t.Errorf("the member record still lists %v after the last failure", got)
+	}
+}
+
 // A relayed node whose active slots are nearly all taken by relayed peers frees one for a directly reachable peer.
 func TestRelayedNodeKeepsDirectPeers(t *testing.T) {
 	b, _ := relayedBench(t)

@@ -21,7 +21,7 @@ const (
 
 // A Visit asks the driver to dial a seed address and introduce this node to the member that
 // answers. The driver must call Machine.Visited or Machine.VisitFailed for it once. For a
-// registration port, it instead asks which member is there and calls Machine.Introduce.
+// registration port, it asks which member is there, and calls Machine.Introduce instead of Machine.Visited.
 type Visit struct {
 	Address  string
 	Register bool
@@ -95,6 +95,7 @@ func (m *Machine) dialServices(now time.Time) {
 	}
 	m.dialSeeds(now)
 	m.dialReplaced(now)
+	m.searchNames(now)
 }
 
 // dialService asks the driver to dial one seed address, if that is due and no dial of it is in flight.
@@ -153,6 +154,7 @@ func (m *Machine) Visited(now time.Time, address string, who pki.ID, resp JoinRe
 // VisitFailed records a failed seed dial.
 func (m *Machine) VisitFailed(now time.Time, address, why string) {
 	m.recordSeedDial(now, address, pki.ID{}, why)
+	delete(m.search.dialed, address)
 }
 
 // AddService permanently adds a seed address and reports whether it is new. If there are too many,

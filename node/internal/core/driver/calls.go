@@ -29,7 +29,7 @@ type Network struct {
 	// Classify says how a call that began at the given time failed.
 	Classify func(to pki.ID, begun time.Time, err error) gossip.Failure
 
-	// DialSeed dials a seed address. It returns the function that records the result, or nil.
+	// DialSeed dials a seed address. It returns the function that records the result.
 	DialSeed func(gossip.Visit) Func
 
 	// CheckSender returns an error if the sender of a broadcast is no longer a member.
@@ -145,9 +145,7 @@ func (l *Loop) dialSeed(v gossip.Visit) {
 	l.Go(func() {
 		record := l.network.DialSeed(v)
 		l.workers.end()
-		if record != nil {
-			l.Post(record)
-		}
+		l.Post(record)
 	})
 }
 

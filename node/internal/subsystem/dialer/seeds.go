@@ -78,12 +78,12 @@ func (d *Dialer) DialSeed(visit gossip.Visit) driver.Func {
 }
 
 // findAcceptor asks a registration port which member it belongs to. It returns the function that
-// introduces that member to the machine, or nil.
+// introduces that member to the machine, or reports the failure.
 func (d *Dialer) findAcceptor(m *membership.Member, v gossip.Visit) driver.Func {
 	contact, err := d.acceptorAt(v.Address, v.Timeout, m.Genesis.Network().Pin())
 	if err != nil {
 		d.Log.Debug("failed to reach a registration address from the join token", "address", v.Address, "error", err)
-		return nil
+		return func(now time.Time, machine *gossip.Machine) { machine.VisitFailed(now, v.Address, err.Error()) }
 	}
 	return func(now time.Time, machine *gossip.Machine) {
 		machine.Introduce(now, contact.ID, []*view.Contact{contact})
