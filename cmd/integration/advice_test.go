@@ -63,6 +63,7 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 		{name: "not gRPC in 0.6", route: &rule{Error: "error reading server preface: EOF"}, want: "--protocol tcp"},
 		{name: "no provider", check: &check{Cause: "no_provider"}, connect: true, want: "g2g route add"},
 		{name: "tags", check: &check{Cause: "no_provider", Reason: "missing_tags"}, connect: true, want: "g2g tags set"},
+		{name: "split port", check: &check{Cause: "no_provider", Reason: "split_port"}, want: "a separate port"},
 		{name: "own route", check: &check{Cause: "no_provider", ProviderId: self}, want: "--replace --local"},
 		{name: "excluded", check: &check{Cause: "excluded", ProviderId: other}, connect: true, want: "g2g forward allow db " + other},
 		{name: "production left", check: &check{Cause: "excluded", ProviderId: other}, state: "left", connect: true, want: "start the node of"},
@@ -117,6 +118,22 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A new forward can take the provider away from the reflection on its port, so forward add tests that too.
+func TestForwardAddWarnsOfASplitPort(t *testing.T) {
+	const address, reflection = "127.0.0.1:0", "grpc.reflection.v1.ServerReflection"
+	s := ownPorts(t, clitest.FakePicture())
+	s.Self.HasRules = true
+	s.Self.Forwards = []*adminpb.ProxyRule{
+		{Service: reflection, Address: address, Checks: []*adminpb.PathCheck{{Cause: "no_provider", Reason: "split_port"}}},
+		{Service: "bank.Api", Address: address, Providers: 1},
+	}
+	fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
+	clitest.ServeAdmin(t, fake, failingNode{checkingNode{fake}})
+
+	got := run(t, "", []string{"G2G_DIR=" + fake.Dir}, "forward", "add", "bank.Api", "--listen", address)
+	clitest.WantContains(t, got.err, "warning: the forward for "+reflection+" reaches no server", "a separate port")
 }
 
 // A real node reports why each backend fails, and doctor gives each its own fix.

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	findings "github.com/g2g-net/g2g/proto/health"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // Reloads add and remove a route and a forward. Adding a node's first route replaces the gRPC server of its gossip port,
@@ -240,6 +241,60 @@ func TestServicesShareAPort(t *testing.T) {
 		for range 20 {
 			p.expectCall(p.conn, codes.OK)
 			p.forwardHealth("only.Here") // fails the test at the unrelated backend, which does not know this name
+		}
+	})
+}
+
+// On a port that leads to two servers, a health check reports the status of the service that it names, although each
+// server knows only its own. Reflection fails, and says why.
+func TestTwoServersShareAPort(t *testing.T) {
+	const healthName, reflectionName, bankName = "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "bank.Api"
+	rules := func(address string, services ...string) (all []config.Passage) {
+		for _, service := range append(services, healthName, reflectionName) {
+			all = append(all, config.Passage{Service: service, Address: address})
+		}
+		return all
+	}
+	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
+		bank := &backend{health: health.NewServer()}
+		bank.open(p.testNetwork, "127.0.0.1:0")
+		defer bank.close()
+		bank.health.SetServingStatus(bankName, serving)
+		p.backend.health.SetServingStatus(backendName, serving)
+		other := p.joinServer(2, p.far, func(tn *testNode) { tn.cfg.Routes = rules(bank.at, bankName) })
+		defer other.stop()
+		p.far.cfg.Routes = rules(p.backend.at, backendName)
+		p.far.reload(p.far.cfg)
+
+		const at = "127.0.0.1:9100" // in the virtual network
+		p.own.cfg.Forwards = rules(at, backendName, bankName)
+		p.own.reload(p.own.cfg)
+		p.waitFor(10*time.Second, "both servers are known", func() bool { return len(p.own.Serving(healthName)) == 2 })
+		defer p.conn.Close()
+		p.conn = p.dialForward(at)
+
+		expectHealth := func(service string, want grpc_health_v1.HealthCheckResponse_ServingStatus) {
+			t.Helper()
+			for range 10 {
+				if got := p.forwardHealth(service); got != want {
+					t.Fatalf("health of %q: got %s, want %s", service, got, want)
+				}
+			}
+		}
+		for _, service := range []string{backendName, bankName, ""} {
+			expectHealth(service, serving)
+		}
+		bank.health.SetServingStatus(bankName, notServing)
+		p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(bankName)) == 0 })
+		expectHealth(backendName, serving)
+		expectHealth(bankName, notServing)
+		expectHealth("", notServing)
+
+		_, err := ask(p.t.Context(), p.conn, "/"+reflectionName+"/ServerReflectionInfo", "")
+		p.expectCode("reflection", err, codes.Unavailable)
+		expectContains(t, "the error of reflection", err.Error(), "give each server its own port")
+		if got := p.own.parts.Services.Forwards.Check(p.t.Context(), config.Passage{Service: reflectionName, Address: at})[0]; got.Reason != reason.SplitPort {
+			t.Errorf("the check of reflection: got %+v, want the reason split_port", got)
 		}
 	})
 }

@@ -172,6 +172,10 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 		if c.Reason == reason.MissingTags {
 			return tagAdvice(forward)
 		}
+		if c.Reason == reason.SplitPort {
+			return "a server can describe only itself, so give the forwards of each server a separate port with --listen; " +
+				"if one server has all of these services, add the missing routes on its node"
+		}
 		return "start the provider's node if it is stopped, or compare the name and tags with g2g catalog; " +
 			"to provide the service, run g2g route add on the node next to its backend"
 	case CauseExcluded:

@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // doctorAdvice is for a forward that fails because of a problem of its own node.
@@ -41,6 +42,7 @@ func checksIn(s *adminpb.Snapshot, findings []*adminpb.Finding, forward *adminpb
 		case self.GetEvicted() != "": // every provider refuses the node, and none is at fault
 			c.Message = "this node is no longer a member"
 			c.Advice = doctorAdvice
+		case c.Reason == reason.SplitPort: // the service has providers, so the next two cases would mislead
 		case c.Cause == CauseNoProvider && c.Provider == "" && mayMissProviders:
 			c.Message = "this node cannot connect to any member, so it may not know the providers"
 			c.Advice = isolationAdvice

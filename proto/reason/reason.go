@@ -24,6 +24,7 @@ const (
 const (
 	MissingTags   Code = "missing_tags"   // the service has providers, but the selector matches none
 	OtherServices Code = "other_services" // the clients of its port call only services that it does not carry
+	SplitPort     Code = "split_port"     // it is for reflection or health, and no provider has all other services of its port
 )
 
 // Why a dial or a request fails.

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // NewForwardCommand returns the forward command.
@@ -129,7 +130,34 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 		}
 	}
 
+	warnOfSplitPorts(checkCtx, a, node, p.Self.Forwards, forwards)
 	return forwardListing(ctx, node).Write(a.Out, format, forwards)
+}
+
+// warnOfSplitPorts warns of each earlier forward for reflection or health that has no provider, because it shares its
+// port with added forwards for another server.
+func warnOfSplitPorts(ctx context.Context, a *cli.App, node *api.Client, all, added []api.ForwardView) {
+	advice := ""
+	for _, f := range all {
+		neighbors := api.Matching(added, func(other api.ForwardView) bool { return other.Listen == f.Listen })
+		isAdded := slices.ContainsFunc(neighbors, func(other api.ForwardView) bool { return other.Service == f.Service })
+		isStandard := strings.HasPrefix(f.Service, "grpc.") // as reflection and health are; spares the others a test
+		if len(neighbors) == 0 || isAdded || !isStandard {
+			continue
+		}
+
+		tested, _ := node.CheckService(ctx, f.Service) // a node that cannot test returns no forwards
+		for _, result := range tested.Self.Forwards {
+			if c, _ := result.Failure(); result.Listen == f.Listen && c.Reason == reason.SplitPort {
+				a.Warn("the forward for %s reaches no server: %s", f.Service, c.Message)
+				advice = c.Advice
+			}
+		}
+	}
+
+	if advice != "" {
+		a.Hint("%s", advice)
+	}
 }
 
 func forwardListCommand(a *cli.App) *cobra.Command {

@@ -103,3 +103,19 @@ func (c Choice) MissesByTags(members []gossip.Place) bool {
 	offers := func(p gossip.Place) bool { return !c.CheckRecord(p).Has(NoOffer) }
 	return slices.ContainsFunc(members, offers) && !slices.ContainsFunc(members, c.Selects) && !slices.ContainsFunc(c.From.Absent(), c.Selects)
 }
+
+// SplitPort reports whether no member is usable, although one would be if it provided all of the siblings instead of
+// only some. That is the case when a port leads to several different servers.
+func (c Choice) SplitPort() bool {
+	split := false
+	for p, reasons := range c.Offering {
+		if reasons == 0 {
+			return false
+		}
+		onlyUnrelated := reasons&^Unhealthy == Unrelated
+		if onlyUnrelated && c.siblingsAt(p, c.Identify(p.ID)) > 0 {
+			split = true
+		}
+	}
+	return split
+}

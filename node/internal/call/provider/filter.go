@@ -27,7 +27,7 @@ const (
 	NoOffer        Reasons = 1 << iota // it does not offer the service
 	WrongTags                          // it lacks a tag of the selector
 	OtherPeer                          // the caller has chosen another member
-	Unrelated                          // it is not an allowed provider of any sibling
+	Unrelated                          // it is not an allowed provider of every sibling
 	Unsynchronized                     // the allow list names roles, and this node has not fetched the grants yet
 	NotListed                          // the allow list does not name it
 	WrongProtocol                      // it offers the service with another protocol
@@ -61,7 +61,7 @@ type Filter struct {
 	Peer     pki.ID // if set, the only provider
 
 	// Siblings are the other services on a forward's port, if this one is reflection or health. Many
-	// unrelated servers provide those, so only the servers of the siblings are asked.
+	// servers provide those, but each describes only itself, so only a provider of every sibling is asked.
 	Siblings []Filter
 
 	text      string           // of Selector
@@ -120,12 +120,21 @@ func (f Filter) Check(p gossip.Place, m allow.Member) Reasons {
 		reasons |= NotListed
 	}
 
-	// The health of a sibling does not matter, because that may be what the caller asks about.
-	related := func(sibling Filter) bool { return sibling.Check(p, m)&^Unhealthy == 0 }
-	if len(f.Siblings) > 0 && !slices.ContainsFunc(f.Siblings, related) {
+	if f.siblingsAt(p, m) < len(f.Siblings) {
 		reasons |= Unrelated
 	}
 	return reasons
+}
+
+// siblingsAt returns how many of the siblings p is an allowed provider of. Their health does not matter, because that may
+// be what the caller asks about.
+func (f Filter) siblingsAt(p gossip.Place, m allow.Member) (n int) {
+	for _, sibling := range f.Siblings {
+		if sibling.Check(p, m)&^Unhealthy == 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // CheckRecord is like Check, but returns only the reasons that no allow list has a part in.

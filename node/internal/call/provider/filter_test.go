@@ -136,3 +136,30 @@ func TestOnlyPossibleProvidersPreventCompression(t *testing.T) {
 		}
 	}
 }
+
+// Reflection goes only to a member that has every service of the port, because no other can describe them all.
+func TestReflectionNeedsEveryServiceOfThePort(t *testing.T) {
+	const reflection = "grpc.reflection.v1.ServerReflection"
+	rules := []config.Passage{{Service: reflection}, {Service: "cart"}, {Service: "bank"}}
+	offering := func(name string, services ...string) gossip.Place {
+		return gossip.Place{Name: name, Offers: lists.Map(services, func(s string) view.Offer { return view.Offer{Name: s} })}
+	}
+	cart, bank := offering("cart", reflection, "cart"), offering("bank", reflection, "bank")
+
+	for name, c := range map[string]struct {
+		members fixed
+		usable  string
+		split   bool
+	}{
+		"two servers":             {fixed{cart, bank}, "", true},
+		"one has both":            {fixed{cart, offering("both", reflection, "cart", "bank"), bank}, "both", false},
+		"both without reflection": {fixed{offering("both", "cart", "bank")}, "", false},
+		"an unrelated server":     {fixed{offering("other", reflection)}, "", false},
+	} {
+		choice := Choice{Filter: ForRule(rules[0], rules), From: c.members, Identify: withoutRoles}
+		usable := strings.Join(lists.Map(choice.Usable(), func(p gossip.Place) string { return p.Name }), " ")
+		if split := choice.SplitPort(); usable != c.usable || split != c.split {
+			t.Errorf("%s: got the providers %q and split %t, want %q and %t", name, usable, split, c.usable, c.split)
+		}
+	}
+}

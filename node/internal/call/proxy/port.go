@@ -151,8 +151,8 @@ func (s *grpcServer) Stop() {
 
 func (s *grpcServer) Stopped() bool { return s.stopped.Load() }
 
-// handle passes a call to the port's forward for its service. It answers health checks itself if they are not
-// forwarded.
+// handle passes a call to the port's forward for its service. It answers health checks itself if no provider can
+// answer them for the whole port.
 func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 	method, _ := grpc.Method(in.Context())
 	service, table := serviceOf(method), *s.table.Load()
@@ -167,11 +167,11 @@ func (s *grpcServer) handle(_ any, in grpc.ServerStream) error {
 		}
 	}
 	s.usage.note(service, f != nil)
+	if service == provider.HealthService && (f == nil || f.onSplitPort()) {
+		return s.health(in, method)
+	}
 	if f != nil {
 		return f.pass(in, loadOf(in.Context()), method)
-	}
-	if service == provider.HealthService {
-		return s.health(in, method)
 	}
 	s.logUnknown(service, method)
 	return status.Errorf(codes.Unimplemented, "unknown method %s: this port only forwards calls to %s",

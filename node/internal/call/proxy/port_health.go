@@ -16,7 +16,13 @@ const watchEvery = time.Second
 
 type servingStatus = grpc_health_v1.HealthCheckResponse_ServingStatus
 
-// health answers a health check on a port that does not forward the health service.
+// onSplitPort reports whether the other services on the port of an auxiliary forward belong to different servers.
+func (f *forward) onSplitPort() bool {
+	up := f.upstreams.Current()
+	return len(up.Filter().Siblings) > 1 && up.Providers().SplitPort() // the first test spares most calls the scan
+}
+
+// health answers a health check from the state of the port's forwards.
 func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 	watch := method == grpc_health_v1.Health_Watch_FullMethodName
 	if !watch && method != grpc_health_v1.Health_Check_FullMethodName {
@@ -54,7 +60,7 @@ func (s *grpcServer) health(in grpc.ServerStream, method string) error {
 }
 
 // serving reports whether a provider of the service is connected. The empty name stands for all the
-// services on the port other than reflection, of which a server may lack one version.
+// services on the port other than health and reflection, of which a server may lack one version.
 func (s *grpcServer) serving(ctx context.Context, service string) servingStatus {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

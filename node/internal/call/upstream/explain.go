@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -98,6 +100,9 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 
 	c := health.Check{Time: time.Now(), Cause: health.CauseNoProvider, Message: "no member provides the service"}
 	switch {
+	case u.Providers().SplitPort():
+		c.Reason = reason.SplitPort
+		c.Message = u.explainSplit()
 	case u.missesByTags(peers):
 		c.Reason = reason.MissingTags
 		c.Message = reason.MissingTags.Error() + " " + u.tags()
@@ -105,6 +110,12 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 		c.Message = "no other member provides the service with the tags " + u.tags()
 	}
 	return c
+}
+
+// explainSplit says why a forward for reflection or health has no provider if its port leads to several servers.
+func (u *Upstream) explainSplit() string {
+	services := lists.Map(u.filter.Siblings, func(f provider.Filter) string { return f.Selector.Service })
+	return "no provider has all services of the port: " + inflight.Truncate(strings.Join(services, ", "), 200)
 }
 
 // hint returns a likely reason why there is no provider, to be appended to an error, or "". Like remember, it prefers the
@@ -132,6 +143,9 @@ func (u *Upstream) hint() string {
 
 	if _, ok := u.unusedOwnRoute(); ok {
 		return " (only this node provides it, and the forward lacks --local)"
+	}
+	if providers.SplitPort() {
+		return " (" + u.explainSplit() + "; give each server its own port)"
 	}
 	if u.missesByTags(providers.From.Order()) {
 		return " (members provide it, but none has the tags " + u.tags() + ")"
