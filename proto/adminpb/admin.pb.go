@@ -1696,8 +1696,9 @@ type PathCheck struct {
 	// With the cause "unreachable" or "relay": only new connections fail. The provider has passed the
 	// same test over the connection that the forward already has, which also carries new calls.
 	OpenWorks bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
-	// Refines the cause: "missing_tags" or "split_port" for "no_provider", or "other_services" for "protocol".
-	// It is empty otherwise, and from older nodes.
+	// Refines the cause: "missing_tags" or "split_port" for "no_provider", or "other_services" or "node_limit"
+	// for "protocol". It is empty otherwise, and from older nodes. A check with "node_limit" describes a
+	// request that was recently refused. It follows the checks of the providers, and fails no test.
 	Reason          string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	OfferedProtocol string `protobuf:"bytes,9,opt,name=offered_protocol,json=offeredProtocol,proto3" json:"offered_protocol,omitempty"` // With the cause "protocol", that of the provider. Older nodes omit it.
 	unknownFields   protoimpl.UnknownFields

@@ -151,6 +151,8 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	switch {
 	case service == "*" && c.Cause == "": // the message says that services are tested one by one
 		return ""
+	case c.Reason == reason.NodeLimit: // the message has the fix, because the log shows it too
+		return ""
 	case c.OpenWorks:
 		return fmt.Sprintf("do not restart either node before a relay for %s is running or its address is reachable; "+
 			"on this node, g2g why %s shows what failed", name, c.Provider)

@@ -25,6 +25,7 @@ const (
 	MissingTags   Code = "missing_tags"   // the service has providers, but the selector matches none
 	OtherServices Code = "other_services" // the clients of its port call only services that it does not carry
 	SplitPort     Code = "split_port"     // it is for reflection or health, and no provider has all other services of its port
+	NodeLimit     Code = "node_limit"     // a recent request was too large or had an unknown encoding; the path may work
 )
 
 // Why a dial or a request fails.

@@ -206,6 +206,11 @@ func pathFields(f api.ForwardView, failing bool) (fields []cli.Field) {
 	}
 
 	for i, c := range f.Checks {
+		if c.Reason == reason.NodeLimit {
+			add("recent error", c.Message)
+			continue
+		}
+
 		// A port that gets only calls to other services fails before any provider is chosen.
 		atPort := c.Cause == health.CauseProtocol && c.Provider == ""
 		if !api.IsWildcard(f.Service) && !atPort {

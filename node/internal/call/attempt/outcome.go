@@ -2,6 +2,7 @@ package attempt
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -57,14 +58,32 @@ func (a *Attempt) HitOwnLimit(err error) bool {
 }
 
 // A SizeError reports a message that exceeds proxy.max_message.
-type SizeError struct{ Size, Limit int }
+type SizeError struct {
+	Size     int // 0 if gRPC has rejected the message, and so has not revealed its size
+	Limit    int
+	Response bool // the message is not a request
+	AtRoute  bool // the limit is that of the provider's node
+}
 
 func (e SizeError) Error() string { return e.GRPCStatus().Err().Error() }
 
 // GRPCStatus returns the status for the caller.
 func (e SizeError) GRPCStatus() *status.Status {
+	message := "request"
+	if e.Response {
+		message = "response"
+	}
+	if e.Size > 0 {
+		message += fmt.Sprintf(" of %d bytes", e.Size)
+	}
+
+	node := "caller"
+	if e.AtRoute {
+		node = "provider"
+	}
 	return status.Newf(codes.ResourceExhausted,
-		"the message has %d bytes, but proxy.max_message is %s on this node", e.Size, config.Bytes(e.Limit))
+		"g2g refused a %s because it exceeds the limit of %s on the %s's node; raise proxy.max_message on both nodes",
+		message, config.Bytes(e.Limit), node)
 }
 
 // maxTries limits the peers that a call is offered to. gRPC's retries have the same limit.

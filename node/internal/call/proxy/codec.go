@@ -4,7 +4,6 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 
-	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 )
@@ -15,18 +14,17 @@ type frame struct {
 	piece flowctl.Piece
 }
 
-// receive reads the next message or piece of a stream. It fails if the whole message exceeds limit.
-func (f *frame) receive(from messageStream, r *flowctl.Reader, limit int) error {
+// receive reads the next message or piece of a stream.
+func (f *frame) receive(from messageStream, r *flowctl.Reader) error {
 	if err := from.RecvMsg(f); err != nil {
 		return err
 	}
 	f.piece = r.Piece()
-	if size := max(f.data.Len(), f.piece.Total); size > limit {
-		f.free()
-		return attempt.SizeError{Size: size, Limit: limit}
-	}
 	return nil
 }
+
+// messageSize returns the size of the whole message.
+func (f *frame) messageSize() int { return max(f.data.Len(), f.piece.Total) }
 
 // isPiece reports whether the frame is anything but a whole, uncompressed message.
 func (f *frame) isPiece() bool { return f.piece != flowctl.Piece{} }

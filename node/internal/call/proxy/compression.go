@@ -64,7 +64,7 @@ func (e encodings) addTo(md metadata.MD) {
 		md[opaqueEncodingKey] = []string{e.request}
 	}
 	// gRPC lists the algorithms that this process has, so only others need a second header.
-	if slices.ContainsFunc(e.accepted, func(name string) bool { return name != encoding.Identity && encoding.GetCompressor(name) == nil }) {
+	if slices.ContainsFunc(e.accepted, lacksDecompressor) {
 		md[acceptEncodingKey] = []string{strings.Join(e.accepted, ",")}
 	}
 }

@@ -31,8 +31,8 @@ const (
 	// gRPC's default, so it rejects nothing that a direct client would accept.
 	decodeHeaders = 16 << 20
 
-	// messageSlack is how far a client's message can exceed proxy.max_message and still get an error
-	// that names the setting. gRPC itself answers larger ones.
+	// messageSlack is how far a client's compressed message can exceed proxy.max_message and still get an error
+	// that names the setting. gRPC itself answers larger ones; see refusalLog.
 	messageSlack = 28 << 20
 
 	maxStreams    = 4 * inflight.MaxPerForward // on one client connection; high enough that calls are refused, not queued

@@ -15,13 +15,13 @@ import (
 
 // A forward is one service on one local port. It outlives changes to its other settings.
 type forward struct {
-	service    string
-	protocol   string // never empty
-	rule       *inflight.Rule
-	upstreams  upstream.Holder
-	maxMessage int
-	log        *slog.Logger
-	logged     rate.Sometimes
+	service   string
+	protocol  string // never empty
+	rule      *inflight.Rule
+	upstreams upstream.Holder
+	limits    limits
+	log       *slog.Logger
+	logged    rate.Sometimes
 }
 
 // application reports whether the forward carries every service of a gRPC application.
@@ -38,7 +38,7 @@ func (f *forward) pass(in grpc.ServerStream, conn *inflight.Conn, method string)
 	if f.application() {
 		method = "/" + f.service + method
 	}
-	through := newPassthrough(in, call, method, f.maxMessage, f.application())
+	through := newPassthrough(in, call, method, f.limits)
 	defer through.close()
 	if size := sizeOf(through.headers) + len(method); size > maxHeaders {
 		return call.End(headersTooLarge("request headers", size))

@@ -34,6 +34,17 @@ func (f *Forwards) Check(ctx context.Context, rule config.Passage) []health.Chec
 	return up.Check(ctx)
 }
 
+// Refusals returns a check for each limit because of which gRPC has recently refused a request to a forward from
+// [Forwards.Status]. They are no failure of the path, because other calls pass.
+func (f *Forwards) Refusals(rule config.Passage) []health.Check {
+	for _, e := range *f.entries.Load() {
+		if e.upstreams.Current().Passage == rule {
+			return e.limits.refusals.checks()
+		}
+	}
+	return nil
+}
+
 // probe makes the call that tests a path, and returns nil if the provider accepts it. An older provider treats it
 // as a normal call: it opens a tunnel, which probe closes without data, or passes on a method that no backend has.
 func probe(ctx context.Context, conn *grpc.ClientConn, service, protocol string) error {

@@ -258,7 +258,7 @@ func (f *Forwards) forwardFor(p *port, rule config.Passage) *forward {
 func (f *Forwards) newForward(rule config.Passage) *forward {
 	return &forward{
 		service: rule.Name(), protocol: protocolOf(rule), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
-		maxMessage: f.config.MaxMessage, log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
+		limits: newLimits(rule, f.config.MaxMessage, f.config.Log), log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
 	}
 }
 

@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -46,8 +45,8 @@ func TestUndocumentedStreamMethods(t *testing.T) {
 func TestErrorTextsOfGRPC(t *testing.T) {
 	peer := grpcPeer(t, first, new(atomic.Int32), echoAll)
 	err := peer.conn.Invoke(t.Context(), "/a.B/Say", wrapperspb.String("long"), new(wrapperspb.StringValue), grpc.MaxCallRecvMsgSize(1))
-	if err == nil || !strings.Contains(explainSize(err).Error(), "proxy.max_message") {
-		t.Errorf("explainSize does not recognize %v", err)
+	if !libtext.MessageTooLarge(err) {
+		t.Errorf("MessageTooLarge does not recognize %v", err)
 	}
 	conn := testutil.Must(grpc.NewClient("passthrough:///unused", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed })))

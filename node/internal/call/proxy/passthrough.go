@@ -4,21 +4,16 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"strings"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
-	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/codec"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
-	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // bidiStream describes a call of any kind, because all kinds are the same on the wire.
@@ -37,49 +32,36 @@ var rawCodec = grpc.ForceCodecV2(Codec())
 // Tuning this code gains little. A proxy on grpc-go without any features reaches 0.69 of HAProxy's rate, and one on
 // net/http 0.36. Profile-guided optimization makes no difference.
 type passthrough struct {
-	source     source
-	method     string
-	headers    metadata.MD // of the outbound call
-	subtype    string      // how the messages are encoded; usually empty, for protobuf
-	maxMessage int         // the largest message that the node holds whole
-
-	// The messages of an application can have any size, and stay compressed.
-	application bool
-	encodings   encodings
+	source    source
+	method    string
+	headers   metadata.MD // of the outbound call
+	subtype   string      // how the messages are encoded; usually empty, for protobuf
+	limits    limits
+	encodings encodings // of a call to an application
 }
 
 // newPassthrough returns the passthrough for in, which is a call to an application or to one gRPC service. The caller
 // must close the result.
-func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, maxMessage int, application bool) *passthrough {
+func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, l limits) *passthrough {
 	requests := flowctl.Inbound(in.Context())
 	p := &passthrough{
-		source: source{in: in, reader: requests, call: call, maxMessage: maxMessage, pace: pacer{call: call}},
-		method: method, maxMessage: maxMessage, application: application,
+		source: source{in: in, reader: requests, call: call, limits: l, pace: pacer{call: call}},
+		method: method, limits: l,
 	}
 	p.source.attached.L = &p.source.mu
-	p.split(requests)
+	requests.SplitAbove(l.maxMessage)
 	call.Watch(inflight.Request, requests)
 	p.headers, _ = metadata.FromIncomingContext(in.Context())
 	for _, value := range p.headers["content-type"] {
 		_, p.subtype, _ = strings.Cut(value, "+")
 	}
-	if application {
-		p.source.maxMessage = math.MaxInt32
+	if l.application {
 		p.encodings = encodingsOf(in.Context(), p.headers)
 		requests.KeepCompressed()
 	}
 	p.headers = strip(p.headers)
 	p.encodings.addTo(p.headers)
 	return p
-}
-
-// split lets a reader return large messages in pieces.
-func (p *passthrough) split(reader *flowctl.Reader) {
-	if p.application {
-		reader.SplitAbove(p.maxMessage)
-	} else {
-		reader.Split()
-	}
 }
 
 func (p *passthrough) close() { p.source.close() }
@@ -91,14 +73,14 @@ func (p *passthrough) run(ctx context.Context, conn grpc.ClientConnInterface, se
 	defer cancel()
 
 	responses, readerOption := flowctl.Outbound()
-	p.split(responses)
+	responses.SplitAbove(p.limits.maxMessage)
 	p.source.call.Watch(inflight.Response, responses)
-	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(p.maxMessage))
+	options := append(make([]grpc.CallOption, 0, 6), rawCodec, readerOption, grpc.MaxCallRecvMsgSize(p.limits.maxMessage))
 	if p.subtype != "" {
 		options = append(options, grpc.CallContentSubtype(p.subtype))
 	}
 	switch {
-	case !p.application && compression != "":
+	case !p.limits.application && compression != "":
 		options = append(options, grpc.UseCompressor(compression))
 	case seen.Backend && p.encodings.request != "":
 		options = append(options, grpc.PerRPCCredentials(backendEncoding(p.encodings.request)))
@@ -127,7 +109,7 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 	in, call := p.source.in, p.source.call
 	header, _ := out.Header() // RecvMsg reports any error
 	compression := ""
-	limited := !p.application // whether proxy.max_message can be why the call fails
+	decompressed := "" // the encoding that the node undoes
 	if header != nil {
 		p.source.settle() // the call was accepted, so it will not be tried again
 		header = strip(header)
@@ -137,7 +119,7 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 
 		compression = seen.ResponseEncoding(in.Context())
 		if decompresses := p.setResponseEncoding(reader, compression); decompresses {
-			limited = true
+			decompressed = compression
 		}
 		if err := in.SendHeader(addPeerID(header, seen)); err != nil {
 			return nil, err
@@ -147,20 +129,15 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 	var f frame
 	pace := pacer{call: call}
 	for {
-		if err := f.receive(out, reader, p.source.maxMessage); errors.As(err, new(attempt.SizeError)) {
-			return nil, err // the stream has not ended, so it has no trailers
-		} else if err != nil {
-			trailer := strip(out.Trailer())
+		if err := f.receive(out, reader); err != nil {
+			trailer, err := p.endResponse(out, reader, seen, decompressed, err)
 			if header == nil { // there were no headers to carry the peer's ID
 				trailer = addPeerID(trailer, seen)
 			}
-			if errors.Is(err, io.EOF) {
-				err = nil
-			}
-			if limited {
-				err = explainSize(err)
-			}
 			return trailer, err
+		}
+		if err := p.limits.checkSize(&f, inflight.Response); err != nil {
+			return nil, err // the stream has not ended, so it has no trailers
 		}
 
 		marked := pace.mark(&f)
@@ -187,11 +164,30 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 	}
 }
 
+// endResponse returns the trailers, which are never nil, and the status for a response whose RecvMsg has failed with err.
+// decompressed is the encoding that the node undoes, if any.
+func (p *passthrough) endResponse(out grpc.ClientStream, reader *flowctl.Reader, seen *attempt.Attempt, decompressed string, err error) (metadata.MD, error) {
+	// Trailers can overtake a message that gRPC then rejects, so their arrival does not show that err came with them.
+	if reader.InMessage() || !seen.Ended() {
+		if own := p.limits.explainRejection(err, decompressed); own != nil {
+			return metadata.MD{}, own
+		}
+	}
+
+	trailer := out.Trailer()
+	fromBackend := len(trailer[backendErrorKey]) > 0
+	trailer = strip(trailer)
+	if errors.Is(err, io.EOF) {
+		return trailer, nil
+	}
+	return trailer, p.limits.explainStatus(err, trailer, fromBackend)
+}
+
 // setResponseEncoding chooses the encoding of the response to the caller, given the one in which it arrives. It reports
 // whether the node will decompress the messages.
 func (p *passthrough) setResponseEncoding(reader *flowctl.Reader, arriving string) (decompresses bool) {
 	ctx := p.source.in.Context()
-	if p.application && p.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
+	if p.limits.application && p.encodings.canPass(arriving) && announceEncoding(ctx, arriving) {
 		reader.KeepCompressed()
 		return false
 	}
@@ -200,19 +196,4 @@ func (p *passthrough) setResponseEncoding(reader *flowctl.Reader, arriving strin
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
 	return arriving != ""
-}
-
-// explainSize adds the name of the setting to gRPC's error for a message that is too large. The
-// error does not show whether a node or the backend rejected the message.
-func explainSize(err error) error {
-	if !libtext.MessageTooLarge(err) {
-		return err
-	}
-
-	// Add the hint only once, and not to a status with details, which the new error would lose.
-	s := status.Convert(err)
-	if _, explained := reason.Match(reason.TooLargeFormat, s.Message()); explained || len(s.Details()) > 0 {
-		return err
-	}
-	return status.Errorf(codes.ResourceExhausted, reason.TooLargeFormat, s.Message())
 }

@@ -42,7 +42,7 @@ func TestResponseHeaderWaitsForItsCompression(t *testing.T) {
 		seen.WatchEncoding()
 		// The request has been sent, and Header returns at once, but InHeader has not been reported yet.
 		attempt.StatsHandler{}.HandleRPC(attempt.NewContext(t.Context(), seen), &stats.OutHeader{})
-		go newPassthrough(in, new(inflight.Call), "/test.Service/Method", 1, false).passResponse(answeredCall{}, nil, seen)
+		go newPassthrough(in, new(inflight.Call), "/test.Service/Method", limits{maxMessage: 1}).passResponse(answeredCall{}, nil, seen)
 		synctest.Wait()
 		if in.sent {
 			t.Error("the header was passed on before gRPC reported its compression")

@@ -19,12 +19,12 @@ const frameOverhead = 64
 // A source copies a caller's messages to the outbound stream. Until the call is settled, it keeps
 // them so that it can replay them on another stream.
 type source struct {
-	in         grpc.ServerStream
-	reader     *flowctl.Reader // of in
-	call       *inflight.Call
-	maxMessage int
-	keepFirst  bool        // the first message is kept even if memory is scarce, unless it arrives in pieces
-	settled    atomic.Bool // no other stream will be tried
+	in        grpc.ServerStream
+	reader    *flowctl.Reader // of in
+	call      *inflight.Call
+	limits    limits
+	keepFirst bool        // the first message is kept even if memory is scarce, unless it arrives in pieces
+	settled   atomic.Bool // no other stream will be tried
 
 	mu          sync.Mutex // held while sending, which keeps the messages in order
 	attached    sync.Cond  // signals a change of out or closed
@@ -85,7 +85,12 @@ func (s *source) close() {
 func (s *source) run() {
 	for {
 		f := new(frame)
-		if err := f.receive(s.in, s.reader, s.maxMessage); err != nil {
+		if err := f.receive(s.in, s.reader); err != nil {
+			s.limits.noteRequestError(err)
+			s.end(err)
+			return
+		}
+		if err := s.limits.checkSize(f, inflight.Request); err != nil {
 			s.end(err)
 			return
 		}

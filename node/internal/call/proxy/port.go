@@ -105,12 +105,17 @@ func newGRPCServer(p *port, c ForwardsConfig) *grpcServer {
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.closing, s.close = context.WithCancel(s.ctx)
-	s.server = grpc.NewServer(append(localServerOptions(c.Calls.Budget()),
+
+	options := append(localServerOptions(c.Calls.Budget()),
 		grpc.Creds(diverter{insecure.NewCredentials(), s}),
 		grpc.UnknownServiceHandler(s.handle),
 		grpc.MaxRecvMsgSize(c.MaxMessage+messageSlack),
 		grpc.ConnectionTimeout(handshakeTime),
-	)...)
+	)
+	if !s.application { // an application's port accepts every encoding
+		options = append(options, grpc.StatsHandler(encodingWatcher{p.table}))
+	}
+	s.server = grpc.NewServer(options...)
 	return s
 }
 

@@ -67,6 +67,7 @@ type route struct {
 	hold       atomic.Int64 // a time.Duration
 	rule       *inflight.Rule
 	backend    *backend
+	limits     limits
 	listener   *Listener                   // replaces the backend if it is set
 	checked    atomic.Pointer[checkResult] // nil if there is no current result
 	reached    atomic.Pointer[backendEnd]  // by the latest connection to the backend; nil if there was none
@@ -166,8 +167,9 @@ func (r *Routes) open(rule config.Passage, list config.AllowList) *route {
 		Passage: rule, rule: r.config.Calls.NewRule(inflight.Server, rule.Service, allow.Of(list)),
 		backend: &backend{address: rule.Address, budget: r.config.Calls.Budget()}, dialFailed: make(chan error, 1),
 		checking: make(chan struct{}, maxChecks), stopWatch: cancel, logged: rate.Sometimes{First: 1, Interval: logEvery},
-		listener: r.listeners[rule.Service], active: ctx,
+		listener: r.listeners[rule.Service], active: ctx, limits: newLimits(rule, r.config.MaxMessage, r.config.Log),
 	}
+	rt.limits.atRoute = true
 	rt.backend.dial = dialNoting(r.config.Dial, rule.Socket(), rt.reached.Store)
 	if rt.application() && !rule.NoHealthCheck {
 		detector := new(freezeDetector)
@@ -304,7 +306,7 @@ func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, call
 	}
 	defer conn.release()
 
-	through := newPassthrough(in, call, method, r.config.MaxMessage, rt.application())
+	through := newPassthrough(in, call, method, rt.limits)
 	defer through.close()
 	delete(through.headers, opaqueEncodingKey) // run gives the backend the standard header
 	through.source.settle()                    // a route has only one backend, so it keeps no messages for a retry

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -156,7 +157,7 @@ func TestWindowsStayWithinTheBudget(t *testing.T) {
 							readers.Store(r, nil)
 							defer readers.Delete(r)
 							if i%3 == 0 {
-								r.Split()
+								r.SplitAbove(math.MaxInt32)
 							}
 							receiveAll(t, s, data, func(m raw) {
 								// About once per MiB, the reader changes the budget and pauses, so that data piles up.
@@ -261,7 +262,7 @@ func TestPiecesAddUpToTheirMessages(t *testing.T) {
 			l := newLink(t, b, time.Millisecond)
 			// The server echoes each message or piece as it arrives.
 			l.handlers.Store("/a.B/Echo", func(in stream, r *Reader) {
-				r.Split()
+				r.SplitAbove(math.MaxInt32)
 				for m := new(raw); in.RecvMsg(m) == nil; m = new(raw) {
 					if p := r.Piece(); p.Total > 0 {
 						pieces++

@@ -40,9 +40,10 @@ type Reader struct {
 	resized         time.Time
 	readSinceResize int64 // bytes
 
-	split          bool
-	wholeLimit     int64 // see SplitAbove; 0 if there is none
+	wholeLimit     int64 // see SplitAbove; 0 if messages are not split
 	keepCompressed bool
+
+	inMessage bool // see InMessage
 
 	outbound bool  // it reads responses, which count toward the budget as a backlog once they are passed on
 	previous int64 // size of the last message, if it was large and whole
@@ -54,21 +55,13 @@ type Reader struct {
 	watched, ended   bool
 }
 
-// Split lets RecvMsg return a large uncompressed message in pieces if the budget has no capacity for all
-// of it. The caller must then check [Reader.Piece] after each RecvMsg, and enforce its own size limit.
+// SplitAbove lets RecvMsg return an uncompressed message in pieces if it is larger than limit, or if the budget has no
+// capacity for all of it. The caller must then check [Reader.Piece] after each RecvMsg, and enforce its own size limit.
 //
 // Waiting for memory instead would deadlock a client that reads its streams one after another, if the first had to
 // wait for memory that the others hold.
-func (r *Reader) Split() {
-	if r != nil {
-		r.split = true
-	}
-}
-
-// SplitAbove is like [Reader.Split], and also splits every message that is larger than limit.
 func (r *Reader) SplitAbove(limit int) {
 	if r != nil {
-		r.split = true
 		r.wholeLimit = int64(limit)
 	}
 }
@@ -95,6 +88,10 @@ func (r *Reader) Piece() Piece {
 	}
 	return r.piece
 }
+
+// InMessage reports whether the last RecvMsg had the header of a message. If RecvMsg failed nonetheless, its error is about
+// that message, and is not the status that the other end has sent.
+func (r *Reader) InMessage() bool { return r != nil && r.inMessage }
 
 // Unread returns the bytes that have arrived but not been read, and whether it knows that number.
 func (r *Reader) Unread() (n int64, known bool) {
@@ -125,12 +122,14 @@ func (h *hook) ReadMessageHeader(header []byte) error {
 			r.reserve(&r.messages, &r.path.budget.messages, 0)
 		}
 
-		if err := r.stream.ReadMessageHeader(header); err != nil {
+		err := r.stream.ReadMessageHeader(header)
+		r.inMessage = err == nil
+		if err != nil {
 			return err
 		}
 		size := int64(binary.BigEndian.Uint32(header[1:]))
 		r.piece = Piece{}
-		if !r.split {
+		if r.wholeLimit == 0 {
 			return nil
 		}
 
@@ -177,7 +176,7 @@ func (r *Reader) holdWhole(size int64, compressed bool) bool {
 	}
 	// gRPC needs all of a message to decompress it, and rejects one beyond MaxInt32 itself.
 	cannotSplit := compressed || size > math.MaxInt32
-	overLimit := r.wholeLimit > 0 && size > r.wholeLimit
+	overLimit := size > r.wholeLimit
 	fits := reserved == 0 || b.Fits(r.previous+reserved-r.messages)
 	whole := cannotSplit || (fits && !overLimit)
 	if !whole {

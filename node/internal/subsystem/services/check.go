@@ -70,7 +70,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 		start(func() {
 			checks := s.Forwards.Check(ctx, f.Passage)
 			if service != "" { // a check of all rules becomes findings, which a stray call must not cause
-				checks = append(s.Forwards.CheckUsage(f.Passage), checks...)
+				checks = slices.Concat(s.Forwards.CheckUsage(f.Passage), checks, s.Forwards.Refusals(f.Passage))
 			}
 			forwards[i].Checks = &checks
 		})
