@@ -17,6 +17,20 @@ type Choice struct {
 	Identify func(pki.ID) allow.Member // returns what the allow list must know about a member
 }
 
+// Choose applies a filter to a snapshot. A provider need not have a sibling that no known member offers, such as a service
+// that is not deployed yet, as long as it has another.
+func Choose(f Filter, from Snapshot, identify func(pki.ID) allow.Member) Choice {
+	if len(f.Siblings) > 1 {
+		offered := lists.Filter(f.Siblings, func(sibling Filter) bool {
+			return slices.ContainsFunc(from.Order(), sibling.Selects) || slices.ContainsFunc(from.Absent(), sibling.Selects)
+		})
+		if len(offered) > 0 {
+			f.Siblings = offered
+		}
+	}
+	return Choice{Filter: f, From: from, Identify: identify}
+}
+
 // Offering yields the available members that offer the service, healthy or not, and why each cannot take calls.
 func (c Choice) Offering(yield func(gossip.Place, Reasons) bool) {
 	for _, p := range c.From.Order() {

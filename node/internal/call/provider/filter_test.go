@@ -154,9 +154,10 @@ func TestReflectionNeedsEveryServiceOfThePort(t *testing.T) {
 		"two servers":             {fixed{cart, bank}, "", true},
 		"one has both":            {fixed{cart, offering("both", reflection, "cart", "bank"), bank}, "both", false},
 		"both without reflection": {fixed{offering("both", "cart", "bank")}, "", false},
+		"one is not deployed":     {fixed{cart, offering("other", reflection)}, "cart", false},
 		"an unrelated server":     {fixed{offering("other", reflection)}, "", false},
 	} {
-		choice := Choice{Filter: ForRule(rules[0], rules), From: c.members, Identify: withoutRoles}
+		choice := Choose(ForRule(rules[0], rules), c.members, withoutRoles)
 		usable := strings.Join(lists.Map(choice.Usable(), func(p gossip.Place) string { return p.Name }), " ")
 		if split := choice.SplitPort(); usable != c.usable || split != c.split {
 			t.Errorf("%s: got the providers %q and split %t, want %q and %t", name, usable, split, c.usable, c.split)

@@ -24,7 +24,8 @@ import (
 // survey returns the providers that can get calls, and a check for each other provider that says why it cannot. It
 // considers the available peers and those in known. If it finds no provider at all, it returns one check that says so.
 func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []health.Check) {
-	peers := slices.Clip(u.Providers().From.Order())
+	choice := u.Providers()
+	peers := slices.Clip(choice.From.Order())
 
 	// Add the known servers that are out of the query order, but have neither left nor been evicted.
 	absent := map[pki.ID]*view.Entry{}
@@ -42,7 +43,7 @@ func (u *Upstream) survey(known []gossip.Peer) (usable []gossip.Place, checks []
 			chain = absent[p.ID].Chain
 		}
 
-		switch reasons := u.filter.Check(p, u.config.Calls.Identify(p.ID, chain)); {
+		switch reasons := choice.Check(p, u.config.Calls.Identify(p.ID, chain)); {
 		case !u.isMeant(reasons):
 		case reasons != 0:
 			checks = append(checks, u.explain(p, chain, reasons))
@@ -114,7 +115,7 @@ func (u *Upstream) explainNone(peers []gossip.Place) health.Check {
 
 // explainSplit says why a forward for reflection or health has no provider if its port leads to several servers.
 func (u *Upstream) explainSplit() string {
-	services := lists.Map(u.filter.Siblings, func(f provider.Filter) string { return f.Selector.Service })
+	services := lists.Map(u.Providers().Siblings, func(f provider.Filter) string { return f.Selector.Service })
 	return "no provider has all services of the port: " + inflight.Truncate(strings.Join(services, ", "), 200)
 }
 

@@ -83,7 +83,7 @@ func ProgramResolver(n Node, caller patience.Caller, peer pki.ID, list config.Al
 }
 
 func (s *Source) choice(withSelf bool) provider.Choice {
-	return provider.Choice{Filter: s.filter, From: s.Snapshot(withSelf), Identify: s.Identify}
+	return provider.Choose(s.filter, s.Snapshot(withSelf), s.Identify)
 }
 
 // Providers implements [balancer.Source].

@@ -125,7 +125,7 @@ func (u *Upstream) Filter() provider.Filter { return u.filter }
 // Providers applies the upstream's filter to the members now.
 func (u *Upstream) Providers() provider.Choice {
 	from := u.config.Network.Snapshot(provider.IncludesSelf(u.Passage))
-	return provider.Choice{Filter: u.filter, From: from, Identify: u.config.Calls.Provider}
+	return provider.Choose(u.filter, from, u.config.Calls.Provider)
 }
 
 // tunnels reports whether the providers have TCP routes.

@@ -34,7 +34,7 @@ func (n network) Identify(id pki.ID) allow.Member { return n.services.Calls.Prov
 
 // choose applies a filter to the peers now.
 func (s *Services) choose(f provider.Filter) provider.Choice {
-	return provider.Choice{Filter: f, From: network{s}.Snapshot(false), Identify: s.Calls.Provider}
+	return provider.Choose(f, network{s}.Snapshot(false), s.Calls.Provider)
 }
 
 // Connect returns the connection of a forward.
