@@ -38,7 +38,7 @@ func (m *Machine) searchNames(now time.Time) {
 	}
 
 	m.noteLostServers(now)
-	names, lostAt := m.namesToSearch()
+	names, lostAt := m.namesToSearch(now)
 	if len(names) == 0 {
 		s.next = now.Add(searchEvery)
 		return
@@ -62,7 +62,7 @@ func (m *Machine) searchNames(now time.Time) {
 
 // namesToSearch returns the names to dial, which are none unless a member is lost. It also returns the time of the latest
 // loss.
-func (m *Machine) namesToSearch() (names []Seed, lostAt time.Time) {
+func (m *Machine) namesToSearch(now time.Time) (names []Seed, lostAt time.Time) {
 	add := func(seed Seed) {
 		listed := slices.ContainsFunc(names, func(other Seed) bool { return other.Address == seed.Address })
 		if isName(seed.Address) && !listed {
@@ -74,7 +74,8 @@ func (m *Machine) namesToSearch() (names []Seed, lostAt time.Time) {
 		lostAt = latest(lostAt, since)
 	}
 	for _, relay := range m.reach.missedRelays() {
-		if !m.cache.has(relay.record.ID) { // it was evicted or forgotten
+		forgotten := !m.cache.has(relay.record.ID)
+		if forgotten || m.records.checkChain(now, relay.record.Chain) != nil { // an evicted relay must direct no dials
 			continue
 		}
 		lostAt = latest(lostAt, relay.at)

@@ -132,6 +132,32 @@ func TestMovedRelayIsFoundByItsName(t *testing.T) {
 	}
 }
 
+// An evicted relay directs no more dials, even if the address cache keeps it because it has revoked certificates.
+func TestNamesOfAnEvictedRelayAreNotDialed(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 2, 0, func(n *natNetwork) {
+		relay := n.public[1]
+		var lookups atomic.Int64
+		edge := n.addEdge(func(tn *testNode) {
+			tn.resolve = func(context.Context, string) ([]netip.Addr, error) {
+				lookups.Add(1)
+				return nil, &net.DNSError{Err: "no such host", Name: homeName, IsNotFound: true}
+			}
+		})
+		relay.cfg.Gossip.Advertise = []string{relay.Info().Gossip, homeGossip}
+		relay.reload(relay.cfg)
+		testutil.Must(relay.Rotate(n.t.Context(), true))
+		n.settle(2)
+
+		n.public[0].evictAndWait(relay, edge)
+		n.advance(10 * time.Second)
+		lookups.Store(0)
+		n.advance(time.Minute)
+		if got := lookups.Load(); got > 0 {
+			t.Errorf("the relay's name was looked up %d times after its eviction", got)
+		}
+	})
+}
+
 // The search costs nothing while nobody is missing, and little if the name leads to another member than the lost one.
 func TestNamesAreDialedOnlyForALostMember(t *testing.T) {
 	testenv.Long(t)
