@@ -40,6 +40,35 @@ func TestSessionsSurviveAChangeOfNetworks(t *testing.T) {
 	cases.Wait()
 }
 
+// TestSessionsSurviveAResetAtTheProvidersRouter makes the NAT in front of a relayed provider forget its connections, and
+// reset each when it is next used. That breaks the provider's link to its relay together with the sessions.
+func TestSessionsSurviveAResetAtTheProvidersRouter(t *testing.T) {
+	testenv.Long(t)
+	testenv.NeedRoot(t, "create network namespaces")
+	testenv.NeedPrograms(t, "psql")
+	parallel(t)
+	n := startOutageNetwork(t, pathRelay, startSharedDatabase(t))
+	sessions := append(n.openSessions(), n.openStream())
+
+	n.uplinks["provider"].sh(`nft -f - <<-END
+		table ip forget {
+			chain forward {
+				type filter hook forward priority -1;
+				tcp flags & (syn | ack) == syn ct mark set 1
+				meta l4proto tcp ct mark != 1 reject with tcp reset
+			}
+		}
+	END`)
+	began := time.Now()
+	for _, s := range sessions {
+		s.write()
+	}
+	n.finishAll(sessions, began)
+	if !t.Failed() {
+		n.checkNewSessions()
+	}
+}
+
 // openStream opens a gRPC stream through a route and a forward, whose backend echoes each message.
 func (n *outageNetwork) openStream() outageSession {
 	const service = "lab.Echo"

@@ -339,3 +339,27 @@ func TestKilledPeerEndsItsSessions(t *testing.T) {
 		})
 	}
 }
+
+// The eviction of its peer ends a session at once, although it is waiting after a lone reset.
+func TestEvictionEndsASessionThatWaitsAfterAReset(t *testing.T) {
+	parallel(t)
+	for _, evicted := range []string{"caller", "provider"} {
+		t.Run(evicted, func(t *testing.T) {
+			runPath(t, pathLayout{relayed: true, held: true}, nil, func(n *pathNetwork) {
+				survivor, backend := n.connect()
+				victim := n.provider
+				if evicted == "caller" {
+					victim, survivor = n.caller, backend
+				}
+
+				victim.offline.Store(true)
+				breakFlows(n.flowsOf(victim), victim, seesNothing, seesReset)
+				n.advance(15 * time.Second)
+				testutil.NoError(n.t, survivor.ended())
+
+				testutil.NoError(n.t, n.founder.Evict(n.t.Context(), victim.ID(), "stolen"))
+				n.waitFor(2*time.Second, "the session ends", func() bool { return survivor.ended() != nil })
+			})
+		})
+	}
+}
