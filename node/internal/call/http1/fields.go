@@ -12,6 +12,7 @@ const (
 	connection       = "connection"
 	contentLength    = "content-length"
 	host             = "host"
+	maxForwards      = "max-forwards"
 	te               = "te"
 	transferEncoding = "transfer-encoding"
 	upgrade          = "upgrade"

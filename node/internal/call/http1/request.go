@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
@@ -19,6 +20,7 @@ type Request struct {
 	URL     *url.URL
 	Origins []string // the values of the Origin headers
 	Upgrade bool     // it asks to switch protocols
+	LastHop bool     // its Max-Forwards header forbids passing it on
 
 	http10         bool
 	last           bool // no request may follow on its connection
@@ -53,6 +55,7 @@ func (r *Reader) ReadRequest() (*Request, error) {
 		last:           parsed.Close || ambiguous,
 		awaitsContinue: !http10 && headers.lists("expect", "100-continue"),
 	}
+	request.countHop(&headers)
 	request.expectBody(parsed.ContentLength, chunked)
 	request.pending = request.forwardedHeaders(headers).encode(parsed.Method + " " + originForm(parsed) + " HTTP/1.1")
 	return request, nil
@@ -87,6 +90,24 @@ func checkRequest(parsed *http.Request, headers fields) error {
 	return nil
 }
 
+// countHop decrements the Max-Forwards header of OPTIONS and TRACE, or sets LastHop if it is zero (RFC 9110, section 7.6.2).
+// It leaves an invalid value to the server.
+func (r *Request) countHop(headers *fields) {
+	limited := r.Method == http.MethodOptions || r.Method == http.MethodTrace
+	if !limited || !headers.has(maxForwards) {
+		return
+	}
+
+	hops, err := strconv.ParseUint(headers.values(maxForwards)[0], 10, 31) // a larger number yields the maximum
+	switch {
+	case errors.Is(err, strconv.ErrSyntax):
+	case hops == 0:
+		r.LastHop = true
+	default:
+		headers.set("Max-Forwards", strconv.FormatUint(hops-1, 10))
+	}
+}
+
 // forwardedHeaders turns the client's headers into those for the server.
 //
 // They do not ask the server to close the connection. A server that responds early would then reset it, which can destroy
@@ -100,6 +121,11 @@ func (r *Request) forwardedHeaders(headers fields) fields {
 		if acceptsTrailers {
 			headers.set("TE", "trailers")
 		}
+	}
+
+	if headers.has(te) && !headers.lists(connection, te) { // RFC 9110, section 10.1.4
+		options := append(headers.values(connection), "TE")
+		headers.set("Connection", strings.Join(options, ", "))
 	}
 
 	headers.set("Host", r.URL.Host)

@@ -122,6 +122,8 @@ func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 	switch {
 	case f == nil:
 		conn.refuse(request, http.StatusForbidden, "this port has no forward for the service "+host.service)
+	case request.LastHop:
+		conn.refuse(request, lastHopStatus(request), "the request ends at this proxy, because its Max-Forwards header is 0")
 	case request.Method == http.MethodConnect:
 		s.connect(conn, request, f, host)
 	default:
@@ -163,6 +165,15 @@ func requestStatus(err error) int {
 		return http.StatusHTTPVersionNotSupported
 	}
 	return http.StatusBadRequest
+}
+
+// lastHopStatus returns the status for a request whose final recipient is the proxy. It does not implement TRACE, whose echo
+// would show a script the credentials that its browser has added.
+func lastHopStatus(request *http1.Request) int {
+	if request.Method == http.MethodTrace {
+		return http.StatusNotImplemented
+	}
+	return http.StatusOK
 }
 
 // tunnelStatus returns the status for a request whose tunnel has not opened.

@@ -252,6 +252,22 @@ func TestHTTPProxyEndsAFailedUpload(t *testing.T) {
 	}
 }
 
+// The proxy answers OPTIONS and TRACE itself once Max-Forwards is used up. The header does not concern other methods.
+func TestHTTPProxyObeysMaxForwards(t *testing.T) {
+	const rest = " http://db.g2g/ HTTP/1.1\r\nHost: db.g2g\r\nMax-Forwards: 0\r\n\r\n"
+	u := newHTTPProxy(t, "")
+	for method, want := range map[string]string{http.MethodOptions: "200 OK", http.MethodTrace: "501 Not Implemented"} {
+		client := u.send(method + rest)
+		readThrough(t, client, want)
+		readThrough(t, client, "g2g: the request ends at this proxy")
+	}
+
+	u.send(http.MethodGet + rest)
+	if got := readThrough(t, u.accept(), "Max-Forwards: 0\r\n"); !strings.HasPrefix(got, http.MethodGet) {
+		t.Errorf("the backend's first request is %q, want the GET", got)
+	}
+}
+
 func TestHTTPProxyObeysItsSources(t *testing.T) {
 	u := newHTTPProxy(t, "192.0.2.0/24")
 	client, err := net.Dial("tcp", u.address)
