@@ -74,6 +74,7 @@ type Tracker struct {
 	memory      atomic.Int64
 	calls       atomic.Int64      // of all connections
 	held        atomic.Int64      // calls in Config.AwaitRecords
+	refusals    atomic.Int64      // of header claims, since the last report
 	watching    atomic.Bool       // a memory check is scheduled or running
 	unexplained int               // checks in a row; see maxUnexplained
 	unmatched   [sides]failureLog // see LogUnmatched

@@ -22,6 +22,9 @@ const (
 	initialShare = 1024 // the initial window of one stream
 	messageShare = 8    // the messages that a proxy holds whole; those kept for a retry, and unconfirmed data, each get as much again
 
+	// Large headers get as much as messages do, but at least enough to parse one HTTP response with the largest head.
+	minHeaderMemory = 8 << 20
+
 	// Windows may grow by half of the memory less overhead, or by an eighth if that is more. The overhead
 	// is for the heap of the node itself and for the fixed buffers of streams, which do not scale down.
 	overhead = 24 << 20
@@ -42,6 +45,7 @@ type Budget struct {
 	messages atomic.Int64 // bytes of large messages that are being passed on, and those passed to Queue
 	kept     atomic.Int64 // bytes passed to Keep
 	retained atomic.Int64 // bytes passed to Retain
+	headers  atomic.Int64 // bytes passed to ResizeHeaders
 }
 
 // NewBudget returns a budget of the given number of bytes; 0 selects 1 GiB.
@@ -77,6 +81,23 @@ func (b *Budget) Retain(n int64) { b.retained.Add(n) }
 func (b *Budget) RetainLimit(own int64) int64 {
 	usedByOthers := b.retained.Load() - own
 	return max(0, b.memory.Load()/messageShare-usedByOthers) / 2
+}
+
+// ResizeHeaders changes one reservation for large headers from own bytes to n, and reports whether the budget allows that.
+// It can always shrink. To grow, it must leave as much again for others, up to an eighth of the share, so that the
+// largest headers do not crowd out smaller ones.
+func (b *Budget) ResizeHeaders(own, n int64) bool {
+	share := max(b.memory.Load()/messageShare, minHeaderMemory)
+	limit := share - min(n, share/8)
+	for {
+		used := b.headers.Load()
+		if n > own && used-own+n > limit {
+			return false
+		}
+		if b.headers.CompareAndSwap(used, used-own+n) {
+			return true
+		}
+	}
 }
 
 // growthFor returns by how many bytes the window of a stream may exceed its initial size. own is the growth that the
