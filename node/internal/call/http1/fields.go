@@ -39,8 +39,9 @@ func headersOf(head string) fields {
 	return splitFields(section)
 }
 
-// splitFields returns the fields of a section that net/textproto has parsed. It joins folded lines (RFC 9112, section 5.2).
-func splitFields(section string) (list fields) {
+// splitFields returns the fields of a section, without validating them. It joins folded lines (RFC 9112, section 5.2).
+func splitFields(section string) fields {
+	list := make(fields, 0, strings.Count(section, "\n"))
 	for line := range strings.Lines(unfold(section)) {
 		if name, value, ok := strings.Cut(strings.TrimRight(line, crlf), ":"); ok {
 			list = append(list, field{name: name, key: strings.ToLower(name), value: value})
@@ -105,7 +106,8 @@ func (l fields) connectionOptions() map[string]bool {
 	options := map[string]bool{}
 	for _, list := range l.values(connection) {
 		for name := range strings.SplitSeq(list, ",") {
-			options[strings.ToLower(strings.Trim(name, whitespace))] = true
+			key := strings.ToLower(strings.Trim(name, whitespace))
+			options[strings.Clone(key)] = true // a substring would keep the whole head in memory
 		}
 	}
 	return options
@@ -151,7 +153,12 @@ func (l *fields) setFraming(chunked bool) {
 
 // encode returns a first line, the fields and an empty line.
 func (l fields) encode(firstLine string) []byte {
-	b := append(make([]byte, 0, 256), firstLine...)
+	size := len(firstLine) + 2*len(crlf)
+	for _, f := range l {
+		size += len(crlf) + len(f.name) + len(":") + len(f.value)
+	}
+
+	b := append(make([]byte, 0, size), firstLine...)
 	for _, f := range l {
 		b = append(b, crlf...)
 		b = append(b, f.name...)

@@ -94,8 +94,8 @@ func drain(m io.Reader) (string, error) {
 	return out.String(), err
 }
 
-func forwardResponse(r *Reader, request *Request) (string, error) {
-	response, err := r.ReadResponse(request, func() bool { return false })
+func forwardResponse(r *Reader, request *Request, claim Claim) (string, error) {
+	response, err := r.ReadResponse(request, claim, func() bool { return false })
 	if err != nil {
 		return "", err
 	}
@@ -105,7 +105,7 @@ func forwardResponse(r *Reader, request *Request) (string, error) {
 func TestRequests(t *testing.T) {
 	for _, c := range requests {
 		var got string
-		request, err := NewReader(strings.NewReader(wire(c.in))).ReadRequest()
+		request, err := NewReader(strings.NewReader(wire(c.in))).ReadRequest(ampleClaim())
 		if err == nil {
 			got, err = drain(request)
 		}
@@ -117,11 +117,11 @@ func TestRequests(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	for _, c := range responses {
-		request, err := NewReader(strings.NewReader(wire(c.request + "|"))).ReadRequest()
+		request, err := NewReader(strings.NewReader(wire(c.request + "|"))).ReadRequest(ampleClaim())
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := forwardResponse(NewReader(strings.NewReader(wire(c.in))), request)
+		got, err := forwardResponse(NewReader(strings.NewReader(wire(c.in))), request, ampleClaim())
 		if got != wire(c.want) || !errors.Is(err, c.err) {
 			t.Errorf("%.200q: got %.200q, %v; want %q, %v", c.in, got, err, c.want, c.err)
 		}
@@ -189,7 +189,7 @@ func FuzzExchange(f *testing.F) {
 		}
 
 		client := open(requestText)
-		request, err := client.ReadRequest()
+		request, err := client.ReadRequest(ampleClaim())
 		if err != nil || request.URL.Scheme != "http" || request.URL.Host == "" {
 			return
 		}
@@ -197,7 +197,7 @@ func FuzzExchange(f *testing.F) {
 		check(client, requestText, out, err, nil)
 
 		server := open(responseText)
-		out, err = forwardResponse(server, request)
+		out, err = forwardResponse(server, request, ampleClaim())
 		check(server, responseText, out, err, &http.Request{Method: request.Method})
 	})
 }

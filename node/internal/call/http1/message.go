@@ -1,6 +1,7 @@
 package http1
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -23,6 +24,10 @@ type message struct {
 	from    *Reader
 	pending []byte // the head or the trailers, as far as they have not been returned
 
+	claim          Claim
+	retained       int  // bytes of the claim for the parts of a large head that last as long as the message
+	pendingIsLarge bool // the claim also covers pending
+
 	remaining  int64     // bytes of the body that have not arrived, or unknownLength
 	chunks     io.Reader // decodes the body; nil unless it arrives in chunks
 	sendChunks bool
@@ -32,6 +37,48 @@ type message struct {
 
 	begun    atomic.Bool // a part of the body has arrived
 	received atomic.Bool // the whole message has arrived
+}
+
+// readHead reads the head of the message, lets parser validate it, and returns it with its headers. The caller must call
+// [message.settle] afterward.
+func (m *message) readHead(kind sectionKind, parser func(*bufio.Reader) error) (section, fields, error) {
+	head, err := m.readSection(kind)
+	if err != nil {
+		return section{}, nil, err
+	}
+
+	headers := headersOf(head.text)
+	if err := head.parse(parser); err != nil {
+		return section{}, nil, explain(headers)
+	}
+	m.maxTrailers = kind.limit
+	m.pendingIsLarge = head.large
+	return head, headers, nil
+}
+
+// explain returns why net/http has rejected a head, because it does not export its errors.
+func explain(headers fields) error {
+	encodings := headers.values(transferEncoding)
+	supported := len(encodings) == 0 || (len(encodings) == 1 && strings.EqualFold(encodings[0], "chunked"))
+	if !supported {
+		return ErrEncoding
+	}
+	return ErrMalformed
+}
+
+// retain adds a part of a head to what the message holds until its end, unless that head is ordinary.
+func (m *message) retain(head section, size int) {
+	if head.large {
+		m.retained += size
+	}
+}
+
+// setOptions notes the fields that the Connection header of a head names.
+func (m *message) setOptions(head section, headers fields) {
+	m.options = headers.connectionOptions()
+	for key := range m.options {
+		m.retain(head, len(key)+costPerItem)
+	}
 }
 
 // expectBody sets how the body arrives.
@@ -75,8 +122,9 @@ func (m *message) Read(b []byte) (n int, err error) {
 func (m *message) takePending(b []byte) int {
 	n := copy(b, m.pending)
 	m.pending = m.pending[n:]
-	if len(m.pending) == 0 {
+	if n > 0 && len(m.pending) == 0 {
 		m.pending = nil // a head can be large, and its body can take hours
+		m.settle()
 	}
 	return n
 }
@@ -140,6 +188,7 @@ func frameChunk(b []byte, n int) int {
 func (m *message) finish() (err error) {
 	var trailers fields
 	if m.chunks != nil {
+		defer m.settle()
 		trailers, err = m.readTrailers()
 	}
 	if err != nil {
@@ -154,20 +203,26 @@ func (m *message) finish() (err error) {
 }
 
 func (m *message) readTrailers() (fields, error) {
-	section, err := m.from.capture(m.maxTrailers, func() error {
-		_, err := textproto.NewReader(m.from.buffered).ReadMIMEHeader()
+	read, err := m.readSection(sectionKind{limit: m.maxTrailers})
+	if err != nil {
+		return nil, err
+	}
+	m.pendingIsLarge = read.large
+
+	err = read.parse(func(in *bufio.Reader) error {
+		_, err := textproto.NewReader(in).ReadMIMEHeader()
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if section != crlf && !strings.HasSuffix(section, crlf+crlf) { // net/http lets only a head end with a bare LF
+	if read.text != crlf && !strings.HasSuffix(read.text, crlf+crlf) { // net/http lets only a head end with a bare LF
 		return nil, ErrMalformed
 	}
 
 	// If the empty line after the last chunk is missing, net/http takes the next request for trailers. The first of them
 	// then has a name such as "GET http".
-	trailers := splitFields(section)
+	trailers := splitFields(read.text)
 	if slices.ContainsFunc(trailers, field.hasInvalidName) {
 		return nil, ErrMalformed
 	}

@@ -16,14 +16,8 @@ import (
 
 const bufferSize = 4 << 10
 
-// Limits on the head of a message, which is its start line and its headers. They also apply to its trailers.
-const (
-	maxRequestHead  = 64<<10 + bufferSize // what a server of net/http accepts with a limit of 64 KiB
-	maxResponseHead = 1 << 20
-)
-
 // An InvalidError says why a message cannot be passed on. A message that ends early yields io.ErrUnexpectedEOF instead,
-// and any other error is that of the connection.
+// and any other error is that of the connection or of the message's [Claim].
 type InvalidError string
 
 func (e InvalidError) Error() string { return string(e) }
@@ -31,7 +25,7 @@ func (e InvalidError) Error() string { return string(e) }
 // The ways in which a message can be invalid.
 const (
 	ErrMalformed InvalidError = "malformed HTTP message"
-	ErrTooLarge  InvalidError = "the headers are too large"
+	ErrTooLarge  InvalidError = "the headers are too large; g2g's limit is 64 KiB for a request and 1 MiB for a response"
 	ErrVersion   InvalidError = "only HTTP/1.0 and HTTP/1.1 are supported"
 	ErrEncoding  InvalidError = "the only supported Transfer-Encoding is chunked"
 	errChunked10 InvalidError = "HTTP/1.0 does not allow Transfer-Encoding"
@@ -79,23 +73,6 @@ func (r *Reader) AwaitRequest() error {
 	}
 }
 
-// capture returns the bytes that parse has consumed, even if it fails. It lets parse consume at most limit bytes.
-func (r *Reader) capture(limit int, parse func() error) (string, error) {
-	r.source.err = nil
-	r.source.limit = limit
-	r.source.captured = append([]byte(nil), r.Buffered()...)
-
-	err := parse()
-
-	consumed := string(r.source.captured[:len(r.source.captured)-r.buffered.Buffered()])
-	r.source.limit = 0
-	r.source.captured = nil
-	if err != nil {
-		return consumed, r.cause()
-	}
-	return consumed, nil
-}
-
 // cause returns why a parser has failed. The parser's own error does not show that, because it takes a line that the
 // connection has cut short for a malformed one.
 func (r *Reader) cause() error {
@@ -110,23 +87,12 @@ func (r *Reader) cause() error {
 
 // A source is the connection beneath the buffer of a Reader.
 type source struct {
-	conn     io.Reader
-	err      error // the first since the last capture began
-	limit    int   // on captured; 0 outside a capture
-	captured []byte
+	conn io.Reader
+	err  error // the first since the last section began
 }
 
-func (s *source) Read(b []byte) (n int, err error) {
-	switch {
-	case s.limit == 0:
-		n, err = s.conn.Read(b)
-	case len(s.captured) < s.limit:
-		n, err = s.conn.Read(b[:min(len(b), s.limit-len(s.captured))])
-		s.captured = append(s.captured, b[:n]...)
-	default:
-		err = ErrTooLarge
-	}
-
+func (s *source) Read(b []byte) (int, error) {
+	n, err := s.conn.Read(b)
 	s.err = cmp.Or(s.err, err)
 	return n, err
 }

@@ -1,6 +1,7 @@
 package http1
 
 import (
+	"bufio"
 	"errors"
 	"net/http"
 	"net/url"
@@ -28,15 +29,17 @@ type Request struct {
 }
 
 // ReadRequest reads the head of a request.
-func (r *Reader) ReadRequest() (*Request, error) {
+func (r *Reader) ReadRequest(claim Claim) (*Request, error) {
+	request := &Request{message: message{from: r, claim: claim}}
+	defer request.settle()
+
 	var parsed *http.Request
-	head, err := r.capture(maxRequestHead, func() (err error) {
-		parsed, err = http.ReadRequest(r.buffered)
+	head, headers, err := request.readHead(requestHead, func(in *bufio.Reader) (err error) {
+		parsed, err = http.ReadRequest(in)
 		return err
 	})
-	headers := headersOf(head)
 	if err != nil {
-		return nil, explain(err, headers)
+		return nil, err
 	}
 	if err := checkRequest(parsed, headers); err != nil {
 		return nil, err
@@ -44,31 +47,25 @@ func (r *Reader) ReadRequest() (*Request, error) {
 
 	chunked := len(parsed.TransferEncoding) > 0
 	ambiguous := chunked && headers.has(contentLength) // the client may see its end elsewhere (RFC 9112, section 6.1)
-	http10 := parsed.ProtoMinor == 0
-	request := &Request{
-		message:        message{from: r, sendChunks: chunked, options: headers.connectionOptions(), maxTrailers: maxRequestHead},
-		Method:         parsed.Method,
-		URL:            parsed.URL,
-		Origins:        parsed.Header["Origin"],
-		Upgrade:        !http10 && headers.has(upgrade) && headers.lists(connection, upgrade),
-		http10:         http10,
-		last:           parsed.Close || ambiguous,
-		awaitsContinue: !http10 && headers.lists("expect", "100-continue"),
+	request.Method = parsed.Method
+	request.URL = parsed.URL
+	request.Origins = slices.Clone(parsed.Header["Origin"]) // its array also holds the values of other headers
+	request.http10 = parsed.ProtoMinor == 0
+	request.Upgrade = !request.http10 && headers.has(upgrade) && headers.lists(connection, upgrade)
+	request.last = parsed.Close || ambiguous
+	request.awaitsContinue = !request.http10 && headers.lists("expect", "100-continue")
+	request.sendChunks = chunked
+
+	request.setOptions(head, headers)
+	request.retain(head, len(parsed.Method)+3*len(parsed.RequestURI)) // a URL can also hold its path decoded, and its host
+	for _, origin := range request.Origins {
+		request.retain(head, len(origin)+costPerItem)
 	}
+
 	request.countHop(&headers)
 	request.expectBody(parsed.ContentLength, chunked)
 	request.pending = request.forwardedHeaders(headers).encode(parsed.Method + " " + originForm(parsed) + " HTTP/1.1")
 	return request, nil
-}
-
-// explain returns ErrEncoding instead of ErrMalformed if that applies, because net/http does not export its error.
-func explain(err error, headers fields) error {
-	encodings := headers.values(transferEncoding)
-	supported := len(encodings) == 0 || (len(encodings) == 1 && strings.EqualFold(encodings[0], "chunked"))
-	if errors.Is(err, ErrMalformed) && !supported {
-		return ErrEncoding
-	}
-	return err
 }
 
 // checkRequest makes the checks that http.ReadRequest leaves to a server.

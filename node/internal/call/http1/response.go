@@ -1,6 +1,7 @@
 package http1
 
 import (
+	"bufio"
 	"fmt"
 	"net/http"
 	"strings"
@@ -37,15 +38,17 @@ func (r *Response) Refuses() bool { return r.Status >= http.StatusMultipleChoice
 
 // ReadResponse reads the head of the next response to a request, which another goroutine may still be reading. Once the
 // head has arrived, it asks closing whether the proxy will take no more requests.
-func (r *Reader) ReadResponse(request *Request, closing func() bool) (*Response, error) {
+func (r *Reader) ReadResponse(request *Request, claim Claim, closing func() bool) (*Response, error) {
+	response := &Response{message: message{from: r, claim: claim}}
+	defer response.settle()
+
 	var parsed *http.Response
-	head, err := r.capture(maxResponseHead, func() (err error) {
-		parsed, err = http.ReadResponse(r.buffered, &http.Request{Method: request.Method}) //nolint:bodyclose // Close would read it
+	head, headers, err := response.readHead(responseHead, func(in *bufio.Reader) (err error) {
+		parsed, err = http.ReadResponse(in, &http.Request{Method: request.Method}) //nolint:bodyclose // it holds no resource
 		return err
 	})
-	headers := headersOf(head)
 	if err != nil {
-		return nil, explain(err, headers)
+		return nil, err
 	}
 	if err := headers.repairNames(); err != nil {
 		return nil, err
@@ -58,10 +61,8 @@ func (r *Reader) ReadResponse(request *Request, closing func() bool) (*Response,
 	if parsed.Body == http.NoBody {
 		length = 0
 	}
-	response := &Response{
-		message: message{from: r, options: headers.connectionOptions(), maxTrailers: maxResponseHead},
-		Status:  parsed.StatusCode,
-	}
+	response.Status = parsed.StatusCode
+	response.setOptions(head, headers)
 	response.expectBody(length, len(parsed.TransferEncoding) > 0)
 	// Chunks keep the client's connection open, and show a truncation even on a Unix socket, which has no reset.
 	response.sendChunks = length == unknownLength && !request.http10

@@ -83,6 +83,8 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 	var responses *filter
 	client.linger(-1) // close without a reset, because HTTP/2 itself detects a truncation
 	client.call = call
+	claim := call.NewHeaderClaim()
+	defer claim.Release()
 
 	client.connected = func(seen *upstream.Attempt) {
 		timeout.Stop()
@@ -97,6 +99,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 			}
 		}
 		responses = newResponseFilter(client.write, observe, field(PeerID, seen.Peer().String()))
+		responses.claim = claim
 
 		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
 		// watch starts after the first message.

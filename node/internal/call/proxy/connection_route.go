@@ -70,6 +70,11 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		out.filter.end(requests.passed.Load(), code, reason)
 	}
 
+	requests.claim = call.NewHeaderClaim()
+	defer requests.claim.Release()
+	out.filter.claim = call.NewHeaderClaim()
+	defer out.filter.claim.Release()
+
 	if err := out.filter.pass(net.Buffers{settings}); err != nil { // also sends the response headers
 		return err
 	}
@@ -81,6 +86,12 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 	}
 	defer context.AfterFunc(rt.active, out.filter.goAway)()
 
+	return spliceFiltered(s, in, out, requests)
+}
+
+// spliceFiltered copies a whole connection between a member's stream and the backend's socket, until it has ended with a
+// final GOAWAY.
+func spliceFiltered(s *socket, in grpc.ServerStream, out filteredStream, requests *requestFilter) error {
 	// A goroutine copies the requests, while this one copies the responses.
 	received := make(chan error, 1)
 	go func() {
@@ -93,21 +104,29 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 		}
 	}()
 
-	err = s.send(out)
-	if errors.Is(err, errFrames) {
-		out.end(http2.ErrCodeInternal, "the backend does not send valid gRPC")
+	err := s.send(out)
+	if isRejection(err) {
+		out.end(http2.ErrCodeInternal, describeRejectedResponse(err))
 		return err
 	}
 
 	// Wait for the request side only if the response side ended cleanly.
 	if err == nil || len(received) > 0 {
-		if requestErr := <-received; errors.Is(requestErr, errFrames) {
-			out.end(requests.violation, status.Convert(errFrames).Message())
-			return errFrames
+		if requestErr := <-received; isRejection(requestErr) {
+			out.end(requests.violation, status.Convert(requestErr).Message())
+			return requestErr
 		}
 	}
 	out.end(http2.ErrCodeNo, backendClosed)
 	return nil // HTTP/2 itself detects a truncation
+}
+
+// describeRejectedResponse returns the reason for the client when the response filter has failed with err.
+func describeRejectedResponse(err error) string {
+	if errors.Is(err, errFrames) {
+		return "the backend does not send valid gRPC"
+	}
+	return status.Convert(err).Message()
 }
 
 // handshake connects to the backend, sends the client preface, and returns the connection and the backend's SETTINGS

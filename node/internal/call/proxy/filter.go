@@ -13,6 +13,8 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 )
 
 const (
@@ -23,6 +25,11 @@ const (
 )
 
 var errFrames = status.Error(codes.InvalidArgument, "the connection is not valid gRPC, or has headers of more than 1 MiB")
+
+// isRejection reports whether a filter has rejected its input with err, as opposed to failing to write it.
+func isRejection(err error) bool {
+	return errors.Is(err, errFrames) || errors.Is(err, inflight.ErrHeaderMemory)
+}
 
 // A block is a decoded header block.
 type block struct {
@@ -39,6 +46,7 @@ type filter struct {
 	write   func(net.Buffers) error
 	rewrite func(block) error            // calls emit to pass the block on
 	drop    func(http2.FrameHeader) bool // may be nil
+	claim   *inflight.HeaderClaim        // for large blocks; nil if the input is limited elsewhere
 
 	// If a receiver asks for a small HPACK table, the filter that writes to it uses no table. On a route, the filter
 	// of the opposite direction sees the request and sets noTable. A forward has no such filter, and sets noTable when
@@ -54,9 +62,10 @@ type filter struct {
 	decoder           *hpack.Decoder
 	encoder           *hpack.Encoder // to fragment
 	block             block
-	encoded           []byte        // of block
+	encoded           []byte        // of block, until it is complete
+	grown             bool          // a large block has grown the buffers
 	accepted          uint32        // the last stream of the latest GOAWAY; math.MaxUint32 before the first
-	violation         http2.ErrCode // what was wrong with the input, once pass has returned errFrames
+	violation         http2.ErrCode // what was wrong with the input, once pass has rejected it
 }
 
 // newFilter returns a filter that sends its output to write. Until rewrite is replaced, it leaves header fields
@@ -87,18 +96,32 @@ func (f *filter) pass(data net.Buffers) error {
 			break // wait for the rest of the frame, unless it is too large anyway
 		}
 		if err := f.next(size); err != nil {
-			if code, ok := errors.AsType[http2.ConnectionError](err); ok {
-				f.violation = http2.ErrCode(code)
-			}
-			return errFrames
+			return f.reject(err)
 		}
-		if f.out.Len() > 4*maxFrame { // HPACK can expand its input a thousandfold
+
+		endsLargeBlock := f.grown && len(f.encoded) == 0
+		if endsLargeBlock || f.out.Len() > 4*maxFrame { // HPACK can expand its input a thousandfold
 			if err := f.flush(); err != nil {
 				return err
 			}
 		}
+		if endsLargeBlock {
+			f.shrink()
+		}
 	}
 	return f.flush()
+}
+
+// reject notes the HTTP/2 error code for a frame that has failed with err, and returns the error of pass.
+func (f *filter) reject(err error) error {
+	if errors.Is(err, inflight.ErrHeaderMemory) {
+		f.violation = http2.ErrCodeInternal
+		return err
+	}
+	if code, ok := errors.AsType[http2.ConnectionError](err); ok {
+		f.violation = http2.ErrCode(code)
+	}
+	return errFrames
 }
 
 // payloadSize returns the length in the first three bytes of a frame header.
@@ -118,7 +141,7 @@ func (f *filter) next(size int) error {
 
 	switch frame := frame.(type) {
 	case *http2.HeadersFrame:
-		f.block, f.encoded = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}, f.encoded[:0]
+		f.block = block{stream: frame.StreamID, last: frame.StreamEnded(), fields: f.block.fields[:0]}
 		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return f.decode(frame.HeaderBlockFragment(), frame.HeadersEnded())
@@ -162,22 +185,51 @@ func (f *filter) settings(frame *http2.SettingsFrame) error {
 // rewrite.
 func (f *filter) decode(fragment []byte, last bool) error {
 	f.encoded = append(f.encoded, fragment...)
-	if len(f.encoded) > maxBlock {
-		return errFrames
+	if err := f.admit(len(f.encoded)); err != nil || !last {
+		return err
 	}
-	if !last {
-		return nil
-	}
+
 	if _, err := f.decoder.Write(f.encoded); err != nil || f.decoder.Close() != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
-	if f.block.size > maxBlock {
-		return errFrames
+	if err := f.admit(max(len(f.encoded), int(f.block.size))); err != nil {
+		return err
 	}
 	if len(f.encoded) > 0 && f.encoded[0]>>5 == 1 { // a size update (RFC 7541, section 6.3)
 		f.noTable.Store(true)
 	}
+	f.encoded = f.encoded[:0]
 	return f.rewrite(f.block)
+}
+
+// admit checks the size of the current block, and claims the memory for a large one.
+func (f *filter) admit(size int) error {
+	if size > maxBlock {
+		return errFrames
+	}
+	if size <= ordinaryBlock {
+		return nil
+	}
+
+	f.grown = true
+	if f.claim == nil {
+		return nil
+	}
+	return f.claim.Resize(costPerBlockByte * size)
+}
+
+// shrink frees the buffers that a large block has grown, once that block has been written.
+func (f *filter) shrink() {
+	f.block.fields = nil
+	f.encoded = nil
+	f.out = bytes.Buffer{}
+	f.fragment = bytes.Buffer{}
+	f.encoder = hpack.NewEncoder(&f.fragment) // it merely forgets the fields that the receiver has in its table
+
+	f.grown = false
+	if f.claim != nil {
+		_ = f.claim.Resize(0) // it shrinks
+	}
 }
 
 // emit encodes a block. The caller holds the lock.

@@ -43,6 +43,9 @@ func (f *forward) pass(in grpc.ServerStream, conn *inflight.Conn, method string)
 	if size := sizeOf(through.headers) + len(method); size > maxHeaders {
 		return call.End(headersTooLarge("request headers", size))
 	}
+	if err := through.memory.add(through.headers); err != nil {
+		return call.End(err)
+	}
 
 	through.source.keepFirst = f.upstreams.Current().Wait
 	var trailer metadata.MD

@@ -74,10 +74,10 @@ func (c *proxyConn) awaitEnd(ctx context.Context) error {
 }
 
 // readRequest reads the head of a request that has begun.
-func (c *proxyConn) readRequest() (*http1.Request, error) {
+func (c *proxyConn) readRequest(claim http1.Claim) (*http1.Request, error) {
 	_ = c.SetReadDeadline(time.Now().Add(handshakeTime))
 	defer func() { _ = c.SetReadDeadline(time.Time{}) }()
-	return c.requests.ReadRequest()
+	return c.requests.ReadRequest(claim)
 }
 
 // discard drops all that the client sends.

@@ -2,10 +2,15 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync/atomic"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/g2g-net/g2g/node/internal/call/http1"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 )
 
 // An exchange carries one request with an absolute URL through a tunnel of its own, and the responses back.
@@ -20,6 +25,8 @@ type exchange struct {
 	request *http1.Request
 	host    proxyHost
 	cancel  context.CancelFunc // resets the tunnel
+
+	responseClaim *inflight.HeaderClaim // for each response in turn
 
 	// The tunnel's goroutine sets each group of fields before it reaches the stage at the top of the group.
 
@@ -56,6 +63,7 @@ func stageBefore(later context.Context) stage {
 
 func newExchange(s *httpServer, conn *proxyConn, request *http1.Request, host proxyHost) *exchange {
 	x := &exchange{server: s, conn: conn, request: request, host: host, sent: make(chan struct{})}
+	x.responseClaim = s.config.Calls.NewHeaderClaim()
 	x.client = newSocket(upgradedConn{proxyConn: conn, requestSent: x.sent})
 	x.client.session = x.receive
 
@@ -104,13 +112,25 @@ func (x *exchange) serve(f *forward) (reusable bool) {
 // refuse answers a request that has reached the backend, but has no response. The status is never 403, because the
 // backend may have acted on the request.
 func (x *exchange) refuse(requestErr error) {
-	if isInvalidHTTP(requestErr) {
-		x.conn.refuse(x.request, requestStatus(requestErr), requestErr.Error())
+	if isInvalidHTTP(requestErr) || errors.Is(requestErr, inflight.ErrHeaderMemory) {
+		x.conn.refuse(x.request, requestStatus(requestErr), reasonOf(requestErr))
 		return
 	}
 
 	<-x.ended.Done()
-	x.conn.refuse(x.request, http.StatusBadGateway, x.host.service+" sent no HTTP response: "+reasonOf(x.err))
+	summary := x.host.service + " sent no HTTP response: "
+	if status.Code(x.err) == codes.ResourceExhausted { // a limit of a node, and no fault of the backend
+		summary = "cannot pass on the response of " + x.host.service + ": "
+	}
+	x.conn.refuse(x.request, http.StatusBadGateway, summary+reasonOf(x.err))
+}
+
+// releaseClaims releases the claims of both messages once the tunnel has ended, which can be long after serve has returned.
+func (x *exchange) releaseClaims(request *inflight.HeaderClaim) {
+	context.AfterFunc(x.ended, func() {
+		request.Release()
+		x.responseClaim.Release()
+	})
 }
 
 // release prepares the client's connection for another request or for its close, and reports which.

@@ -24,7 +24,7 @@ func FuzzProxyRequest(f *testing.F) {
 		f.Add("GET / HTTP/1.1\r\nHost: " + host + "\r\n\r\n")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		r, err := http1.NewReader(strings.NewReader(text)).ReadRequest()
+		r, err := http1.NewReader(strings.NewReader(text)).ReadRequest(newSmallTracker().NewHeaderClaim())
 		if err != nil {
 			return
 		}

@@ -102,9 +102,13 @@ func (s *httpServer) serveConn(conn *proxyConn) {
 
 // serveRequest passes the next request to the port's rule for its service. It reports whether another can follow.
 func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
-	request, err := conn.readRequest()
+	claim := s.config.Calls.NewHeaderClaim()
+	release := claim.Release // unless an exchange takes the request
+	defer func() { release() }()
+
+	request, err := conn.readRequest(claim)
 	if err != nil {
-		conn.refuse(new(http1.Request), requestStatus(err), "cannot read the request: "+err.Error())
+		conn.refuse(new(http1.Request), requestStatus(err), "cannot read the request: "+reasonOf(err))
 		return false
 	}
 
@@ -127,7 +131,9 @@ func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 	case request.Method == http.MethodConnect:
 		s.connect(conn, request, f, host)
 	default:
-		return newExchange(s, conn, request, host).serve(f)
+		x := newExchange(s, conn, request, host)
+		release = func() { x.releaseClaims(claim) }
+		return x.serve(f)
 	}
 	return false
 }
@@ -159,6 +165,8 @@ func requestStatus(err error) int {
 		return http.StatusForbidden
 	case errors.Is(err, http1.ErrTooLarge):
 		return http.StatusRequestHeaderFieldsTooLarge
+	case errors.Is(err, inflight.ErrHeaderMemory):
+		return http.StatusServiceUnavailable
 	case errors.Is(err, http1.ErrEncoding):
 		return http.StatusNotImplemented
 	case errors.Is(err, http1.ErrVersion):

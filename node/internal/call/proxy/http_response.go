@@ -51,7 +51,7 @@ func (x *exchange) receive(ctx context.Context, out grpc.ClientStream, cancel co
 // copyResponses copies the interim responses and the final one.
 func (x *exchange) copyResponses(ctx context.Context, responses *http1.Reader) error {
 	for x.response == nil {
-		response, err := responses.ReadResponse(x.request, x.server.isClosing)
+		response, err := responses.ReadResponse(x.request, x.responseClaim, x.server.isClosing)
 		if err != nil {
 			return err
 		}

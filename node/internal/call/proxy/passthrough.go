@@ -38,6 +38,7 @@ type passthrough struct {
 	subtype   string      // how the messages are encoded; usually empty, for protobuf
 	limits    limits
 	encodings encodings // of a call to an application
+	memory    metadataClaim
 }
 
 // newPassthrough returns the passthrough for in, which is a call to an application or to one gRPC service. The caller
@@ -48,6 +49,7 @@ func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, l 
 		source: source{in: in, reader: requests, call: call, limits: l, pace: pacer{call: call}},
 		method: method, limits: l,
 	}
+	p.memory.call = call
 	p.source.attached.L = &p.source.mu
 	requests.SplitAbove(l.maxMessage)
 	call.Watch(inflight.Request, requests)
@@ -64,7 +66,10 @@ func newPassthrough(in grpc.ServerStream, call *inflight.Call, method string, l 
 	return p
 }
 
-func (p *passthrough) close() { p.source.close() }
+func (p *passthrough) close() {
+	p.source.close()
+	p.memory.release()
+}
 
 // run makes the call on conn and carries it to its end. The trailers are for the caller, unless the
 // call is tried again. gRPC compresses the requests to a single service with compression, unless that is empty.
@@ -115,6 +120,9 @@ func (p *passthrough) passResponse(out grpc.ClientStream, reader *flowctl.Reader
 		header = strip(header)
 		if size := sizeOf(header); size > maxHeaders {
 			return nil, headersTooLarge("response headers", size)
+		}
+		if err := p.memory.add(header); err != nil {
+			return nil, err
 		}
 
 		compression = seen.ResponseEncoding(in.Context())

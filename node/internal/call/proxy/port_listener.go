@@ -52,6 +52,7 @@ type clientConn struct {
 	net.Conn
 	load    *inflight.Conn
 	streams *frames.Streams
+	blocks  blockMeter
 	release func()
 }
 
@@ -59,7 +60,9 @@ type clientConn struct {
 func newClientConn(conn net.Conn, calls *inflight.Tracker, kind inflight.Kind, release func()) *clientConn {
 	c := &clientConn{Conn: conn, load: calls.Open(kind, func() { _ = conn.Close() })}
 	c.streams = frames.NewStreams(maxStreams, c.load.SetStreams)
+	c.blocks = blockMeter{claim: calls.NewHeaderClaim(), scanner: frames.NewScanner(true)}
 	c.release = sync.OnceFunc(func() {
+		c.blocks.claim.Release()
 		c.load.Closed()
 		release()
 	})
@@ -82,6 +85,9 @@ func (c *clientConn) LocalAddr() net.Addr { return clientAddr{c.Conn.LocalAddr()
 
 func (c *clientConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	if err := c.blocks.received(b[:n]); err != nil {
+		return 0, err
+	}
 	c.streams.Received(b[:n])
 	return n, err
 }

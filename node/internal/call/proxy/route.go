@@ -308,6 +308,11 @@ func (r *Routes) pass(rt *route, in grpc.ServerStream, call *inflight.Call, call
 
 	through := newPassthrough(in, call, method, rt.limits)
 	defer through.close()
+	if err := through.memory.add(through.headers); err != nil {
+		call.Attribute(inflight.ByRoute, false)
+		return unsent(in, err)
+	}
+
 	delete(through.headers, opaqueEncodingKey) // run gives the backend the standard header
 	through.source.settle()                    // a route has only one backend, so it keeps no messages for a retry
 	through.headers[PeerID] = []string{textOf(caller.ID)}

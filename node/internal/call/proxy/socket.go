@@ -203,7 +203,7 @@ func (s *socket) receive(from messageStream, d inflight.Direction) error {
 		err := s.deliver(scratch)
 		s.call.Sent(d)
 		f.free()
-		if errors.Is(err, errFrames) {
+		if isRejection(err) {
 			return err
 		}
 		if err != nil {
