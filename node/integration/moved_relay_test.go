@@ -14,10 +14,11 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
+// The ports are the first two that the in-memory network assigns on a host.
 const (
 	homeName     = "home.example"
-	homeGossip   = homeName + ":7401"
-	homeRegister = homeName + ":7402"
+	homeGossip   = homeName + ":49152"
+	homeRegister = homeName + ":49153"
 )
 
 // A homeNetwork has a relay with a dynamic DNS name, and two members that see each other, but that the relay cannot call.
@@ -35,11 +36,7 @@ type homeNetwork struct {
 func runHome(t *testing.T, at string, configure func(*testNode), f func(n *homeNetwork)) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		n := &homeNetwork{testNetwork: nw, routers: newRouters()}
-		n.home = nw.startFounder(configure, n.attach, n.resolveHome, func(tn *testNode) {
-			tn.cfg.Gossip.Listen = "10.0.0.1:7401"
-			tn.cfg.Register.Listen = "10.0.0.1:7402"
-			tn.silentAt("10.0.0.2", "10.0.0.3")
-		})
+		n.home = nw.startFounder(configure, n.attach, n.resolveHome, func(tn *testNode) { tn.silentAt("10.0.0.2", "10.0.0.3") })
 		n.updateDNS()
 		for i := 1; i <= 2; i++ {
 			member := nw.startUnjoined(i, n.attach, n.resolveHome, func(tn *testNode) { tn.cfg.Relay.Offer = false })

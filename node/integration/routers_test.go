@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/g2g-net/g2g/node/internal/base/chans"
 )
 
 // routers puts each node of a test network behind a router that can break its connections, one end at a time, and that
@@ -143,7 +145,7 @@ func (r *routers) dial(ctx context.Context, from *testNode, address string) (net
 
 // accepted returns the acceptor's end of a connection.
 func (r *routers) accepted(conn net.Conn) net.Conn {
-	time.Sleep(time.Nanosecond) // virtual time passes only after the dialer has recorded the flow
+	chans.Sleep(context.Background(), time.Nanosecond) // virtual time passes only after the dialer has recorded the flow
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
