@@ -46,7 +46,7 @@ func TestSessionsSurviveAResetAtTheProvidersRouter(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t, "create network namespaces")
 	testenv.NeedPrograms(t, "psql")
-	parallel(t)
+	t.Parallel() // without a slot, because the test mostly waits
 	n := startOutageNetwork(t, pathRelay, startSharedDatabase(t))
 	sessions := append(n.openSessions(), n.openStream())
 
