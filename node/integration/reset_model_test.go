@@ -2,6 +2,7 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -47,13 +49,13 @@ func runPath(t *testing.T, layout pathLayout, random *rand.Rand, f func(n *pathN
 		n.backend = testutil.Must(nw.net.Host("127.0.0.1").Listen(":0"))
 		defer n.backend.Close()
 
-		n.founder = nw.startFounder(n.routers.attach)
-		n.provider = nw.joinServer(1, n.founder, n.providerOf(layout), n.routers.attach)
+		n.founder = nw.startFounder(n.attach)
+		n.provider = nw.joinServer(1, n.founder, n.providerOf(layout), n.attach)
 		mode := pki.Server
 		if layout.client {
 			mode = pki.Client
 		}
-		n.caller = nw.joinAs(mode, 2, n.founder, local, patient, forwardEcho, n.routers.attach)
+		n.caller = nw.joinAs(mode, 2, n.founder, local, patient, forwardEcho, n.attach)
 		n.nodes = []*testNode{n.founder, n.provider, n.caller}
 
 		n.waitFor(time.Minute, "the caller can call the provider", func() bool { return len(n.caller.parts.Self.Order()) == 2 })
@@ -128,27 +130,21 @@ func (n *pathNetwork) talkOn(conn net.Conn) *talker {
 // say sends a line that differs from all earlier ones.
 func (t *talker) say() {
 	t.mu.Lock()
+	defer t.mu.Unlock() // the write never blocks, and must keep its place in the order
 	line := fmt.Appendf(nil, "line at offset %d\n", len(t.sent))
 	t.sent = append(t.sent, line...)
-	t.mu.Unlock()
 	_, _ = t.conn.Write(line) // if this fails, so does the next read
 }
 
-// chatter keeps sending until the returned function is called.
-func (t *talker) chatter() (stop func()) {
-	ticker := time.NewTicker(300 * time.Millisecond)
-	done := make(chan struct{})
+// chatter keeps sending until stop is called or ctx ends.
+func (t *talker) chatter(ctx context.Context) (stop func()) {
+	ctx, stop = context.WithCancel(ctx)
 	go func() {
-		for {
-			select {
-			case <-ticker.C:
-				t.say()
-			case <-done:
-				return
-			}
+		for chans.Sleep(ctx, 300*time.Millisecond) {
+			t.say()
 		}
 	}()
-	return sync.OnceFunc(func() { close(done) })
+	return stop
 }
 
 func (t *talker) ended() error {
@@ -251,8 +247,7 @@ func (n *pathNetwork) surviveFaults(victim *testNode, fault routerFault) {
 		}
 		stop := func() {}
 		if busy {
-			stop = speaker.chatter()
-			defer stop()
+			stop = speaker.chatter(n.t.Context())
 		}
 		n.advance(5*time.Second + n.upTo(patience.Ping))
 
