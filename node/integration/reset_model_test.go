@@ -358,3 +358,15 @@ func TestEvictionEndsASessionThatWaitsAfterAReset(t *testing.T) {
 		})
 	}
 }
+
+// A relayed provider whose other connections are reset replaces its link to the relay long before the link's next ping.
+func TestResetMakesAProviderTestItsRelayLink(t *testing.T) {
+	runPath(t, pathLayout{relayed: true}, nil, func(n *pathNetwork) {
+		client, backend := n.connect()
+		breakFlows(n.flowsOf(n.provider), n.provider, seesResetOnSend, seesResetOnSend)
+		backend.say()
+		if took := n.awaitDelivery("after the reset", client, backend); took > 8*time.Second {
+			t.Errorf("the session continued after %s, want at most 8s", took)
+		}
+	})
+}
