@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
-	"github.com/g2g-net/g2g/pki"
 )
 
 // This file records how sockets fail, and tells the other connections what that suggests.
@@ -29,7 +28,7 @@ func (c *connection) noteFailure(err error, reading bool) {
 
 	first := c.readError.CompareAndSwap(nil, &err)
 	if first && registry != nil && c.kindOfBreak() == patience.FIN {
-		registry.noteFIN(c.claims.ID)
+		registry.noteFIN(c)
 	}
 }
 
@@ -47,13 +46,18 @@ func (c *connection) kindOfBreak() patience.Break {
 	return patience.Lost
 }
 
-// noteFIN tells the resumable connections with a peer that one of its sockets was closed, as in an exit.
-func (r *Registry) noteFIN(id pki.ID) {
-	if id.IsZero() { // a registration
+// noteFIN tells the resumable connections with the peer of c that its socket was closed, as in an exit.
+func (r *Registry) noteFIN(c *connection) {
+	isRegistration := c.claims.ID.IsZero()
+	neverAttached := c.attaches && c.carries.Load() == nil // a running caller closes the dials that it does not need
+	if isRegistration || neverAttached {
 		return
 	}
-	for _, s := range r.resumables(id) {
-		s.lastFIN.Store(time.Now().UnixNano())
+	for _, s := range r.resumables(c.claims.ID) {
+		// For a direct carrier, a FIN is a sign of an exit by itself, so it must not come from a relay.
+		if !c.relayed() || s.entry.onPath().relayed() {
+			s.lastFIN.Store(time.Now().UnixNano())
+		}
 	}
 }
 
