@@ -88,6 +88,11 @@ func (d *diagnosis) inbound() {
 	case !auto:
 		relayAdvice = "check that the members in relay.use are running and reachable, with relay.offer enabled"
 	}
+	advice := directAdvice + "; " + relayAdvice
+	if down := d.downRelays(); relaysEnabled && len(down) > 0 {
+		advice = "start the relay " + listRelays(down) + "; if it runs at a new address, pass that or its DNS name to g2g seeds add; " +
+			"otherwise, " + advice
+	}
 
 	switch {
 	case d.local.InboundError != "":
@@ -95,7 +100,7 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; no relay: " + cause
 		}
-		d.add(Unreachable, detail, d.orProxy(directAdvice+"; "+relayAdvice))
+		d.add(Unreachable, detail, d.orProxy(advice))
 	case !relaysEnabled: // the operator may mean to keep some peers out
 	case r.GetNeeded():
 		detail := cmp.Or(r.GetWitnessName(), "a peer") + " cannot connect to it"
@@ -105,10 +110,20 @@ func (d *diagnosis) inbound() {
 		if cause != "" {
 			detail += "; " + cause
 		}
-		d.add(NoRelay, detail, d.orProxy(directAdvice+"; "+relayAdvice))
+		d.add(NoRelay, detail, d.orProxy(advice))
 	case !auto && cause != "":
 		d.add(NoRelay, cause, relayAdvice)
 	}
+}
+
+// downRelays returns the names of the peers that offered to relay, and are dead or have left.
+func (d *diagnosis) downRelays() (names []string) {
+	for _, p := range d.snapshot.GetPeers() {
+		if down := p.GetState() == "dead" || p.GetState() == "left"; down && p.GetOffersRelay() {
+			names = append(names, p.GetName())
+		}
+	}
+	return names
 }
 
 // throttling reports the relays whose rate limit affects this node as a relay, a relayed member or a
