@@ -116,11 +116,16 @@ func (d *diagnosis) inbound() {
 	}
 }
 
-// downRelays returns the names of the peers that offered to relay, and are dead or have left.
+// downRelays returns the names of the peers that offered to relay, if all of them are dead or have left. Most servers
+// offer that, so the loss of one explains nothing while another runs.
 func (d *diagnosis) downRelays() (names []string) {
 	for _, p := range d.snapshot.GetPeers() {
-		if down := p.GetState() == "dead" || p.GetState() == "left"; down && p.GetOffersRelay() {
+		switch state := p.GetState(); {
+		case !p.GetOffersRelay(), state == "evicted":
+		case state == "dead", state == "left":
 			names = append(names, p.GetName())
+		default:
+			return nil
 		}
 	}
 	return names

@@ -59,7 +59,7 @@ func TestMissingRelay(t *testing.T) {
 	}
 }
 
-// If a relay is down, the advice starts with that, and not with the node's own address.
+// If every relay is down, the advice starts with that, and not with the node's own address.
 func TestAdviceForARelayThatIsDown(t *testing.T) {
 	s := network("alive", "left")
 	s.Peers[1].OffersRelay = true
@@ -67,6 +67,9 @@ func TestAdviceForARelayThatIsDown(t *testing.T) {
 	findings := Diagnose(s, Local{})
 	wantKinds(t, "a relay has left", findings, true, NoRelay)
 	wantText(t, "a relay has left", findings, "| start the relay p1; if it runs at a new address", "g2g seeds add")
+
+	s.Peers[0].OffersRelay = true
+	wantText(t, "another relay runs", Diagnose(s, Local{}), "| check that")
 }
 
 // The finding names relay.rate and each throttling relay that this node is, uses or calls through. Other relays cause no
