@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -106,11 +105,12 @@ func (m *Machine) namesToSearch(now time.Time) (names []Seed, lostAt time.Time) 
 // would crowd out the nodes that join.
 func (m *Machine) noteLostServers(now time.Time) {
 	s := &m.search
-	if s.lost == nil || !m.Whole(now) {
-		s.lost = map[pki.ID]time.Time{}
-	}
 	if !m.Whole(now) {
+		s.lost = nil
 		return
+	}
+	if s.lost == nil {
+		s.lost = map[pki.ID]time.Time{}
 	}
 
 	for _, r := range m.absent.silent(now) { // these outlast a restart
@@ -129,6 +129,6 @@ func (m *Machine) noteLostServers(now time.Time) {
 
 // isName reports whether the host in host:port is a DNS name.
 func isName(address string) bool {
-	_, err := netip.ParseAddrPort(address)
-	return err != nil
+	_, isIP := ipOf(address)
+	return !isIP
 }

@@ -24,30 +24,32 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// A failureLines is a log that keeps the lines about failed calls.
-type failureLines struct {
+// A logLines is a log that keeps the lines with one message.
+type logLines struct {
+	message string
+
 	mu    sync.Mutex
 	lines []string
 }
 
-func (l *failureLines) Write(line []byte) (int, error) {
+func (l *logLines) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if strings.Contains(string(line), `msg="call failed"`) {
+	if strings.Contains(string(line), `msg="`+l.message+`"`) {
 		l.lines = append(l.lines, string(line))
 	}
 	return len(line), nil
 }
 
 // attach makes a node log to l at level debug.
-func (l *failureLines) attach(tn *testNode) {
+func (l *logLines) attach(tn *testNode) {
 	tn.editOptions = func(o *openOptions) {
 		o.Log = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 }
 
 // expect checks that one line with all the given parts was logged since the last call, or none if there are no parts.
-func (l *failureLines) expect(nw *testNetwork, parts ...string) {
+func (l *logLines) expect(nw *testNetwork, parts ...string) {
 	t := nw.t
 	t.Helper()
 	nw.advance(100 * time.Millisecond) // the other node learns of a cancellation later
@@ -70,7 +72,7 @@ func (l *failureLines) expect(nw *testNetwork, parts ...string) {
 func TestFailedCallsAreLoggedWithTheirCause(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		b := nw.backend()
-		var route, forward failureLines
+		route, forward := &logLines{message: "call failed"}, &logLines{message: "call failed"}
 		far := nw.startFounder(routing(b), route.attach, func(tn *testNode) { tn.cfg.Proxy.MaxMessage = 64 << 10 })
 		own := nw.joinServer(1, far, forwarding, forward.attach)
 		nw.waitFor(10*time.Second, "the provider is in the query order", func() bool { return len(own.Serving(backendName)) == 1 })

@@ -2,9 +2,7 @@ package integration
 
 import (
 	"io"
-	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,39 +18,12 @@ import (
 // smallLimit is the lowest proxy.max_message.
 const smallLimit = 64 << 10
 
-// limitLines is a log that keeps the lines about requests that hit a limit.
-type limitLines struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func (l *limitLines) Write(line []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if strings.Contains(string(line), `msg="request hit a limit of this node"`) {
-		l.lines = append(l.lines, string(line))
-	}
-	return len(line), nil
-}
-
-// expectOne checks that exactly one line was logged since the last call, and that it contains want.
-func (l *limitLines) expectOne(nw *testNetwork, want string) {
-	nw.t.Helper()
-	nw.advance(100 * time.Millisecond) // gRPC answers before the node logs
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.lines) != 1 || !strings.Contains(l.lines[0], want) {
-		nw.t.Errorf("got the lines %q, want one with %q", l.lines, want)
-	}
-	l.lines = nil
-}
-
 // lowerLimit restarts one of the fixture's nodes with smallLimit, and returns its log.
-func (p *proxyFixture) lowerLimit(tn *testNode) *limitLines {
-	log := new(limitLines)
+func (p *proxyFixture) lowerLimit(tn *testNode) *logLines {
+	log := &logLines{message: "request hit a limit of this node"}
 	tn.stop()
 	tn.cfg.Proxy.MaxMessage = smallLimit
-	tn.editOptions = func(o *openOptions) { o.Log = slog.New(slog.NewTextHandler(log, nil)) }
+	log.attach(tn)
 	tn.start()
 
 	_ = p.conn.Close()
@@ -142,7 +113,7 @@ func TestForwardExplainsWhatGRPCRefuses(t *testing.T) {
 			_, err := ask(ctx, deflating, say, "hello")
 			p.expectCode("an unknown encoding", err, codes.Unimplemented)
 		}
-		log.expectOne(p.testNetwork, "grpc-app")
+		log.expect(p.testNetwork, "grpc-app")
 
 		// Beyond 28 MiB above the limit, gRPC refuses a request unless the node can split it.
 		huge := strings.Repeat("x", 29<<20)
@@ -150,7 +121,7 @@ func TestForwardExplainsWhatGRPCRefuses(t *testing.T) {
 		p.expectError("a huge request", err, codes.ResourceExhausted, "g2g refused a request")
 		_, err = ask(ctx, p.conn, say, huge, grpc.UseCompressor(gzip.Name))
 		p.expectCode("a huge compressed request", err, codes.ResourceExhausted)
-		log.expectOne(p.testNetwork, "64KiB on the caller's node; raise proxy.max_message")
+		log.expect(p.testNetwork, "64KiB on the caller's node; raise proxy.max_message")
 
 		p.own.expectChecks(backendName, "", health.CauseProtocol, health.CauseProtocol)
 		p.own.expectChecks("", "") // a check of all rules would turn them into findings
@@ -169,6 +140,6 @@ func TestRouteExplainsWhatGRPCRefuses(t *testing.T) {
 			_, err := ask(p.t.Context(), p.conn, say, strings.Repeat("x", 2<<20), grpc.UseCompressor(gzip.Name))
 			p.expectError("a compressed request", err, codes.ResourceExhausted, "g2g", "raise proxy.max_message")
 		}
-		log.expectOne(p.testNetwork, "64KiB on the provider's node; raise proxy.max_message")
+		log.expect(p.testNetwork, "64KiB on the provider's node; raise proxy.max_message")
 	})
 }
