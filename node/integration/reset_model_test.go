@@ -310,7 +310,8 @@ func TestKilledPeerEndsItsSessions(t *testing.T) {
 		"client":                            {caller, pathLayout{client: true}, seesClose, seesClose, closed},
 		"client with unread data":           {caller, pathLayout{client: true}, seesReset, seesClose, evident},
 		"client, all reset":                 {caller, pathLayout{client: true}, seesReset, seesReset, lone},
-		"relayed client":                    {caller, pathLayout{client: true, relayed: true}, seesClose, seesClose, lone},
+		"relayed client":                    {caller, pathLayout{client: true, relayed: true}, seesClose, seesClose, evident},
+		"relayed provider of a client":      {provider, pathLayout{client: true, relayed: true}, seesClose, seesClose, evident},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c.layout.held = true

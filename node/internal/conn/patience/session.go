@@ -21,8 +21,8 @@ const (
 
 	// A socket that was closed from afar may mean that the peer's process is gone. The better the evidence, the shorter
 	// the wait. Only the peer's own host sends a FIN on a direct path. A killed process with unread data sends a reset,
-	// but so do firewalls, and a proxy or a released relay passes on any break as a FIN. In those cases, a running peer may
-	// have seen nothing. It finds out with its next ping, on the carrier or on its link to the relay, and then connects.
+	// but so do firewalls, and a proxy passes on any break as a FIN. In those cases, a running peer may have seen nothing.
+	// It finds out with its next ping, on the carrier or on its link to the relay, and then connects.
 	afterDirectFIN  = 3 * time.Second
 	afterSignOfExit = 10 * time.Second
 	afterLoneBreak  = longSilence + 4*time.Second
@@ -294,13 +294,15 @@ func (s *Session) mayHaveExited(f SessionFacts) bool {
 func (s *Session) patienceForExit(f SessionFacts) (patience time.Duration, ok bool) {
 	// An exit closes all sockets of a process, and only those with unread data are reset.
 	anyClosed := f.LastFIN.After(f.BrokeAt.Add(-Heard))
+	// A relay closes a leg if the other was closed. A released one does so after a reset too, hence the longer wait.
+	closedByRelay := f.Break == FIN && f.Relayed && !f.Proxied
 	portClosed := s.wait.first == Refused || f.Path.Refuses
 	switch {
 	case !s.mayHaveExited(f):
 		return 0, false
 	case closedByPeer(f):
 		return afterDirectFIN, true
-	case portClosed, anyClosed && f.direct(), anyClosed && f.Path.Vanished:
+	case portClosed, closedByRelay, anyClosed && f.direct(), anyClosed && f.Path.Vanished:
 		return afterSignOfExit, true
 	}
 	return 0, false
