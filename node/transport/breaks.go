@@ -54,7 +54,7 @@ func (r *Registry) noteFIN(c *connection) {
 		return
 	}
 	for _, s := range r.resumables(c.claims.ID) {
-		// For a direct carrier, a FIN is a sign of an exit by itself, so it must not come from a relay.
+		// A released relay also closes a leg after a reset, which must not shorten the wait of a direct carrier.
 		if !c.relayed() || s.entry.onPath().relayed() {
 			s.lastFIN.Store(time.Now().UnixNano())
 		}

@@ -294,15 +294,15 @@ func (s *Session) mayHaveExited(f SessionFacts) bool {
 func (s *Session) patienceForExit(f SessionFacts) (patience time.Duration, ok bool) {
 	// An exit closes all sockets of a process, and only those with unread data are reset.
 	anyClosed := f.LastFIN.After(f.BrokeAt.Add(-Heard))
-	// A relay closes a leg if the other was closed. A released one does so after a reset too, hence the longer wait.
-	closedByRelay := f.Break == FIN && f.Relayed && !f.Proxied
+	// A relay passes on a close as such, but a proxy's says something only together with a verdict.
+	peerClosed := anyClosed && (!f.Proxied || f.Path.Vanished)
 	portClosed := s.wait.first == Refused || f.Path.Refuses
 	switch {
 	case !s.mayHaveExited(f):
 		return 0, false
 	case closedByPeer(f):
 		return afterDirectFIN, true
-	case portClosed, closedByRelay, anyClosed && f.direct(), anyClosed && f.Path.Vanished:
+	case portClosed, peerClosed:
 		return afterSignOfExit, true
 	}
 	return 0, false
