@@ -138,7 +138,7 @@ func TestRepeatedSetupWarnsOfChangedFlags(t *testing.T) {
 		got := runAt(t, first, cli.ExitDone, "join", token, "--name", "h", "--tag", "from=join", "--monitor", "127.0.0.1:0")
 		clitest.WantContains(t, got.err,
 			"--name is saved but not in effect; to apply it, run g2g reload",
-			"--monitor is saved but not in effect; to apply it, restart the node",
+			"--monitor is saved but not in effect; to apply it, "+restartStep(),
 			"--tag was not applied; the running node takes that setting from flag --tag")
 	})
 }

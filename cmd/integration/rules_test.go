@@ -104,8 +104,6 @@ func ruleEdits() []ruleEdit {
 		{deploy + other, "handler remove broadcast:deploy --number 3", cli.ExitUsage, "", "choose one with --number"},
 		{deploy + other, "handler remove broadcast:deploy --number 2", 0, deploy, "keeps access through the handler for broadcast:deploy"},
 		{deploy + other, "handler remove left", cli.ExitNobody, "", `no handler for "left"`},
-		{"", "restart", cli.ExitUsage, "", "systemctl restart g2g"},
-		{"", "restart", cli.ExitUsage, "", "nohup sh -c '(g2g leave; exec g2g serve) &' >>g2g.log"},
 	}
 }
 

@@ -76,9 +76,9 @@ Service named g2g. To log the ignored names, set ~log.level~ to ~debug~.
 if the file cannot be read, the node refuses to start and ~g2g backup~ fails. The defaults never take its place.
 
 Commands change the file by replacing it, which is impossible if it is mounted as a single file or is on a read-only
-volume, such as a ConfigMap. Change the file at its source instead. Then run ~g2g reload~, or restart the node if the
-file is mounted by itself, because such a mount can keep showing the old contents. ~g2g init --force~ and a restore that
-would change a file that is mounted by itself fail before they change anything.
+volume, such as a ConfigMap. Change the file at its source instead. Then run ~g2g reload~. If the file is mounted by
+itself, stop and start the node or its container instead, because such a mount can keep showing the old contents.
+~g2g init --force~ and a restore that would change a file that is mounted by itself fail before they change anything.
 
 If you mount the file in a data directory that does not exist yet, the container runtime creates that directory as root.
 A node that runs as another user then adds ~.mounts~ to the directory's name, creates its own, and links ~g2g.toml~ to

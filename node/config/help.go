@@ -14,6 +14,7 @@ variables, which override the file, which overrides the defaults. Unknown keys a
 A dotted name refers to a key in a TOML table: gossip.listen is the listen key under [gossip].
 Unless the file has that table, you can also write the dotted name itself, above the first table.
 Durations need a unit, as in 500ms, 10s, 5m or 1h. To reload the file, run "g2g reload".
+To apply the settings that take effect on restart, run "g2g restart".
 `)
 	for _, k := range preferredKeys() {
 		fmt.Fprintf(&b, "\n%s\n", k.Path)
@@ -33,7 +34,8 @@ func HelpEnvironment() string {
 	var b strings.Builder
 	b.WriteString(`Most of the variables below override the g2g.toml setting shown next to them, and flags in turn
 override the variables. An empty variable is treated as unset. If a setting is a list, separate its
-items with commas.
+items with commas. "g2g restart" keeps the node's environment, so to change a variable, stop the
+node and start it again.
 
 g2g reports an error if a variable looks like a misspelling of a name below. It ignores any other
 unknown variable that starts with G2G_.

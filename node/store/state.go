@@ -198,7 +198,7 @@ func isUnmapped(db *bbolt.DB) bool {
 // virtual memory can make that fail.
 func (d *Dir) recoverMapping(committedSize int64, cause error) error {
 	if err := d.reopen(committedSize); err != nil {
-		lost := fmt.Errorf("cannot reopen %s after failing to map it into memory: %w; %s, then restart the node",
+		lost := fmt.Errorf("cannot reopen %s after failing to map it into memory: %w; %s, then stop and start the node",
 			d.database, err, memoryAdvice)
 		d.broken = lost
 		d.lost.Store(&lost)

@@ -33,7 +33,7 @@ func (h HiddenPath) BackendAdvice() string {
 
 // ForwardAdvice returns what to do about a forward whose socket is hidden.
 func (h HiddenPath) ForwardAdvice() string {
-	return "run systemctl edit g2g, add RuntimeDirectory=g2g under [Service], restart the node and listen in /run/g2g; or use a TCP port"
+	return "run systemctl edit g2g, add RuntimeDirectory=g2g under [Service], run systemctl restart g2g and listen in /run/g2g; or use a TCP port"
 }
 
 // Hidden reports whether the node's systemd unit hides a file from the node.

@@ -62,10 +62,6 @@ func UnknownCommand(c *cobra.Command, prefix, typed string) error {
 	if len(near) > 0 {
 		hint = DidYouMean(WithPrefix(prefix+" ", near))
 	}
-	if typed == "restart" && !c.HasParent() { // its nearest word is restore, which replaces the node
-		hint = "to apply g2g.toml, run g2g reload; to restart the node, run systemctl restart g2g, or without systemd, " +
-			"nohup sh -c '(g2g leave; exec g2g serve) &' >>g2g.log 2>&1"
-	}
 	return WrongUsage(fmt.Sprintf("unknown command %q", typed), hint)
 }
 

@@ -42,12 +42,12 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	defer cancel()
 	p, err := node.Picture(pictureCtx)
 	if err != nil {
-		d.problem("node", "check the node's log, then restart the node",
+		d.problem("node", "check the node's log, then stop and start the node",
 			"the node is not responding on its admin socket: %s", cli.Reason(err))
 		return
 	}
 
-	d.running(p)
+	d.running(ctx, node, p)
 	d.diagnosis(ctx, node, p)
 	running, _ := node.Config(ctx) // empty if the node is too old to report its settings
 	if configValid {
@@ -98,7 +98,7 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 }
 
 // running reports the node's uptime, and checks the mode of its admin socket and its version.
-func (d *doctor) running(p api.Picture) {
+func (d *doctor) running(ctx context.Context, node *api.Client, p api.Picture) {
 	s := p.Self.Status
 	d.ok("node", "%s is running, uptime %s", s.Name, cli.Span(max(time.Duration(s.UptimeS)*time.Second, time.Second)))
 	socket := admin.SocketPath(d.dir)
@@ -108,23 +108,28 @@ func (d *doctor) running(p api.Picture) {
 	}
 	// An embedded node reports only its release, without the commit.
 	if own := cli.BuildVersion().Version; own != s.Version && !strings.HasPrefix(own, s.Version+"+") {
-		d.warn("version", "restart the node with this binary so that the versions match",
-			"the node is running g2g %s, but this binary is g2g %s", s.Version, own)
+		hint := "restart the node with this binary so that the versions match"
+		if node.CanRestart(ctx) {
+			hint = "make sure that this binary has replaced the node's, then run g2g restart" + d.a.AtDir(d.dir)
+		}
+		d.warn("version", hint, "the node is running g2g %s, but this binary is g2g %s", s.Version, own)
 	}
 }
 
 // pending warns of each setting in g2g.toml that the node reports as not in effect.
-func (d *doctor) pending(running api.ConfigView) {
+func (d *doctor) pending(ctx context.Context, node *api.Client, running api.ConfigView) {
 	if running.Error != "" {
 		d.warn("config", "fix the file, then run g2g reload"+d.a.AtDir(d.dir), "the node cannot reload: %s", running.Error)
 	}
 	for _, s := range running.Settings {
-		inFile, hint := s.Pending, "restart the node"
+		inFile, hint := s.Pending, ""
 		switch {
 		case inFile == nil:
 			inFile, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"
 		case s.Reloadable:
 			hint = "run g2g reload" + d.a.AtDir(d.dir)
+		default:
+			hint = node.RestartHint(ctx, d.a.AtDir(d.dir))
 		}
 		if inFile != nil {
 			d.warn("config", hint, "%s is set to %q, but the running node uses %q", cli.SettingName(s.Key), *inFile, s.Value)
@@ -147,7 +152,7 @@ func (d *doctor) configModified() bool {
 // infers a few settings from the node's state.
 func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, running api.ConfigView, s api.StatusView) {
 	if running.Reloadable {
-		d.pending(running)
+		d.pending(ctx, node, running)
 		return
 	}
 

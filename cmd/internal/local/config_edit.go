@@ -64,7 +64,7 @@ func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, d
 	case s.Origin != "default" && !s.FromFile():
 		return nil, &cli.Failure{
 			Why:  fmt.Errorf("the node's %s come from %s, which overrides %s", what, s.Origin, config.FileName),
-			Hint: "change or remove that override, and restart the node", Code: cli.ExitFailed,
+			Hint: "change or remove that override, then stop and start the node", Code: cli.ExitFailed,
 		}
 	}
 

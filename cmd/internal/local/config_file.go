@@ -119,7 +119,7 @@ func explainUnchangeable(path string, err error) error {
 	case errors.Is(err, syscall.EBUSY), store.IsMounted(path): // an unprivileged user fails before the rename
 		return &cli.Failure{
 			Why:  fmt.Errorf("cannot replace %s because it is mounted as a single file", path),
-			Hint: source + "restart the node; to let commands edit the file, mount its directory instead", Code: cli.ExitFailed,
+			Hint: source + "stop and start the node or its container; to let commands edit the file, mount its directory instead", Code: cli.ExitFailed,
 		}
 	case errors.Is(err, syscall.EROFS):
 		return &cli.Failure{

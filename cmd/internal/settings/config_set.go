@@ -23,7 +23,7 @@ and owner. If the node is running, the command then reloads it, which also appli
 in the file. If the node rejects the result, the file is restored. The status is one of:
 
   applied      the new value is in effect
-  restart      the new value takes effect when the node restarts
+  restart      the new value takes effect when the node restarts; see "g2g restart"
   overridden   the node was started with a flag or environment variable that overrides the file
   saved        only the file was changed, for example because the node is not running`
 
@@ -170,7 +170,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 		return api.TooOld("the setting " + v.Key)
 	case s.Pending != nil:
 		v.Status = api.ChangeRestart
-		warnRestart(a, v.Key)
+		warnRestart(a, node.RestartHint(ctx, a.AtDir(node.Dir)), v.Key)
 	case s.Value != v.Value:
 		v.Status = api.ChangeOverridden
 		a.Warn("the node still uses %q from %s", s.Value, s.Origin)

@@ -19,7 +19,7 @@ func NewReloadCommand(a *cli.App) *cobra.Command {
 		Long: `Makes the running node read g2g.toml again, and lists each setting that differs, with its status:
 
   applied      the new value is in effect
-  restart      the new value takes effect when the node restarts
+  restart      the new value takes effect when the node restarts; see "g2g restart"
   overridden   the node was started with a flag or environment variable that overrides the file
 
 It also reports who gains or loses access to routes, forwards and handlers, and warns if the
@@ -35,10 +35,14 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		var changes []api.ChangeView
+		var restartHint string
 		err := api.Call(c.Context(), a, func(node *api.Client) (err error) {
 			changes, err = node.Reload(c.Context())
 			node.ReportReload(c.Context(), a, changes, func(api.AccessChange) bool { return true })
 			api.UndoneBy(changes, config.Config{}).Warn(a)
+			if len(api.KeysWith(changes, api.ChangeRestart)) > 0 {
+				restartHint = node.RestartHint(c.Context(), a.AtDir(node.Dir))
+			}
 			return api.OrTooOld(err, "g2g reload, only SIGHUP")
 		})
 		if err != nil {
@@ -47,7 +51,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 
 		a.Note("configuration reloaded; %s changed", cli.Count(len(api.KeysWith(changes, api.ChangeApplied)), "setting"))
 		if keys := api.KeysWith(changes, api.ChangeRestart); len(keys) > 0 {
-			warnRestart(a, keys...)
+			warnRestart(a, restartHint, keys...)
 		}
 
 		if len(changes) == 0 && cli.IsTable(f.Value) {
@@ -58,13 +62,13 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 	return c
 }
 
-// warnRestart warns that changes to the given settings are not in effect yet.
-func warnRestart(a *cli.App, keys ...string) {
+// warnRestart warns that changes to the given settings are not in effect until the user follows hint.
+func warnRestart(a *cli.App, hint string, keys ...string) {
 	changes := "change"
 	if len(keys) > 1 {
 		changes = "changes"
 	}
-	a.Warn("restart the node to apply the %s to %s", changes, cli.SettingList(keys))
+	a.Warn("to apply the %s to %s, %s", changes, cli.SettingList(keys), hint)
 }
 
 func changeListing() cli.Listing[api.ChangeView] {

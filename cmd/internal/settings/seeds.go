@@ -166,7 +166,7 @@ func removable(services []api.ServiceView, address string) (api.ServiceView, err
 		return s, &cli.Failure{
 			Why: fmt.Errorf("seed address %q is set in the configuration", address),
 			Hint: "remove it from g2g.toml and run g2g reload; if a flag or environment variable sets it, " +
-				"restart the node without it", Code: cli.ExitFailed,
+				"stop the node and start it without that", Code: cli.ExitFailed,
 		}
 	case s.Origin == api.OriginPeers:
 		return s, &cli.Failure{

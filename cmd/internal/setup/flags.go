@@ -72,7 +72,11 @@ func warnOfUnappliedFlags(ctx context.Context, a *cli.App, dir string, given con
 	}
 
 	// A stopped node reports no settings.
-	running, _ := api.Ask(ctx, a, func(node *api.Client) (api.ConfigView, error) { return node.Config(ctx) })
+	var restartHint string
+	running, _ := api.Ask(ctx, a, func(node *api.Client) (api.ConfigView, error) {
+		restartHint = node.RestartHint(ctx, a.AtDir(dir))
+		return node.Config(ctx)
+	})
 
 	var unsaved []settingFlag
 	for _, f := range flags {
@@ -84,14 +88,14 @@ func warnOfUnappliedFlags(ctx context.Context, a *cli.App, dir string, given con
 		switch {
 		case inEffect && (saved || overridden):
 		case overridden:
-			a.Warn("%s was not applied; the running node takes that setting from %s, so change it there and restart the node",
+			a.Warn("%s was not applied; the running node takes that setting from %s, so change it there, then stop and start the node",
 				f.name, current.Origin)
 		case !saved:
 			unsaved = append(unsaved, f)
 		case current.Reloadable:
 			a.Warn("%s is saved but not in effect; to apply it, run g2g reload%s", f.name, a.AtDir(dir))
 		default:
-			a.Warn("%s is saved but not in effect; to apply it, restart the node", f.name)
+			a.Warn("%s is saved but not in effect; to apply it, %s", f.name, restartHint)
 		}
 	}
 

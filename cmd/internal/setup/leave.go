@@ -22,6 +22,8 @@ const exitTimeout = 15 * time.Second
 
 // leave stops the node, waits for its exit, and warns of what it has cut.
 func leave(ctx context.Context, a *cli.App, node *api.Client) error {
+	canRestart := node.CanRestart(ctx)
+
 	// Ask for the report first, because the node may be gone a moment after Leave.
 	stop, err := node.RPC.WatchStop(ctx, &adminpb.WatchStopRequest{})
 	if err != nil {
@@ -39,6 +41,9 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) error {
 		a.Warn("the node exited before it had finished stopping, and may have cut calls")
 	}
 	warnOfLosses(a, report)
+	if canRestart && report.GetCalls() > 0 {
+		a.Hint("to restart a node without cutting its TCP connections, use g2g restart instead")
+	}
 	return nil
 }
 
@@ -48,7 +53,6 @@ func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("stop.timeout (%s) passed, so the node cut the calls and connections that were still open: %d", timeout, n)
 		a.Hint("to let long calls finish, raise stop.timeout")
-		a.Hint(`pooled connections never finish; for a short restart, set stop.timeout = "1s" and give the callers' forwards --wait`)
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("stop.timeout (%s) passed before callers confirmed the responses on %s, so their calls may have failed",
@@ -111,6 +115,7 @@ and stops the node. Peers show the node as left rather than dead. If the node ha
 connections, the command warns with their number, and still exits with status 0.
 
 An SSH session through this node ends too, so you need another way in to start the node again.
+To apply settings or a new binary without ending it, use "g2g restart" instead.
 
 The node remains a member and its credentials stay valid, so "g2g serve" reconnects it without a
 new token. To revoke the credentials, for example when you decommission the machine, use

@@ -1,0 +1,37 @@
+package api
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// firstWithRestart is the first release whose nodes support g2g restart.
+const firstWithRestart = "v0.8.0"
+
+// CanRestart reports whether a hint may suggest g2g restart for the node. That excludes Windows, embedded nodes, earlier
+// releases and a node that does not answer.
+func (c *Client) CanRestart(ctx context.Context) bool {
+	if runtime.GOOS == "windows" {
+		return false
+	}
+
+	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
+	release := releaseOf(s.GetSelf())
+	if release == "" || Before(release, firstWithRestart) {
+		return false
+	}
+
+	running, _ := c.Config(ctx)
+	return running.Reloadable
+}
+
+// RestartHint returns the step that applies a setting in g2g.toml that needs a restart. The argument atDir is the --dir of
+// the suggested command, if any. The step does not apply a changed flag, environment variable or systemd unit.
+func (c *Client) RestartHint(ctx context.Context, atDir string) string {
+	if c.CanRestart(ctx) {
+		return "run g2g restart" + atDir
+	}
+	return "restart the node"
+}
