@@ -81,7 +81,7 @@ func (s hostShell) startPostgres() {
 
 // notRunOnHosts matches the blocks that name no host. Most need a package manager, systemd or Docker.
 var notRunOnHosts = regexp.MustCompile(`^(TARGETS=|apt-get |install |useradd |sudo |ssh -o |mkdir -p image |nft add |g2g nominate \| g2g join - --dir )` +
-	`|--source 172\.17|--listen :443|--outbound-proxy|systemd-run`)
+	`|--source 172\.17|--listen :443|--outbound-proxy|systemd-run|g2g leave; exec g2g serve`)
 
 // hostMention matches a paragraph that says where the commands after it run.
 var hostMention = regexp.MustCompile("(?s).*\\b[Oo]n\\s`([\\w-]+)`")
