@@ -71,6 +71,8 @@ type connection struct {
 	readError atomic.Pointer[error]    // the socket's first, beneath TLS
 	wasReset  atomic.Bool
 
+	peerRestarts context.Context //nolint:containedctx // see Registry.PeerRestarts
+
 	announced sync.Once // calls ServerConfig.Accepted once per connection
 }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/call/drain"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -61,8 +62,9 @@ type Registry struct {
 	lost   []*gated                     // relayed connections that CloseFrom has closed, until they are reported to their relay
 	reset  chan struct{}                // see nextReset
 
-	stopping atomic.Bool   // see EndHolds
-	refused  atomic.Uint64 // calls
+	restart  drain.Announcer // see AnnounceRestart
+	stopping atomic.Bool     // see EndHolds
+	refused  atomic.Uint64   // calls
 	traffic  *traffic
 	dials    dialLog
 }

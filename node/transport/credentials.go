@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/g2g-net/g2g/node/internal/call/drain"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
@@ -198,7 +199,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		secured = open.paced.Load()
 	}
 	if c.calls != nil && open.isMember() { // the notices show which services exist
-		secured = c.calls.Drains().Wrap(secured)
+		secured = drain.WatchRestart(c.calls.Drains().Wrap(secured), true, open.load.CallerRestarts)
 	}
 	return secured, info, nil
 }

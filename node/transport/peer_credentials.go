@@ -46,15 +46,19 @@ func (c peerCredentials) ClientHandshake(ctx context.Context, _ string, dialled 
 	}
 
 	open := secured.entry
+	var conn net.Conn = secured.Conn
+	proxiedCalls := c.programs && secured.proxied
 	if s := open.carries.Load(); s != nil {
-		return s.paced, open.info, nil
-	}
-	// A relay or proxy buffers data, so the connection needs pacing from the start.
-	if proxiedCalls := c.programs && secured.proxied; open.via != "" || proxiedCalls {
+		conn = s.paced
+	} else if open.via != "" || proxiedCalls {
+		// A relay or proxy buffers data, so the connection needs pacing from the start.
 		open.paced.Store(pace(secured.Conn, true, true, open.session))
-		return open.paced.Load(), open.info, nil
+		conn = open.paced.Load()
 	}
-	return secured.Conn, open.info, nil
+	if c.programs {
+		conn = c.registry.withRestartNotices(conn, open.calls())
+	}
+	return conn, open.info, nil
 }
 
 // secure runs the handshake on a connection by one of the peer's paths, and records the outcome for that path. The result

@@ -20,6 +20,7 @@ import (
 type Attempt struct {
 	// The caller sets these before the call.
 	Refused  Refusals
+	Only     pki.ID  // if it is not zero, the provider at which the call continues a paused tunnel
 	Forward  Forward // nil unless the call came through a forward
 	Waits    bool    // the call waits for a healthy provider instead of trying unhealthy ones
 	Stream   bool    // the method is known not to be unary

@@ -10,6 +10,7 @@ import (
 type Call struct {
 	Method  string
 	Refused []pki.ID  // providers to use only if no other is left
+	Only    pki.ID    // unless it is zero, no other provider may get the call
 	Standby bool      // an unhealthy provider may get the call if no healthy one takes it
 	Urgent  bool      // its deadline leaves no time to hold it
 	Waiting time.Time // when Pick first made the call wait; zero if it has not

@@ -47,7 +47,7 @@ func (p *Policy) Pick(now time.Time, c *Call) Decision {
 	}
 	if d.none() && len(c.Refused) > 0 {
 		// Try a provider that has already refused the call, so that the caller gets that provider's own error.
-		d = p.lastResort(now, p.groups, &Call{})
+		d = p.lastResort(now, p.groups, &Call{Only: c.Only})
 	}
 
 	if d.Provider != nil {
@@ -73,7 +73,8 @@ func (p *Policy) pickByHealth(now time.Time, c *Call) Decision {
 
 // skips reports whether the present pick leaves v out.
 func (c *Call) skips(v *Provider) bool {
-	return (c.skipDraining && v.Draining) || slices.Contains(c.Refused, v.ID)
+	isOther := !c.Only.IsZero() && v.ID != c.Only
+	return isOther || (c.skipDraining && v.Draining) || slices.Contains(c.Refused, v.ID)
 }
 
 // pickFrom decides about a call, starting from the first of the groups that has a connected provider. On the way, it

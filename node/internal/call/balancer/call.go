@@ -95,7 +95,7 @@ func (c *call) outcome(info balancer.DoneInfo) balance.Outcome {
 	awaitsResponse := a != nil && !a.Tunnel && !a.Stream && a.Responses.Load() == 0
 	silent := !info.BytesReceived || awaitsResponse
 	switch {
-	case !info.BytesSent, a != nil && a.Test:
+	case !info.BytesSent, a != nil && a.Test, inflight.IsPaused(info.Trailer) && a != nil && a.Tunnel:
 		return balance.Unsent
 	case inflight.IsUnsent(info.Trailer), code == codes.Unavailable && len(info.Trailer) == 0:
 		// UNAVAILABLE without any trailer means a broken connection. If a server returns the code at once, its

@@ -53,6 +53,7 @@ func (p *policy) assign(c *call, info balancer.PickInfo) (r balancer.PickResult,
 	a := c.attempt
 	if a != nil {
 		c.Refused = a.Refused
+		c.Only = a.Only
 		c.Standby = !a.Waits
 		c.Waiting = a.Waiting
 		if !a.Failed.IsZero() {

@@ -13,6 +13,8 @@ import (
 type Announcer struct {
 	draining atomic.Pointer[[]string] // replaced, never changed
 	conns    sync.Map                 // a set of *announcing
+
+	restarting atomic.Bool
 }
 
 // Set replaces the services that refuse new calls, and notifies all callers of the difference. It does not block.
@@ -22,6 +24,10 @@ func (a *Announcer) Set(services []string) {
 	}
 
 	a.draining.Store(&services)
+	a.flushAll()
+}
+
+func (a *Announcer) flushAll() {
 	for c := range a.conns.Range {
 		c.(*announcing).flushSoon()
 	}
@@ -38,8 +44,10 @@ func valueOf(list *[]string) []string {
 }
 
 // Wrap inserts the notices into the server's end of an HTTP/2 connection, until that is closed.
-func (a *Announcer) Wrap(conn net.Conn) net.Conn {
-	c := &announcing{Conn: conn, announcer: a, writing: make(chan struct{}, 1)}
+func (a *Announcer) Wrap(conn net.Conn) net.Conn { return a.wrap(conn, frames.NewScanner(false)) }
+
+func (a *Announcer) wrap(conn net.Conn, out frames.Scanner) net.Conn {
+	c := &announcing{Conn: conn, announcer: a, writing: make(chan struct{}, 1), out: out}
 	a.conns.Store(c, nil)
 	return c
 }
@@ -54,6 +62,8 @@ type announcing struct {
 	writing chan struct{}
 	out     frames.Scanner
 	sent    *[]string // what the caller knows
+
+	sentRestart bool
 }
 
 func (c *announcing) Write(b []byte) (int, error) {
@@ -90,11 +100,16 @@ func (c *announcing) withNotices(b []byte) []byte {
 	c.out.Scan(b[head:], nil)
 
 	current := c.announcer.draining.Load()
-	if current == c.sent || !hasGap {
+	restarts := c.announcer.restarting.Load() && !c.sentRestart
+	if (current == c.sent && !restarts) || !hasGap {
 		return b
 	}
 	notices := noticesFor(valueOf(c.sent), valueOf(current))
 	c.sent = current
+	if restarts {
+		notices = appendNotice(notices, "", restartFlag)
+		c.sentRestart = true
+	}
 	return slices.Concat(b[:head], notices, b[head:])
 }
 

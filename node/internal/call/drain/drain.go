@@ -1,5 +1,5 @@
-// Package drain notifies the callers of a draining route on their own connections to its node. It must not refuse a
-// call or choose a provider; packages inflight and balance do.
+// Package drain notifies the callers of a draining route on their own connections to its node, and the peers of a node
+// that restarts. It must not refuse a call or choose a provider; packages inflight and balance do.
 //
 // A caller has to know before it starts an upload, because it cannot repeat one that is refused. The member record comes
 // too late for a caller that gossips rarely. A GOAWAY, as in a stop, would only make the caller reconnect, and a response

@@ -98,37 +98,68 @@ func (r *Rule) BeginMethod(ctx context.Context, conn *Conn, from pki.Member, met
 		return nil, r.deny(peer, why)
 	}
 
-	r.calls[c], conn.tracked[c] = struct{}{}, struct{}{}
-	r.stats.Running++
-	if c.balancedTunnel {
-		r.stats.BalancedTunnels++
-	}
-	t.running[r.side]++
-	if r.side == Server {
-		t.byMember[peer]++
-	}
-	if usesLoopbackTunnel(conn, method) {
-		t.loopbackTunnels++
-	}
+	r.add(c)
 	t.mu.Unlock()
 
 	conn.Enter()
 	return c, nil
 }
 
+// add counts a call as running. The caller holds the lock.
+func (r *Rule) add(c *Call) {
+	r.calls[c] = struct{}{}
+	c.conn.tracked[c] = struct{}{}
+	r.countRunning(c, 1)
+}
+
+// remove undoes add. The caller holds the lock.
+func (r *Rule) remove(c *Call) {
+	delete(r.calls, c)
+	delete(c.conn.tracked, c)
+	r.countRunning(c, -1)
+}
+
+func (r *Rule) countRunning(c *Call, delta int) {
+	t := r.tracker
+	r.stats.Running += delta
+	t.running[r.side] += delta
+	if c.balancedTunnel {
+		r.stats.BalancedTunnels += delta
+	}
+	if c.conn.kind == Paused {
+		t.paused += delta
+	}
+	if usesLoopbackTunnel(c.conn, c.method) {
+		t.loopbackTunnels += int64(delta)
+	}
+	if r.side == Server {
+		t.byMember[c.peer] += delta
+		if t.byMember[c.peer] == 0 {
+			delete(t.byMember, c.peer)
+		}
+	}
+}
+
 // checkCapacity returns an error if the rule cannot take another call. A new call takes precedence over those whose
 // caller may never return. The caller holds the lock.
 func (r *Rule) checkCapacity(ctx context.Context, conn *Conn, peer pki.ID, method string) error {
+	// A tunnel that continues is not new. It counts twice for a moment, until it has replaced its paused self.
+	continues := r.side == Server && method == "" && Continues(ctx)
+	factor := 1
+	if continues {
+		factor = 2
+	}
+
 	switch t := r.tracker; {
 	case r.retired:
 		return r.removed().Err()
-	case r.drainRefuses(ctx, method):
+	case !continues && r.drainRefuses(ctx, method):
 		return r.errDraining()
 	case r.side == Client && len(r.calls) >= MaxPerForward:
 		return status.Errorf(codes.ResourceExhausted, reason.ForwardFormat, r.service, fmt.Sprintf("too many concurrent calls (maximum %d)", MaxPerForward))
-	case r.side == Server && t.byMember[peer] >= MaxPerMember && !t.displaceWaiting(peer):
+	case r.side == Server && t.byMember[peer] >= factor*MaxPerMember && !t.displaceWaiting(peer):
 		return status.Errorf(codes.ResourceExhausted, "%s: too many concurrent calls from one member (maximum %d)", r.service, MaxPerMember)
-	case r.side == Server && t.running[Server] >= MaxInbound && !t.displaceWaiting(pki.ID{}):
+	case r.side == Server && t.running[Server] >= factor*MaxInbound && !t.displaceWaiting(pki.ID{}):
 		return status.Errorf(codes.ResourceExhausted, "%s: the provider has too many concurrent calls (maximum %d)", r.service, MaxInbound)
 	case r.side == Server && usesLoopbackTunnel(conn, method) && t.loopbackTunnels >= t.maxLoopbackTunnels():
 		return status.Errorf(codes.ResourceExhausted,

@@ -100,6 +100,7 @@ type Losses struct {
 	Unconfirmed int           // see Tracker.CutInbound
 	Absent      int           // calls that were waiting for their callers, and ended before the timeout
 	Relayed     int           // connections between other members, which may have carried calls
+	Paused      int           // connections that are not lost, because a restart has kept them
 }
 
 // A LossReporter is a node that can say what its stop has cut.

@@ -79,6 +79,7 @@ type Tracker struct {
 	unexplained int               // checks in a row; see maxUnexplained
 	unmatched   [sides]failureLog // see LogUnmatched
 	drains      drain.Announcer
+	pausing     [sides]signal // see Pause
 
 	mu       sync.Mutex
 	conns    map[*Conn]struct{}
@@ -86,6 +87,7 @@ type Tracker struct {
 	series   callstats.Quota
 	byMember map[pki.ID]int // inbound calls
 	running  [sides]int
+	paused   int       // of running[Server]; see Rule.Park
 	lastUsed time.Time // when a call through a forward last ended
 
 	loopbackTunnels int64
@@ -116,7 +118,10 @@ func NewTracker(c Config) *Tracker {
 	if c.NameOf == nil {
 		c.NameOf = func(pki.ID) string { return "" }
 	}
-	return &Tracker{config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{}}
+	return &Tracker{
+		config: c, conns: map[*Conn]struct{}{}, stats: map[statsKey]*stats{}, byMember: map[pki.ID]int{},
+		pausing: [sides]signal{newSignal(), newSignal()},
+	}
 }
 
 // Budget returns Config.Budget.
@@ -125,10 +130,13 @@ func (t *Tracker) Budget() *flowctl.Budget { return t.config.Budget }
 // Drains returns the announcer for the connections of members.
 func (t *Tracker) Drains() *drain.Announcer { return &t.drains }
 
-// Running returns the number of calls in flight on one side.
+// Running returns the number of calls in flight on one side, without the tunnels that are paused at a route.
 func (t *Tracker) Running(side Side) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if side == Server {
+		return t.running[side] - t.paused
+	}
 	return t.running[side]
 }
 
@@ -181,6 +189,7 @@ const (
 	Member               // a node, whose connection carries the calls of many programs
 	Embedded             // the program that embeds the node
 	Loopback             // the node itself, whose calls continue those of other connections
+	Paused               // nobody; it has the one call of Rule.Park
 )
 
 // A Conn is a connection on which calls arrive, from a member or from a local client.
@@ -193,6 +202,8 @@ type Conn struct {
 	backlog gauge        // bytes that gRPC has queued but not written, at most
 	certain gauge        // the part of them that is known to take memory, and counts toward the budget
 	audited sync.Map     // the caller's pki.Roles by *Rule; see Call.Audit
+
+	callerRestarts signal // set if its kind is Member
 
 	// Guarded by the tracker's lock.
 	tracked map[*Call]struct{}
@@ -212,6 +223,9 @@ type Conn struct {
 // Open registers a connection until [Conn.Closed] is called. The tracker calls end to close it.
 func (t *Tracker) Open(kind Kind, end func()) *Conn {
 	c := &Conn{tracker: t, kind: kind, close: end, tracked: map[*Call]struct{}{}}
+	if kind == Member {
+		c.callerRestarts = newSignal()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.conns[c] = struct{}{}
@@ -277,6 +291,9 @@ type Call struct {
 	responded atomic.Int64 // bytes that Respond has passed to gRPC
 
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
+
+	pausable atomic.Bool            // see SetPausable
+	dismiss  atomic.Pointer[func()] // see SetDismiss
 
 	// Set by the goroutine that calls End.
 	by              Party
@@ -361,13 +378,20 @@ func (c *Call) denial() *status.Status {
 	if c.peer.IsZero() {
 		return nil
 	}
-	return c.rule.denial(c.rule.tracker.config.Identify(c.peer, c.chain))
+	why := c.rule.denial(c.rule.tracker.config.Identify(c.peer, c.chain))
+	if c.awaitsRoles(why) {
+		return nil
+	}
+	return why
 }
 
 // End records the outcome. It returns err, or the reason if the tracker ended the call.
 func (c *Call) End(err error) error {
 	r, t := c.rule, c.rule.tracker
 	c.conn.Leave()
+	if c.conn.kind == Paused {
+		defer c.conn.Closed()
+	}
 	now := time.Now()
 
 	t.mu.Lock()
@@ -379,28 +403,13 @@ func (c *Call) End(err error) error {
 		c.responsesInTransit(now)
 	}
 
-	delete(r.calls, c)
-	delete(c.conn.tracked, c)
-	t.running[r.side]--
-	if usesLoopbackTunnel(c.conn, c.method) {
-		t.loopbackTunnels--
-	}
-	if r.side == Server {
-		t.byMember[c.peer]--
-		if t.byMember[c.peer] == 0 {
-			delete(t.byMember, c.peer)
-		}
-	} else if c.conn.kind == Local {
+	r.remove(c)
+	if r.side == Client && c.conn.kind == Local {
 		t.lastUsed = now
 	}
-
 	if r.side == Client && status.Code(err) != codes.PermissionDenied {
 		// The provider counts as in use; see RecentPeers.
 		r.recent.note(c.peer, c.began)
-	}
-	r.stats.Running--
-	if c.balancedTunnel {
-		r.stats.BalancedTunnels--
 	}
 
 	code := CodeOf(c.ctx, c.began, err)

@@ -104,6 +104,7 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
 		// watch starts after the first message.
 		watchDraining := sync.OnceFunc(func() {
+			call.SetDismiss(func() { go responses.goAway() })
 			for _, draining := range []context.Context{up.Draining(), s.closing} {
 				stop := context.AfterFunc(draining, responses.goAway)
 				context.AfterFunc(ctx, func() { stop() })

@@ -81,6 +81,7 @@ func (r *Routes) connection(rt *route, in grpc.ServerStream, call *inflight.Call
 
 	rt.whole.Store(out.filter, nil)
 	defer rt.whole.Delete(out.filter)
+	call.SetDismiss(func() { go out.filter.goAway() })
 	if rt.draining.Load() { // since the call was admitted
 		rt.dismissConnections()
 	}

@@ -127,6 +127,7 @@ func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*T
 	nodeEnd, callerEnd := newPipe(nil, Addr{ID: to.From})
 	s := newSocket(nodeEnd)
 	s.dialDeadline = deadline
+	s.allowPause(f.config)
 	connected := make(chan *upstream.Attempt, 1)
 	ended := make(chan error, 1)
 	s.connected = func(seen *upstream.Attempt) { connected <- seen }

@@ -19,6 +19,7 @@ type forward struct {
 	protocol  string // never empty
 	rule      *inflight.Rule
 	upstreams upstream.Holder
+	network   Network
 	limits    limits
 	log       *slog.Logger
 	logged    rate.Sometimes

@@ -22,6 +22,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/handoff"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -54,6 +55,13 @@ type ForwardsConfig struct {
 	// Routes holds the node's own routes, which then refuse the calls that would loop through these forwards. It may
 	// be nil, and must not have had a call yet.
 	Routes *Routes
+
+	// Handover holds the ports and tunnels that outlive a restart. It may be nil.
+	Handover *handover.Set
+
+	// ProviderRestarts returns a context that ends when the peer of a stream announces its restart. The function and its
+	// result may be nil.
+	ProviderRestarts func(stream context.Context) context.Context
 
 	// Peers returns all known peers, including those that are not available. It may be nil.
 	Peers func(context.Context) []gossip.Peer
@@ -106,6 +114,12 @@ func NewForwards(c ForwardsConfig) *Forwards {
 	if c.RolesCommand == nil {
 		c.RolesCommand = func(pki.Chain, string) string { return "" }
 	}
+	if c.Handover == nil {
+		c.Handover = new(handover.Set)
+	}
+	if c.ProviderRestarts == nil {
+		c.ProviderRestarts = func(context.Context) context.Context { return nil }
+	}
 	f := &Forwards{config: c, dialer: dialer{tunnelServer: newTunnelServer(new(port), c), forwards: map[dialKey]*dialed{}}}
 	f.dialer.closing, f.dialer.close = context.WithCancel(context.Background())
 	f.entries.Store(new([]entry))
@@ -115,12 +129,15 @@ func NewForwards(c ForwardsConfig) *Forwards {
 	return f
 }
 
-// portKey identifies the port of a rule across reloads. Each rule with port 0 has its own.
-func portKey(rule config.Passage) string {
-	if strings.HasSuffix(rule.Address, ":0") {
-		return rule.Address + " " + rule.Service
+// PortKey identifies the port of a rule across reloads and restarts. Each rule with port 0 has its own.
+func PortKey(rule config.Passage) string { return handover.Key(rule.Address, rule.Service) }
+
+// listen returns the inherited listener of a rule, or binds its address.
+func (f *Forwards) listen(rule config.Passage) (net.Listener, error) {
+	if l := f.config.Handover.TakeListener(PortKey(rule)); l != nil {
+		return l, nil
 	}
-	return rule.Address
+	return f.config.Listen("tcp", rule.Address)
 }
 
 // A Change is a new set of forwards whose ports are bound. Call Commit or Cancel.
@@ -142,16 +159,17 @@ func (f *Forwards) Prepare(rules []config.Passage) (*Change, error) {
 	}
 
 	for _, rule := range rules {
-		key := portKey(rule)
+		key := PortKey(rule)
 		if len(available[key]) == 0 {
-			l, err := f.config.Listen("tcp", rule.Address)
+			l, err := f.listen(rule)
 			if err != nil {
 				c.Cancel()
 				return nil, fmt.Errorf("open local port for forward %s: %w", rule.Service, err)
 			}
 			file, _ := l.(socketFile)
 			available[key] = []*port{{
-				key: key, socket: handoff.New(l), address: addrPortOf(l.Addr()), file: file, gate: newGate(f.config.Log.With("listen", rule.Address)),
+				key: key, listener: l, socket: handoff.New(l), address: addrPortOf(l.Addr()), file: file,
+				gate: newGate(f.config.Log.With("listen", rule.Address)),
 			}}
 			c.opened = append(c.opened, available[key][0])
 		}
@@ -259,6 +277,7 @@ func (f *Forwards) newForward(rule config.Passage) *forward {
 	return &forward{
 		service: rule.Name(), protocol: protocolOf(rule), rule: f.config.Calls.NewRule(inflight.Client, rule.Name(), allow.Of(rule.Allow)),
 		limits: newLimits(rule, f.config.MaxMessage, f.config.Log), log: f.config.Log, logged: rate.Sometimes{First: 1, Interval: logEvery},
+		network: f.config.Network,
 	}
 }
 

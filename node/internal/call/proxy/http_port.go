@@ -34,6 +34,7 @@ const maxProxyConns = 4 * inflight.MaxPerForward
 // It uses neither the server nor the transport of net/http. They end an upload when its response ends, change and invent
 // messages, log payload, and hide the client's socket from the memory limits.
 type httpServer struct {
+	portKey string
 	table   *forwardTable
 	gate    *gate
 	config  ForwardsConfig
@@ -47,7 +48,7 @@ type httpServer struct {
 
 // newHTTPServer returns a server, whose Serve must be called.
 func newHTTPServer(p *port, c ForwardsConfig) *httpServer {
-	s := &httpServer{table: p.table, gate: p.gate, config: c}
+	s := &httpServer{portKey: p.key, table: p.table, gate: p.gate, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.closing, s.close = context.WithCancel(s.ctx)
 	s.running.Add(1)
@@ -141,15 +142,47 @@ func (s *httpServer) serveRequest(conn *proxyConn) (reusable bool) {
 // connect serves a CONNECT request, and returns when its tunnel has ended.
 func (s *httpServer) connect(conn *proxyConn, request *http1.Request, f *forward, host proxyHost) {
 	client := newSocket(conn)
+	client.byMember = host.member != ""
+	client.allowPause(s.config)
 	client.session = func(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
 		defer context.AfterFunc(ctx, client.close)()
 		_, _ = io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\n") // the tunnel notices a failure
+
+		// Only an open tunnel can be handed over, because the next program would not answer the request.
+		s.spliceConnect(client)
+		client.call.SetPausable(client.pausable && client.restarting != nil)
 		return client.splice(ctx, out, cancel)
 	}
 
 	if err := s.tunnel(s.ctx, f, host, client); !client.established {
 		conn.refuse(request, tunnelStatus(err), reasonOf(err))
 	}
+}
+
+// spliceConnect prepares the socket of an open CONNECT tunnel for the streams that continue it.
+func (s *httpServer) spliceConnect(client *socket) {
+	client.allowHandOver(s.config)
+	client.session = func(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
+		defer context.AfterFunc(ctx, client.close)()
+		return client.splice(ctx, out, cancel)
+	}
+}
+
+// continueConnect runs an inherited CONNECT tunnel in the background. It reports false if the gate has reset it instead.
+func (s *httpServer) continueConnect(f *forward, client *socket, service string) bool {
+	leave := s.gate.admit(client.conn)
+	if leave == nil {
+		return false
+	}
+
+	client.allowPause(s.config)
+	s.spliceConnect(client)
+	s.running.Go(func() {
+		defer leave()
+		defer client.close()
+		_ = s.tunnel(s.ctx, f, proxyHost{service: service}, client) // it logs a failure
+	})
+	return true
 }
 
 func isInvalidHTTP(err error) bool {

@@ -27,7 +27,10 @@ func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, cli
 		if !client.established { // the node may have learned of its eviction from this very attempt
 			err = cmp.Or(s.checkMembership(ctx), err)
 		}
-		return err
+		if err != nil || !client.paused {
+			return err
+		}
+		return client.handOverClient(s.config.Handover, pausedEnd{Service: f.service, Address: s.portKey, Proxied: host.service})
 	})
 	if code := status.Code(err); code != codes.OK && code != codes.Canceled {
 		f.logFailure(err)
@@ -104,7 +107,7 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 
 // through returns a forward for the service of up whose tunnels count under the rule of f, and obey its allow list.
 func (f *forward) through(up *upstream.Upstream) *forward {
-	narrowed := &forward{service: up.Name(), protocol: f.protocol, rule: f.rule}
+	narrowed := &forward{service: up.Name(), protocol: f.protocol, rule: f.rule, network: f.network}
 	narrowed.upstreams.Set(up)
 	return narrowed
 }

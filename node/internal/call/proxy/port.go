@@ -30,15 +30,16 @@ import (
 
 // A port is a local listening socket. Its clients are not authenticated: they call as this node.
 type port struct {
-	key     string
-	socket  *handoff.Socket
-	address netip.AddrPort // zero for a Unix socket
-	server  server         // nil until the port is first served, and after it is closed
-	table   *forwardTable
-	mode    mode
-	gate    *gate
-	file    socketFile // nil for a TCP port
-	usage   portUsage
+	key      string
+	listener net.Listener // beneath socket
+	socket   *handoff.Socket
+	address  netip.AddrPort // zero for a Unix socket
+	server   server         // nil until the port is first served, and after it is closed
+	table    *forwardTable
+	mode     mode
+	gate     *gate
+	file     socketFile // nil for a TCP port
+	usage    portUsage
 }
 
 // A mode is how a port serves its clients. Changing it replaces the server, which drains them.

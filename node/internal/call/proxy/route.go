@@ -51,6 +51,9 @@ type Routes struct {
 	running  context.Context //nolint:containedctx // see Drain
 	stop     context.CancelFunc
 
+	paused    pausedBackends
+	withdrawn bool // see Withdraw
+
 	// The table is made from these.
 	rules     []config.Passage
 	grace     time.Duration
@@ -240,6 +243,11 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 	if err := r.checkLoop(ctx, rt); err != nil {
 		r.logRefusal(in, path, caller, codes.Unavailable)
 		return r.unreachable(rt, in, err)
+	}
+
+	// The next program continues the tunnel. The refusal precedes the rule, which would count it as a failure.
+	if isTunnel && r.config.Calls.Pausing(inflight.Server).Err() != nil && inflight.Continues(ctx) {
+		return unsent(in, errRestarts)
 	}
 
 	abort := conn.Aborter(ctx)

@@ -20,12 +20,12 @@ func (r *route) setDraining(draining bool, before *route) {
 
 // announceDrains notifies the callers of the gRPC routes that refuse calls, after the table has changed from old to next.
 // Those include the routes that were removed, because a caller may not have learned of that either. A TCP route needs no
-// notice, since a refused tunnel can always be opened elsewhere.
+// notice, since a refused tunnel can always be opened elsewhere. A node that has withdrawn announces every route.
 func (r *Routes) announceDrains(old, next map[string]*route) {
 	announcer := r.config.Calls.Drains()
 	var draining, removed []string
 	for _, service := range slices.Sorted(maps.Keys(next)) {
-		if rt := next[service]; rt.draining.Load() && !rt.TCP() {
+		if rt := next[service]; r.withdrawn || (rt.draining.Load() && !rt.TCP()) {
 			draining = append(draining, service)
 		}
 	}

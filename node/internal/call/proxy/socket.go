@@ -57,12 +57,15 @@ type socket struct {
 	conn        net.Conn
 	call        *inflight.Call
 	connected   func(*upstream.Attempt) // if not nil, is called with the attempt that succeeds
-	deliver     func(net.Buffers) error // write, or a filter in front of it
+	deliver     func(net.Buffers) error // writeOrSpool, or a filter in front of write
 	session     session                 // splice, or something that understands the protocol
 	established bool                    // an attempt has succeeded
 	left        chan struct{}           // has an element once the client no longer reads
 
 	dialDeadline time.Time // when the client stops waiting for a provider, if that is known
+
+	pauseState
+	clientPause
 
 	writing  sync.Mutex
 	writeErr error
@@ -74,7 +77,7 @@ type session func(ctx context.Context, out grpc.ClientStream, cancel context.Can
 
 func newSocket(conn net.Conn) *socket {
 	s := &socket{conn: conn, left: make(chan struct{}, 1)}
-	s.deliver = s.write
+	s.deliver = s.writeOrSpool
 	s.session = s.splice
 	s.linger(0)
 	return s
@@ -125,7 +128,8 @@ func (s *socket) read() (*[]byte, error) {
 	return buffer, err
 }
 
-// send copies from the socket to the stream. It returns nil after passing on a half-close.
+// send copies from the socket to the stream. It returns nil after passing on a half-close, and errPaused
+// after interruptRead.
 func (s *socket) send(to messageStream) error {
 	for {
 		buffer, err := s.read()
@@ -133,6 +137,9 @@ func (s *socket) send(to messageStream) error {
 			if err := s.sendChunk(to, buffer); err != nil {
 				return err
 			}
+		}
+		if s.pausable && errors.Is(err, os.ErrDeadlineExceeded) {
+			return errPaused
 		}
 		if errors.Is(err, io.EOF) {
 			if err = s.consumedReset(); err == nil {
@@ -167,21 +174,31 @@ func (s *socket) sendChunk(to messageStream, buffer *[]byte) error {
 // once, so a read after such a write appears to be a normal end. EPIPE does not count, because it means that the peer
 // had closed normally before.
 func (s *socket) consumedReset() error {
+	if err := s.interruptWrite(); !errors.Is(err, syscall.EPIPE) {
+		return err
+	}
+	return nil
+}
+
+// interruptWrite makes a blocked write start over, and returns the error of the last one that has ended.
+func (s *socket) interruptWrite() error {
 	_ = s.conn.SetWriteDeadline(time.Unix(1, 0)) // makes a blocked write release the lock
 	s.writing.Lock()
 	defer s.writing.Unlock()
 	_ = s.conn.SetWriteDeadline(time.Time{})
-	if errors.Is(s.writeErr, syscall.EPIPE) {
-		return nil
-	}
 	return s.writeErr
 }
 
-// receive copies from the stream to the socket. It returns nil after passing on a half-close.
+// receive copies from the stream to the socket. It returns nil after a half-close, which it passes on unless that must wait
+// for the spool. It returns errPaused after the caller's mark.
 func (s *socket) receive(from messageStream, d inflight.Direction) error {
 	var f frame
 	var scratch net.Buffers
 	s.limitBuffers(s.call.Budget())
+	if err := s.flushSpool(s.writeOrSpool); err != nil {
+		return socketError{err}
+	}
+
 	for {
 		if err := from.RecvMsg(&f); errors.Is(err, io.EOF) {
 			return errTruncated
@@ -189,8 +206,14 @@ func (s *socket) receive(from messageStream, d inflight.Direction) error {
 			return err
 		}
 		if f.data.Len() == 0 { // an empty message is a half-close
-			s.closeWrite()
+			if len(s.spool) == 0 {
+				s.closeWrite()
+			}
 			return nil
+		}
+		if d == inflight.Request && s.isMark(&f) {
+			f.free()
+			return errPaused
 		}
 
 		scratch = scratch[:0]
@@ -254,18 +277,28 @@ func (s *socket) refuseWrites() {
 	}
 }
 
-// write sends data to the socket, and records the result for consumedReset. It resumes if consumedReset interrupts it.
+// write sends data to the socket, and records the result for consumedReset.
 func (s *socket) write(data net.Buffers) error {
+	_, err := s.writeUntilPause(data, false)
+	return err
+}
+
+// writeUntilPause is like write. If yields is set, it returns the rest of data once the socket is spooling.
+func (s *socket) writeUntilPause(data net.Buffers, yields bool) (rest net.Buffers, err error) {
 	for {
 		s.writing.Lock()
+		if yields && s.spooling.Load() {
+			s.writing.Unlock()
+			return data, nil
+		}
 		_, err := data.WriteTo(s.conn)
-		interrupted := errors.Is(err, os.ErrDeadlineExceeded) // by consumedReset
+		interrupted := errors.Is(err, os.ErrDeadlineExceeded) // by interruptWrite
 		if !interrupted {
 			s.writeErr = err
 		}
 		s.writing.Unlock()
 		if !interrupted {
-			return err
+			return nil, err
 		}
 	}
 }

@@ -41,6 +41,7 @@ const (
 
 // A tunnelServer passes TCP connections to the one forward of a port.
 type tunnelServer struct {
+	portKey string
 	table   *forwardTable
 	gate    *gate
 	config  ForwardsConfig
@@ -51,7 +52,7 @@ type tunnelServer struct {
 }
 
 func newTunnelServer(p *port, c ForwardsConfig) *tunnelServer {
-	s := &tunnelServer{table: p.table, gate: p.gate, config: c}
+	s := &tunnelServer{portKey: p.key, table: p.table, gate: p.gate, config: c}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -69,17 +70,30 @@ func (s *tunnelServer) Serve(l net.Listener) {
 			if err != nil {
 				f.logFailure(err)
 				chans.Sleep(s.ctx, acceptPause)
-			} else if leave := s.gate.admit(conn); leave != nil {
-				s.running.Go(func() {
-					defer leave()
-					err := f.tunnel(s.ctx, newSocket(conn), s.config.Calls)
-					if code := status.Code(err); code != codes.OK && code != codes.Canceled {
-						f.logFailure(err)
-					}
-				})
+			} else {
+				s.start(f, newSocket(conn))
 			}
 		}
 	}
+}
+
+// start runs the tunnel of a client in the background. It reports false if the gate has reset the connection instead.
+func (s *tunnelServer) start(f *forward, client *socket) bool {
+	leave := s.gate.admit(client.conn)
+	if leave == nil {
+		return false
+	}
+
+	client.allowPause(s.config)
+	client.allowHandOver(s.config)
+	s.running.Go(func() {
+		defer leave()
+		err := s.tunnel(f, client)
+		if code := status.Code(err); code != codes.OK && code != codes.Canceled {
+			f.logFailure(err)
+		}
+	})
+	return true
 }
 
 func (s *tunnelServer) GracefulStop() {
@@ -98,12 +112,16 @@ func (f *forward) logFailure(err error) {
 	})
 }
 
-// tunnel carries one client connection to a provider, until both sides have closed it or ctx ends.
-func (f *forward) tunnel(ctx context.Context, s *socket, calls *inflight.Tracker) error {
-	defer s.close()
-	return f.track(ctx, s, calls, inflight.Local, func(ctx context.Context) error {
-		defer context.AfterFunc(ctx, s.close)()
-		return f.carry(ctx, s, nil)
+// tunnel carries one client connection to a provider, until both sides have closed it, the server stops or the node restarts.
+func (s *tunnelServer) tunnel(f *forward, client *socket) error {
+	defer client.close()
+	return f.track(s.ctx, client, s.config.Calls, inflight.Local, func(ctx context.Context) error {
+		defer context.AfterFunc(ctx, client.close)()
+		client.call.SetPausable(client.restarting != nil) // until it opens, the next program could open it instead
+		if err := f.carry(ctx, client, nil); err != nil || !client.paused {
+			return err
+		}
+		return client.handOverClient(s.config.Handover, pausedEnd{Service: f.service, Address: s.portKey})
 	})
 }
 
@@ -118,12 +136,29 @@ func (f *forward) track(ctx context.Context, s *socket, calls *inflight.Tracker,
 	if s.call, err = f.rule.Begin(ctx, load, pki.Member{}, func(*status.Status) { cancel() }); err != nil {
 		return err
 	}
-	return s.call.End(run(ctx))
+	err = run(ctx)
+	s.call.Keep(0)
+	return s.call.End(err)
 }
 
 // carry finds a provider for a tracked connection, and runs its tunnel to the end. It reports the outcome of each
-// attempt to onAttempt, unless that is nil.
-func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*upstream.Attempt, error)) error {
+// attempt to open it to onAttempt, unless that is nil. If it returns nil with s.paused set, the next program must go on.
+func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*upstream.Attempt, error)) (err error) {
+	if !s.paused {
+		err = f.dispatch(ctx, s, onAttempt)
+	}
+	if errors.Is(err, errHandOver) {
+		s.paused = true
+		return nil
+	}
+	for err == nil && s.paused && !s.mustHandOver() {
+		err = f.continueTunnel(ctx, s)
+	}
+	return err
+}
+
+// dispatch is like carry, but returns when the tunnel first pauses.
+func (f *forward) dispatch(ctx context.Context, s *socket, onAttempt func(*upstream.Attempt, error)) error {
 	waiting, stopWaiting := context.WithTimeout(ctx, maxWait)
 	defer stopWaiting()
 
@@ -157,19 +192,60 @@ func (f *forward) connect(ctx context.Context, s *socket, conn grpc.ClientConnIn
 var errStuck = errors.New("the connection is stuck")
 
 // connectOnce opens a stream to one provider, waits until the provider has connected to its backend, and then carries
-// the tunnel to its end. It reports whether the tunnel never opened, so that it may be tried again.
+// the tunnel until it ends or pauses. It reports whether the tunnel never opened, so that it may be tried again.
 func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientConnInterface, seen *upstream.Attempt) (again bool, err error) {
 	ctx, cancelFor := context.WithCancelCause(ctx)
 	cancel := func() { cancelFor(nil) }
 	defer cancel()
 
-	limit := connectTime
-	timeout := time.AfterFunc(limit, cancel)
-	defer timeout.Stop()
-	seen.Restart = func() {
-		if timeout.Stop() { // otherwise, the tunnel is open or has failed
-			cancelFor(errStuck)
+	out, header, err := f.openStream(ctx, cancelFor, s, conn, seen)
+	if err != nil {
+		return !errors.Is(err, errHandOver), err
+	}
+
+	s.pausable = s.token != "" && len(header[inflight.Pause]) > 0
+	s.call.SetPausable(s.pausable && s.restarting != nil)
+	s.call.Connected()
+	seen.Responded()
+	switch {
+	case s.paused && !s.pausable: // it has ignored the request to continue, and made another connection to its backend
+		return true, status.Error(codes.Aborted, "the provider has been replaced by a release that cannot continue a connection")
+	case s.paused:
+		s.paused = false
+		s.unpause()
+		_ = sendMark(out, s.token) // the session notices a failure
+	default:
+		s.established = true
+		s.provider = seen.Peer()
+		if s.connected != nil {
+			s.connected(seen)
 		}
+	}
+	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
+}
+
+// openStream opens the stream of a tunnel, and waits for its response headers. It cancels ctx if that takes too long.
+func (f *forward) openStream(
+	ctx context.Context, cancelFor context.CancelCauseFunc, s *socket, conn grpc.ClientConnInterface, seen *upstream.Attempt,
+) (out grpc.ClientStream, header metadata.MD, err error) {
+	if s.mustHandOver() {
+		return nil, nil, errHandOver
+	}
+
+	limit := connectTime
+	if s.paused {
+		limit = min(limit, time.Until(s.dialDeadline).Round(time.Millisecond))
+	}
+	timeout := time.AfterFunc(limit, func() { cancelFor(nil) })
+	defer timeout.Stop()
+	giveUp := func(cause error) {
+		if timeout.Stop() { // otherwise, the tunnel is open or has failed
+			cancelFor(cause)
+		}
+	}
+	seen.Restart = func() { giveUp(errStuck) }
+	if s.restarting != nil {
+		defer context.AfterFunc(s.restarting, func() { giveUp(errHandOver) })()
 	}
 
 	seen.Tunnel = true
@@ -177,74 +253,77 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 	if seen.Holdable {
 		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Hold, "true")
 	}
+	if s.token != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, inflight.Pause, s.token)
+	}
 
 	responses, readerOption := flowctl.Outbound()
 	s.call.Watch(inflight.Response, responses)
-	out, err := conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
+	out, err = conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
 		err = cmp.Or(seen.CheckAllowed(), seen.Verify(conn, out))
 	}
 
 	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.
-	if seen.Last.Load() && timeout.Stop() {
+	if seen.Last.Load() && !s.paused && timeout.Stop() {
 		limit = acceptTime + time.Second
 		timeout.Reset(limit)
 	}
 
 	if err == nil {
-		if header, _ := out.Header(); header == nil {
-			err = out.RecvMsg(new(frame)) // a stream without headers has ended, and this returns its status
-			if err == nil || errors.Is(err, io.EOF) {
-				err = status.Error(codes.Internal, "the provider did not open a tunnel")
-			}
-		}
+		header, err = awaitHeader(out)
 	}
 
 	if !timeout.Stop() {
-		// The timer has fired or a restart has stopped it. Either one cancels ctx, and the cause says which.
+		// The timer has fired or giveUp has stopped it. Either one cancels ctx, and the cause says which.
 		<-ctx.Done()
-		if errors.Is(context.Cause(ctx), errStuck) {
-			return true, errStuck
+		if cause := context.Cause(ctx); errors.Is(cause, errStuck) || errors.Is(cause, errHandOver) {
+			return nil, nil, cause
 		}
 		err = status.Errorf(codes.Unavailable, "no provider connected within %s", limit)
 	}
-	if err != nil {
-		return true, err
-	}
-
-	s.call.Connected()
-	seen.Responded()
-	s.established = true
-	if s.connected != nil {
-		s.connected(seen)
-	}
-	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
+	return out, header, err
 }
 
-// splice copies both ways between a client and its stream, and returns the status of the tunnel.
+// awaitHeader returns the response headers of a tunnel, or the status with which its provider has refused it.
+func awaitHeader(out grpc.ClientStream) (metadata.MD, error) {
+	if header, _ := out.Header(); header != nil {
+		return header, nil
+	}
+	err := out.RecvMsg(new(frame)) // a stream without headers has ended, and this returns its status
+	if err == nil || errors.Is(err, io.EOF) {
+		err = status.Error(codes.Internal, "the provider did not open a tunnel")
+	}
+	return nil, err
+}
+
+// splice copies both ways between a client and its stream, and returns the status of the tunnel. If the tunnel pauses,
+// it sets s.paused and leaves the socket open.
 func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc) error {
+	pausing := make(chan struct{}, 1)
+	if s.pausable {
+		defer s.onPause(s.pauseSignals(out), func() {
+			s.interruptRead()
+			chans.TrySend(pausing, struct{}{})
+		})()
+	}
+
+	var marked atomic.Bool
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		err := s.send(out)
-		switch {
-		case isSocketError(err): // the connection of the client broke
-			cancel()
-		case err != nil: // the stream has ended
-			s.refuseWrites()
-		default: // the client has half-closed; end the stream once it no longer reads either
-			select {
-			case <-s.left:
-				_ = out.CloseSend()
-			case <-ctx.Done():
-			}
+		if s.sendRequests(ctx, out, cancel, pausing) {
+			marked.Store(true)
+			_ = sendMark(out, s.token) // receive notices a failure
 		}
 	}()
 
 	defer func() {
 		// The sender may be blocked on the socket or on the stream, so end both before waiting for it.
-		s.close()
-		cancel()
+		if !s.paused {
+			s.close()
+			cancel()
+		}
 		<-sent
 	}()
 
@@ -257,7 +336,44 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 	if err == nil {
 		err = s.discard(out)
 	}
+
+	succeeded := errors.Is(err, io.EOF) || errors.Is(err, errTruncated) // the stream, whatever the tunnel did
+	switch {
+	case clientGone:
+	case succeeded && marked.Load() && inflight.IsPaused(out.Trailer()):
+		s.paused = true
+		return nil
+	case errors.Is(err, io.EOF):
+		_ = s.finishSpool() // like any write to a client that has left, a failure is no error of the tunnel
+	}
 	return endStatus(err, clientGone)
+}
+
+// sendRequests copies the client's data to the stream. It reports whether it has stopped because the tunnel is pausing.
+func (s *socket) sendRequests(ctx context.Context, out grpc.ClientStream, cancel context.CancelFunc, pausing <-chan struct{}) bool {
+	err := s.send(out)
+	switch {
+	case errors.Is(err, errPaused):
+		return true
+	case isSocketError(err): // the connection of the client broke
+		cancel()
+		return false
+	case err != nil: // the stream has ended
+		s.refuseWrites()
+		return false
+	}
+
+	// The client has half-closed. The provider may now end the stream while a slow client has much left to read, and an
+	// ended tunnel cannot pause.
+	s.call.SetPausable(false)
+	select {
+	case <-s.left: // it no longer reads either
+		_ = out.CloseSend()
+	case <-pausing:
+		return true
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // endStatus returns the status of a tunnel whose stream has ended with err.

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -11,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -19,9 +22,34 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// tunnel connects a member's stream to the backend. The response headers signal to the caller that
-// the backend is connected.
-func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) error {
+// tunnel connects a member's stream to the backend, or to the socket of a paused tunnel.
+func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) (err error) {
+	var s *socket
+	if inflight.Continues(in.Context()) {
+		s, err = r.takePaused(rt, in, call, caller.ID)
+	} else {
+		s, err = r.openBackend(rt, in, call, caller)
+	}
+	if err != nil {
+		return err
+	}
+
+	s.call = call
+	s.pausable = s.token != ""
+	call.SetPausable(s.pausable && s.canHandOver())
+	err = rt.splice(s, in, abort)
+	if !errors.Is(err, errPaused) {
+		s.close()
+		return err
+	}
+
+	r.paused.park(rt, caller, s)
+	in.SetTrailer(metadata.Pairs(inflight.Pause, "true"))
+	return nil
+}
+
+// openBackend connects to the backend for a new tunnel, and opens that.
+func (r *Routes) openBackend(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member) (*socket, error) {
 	ctx := in.Context()
 	dialing, cancel := context.WithTimeout(ctx, rt.connectTimeout(ctx))
 	// A slow connection starts the health checks, even while this caller keeps waiting.
@@ -31,71 +59,115 @@ func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, ca
 	cancel()
 	if err != nil {
 		rt.noteDial(ctx, err)
-		return r.unreachable(rt, in, err)
+		return nil, r.unreachable(rt, in, err)
 	}
 	rt.served.Add(1)
 
 	s := newSocket(conn)
-	s.call = call
-	defer s.close()
-	defer context.AfterFunc(ctx, s.close)()
-
-	var sent atomic.Bool       // all of the program's data has been passed to gRPC
-	program, _ := conn.(*pipe) // nil unless the backend is a Listener in this process
-	if program != nil {
-		undelivered := func() bool { return program.ended() && !sent.Load() }
-		call.WatchDelivery(undelivered)
-		defer endWhenIdle(ctx, rt.listener.stopping, program, undelivered, func() { abort(inflight.ProviderStopping) })()
-	}
-
+	s.token = tokenOf(ctx)
 	if rt.ProxyProtocol {
 		p, _ := peer.FromContext(ctx)
 		if _, err := conn.Write(proxyHeader(p.Addr, p.LocalAddr, caller, call.Roles)); err != nil {
-			return r.unreachable(rt, in, err)
+			s.close()
+			return nil, r.unreachable(rt, in, err)
 		}
 	}
 
-	if err := in.SendHeader(call.OfferHold(ctx, time.Duration(rt.hold.Load()))); err != nil {
+	if err := rt.openTunnel(in, call, s.token != ""); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// openTunnel sends the response headers, which signal to the caller that the backend is connected.
+func (r *route) openTunnel(in grpc.ServerStream, call *inflight.Call, pausable bool) error {
+	header := call.OfferHold(in.Context(), time.Duration(r.hold.Load()))
+	if pausable {
+		header = metadata.Join(header, metadata.Pairs(inflight.Pause, "true"))
+	}
+	if err := in.SendHeader(header); err != nil {
 		return err
 	}
 	call.Connected()
-	out := newResponseStream(in)
+	return nil
+}
 
-	// A goroutine copies the caller's data to the backend, while this one copies the backend's data to the caller.
-	received := make(chan error, 1)
-	go func() {
-		err := s.receive(in, inflight.Request)
-		received <- err
-		if err == nil {
-			_ = in.RecvMsg(new(frame)) // returns when the client is gone, or when this handler has returned
-		}
-		if !isSocketError(err) {
-			s.close()
-		} else if errors.Is(s.discard(in), errUnread) {
-			out.reset(abort)
-		}
-	}()
-
-	err = s.send(out)
-	if err == nil {
-		if program != nil {
-			call.InTransit(program.taken)
-			sent.Store(true)
-		}
-		err = <-received
+// splice copies both ways between a backend and its stream, and returns the status of the tunnel. After errPaused, the
+// socket is open, and nothing uses it.
+func (r *route) splice(s *socket, in grpc.ServerStream, abort func(*status.Status)) error {
+	ctx, call := in.Context(), s.call
+	keepOpen := context.AfterFunc(ctx, s.close)
+	defer keepOpen()
+	if s.pausable {
+		defer s.onPause(call.Pausing(), nil)()
 	}
 
+	var sent atomic.Bool         // all of the program's data has been passed to gRPC
+	program, _ := s.conn.(*pipe) // nil unless the backend is a Listener in this process
+	if program != nil {
+		undelivered := func() bool { return program.ended() && !sent.Load() }
+		call.WatchDelivery(undelivered)
+		defer endWhenIdle(ctx, r.listener.stopping, program, undelivered, func() { abort(inflight.ProviderStopping) })()
+	}
+
+	// A goroutine copies the caller's data to the backend, while this one copies the backend's data to the caller.
+	out := newResponseStream(in)
+	received := make(chan error, 1)
+	go s.receiveRequests(in, received, func() { out.reset(abort) })
+
+	err := s.send(out)
+	if err == nil && program != nil {
+		call.InTransit(program.taken)
+		sent.Store(true)
+	}
+	if err == nil || errors.Is(err, errPaused) {
+		err = cmp.Or(<-received, err)
+	}
+
+	if errors.Is(err, errPaused) && keepOpen() {
+		return errPaused
+	}
 	if err != nil && ctx.Err() != nil { // the caller has left, which is no error of the backend
 		return status.FromContextError(ctx.Err()).Err()
 	}
 	if err != nil {
 		out.flush() // a status behind queued data would leave a client that only writes blocked forever
-		return status.Errorf(codes.Aborted, "route %s: the connection was reset", rt.Service)
+		return status.Errorf(codes.Aborted, "route %s: the connection was reset", r.Service)
 	}
 
 	s.close() // the backend need not wait for a caller that is asleep
 	call.HoldUntilConfirmed(ctx, out.flush)
 	return nil
+}
+
+// receiveRequests copies the caller's data to the backend, and sends the result to received. It then closes the socket when
+// the client is gone, or interrupts its reader when the caller pauses. It calls reset if the caller writes on in vain.
+func (s *socket) receiveRequests(in grpc.ServerStream, received chan<- error, reset func()) {
+	err := s.receive(in, inflight.Request)
+	spooled := len(s.spool) > 0
+	if err == nil && spooled { // the tunnel must not end before the backend has everything
+		err = cmp.Or(receiveMark(in, s.token), errPaused)
+		if errors.Is(err, io.EOF) {
+			err = s.finishSpool()
+		}
+	}
+	s.call.Keep(0) // here, because the handler does not always wait for this goroutine
+	if errors.Is(err, errPaused) {
+		s.interruptRead()
+		received <- err
+		return
+	}
+
+	received <- err
+	switch {
+	case err == nil && receiveMark(in, s.token) == nil: // also returns when the client is gone, or the handler has returned
+		s.interruptRead()
+	case !isSocketError(err):
+		s.close()
+	case errors.Is(s.discard(in), errUnread):
+		reset()
+	}
 }
 
 // connect opens a connection to the route's listener or backend. For source, see [route.dialFrom].

@@ -119,6 +119,9 @@ func (u *Upstream) Narrow(service string, only Member) *Upstream {
 	return narrowed
 }
 
+// HasOneProvider reports whether the caller has chosen the only provider.
+func (u *Upstream) HasOneProvider() bool { return u.only.Conn != nil }
+
 // Filter returns the description of the upstream's providers.
 func (u *Upstream) Filter() provider.Filter { return u.filter }
 

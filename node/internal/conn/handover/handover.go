@@ -1,0 +1,186 @@
+// Package handover holds the sockets that a node has inherited from the previous program of its process, and those that
+// it keeps for the next. It must not read from or write to a socket, or replace the program.
+//
+// The names and the data of items pass between releases, so they must stay readable.
+package handover
+
+import (
+	"errors"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// An Item is an open file with what the next program must know about it. It is an alias of an unnamed type, so that
+// g2g serve can declare the same type without a public package.
+type Item = struct {
+	Name string
+	File *os.File
+	Data []byte
+}
+
+// The names of items.
+const (
+	Lock     = "lock"     // state.db, which holds the lock of the data directory
+	Listener = "listener" // its data is its key; see Key
+	Client   = "client"   // the caller's end of a paused tunnel
+	Backend  = "backend"  // the provider's end
+)
+
+// AdminKey is the key of the admin socket's listener.
+const AdminKey = "admin"
+
+// Key identifies a listener by its configured address. The purpose distinguishes those whose port the system chooses.
+func Key(address, purpose string) string {
+	if strings.HasSuffix(address, ":0") {
+		return address + " " + purpose
+	}
+	return address
+}
+
+// A Socket is a connection or a listener that can outlive its program.
+type Socket interface {
+	// File returns a duplicate, after which Close no longer ends the socket.
+	File() (*os.File, error)
+	Close() error
+}
+
+// A Set is safe for concurrent use. The zero value has inherited nothing.
+type Set struct {
+	mu        sync.Mutex
+	listeners map[string][]net.Listener // inherited and not yet taken, by key
+	inherited []Item                    // likewise; the paused connections
+	dropped   int
+	kept      []Item
+}
+
+// InheritListener adds a listener of the previous program.
+func (s *Set) InheritListener(key string, l net.Listener) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.listeners == nil {
+		s.listeners = map[string][]net.Listener{}
+	}
+	s.listeners[key] = append(s.listeners[key], l)
+}
+
+// InheritConn adds a paused connection of the previous program.
+func (s *Set) InheritConn(item Item) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inherited = append(s.inherited, item)
+}
+
+// TakeListener returns an inherited listener, or nil.
+func (s *Set) TakeListener(key string) net.Listener {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	listeners := s.listeners[key]
+	if len(listeners) == 0 {
+		return nil
+	}
+	s.listeners[key] = listeners[1:]
+	return listeners[0]
+}
+
+// TakeConns passes each inherited connection with the given name to adopt. It closes those for which adopt returns false.
+func (s *Set) TakeConns(name string, adopt func(conn net.Conn, data []byte) bool) {
+	s.mu.Lock()
+	hasName := func(item Item) bool { return item.Name == name }
+	items := slices.Clone(s.inherited)
+	s.inherited = slices.DeleteFunc(s.inherited, hasName)
+	s.mu.Unlock()
+
+	for _, item := range items {
+		if !hasName(item) {
+			continue
+		}
+		conn, err := net.FileConn(item.File)
+		_ = item.File.Close() // conn is a duplicate
+		if err == nil && adopt(conn, item.Data) {
+			continue
+		}
+		if err == nil {
+			_ = conn.Close()
+		}
+		s.mu.Lock()
+		s.dropped++
+		s.mu.Unlock()
+	}
+}
+
+// CloseUnused closes what was inherited and has not been taken. It returns how many paused connections have found no use.
+func (s *Set) CloseUnused() (dropped int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, listeners := range s.listeners {
+		for _, l := range listeners {
+			_ = l.Close()
+		}
+	}
+	Close(s.inherited)
+	s.dropped += len(s.inherited)
+	s.listeners = nil
+	s.inherited = nil
+	return s.dropped
+}
+
+// KeepListener closes l, but keeps its socket open, so that new connections wait in the kernel for the next program.
+// If that fails, l is left as it is, and the next program binds the address anew.
+func (s *Set) KeepListener(key string, l net.Listener) {
+	if socket, ok := l.(Socket); ok {
+		_ = s.keep(Listener, socket, []byte(key))
+	}
+}
+
+// KeepConn is like KeepListener for a paused connection.
+func (s *Set) KeepConn(name string, conn net.Conn, data []byte) error {
+	socket, ok := conn.(Socket)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return s.keep(name, socket, data)
+}
+
+func (s *Set) keep(name string, socket Socket, data []byte) error {
+	file, err := socket.File()
+	if err != nil {
+		return err
+	}
+	_ = socket.Close()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.kept = append(s.kept, Item{Name: name, File: file, Data: data})
+	return nil
+}
+
+// KeptConns returns the number of paused connections that are kept.
+func (s *Set) KeptConns() (count int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, item := range s.kept {
+		if item.Name != Listener {
+			count++
+		}
+	}
+	return count
+}
+
+// TakeKept returns the items for the next program, which the caller then owns.
+func (s *Set) TakeKept() []Item {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	kept := s.kept
+	s.kept = nil
+	return kept
+}
+
+// Close closes the files of items. That resets a paused connection.
+func Close(items []Item) {
+	for _, item := range items {
+		_ = item.File.Close()
+	}
+}
