@@ -17,7 +17,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
@@ -31,7 +30,7 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 	if n.opt.NoAdmin {
 		return nil, nil
 	}
-	listener, path, err := sockfile.Listen(n.dir.Path())
+	listener, path, err := n.ports.BindAdmin()
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +54,12 @@ func (n adminBackend) AwaitLosses(ctx context.Context) (inflight.Losses, error) 
 	case <-ctx.Done():
 		return inflight.Losses{}, ctx.Err()
 	}
+}
+
+func (n adminBackend) Restart() (report.Restart, error) { return n.restarter.Restart() }
+
+func (n adminBackend) AwaitRestart(ctx context.Context, id string) (dropped int, err error) {
+	return n.restarter.Await(ctx, id)
 }
 
 func (n adminBackend) JoinRetry() error { return n.enroller.JoinRetry() }

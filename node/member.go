@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
@@ -162,7 +163,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	}
 
 	handler := gossipHandler{n.loop, n.self, n.dialer, n.enroller}
-	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost})
+	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
 	registerConfig := transport.ServerConfig{
 		Source: n.self, Registry: m.Registry, Log: n.log, MaxConnectionAge: cfg.Leaf.Life / 6,
 		Evicted: handler.evicted, Accepted: handler.accepted,
@@ -180,6 +181,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	}
 
 	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
+	proxy.InheritBackends(n.services.Routes, n.opt.inherited.Sockets, m.Genesis)
 	if len(cfg.Routes) > 0 || n.services.HasListeners() {
 		gossipConfig.Routes = n.services.Routes
 	}

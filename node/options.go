@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/conn/nat64"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
+	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 	"github.com/g2g-net/g2g/node/internal/testaccess"
 	"github.com/g2g-net/g2g/node/transport"
 )
@@ -141,6 +142,9 @@ type Options struct {
 	// Reloader lets "g2g reload" reload the program's configuration. If it is nil, that command
 	// fails, and "g2g config view" shows the node's settings without their origins.
 	Reloader admin.Reloader
+
+	program   restart.Program // the Reloader, if that can restart the process
+	inherited restart.Inheritance
 
 	// Standalone says that the process does nothing but run this node, so proxy.memory can be
 	// compared with the whole heap. Otherwise, the node counts only the data of calls whose receivers

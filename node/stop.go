@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
+	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 )
 
 // drain waits up to stop.timeout for application calls to end, and records what it cuts in n.losses. It stops the
@@ -30,20 +32,13 @@ func (n *Node) drain() error {
 	}).Stop()
 
 	abandonedBefore := calls.Abandoned()
-	m := n.self.Member()
-	if m != nil {
-		m.Registry.EndHolds()
-		n.loop.Go(func() { n.self.KeepReviewing(ctx) })
-	}
-
 	lost := inflight.Losses{Timeout: timeout}
-	if m != nil && m.Listening() {
-		lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
-	}
+	lost.Calls, lost.Unconfirmed = n.drainInbound(ctx)
 	n.replicator.Close(ctx)
 	ports.Linger(lingerDeadline, calls.LocalUse)
 	ports.Drain(ctx, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 	lost.Relayed = n.relays.Hub.Stats().Programs
+	calls.AbandonPaused()
 	abandoned := calls.Abandoned()
 	lost.Absent = abandoned.Calls - abandonedBefore.Calls
 
@@ -58,9 +53,55 @@ func (n *Node) drain() error {
 	return nil
 }
 
+// pause is like drain for a node that restarts. It keeps the ports and the paused tunnels for the next program, and waits
+// only briefly for other calls, because new connections wait meanwhile. The forwards come last here too.
+func (n *Node) pause() {
+	calls, sockets := n.services.Calls, n.opt.inherited.Sockets
+	abandonedBefore := calls.Abandoned()
+	lost := inflight.Losses{Timeout: n.cfg.Load().Stop.Timeout}
+
+	n.relays.HoldCallers()
+	n.ports.HandOver()
+	time.Sleep(restart.AcceptedTime)
+	inbound, cancel := context.WithTimeout(context.Background(), restart.PauseTime)
+	defer cancel()
+	calls.Pause(inflight.Server)
+	lost.Calls, lost.Unconfirmed = n.drainInbound(inbound)
+	n.replicator.Close(inbound)
+
+	// Peers declare a node dead after twice PauseTime, so the forwards get only a little extra time.
+	proxy.HandOverPorts(n.services.Forwards)
+	time.Sleep(restart.AcceptedTime)
+	deadline, _ := inbound.Deadline()
+	outbound, cancel := context.WithTimeout(context.Background(), max(time.Until(deadline), restart.PauseTime/4))
+	defer cancel()
+	if m := n.self.Member(); m != nil {
+		m.Registry.AnnounceRestart()
+	}
+	calls.Pause(inflight.Client)
+	ports.Drain(outbound, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
+
+	lost.Calls += proxy.HandOverBackends(n.services.Routes, sockets)
+	lost.Paused = sockets.KeptConns()
+	lost.Relayed = n.relays.Hub.Stats().Programs
+	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls
+	n.losses = lost
+	n.logLosses()
+}
+
 // drainInbound closes the node's ports, and waits for the calls that it serves or relays until ctx ends. It returns the
 // result of [inflight.Tracker.CutInbound] for the rest.
 func (n *Node) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed int) {
+	m := n.self.Member()
+	if m == nil {
+		return 0, 0
+	}
+	m.Registry.EndHolds()
+	n.loop.Go(func() { n.self.KeepReviewing(ctx) })
+	if !m.Listening() {
+		return 0, 0
+	}
+
 	calls := n.services.Calls
 	unconfirmed := func() int {
 		conns, _ := calls.Undelivered()

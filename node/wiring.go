@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
+	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/internal/subsystem/tags"
 	"github.com/g2g-net/g2g/node/internal/testaccess"
@@ -29,15 +30,17 @@ import (
 // subsystem is still nil.
 func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
 	settings, opt := n.cfg.Load, n.opt
+	sockets := opt.inherited.Sockets
 	n.loop = driver.New(driver.Config{
 		ID: identity.ID(), Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
+		Restarts: func() bool { return n.restarter.Begun() },
 	})
 	n.self = membership.New(membership.Config{
 		Identity: identity, Loop: n.loop, Life: n.life, Events: n.events,
 		RecheckAccess: func() { n.services.Recheck() },
 	})
 
-	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen})
+	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen, Handover: sockets})
 	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})
 	n.certs = certs.New(certs.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Random: opt.Random,
@@ -71,7 +74,11 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Advertise: n.advertise, ListsChanged: func() { n.evictor.ListsChanged() },
 		Maintain: n.queries.Maintain, Widen: n.queries.Widen, Replace: n.queries.Replace, Partial: n.queries.Partial,
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
-		AddressesOf: n.queries.AddressesOf,
+		AddressesOf: n.queries.AddressesOf, Handover: sockets,
+	})
+	n.restarter = restart.New(restart.Config{
+		Program: opt.program, Sockets: sockets, Life: n.life, Calls: n.services.Calls, Log: n.log, Settings: settings,
+		Withdraw: n.services.Withdraw, DismissEdges: n.relays.DismissEdges,
 	})
 
 	n.evictor = eviction.New(eviction.Config{

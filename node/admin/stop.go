@@ -18,6 +18,6 @@ func (s *service) WatchStop(pb *adminpb.WatchStopRequest, stream adminpb.Admin_W
 	}
 	return stream.Send(&adminpb.StopReport{
 		TimeoutMs: millis(lost.Timeout), Calls: count(lost.Calls), Unconfirmed: count(lost.Unconfirmed), Relayed: count(lost.Relayed),
-		Absent: count(lost.Absent),
+		Absent: count(lost.Absent), Paused: count(lost.Paused),
 	})
 }

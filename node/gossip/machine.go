@@ -133,6 +133,7 @@ type Machine struct {
 	ownSummary summary.Own
 	dataHash   uint64 // 0 if unknown
 	left       bool
+	suspended  bool // it has left only for a restart; see Suspend
 
 	// leaveSecret proves the end of this run. It is never saved, so a notice cannot be replayed against a later run.
 	leaveSecret view.Link

@@ -63,7 +63,7 @@ func (m *Machine) leaveProof() view.Link {
 	switch {
 	case omitted || m.mode() != pki.Server:
 		return view.Link{}
-	case m.left:
+	case m.announcesLeave():
 		return m.leaveSecret
 	}
 	return view.LeaveNotice{Prefix: m.id.Prefix(), Secret: m.leaveSecret}.Hash()

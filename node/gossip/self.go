@@ -44,7 +44,7 @@ func (m *Machine) publish(now time.Time) error {
 	c, err := m.cfg.Seal(view.Contact{
 		Name: m.cfg.Name, Mode: m.cfg.Chain.Mode(), Sequence: sequence, NotAfter: now.Add(recordLifetimes * m.cfg.LeafLife).Unix(),
 		Epoch: m.own.Epoch, MinEpoch: m.own.MinEpoch, Incarnation: m.own.Incarnation, Anchor: m.hashChain.Anchor(), Period: m.cfg.Period,
-		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.left, Tags: m.cfg.Tags,
+		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.announcesLeave(), Tags: m.cfg.Tags,
 		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
 		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered, LeaveProof: m.leaveProof(),
 	})
@@ -97,6 +97,26 @@ func (m *Machine) Leave(now time.Time) {
 		m.emit(KindLeft, Error, pki.ID{}, "%v", err)
 		return
 	}
+	m.halt(now)
+	m.announceToActive(now)
+}
+
+// Suspend is like Leave for a node that restarts at once. It tells no peer, so that their calls wait at its ports.
+func (m *Machine) Suspend(now time.Time) {
+	if m.left {
+		return
+	}
+	m.left = true
+	m.suspended = true
+	m.records.saveWaitingRetirements(now)
+	m.halt(now)
+}
+
+// announcesLeave reports whether the node's member record must say that it has left.
+func (m *Machine) announcesLeave() bool { return m.left && !m.suspended }
+
+// halt ends the machine's periodic work, and saves what the next start needs.
+func (m *Machine) halt(now time.Time) {
 	m.detector.Stop()
 	m.saveCache(now)
 	m.records.saveBroadcasts(now, true)
@@ -104,5 +124,4 @@ func (m *Machine) Leave(now time.Time) {
 	m.absent.unwatchMembers()
 	m.absent.saveAdmissions(now, true)
 	m.outbox.pending = nil
-	m.announceToActive(now)
 }

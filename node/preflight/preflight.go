@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
@@ -34,6 +35,9 @@ func Check(cfg config.Config, mode pki.Mode, depth int) error {
 	}
 	return errors.Join(checkListeners(cfg, mode), checkRecord(cfg, mode, depth), services.CheckMemberAddresses(cfg.Routes, false))
 }
+
+// CheckEnvironment returns an error if cfg selects a variable of this process that is not valid.
+func CheckEnvironment(cfg config.Config) error { return outbound.CheckEnvironment(cfg.Outbound.Proxy) }
 
 // checkRecord encodes the record that the node would sign at startup, with the fields that it later
 // needs to revoke its certificates and to leave.

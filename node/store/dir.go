@@ -125,7 +125,11 @@ func Create(path string) error {
 
 // Open locks and opens a data directory, which must exist. It creates state.db if necessary, and
 // finishes any work that a killed process left incomplete.
-func Open(path string) (*Dir, error) {
+func Open(path string) (*Dir, error) { return OpenLocked(path, nil) }
+
+// OpenLocked is like Open for a directory whose lock has been kept by [Dir.CloseLocked], even in an earlier program of
+// this process. If it succeeds, it owns the lock, which may be nil.
+func OpenLocked(path string, lock *os.File) (*Dir, error) {
 	absolute, err := filepath.Abs(path)
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
@@ -136,7 +140,7 @@ func Open(path string) (*Dir, error) {
 	}
 	d := newDir(absolute, root)
 	if err = CheckReadable(absolute, recordFiles()...); err == nil {
-		err = d.open()
+		err = d.open(lock)
 	}
 	if err != nil {
 		_ = d.Close()
@@ -152,7 +156,7 @@ func newDir(path string, root *os.Root) *Dir {
 }
 
 // open creates state.db if it is missing, locks and checks it, and finishes the work of a killed process.
-func (d *Dir) open() error {
+func (d *Dir) open(lock *os.File) error {
 	info, err := d.root.Stat(StateFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		d.stateLost = d.contains(IdentityFile)
@@ -168,7 +172,7 @@ func (d *Dir) open() error {
 		return fmt.Errorf("%w: the file is empty", ErrDamaged)
 	}
 
-	if err := d.lockState(); err != nil {
+	if err := d.lockState(lock); err != nil {
 		return err
 	}
 	if err := d.checkSchema(); err != nil {
@@ -185,9 +189,10 @@ func (d *Dir) open() error {
 	return d.sweep()
 }
 
-// lockState opens state.db, which locks the directory.
-func (d *Dir) lockState() error {
-	if err := d.openState(StateFile); err != nil {
+// lockState opens state.db, which locks the directory. If file is not nil, it is state.db and has the lock already.
+func (d *Dir) lockState(file *os.File) error {
+	d.database = StateFile
+	if err := d.openDatabase(file); err != nil {
 		return err
 	}
 	// A restore may have replaced the file while this process was waiting for its lock.
@@ -204,6 +209,19 @@ func (d *Dir) lockState() error {
 // Close closes the directory and releases its lock.
 func (d *Dir) Close() error {
 	return errors.Join(d.samples.close(), d.closeState(), d.root.Close())
+}
+
+// CloseLocked is like Close, but returns the file that holds the lock, or nil if the database is unusable. bbolt would
+// release the lock, so its handle is abandoned with its memory map. That is for a program that is about to be replaced.
+func (d *Dir) CloseLocked() (lock *os.File, err error) {
+	d.mu.Lock()
+	if d.broken == nil {
+		lock = d.file
+		d.db, d.file = nil, nil
+		d.broken = fs.ErrClosed
+	}
+	d.mu.Unlock()
+	return lock, d.Close()
 }
 
 // closeState closes the database and releases its lock. Later transactions fail with fs.ErrClosed.

@@ -167,7 +167,7 @@ func (r *restore) lockTarget() error {
 	if err != nil || info.Size() == 0 {
 		return err
 	}
-	err = r.target.lockState()
+	err = r.target.lockState(nil)
 	r.interrupted = errors.Is(err, ErrRestoreInterrupted)
 	if r.interrupted || errors.Is(err, ErrDamaged) {
 		return nil
@@ -256,7 +256,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 
 // validate opens the staged files as a node would, and returns the saved state.
 func (r *restore) validate(ctx context.Context) (saved gossip.Saved, err error) {
-	if err := r.staging.open(); err != nil {
+	if err := r.staging.open(nil); err != nil {
 		return saved, err
 	}
 	if r.identity, err = r.staging.Identity(); err != nil {

@@ -40,6 +40,10 @@ const (
 	// maxRecent limits the addresses that are remembered because a client there authenticated.
 	maxRecent     = 1024
 	maxRelayKnown = 8 * MaxUnproven // two for each edge of a full relay
+
+	// A paced gate waits for at most one slow handshake, so that a silent client delays the others only briefly.
+	maxSlotWait = time.Second
+	slotPoll    = 2 * time.Millisecond
 )
 
 var (
@@ -56,6 +60,9 @@ type GateConfig struct {
 	// Rand chooses the connection to drop when the gate is full. It is used under the gate's lock.
 	// If it is nil, a randomly seeded generator is used.
 	Rand *rand.Rand
+	// Until PacedUntil, a full gate briefly waits for a slot before it drops a connection. After a restart, all
+	// connections that have waited in the kernel arrive at once, from addresses that the gate has forgotten.
+	PacedUntil time.Time
 }
 
 // A Gate limits the connections that unauthenticated clients can open. It sits between listeners
@@ -74,6 +81,8 @@ type Gate struct {
 	isKnown func(netip.Addr) bool
 	limit   int         // MaxUnproven, except for connections that arrive through a relay
 	relays  atomic.Bool // the node has edges, so known holds up to maxRelayKnown
+
+	pacedUntil time.Time
 
 	mu      sync.Mutex
 	rand    *rand.Rand
@@ -94,7 +103,7 @@ func NewGate(c GateConfig) *Gate {
 	if c.Rand == nil {
 		c.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	return &Gate{isKnown: c.Known, limit: MaxUnproven, rand: c.Rand, recent: make(map[netip.Addr]uint64)}
+	return &Gate{isKnown: c.Known, limit: MaxUnproven, pacedUntil: c.PacedUntil, rand: c.Rand, recent: make(map[netip.Addr]uint64)}
 }
 
 // Listen returns a listener whose connections pass through the gate. One gate can guard several
@@ -106,8 +115,8 @@ type gateListener struct {
 	gate *Gate
 }
 
-// Accept never waits for a free slot, because the server must keep accepting while the gate is
-// full.
+// Accept waits for a free slot only while the gate is paced, because the server must keep accepting while the
+// gate is full.
 func (l gateListener) Accept() (net.Conn, error) {
 	c, err := l.gate.accept(l.Listener)
 	if err != nil {
@@ -123,7 +132,32 @@ func (g *Gate) accept(l net.Listener) (*gated, error) {
 		return nil, err
 	}
 	tune(c)
-	return g.enterFrom(c, hostOf(c.RemoteAddr())), nil
+	host := hostOf(c.RemoteAddr())
+	g.awaitSlot(host)
+	return g.enterFrom(c, host), nil
+}
+
+// awaitSlot blocks while the gate is paced and has no slot for host, but at most for maxSlotWait.
+func (g *Gate) awaitSlot(host netip.Addr) {
+	deadline := time.Now().Add(min(maxSlotWait, time.Until(g.pacedUntil)))
+	for time.Now().Before(deadline) && g.isFullFor(host) {
+		time.Sleep(slotPoll)
+	}
+}
+
+func (g *Gate) isFullFor(host netip.Addr) bool {
+	known := g.isKnown(host)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.victimsFor(g.stateFor(host, known), sourceOf(host))) > 0
+}
+
+// stateFor returns the state of a new connection from host. g.mu must be held.
+func (g *Gate) stateFor(host netip.Addr, known bool) gateState {
+	if known || g.recent[host] > 0 {
+		return stateKnown
+	}
+	return stateUnknown
 }
 
 // gateState is the state of a connection in a gate.
@@ -179,14 +213,16 @@ func (c *gated) Read(b []byte) (int, error) {
 
 // enterFrom admits a connection from host, and drops another if the gate is full.
 func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
-	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host), state: stateUnknown}
+	conn := &gated{hooked: &hooked{Conn: c}, gate: g, host: host, source: sourceOf(host)}
 	known := g.isKnown(host)
 	conn.budget.Store(MaxUnprovenBytes)
 	g.mu.Lock()
-	if g.recent[host] > 0 || known {
-		conn.state, conn.known = stateKnown, true
+	conn.state = g.stateFor(host, known)
+	conn.known = conn.state == stateKnown
+	var victim *gated
+	if victims := g.victimsFor(conn.state, conn.source); len(victims) > 0 {
+		victim = g.dropOne(victims)
 	}
-	victim := g.evictFor(conn)
 	list := g.list(conn.state)
 	*list = append(*list, conn)
 	conn.timer = time.AfterFunc(UnprovenLife, func() { g.drop(conn) })
@@ -197,20 +233,20 @@ func (g *Gate) enterFrom(c net.Conn, host netip.Addr) *gated {
 	return conn
 }
 
-// evictFor removes and returns the connection that must be dropped to admit conn, if any. g.mu must
+// victimsFor returns the connections of which one must be dropped to admit another, or nil if that has a slot. g.mu must
 // be held.
-func (g *Gate) evictFor(conn *gated) *gated {
-	candidates := *g.list(conn.state)
-	if conn.state == stateUnknown {
-		sameSource := lists.Filter(candidates, func(c *gated) bool { return c.source == conn.source })
+func (g *Gate) victimsFor(state gateState, source netip.Prefix) []*gated {
+	candidates := *g.list(state)
+	if state == stateUnknown {
+		sameSource := lists.Filter(candidates, func(c *gated) bool { return c.source == source })
 		if len(sameSource) >= MaxUnprovenPerAddress {
-			return g.dropOne(sameSource)
+			return sameSource
 		}
 	}
-	raisedLimit := conn.state != stateUnknown && g.relays.Load() // a relay admits more from known addresses
+	raisedLimit := state != stateUnknown && g.relays.Load() // a relay admits more from known addresses
 	atLimit := len(candidates) >= g.limit && !raisedLimit
 	if atLimit || len(candidates) >= maxRelayKnown {
-		return g.dropOne(dropCandidates(candidates))
+		return dropCandidates(candidates)
 	}
 	return nil
 }

@@ -57,6 +57,8 @@ type RelayLink struct {
 	Contact func() *view.Contact         // returns this node's member record
 	Up      func(gossip.RelayState)      // is called when the relay accepts the node, and with each change
 
+	Restarts <-chan struct{} // is closed when the node is about to restart; may be nil
+
 	// Caller addresses that the relay reports are trusted only within this gate.
 	gate    *Gate
 	proofs  proofs
@@ -173,7 +175,7 @@ func (l *RelayLink) stream(ctx context.Context, accepted chan<- struct{}) error 
 	throttled.Store(resp.GetThrottled())
 	changed := make(chan struct{}, 1)
 	ended := make(chan error, 1)
-	go l.proofs.send(ctx, stream, l.Config.Registry)
+	go l.proofs.send(ctx, stream, l.Config.Registry, l.Restarts)
 	go func() { ended <- l.receive(stream, conn, &throttled, changed) }()
 
 	if err := l.test(ctx, conn.address); err != nil {

@@ -57,8 +57,9 @@ func (p *proofs) after(sent int) (tickets [][]byte, total int, added <-chan stru
 // send reports tickets to the relay until the stream ends.
 //
 // It also sends an empty report when another connection of the node is reset. A router that has forgotten one has
-// usually forgotten all, and the stream would otherwise find out only with its next ping.
-func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient, registry *Registry) {
+// usually forgotten all, and the stream would otherwise find out only with its next ping. And it reports
+// the node's restart once restarts is closed.
+func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient, registry *Registry, restarts <-chan struct{}) {
 	reset := registry.nextReset()
 	for sent := 0; ; {
 		tickets, total, added := p.after(sent)
@@ -73,6 +74,11 @@ func (p *proofs) send(ctx context.Context, stream gossippb.Gossip_RelayClient, r
 		case <-reset:
 			reset = registry.nextReset()
 			if stream.Send(&gossippb.RelayRequest{}) != nil {
+				return
+			}
+		case <-restarts:
+			restarts = nil
+			if stream.Send(&gossippb.RelayRequest{Restarting: true}) != nil {
 				return
 			}
 		case <-ctx.Done():

@@ -68,6 +68,7 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 			s.Relaying.Detached(member.ID)
 		}
 	}()
+	defer session.AwaitRestart()
 	return s.Relaying.serve(stream, session)
 }
 
@@ -92,6 +93,9 @@ func receiveProofs(stream gossippb.Gossip_RelayServer, session *relay.Session) e
 		if err != nil {
 			return err
 		}
+		if req.GetRestarting() {
+			session.Hold()
+		}
 		for _, ticket := range req.GetProven() {
 			if len(ticket) != len(relay.Ticket{}) {
 				return status.Error(codes.InvalidArgument, "read relay request: a ticket has the wrong length")
@@ -114,6 +118,9 @@ func (r Relaying) sendOffers(stream gossippb.Gossip_RelayServer, session *relay.
 			next = &gossippb.RelayResponse{Ticket: offer.Ticket[:], Caller: offer.Caller.AsSlice(), CallerPort: uint32(offer.Port)}
 		case <-session.Changed:
 			next = &gossippb.RelayResponse{}
+		case <-session.Held: // the offers wait for the next session
+			<-session.Done
+			return relayError(session.Err)
 		case <-session.Done:
 			return relayError(session.Err)
 		}

@@ -8305,6 +8305,7 @@ type StopReport struct {
 	Unconfirmed   uint32                 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`              // Other connections whose callers had not confirmed all responses.
 	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                      // Connections between other members. A relay cannot see whether they had calls.
 	Absent        uint32                 `protobuf:"varint,5,opt,name=absent,proto3" json:"absent,omitempty"`                        // Calls and tunnels that were waiting for their callers, and ended before the timeout.
+	Paused        uint32                 `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`                        // Connections that are not lost, because a restart has kept them.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8374,6 +8375,205 @@ func (x *StopReport) GetAbsent() uint32 {
 	return 0
 }
 
+func (x *StopReport) GetPaused() uint32 {
+	if x != nil {
+		return x.Paused
+	}
+	return 0
+}
+
+type RestartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartRequest) Reset() {
+	*x = RestartRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartRequest) ProtoMessage() {}
+
+func (x *RestartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
+func (*RestartRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+}
+
+type RestartResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                 // Identifies this restart in AwaitRestart.
+	Program       string                 `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`                       // The path of the new program.
+	Calls         uint32                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`                          // Calls that cannot pause. The node keeps serving until they have ended.
+	TimeoutMs     int64                  `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that limits that wait.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartResponse) Reset() {
+	*x = RestartResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartResponse) ProtoMessage() {}
+
+func (x *RestartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
+func (*RestartResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *RestartResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RestartResponse) GetProgram() string {
+	if x != nil {
+		return x.Program
+	}
+	return ""
+}
+
+func (x *RestartResponse) GetCalls() uint32 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *RestartResponse) GetTimeoutMs() int64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+type AwaitRestartRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitRestartRequest) Reset() {
+	*x = AwaitRestartRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitRestartRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitRestartRequest) ProtoMessage() {}
+
+func (x *AwaitRestartRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitRestartRequest.ProtoReflect.Descriptor instead.
+func (*AwaitRestartRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *AwaitRestartRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+type AwaitRestartResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Dropped       uint32                 `protobuf:"varint,1,opt,name=dropped,proto3" json:"dropped,omitempty"` // Paused connections that were reset, because their routes or forwards have changed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitRestartResponse) Reset() {
+	*x = AwaitRestartResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitRestartResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitRestartResponse) ProtoMessage() {}
+
+func (x *AwaitRestartResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitRestartResponse.ProtoReflect.Descriptor instead.
+func (*AwaitRestartResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *AwaitRestartResponse) GetDropped() uint32 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
 type CountersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -8382,7 +8582,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8394,7 +8594,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8407,7 +8607,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 type CountersResponse struct {
@@ -8420,7 +8620,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8432,7 +8632,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8445,7 +8645,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -8474,7 +8674,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8686,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8699,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Counter) GetName() string {
@@ -8544,7 +8744,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8556,7 +8756,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8569,7 +8769,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -8657,7 +8857,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8869,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8882,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -8796,7 +8996,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +9008,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +9021,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -8857,7 +9057,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +9069,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +9082,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *QueryMember) GetId() string {
@@ -8916,7 +9116,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8928,7 +9128,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8941,7 +9141,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -8968,7 +9168,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8980,7 +9180,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8993,7 +9193,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -9013,7 +9213,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9025,7 +9225,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9038,7 +9238,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -9073,7 +9273,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9085,7 +9285,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9098,7 +9298,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{115}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -9152,7 +9352,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[116]
+	mi := &file_adminpb_admin_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9164,7 +9364,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[116]
+	mi := &file_adminpb_admin_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9177,7 +9377,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{116}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -9247,7 +9447,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[117]
+	mi := &file_adminpb_admin_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9259,7 +9459,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[117]
+	mi := &file_adminpb_admin_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9272,7 +9472,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{117}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9312,7 +9512,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[118]
+	mi := &file_adminpb_admin_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9324,7 +9524,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[118]
+	mi := &file_adminpb_admin_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10164,7 +10364,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aclients\x18\x06 \x01(\bR\aclients\"\x0e\n" +
 	"\fLeaveRequest\"\x0f\n" +
 	"\rLeaveResponse\"\x12\n" +
-	"\x10WatchStopRequest\"\x95\x01\n" +
+	"\x10WatchStopRequest\"\xad\x01\n" +
 	"\n" +
 	"StopReport\x12\x1d\n" +
 	"\n" +
@@ -10172,7 +10372,19 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05calls\x18\x02 \x01(\rR\x05calls\x12 \n" +
 	"\vunconfirmed\x18\x03 \x01(\rR\vunconfirmed\x12\x18\n" +
 	"\arelayed\x18\x04 \x01(\rR\arelayed\x12\x16\n" +
-	"\x06absent\x18\x05 \x01(\rR\x06absent\"\x11\n" +
+	"\x06absent\x18\x05 \x01(\rR\x06absent\x12\x16\n" +
+	"\x06paused\x18\x06 \x01(\rR\x06paused\"\x10\n" +
+	"\x0eRestartRequest\"p\n" +
+	"\x0fRestartResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\aprogram\x18\x02 \x01(\tR\aprogram\x12\x14\n" +
+	"\x05calls\x18\x03 \x01(\rR\x05calls\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\"%\n" +
+	"\x13AwaitRestartRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"0\n" +
+	"\x14AwaitRestartResponse\x12\x18\n" +
+	"\adropped\x18\x01 \x01(\rR\adropped\"\x11\n" +
 	"\x0fCountersRequest\"b\n" +
 	"\x10CountersResponse\x12\x1b\n" +
 	"\tuptime_us\x18\x01 \x01(\x03R\buptimeUs\x121\n" +
@@ -10256,7 +10468,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\x8b\x1a\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xaa\x1b\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -10306,7 +10518,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06Reload\x12\x1b.g2g.admin.v1.ReloadRequest\x1a\x1c.g2g.admin.v1.ReloadResponse\x12C\n" +
 	"\x06Forget\x12\x1b.g2g.admin.v1.ForgetRequest\x1a\x1c.g2g.admin.v1.ForgetResponse\x12@\n" +
 	"\x05Leave\x12\x1a.g2g.admin.v1.LeaveRequest\x1a\x1b.g2g.admin.v1.LeaveResponse\x12G\n" +
-	"\tWatchStop\x12\x1e.g2g.admin.v1.WatchStopRequest\x1a\x18.g2g.admin.v1.StopReport0\x01B&Z$github.com/g2g-net/g2g/proto/adminpbb\x06proto3"
+	"\tWatchStop\x12\x1e.g2g.admin.v1.WatchStopRequest\x1a\x18.g2g.admin.v1.StopReport0\x01\x12F\n" +
+	"\aRestart\x12\x1c.g2g.admin.v1.RestartRequest\x1a\x1d.g2g.admin.v1.RestartResponse\x12U\n" +
+	"\fAwaitRestart\x12!.g2g.admin.v1.AwaitRestartRequest\x1a\".g2g.admin.v1.AwaitRestartResponseB&Z$github.com/g2g-net/g2g/proto/adminpbb\x06proto3"
 
 var (
 	file_adminpb_admin_proto_rawDescOnce sync.Once
@@ -10320,7 +10534,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -10427,24 +10641,28 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*LeaveResponse)(nil),            // 102: g2g.admin.v1.LeaveResponse
 	(*WatchStopRequest)(nil),         // 103: g2g.admin.v1.WatchStopRequest
 	(*StopReport)(nil),               // 104: g2g.admin.v1.StopReport
-	(*CountersRequest)(nil),          // 105: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 106: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 107: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 108: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 109: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 110: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 111: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 112: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 113: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 114: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 115: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 116: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 117: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 118: g2g.admin.v1.Balancer.Provider
-	nil,                              // 119: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 120: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 121: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 122: g2g.admin.v1.MembersRequest.TagsEntry
+	(*RestartRequest)(nil),           // 105: g2g.admin.v1.RestartRequest
+	(*RestartResponse)(nil),          // 106: g2g.admin.v1.RestartResponse
+	(*AwaitRestartRequest)(nil),      // 107: g2g.admin.v1.AwaitRestartRequest
+	(*AwaitRestartResponse)(nil),     // 108: g2g.admin.v1.AwaitRestartResponse
+	(*CountersRequest)(nil),          // 109: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 110: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 111: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 112: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 113: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 114: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 115: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 116: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 117: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 118: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 119: g2g.admin.v1.MembersResponse
+	(*QueryAnswer)(nil),              // 120: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 121: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 122: g2g.admin.v1.Balancer.Provider
+	nil,                              // 123: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 124: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 125: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 126: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -10469,13 +10687,13 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 19: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	9,   // 20: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	13,  // 21: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	118, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	122, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	13,  // 23: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	18,  // 24: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
 	21,  // 25: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	23,  // 26: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	25,  // 27: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	119, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	123, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	16,  // 29: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	8,   // 30: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	8,   // 31: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -10496,7 +10714,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	60,  // 46: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	67,  // 47: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	77,  // 48: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	120, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	124, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	85,  // 50: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	89,  // 51: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	88,  // 52: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
@@ -10504,18 +10722,18 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	96,  // 54: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
 	96,  // 55: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
 	96,  // 56: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	111, // 57: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	107, // 58: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	121, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	116, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	111, // 61: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	111, // 62: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	110, // 63: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	111, // 64: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	122, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	115, // 57: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	111, // 58: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	125, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	120, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	115, // 61: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	115, // 62: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	114, // 63: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	115, // 64: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	126, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	26,  // 66: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	111, // 67: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	117, // 68: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	115, // 67: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	121, // 68: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
 	18,  // 69: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
 	0,   // 70: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
 	1,   // 71: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
@@ -10534,14 +10752,14 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	52,  // 84: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
 	54,  // 85: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
 	56,  // 86: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	108, // 87: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	108, // 88: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
-	112, // 89: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	114, // 90: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	112, // 87: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	112, // 88: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	116, // 89: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	118, // 90: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
 	58,  // 91: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
 	61,  // 92: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
 	62,  // 93: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	105, // 94: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	109, // 94: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
 	63,  // 95: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
 	65,  // 96: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
 	68,  // 97: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
@@ -10555,7 +10773,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	83,  // 105: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
 	80,  // 106: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
 	86,  // 107: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	112, // 108: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	116, // 108: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
 	14,  // 109: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
 	90,  // 110: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
 	94,  // 111: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
@@ -10563,54 +10781,58 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	99,  // 113: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
 	101, // 114: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
 	103, // 115: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
-	2,   // 116: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 117: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	28,  // 118: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	30,  // 119: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	32,  // 120: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	36,  // 121: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	45,  // 122: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 123: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 124: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 125: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 126: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	47,  // 127: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	51,  // 128: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	93,  // 129: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	53,  // 130: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	55,  // 131: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	57,  // 132: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	109, // 133: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	109, // 134: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	113, // 135: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	115, // 136: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	59,  // 137: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 138: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 139: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	106, // 140: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	64,  // 141: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	66,  // 142: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	69,  // 143: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 144: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	69,  // 145: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	73,  // 146: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	75,  // 147: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	77,  // 148: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	67,  // 149: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	82,  // 150: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	84,  // 151: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	79,  // 152: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	87,  // 153: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 154: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	15,  // 155: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	91,  // 156: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	95,  // 157: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	98,  // 158: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	100, // 159: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	102, // 160: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	104, // 161: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
-	116, // [116:162] is the sub-list for method output_type
-	70,  // [70:116] is the sub-list for method input_type
+	105, // 116: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
+	107, // 117: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
+	2,   // 118: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 119: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	28,  // 120: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	30,  // 121: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	32,  // 122: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	36,  // 123: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	45,  // 124: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 125: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 126: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 127: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 128: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	47,  // 129: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	51,  // 130: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	93,  // 131: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	53,  // 132: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	55,  // 133: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	57,  // 134: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	113, // 135: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	113, // 136: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	117, // 137: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	119, // 138: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	59,  // 139: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 140: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 141: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	110, // 142: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	64,  // 143: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	66,  // 144: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	69,  // 145: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 146: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	69,  // 147: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	73,  // 148: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	75,  // 149: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	77,  // 150: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	67,  // 151: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	82,  // 152: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	84,  // 153: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	79,  // 154: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	87,  // 155: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 156: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	15,  // 157: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	91,  // 158: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	95,  // 159: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	98,  // 160: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	100, // 161: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	102, // 162: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	104, // 163: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	106, // 164: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
+	108, // 165: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
+	118, // [118:166] is the sub-list for method output_type
+	70,  // [70:118] is the sub-list for method input_type
 	70,  // [70:70] is the sub-list for extension type_name
 	70,  // [70:70] is the sub-list for extension extendee
 	0,   // [0:70] is the sub-list for field type_name
@@ -10637,7 +10859,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   123,
+			NumMessages:   127,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -68,6 +68,8 @@ const (
 	Admin_Forget_FullMethodName           = "/g2g.admin.v1.Admin/Forget"
 	Admin_Leave_FullMethodName            = "/g2g.admin.v1.Admin/Leave"
 	Admin_WatchStop_FullMethodName        = "/g2g.admin.v1.Admin/WatchStop"
+	Admin_Restart_FullMethodName          = "/g2g.admin.v1.Admin/Restart"
+	Admin_AwaitRestart_FullMethodName     = "/g2g.admin.v1.Admin/AwaitRestart"
 )
 
 // AdminClient is the client API for Admin service.
@@ -185,8 +187,15 @@ type AdminClient interface {
 	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
-	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave.
+	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave
+	// or Restart.
 	WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error)
+	// Restart checks that the binary of "g2g serve" could take over, and then starts to replace the running
+	// program with it. If it fails, nothing has changed.
+	Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error)
+	// AwaitRestart returns once the new program is ready, and fails if the restart did not bring it about.
+	// Call it on a new connection, after WatchStop has sent its report.
+	AwaitRestart(ctx context.Context, in *AwaitRestartRequest, opts ...grpc.CallOption) (*AwaitRestartResponse, error)
 }
 
 type adminClient struct {
@@ -759,6 +768,26 @@ func (c *adminClient) WatchStop(ctx context.Context, in *WatchStopRequest, opts 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_WatchStopClient = grpc.ServerStreamingClient[StopReport]
 
+func (c *adminClient) Restart(ctx context.Context, in *RestartRequest, opts ...grpc.CallOption) (*RestartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestartResponse)
+	err := c.cc.Invoke(ctx, Admin_Restart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) AwaitRestart(ctx context.Context, in *AwaitRestartRequest, opts ...grpc.CallOption) (*AwaitRestartResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitRestartResponse)
+	err := c.cc.Invoke(ctx, Admin_AwaitRestart_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -874,8 +903,15 @@ type AdminServer interface {
 	Forget(context.Context, *ForgetRequest) (*ForgetResponse, error)
 	// Leave announces a graceful leave and stops the node. The node's credentials remain valid.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
-	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave.
+	// WatchStop sends one report when the node has stopped for any reason. Open it before you call Leave
+	// or Restart.
 	WatchStop(*WatchStopRequest, grpc.ServerStreamingServer[StopReport]) error
+	// Restart checks that the binary of "g2g serve" could take over, and then starts to replace the running
+	// program with it. If it fails, nothing has changed.
+	Restart(context.Context, *RestartRequest) (*RestartResponse, error)
+	// AwaitRestart returns once the new program is ready, and fails if the restart did not bring it about.
+	// Call it on a new connection, after WatchStop has sent its report.
+	AwaitRestart(context.Context, *AwaitRestartRequest) (*AwaitRestartResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -1023,6 +1059,12 @@ func (UnimplementedAdminServer) Leave(context.Context, *LeaveRequest) (*LeaveRes
 }
 func (UnimplementedAdminServer) WatchStop(*WatchStopRequest, grpc.ServerStreamingServer[StopReport]) error {
 	return status.Error(codes.Unimplemented, "method WatchStop not implemented")
+}
+func (UnimplementedAdminServer) Restart(context.Context, *RestartRequest) (*RestartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Restart not implemented")
+}
+func (UnimplementedAdminServer) AwaitRestart(context.Context, *AwaitRestartRequest) (*AwaitRestartResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitRestart not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1759,6 +1801,42 @@ func _Admin_WatchStop_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_WatchStopServer = grpc.ServerStreamingServer[StopReport]
 
+func _Admin_Restart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Restart(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Restart_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Restart(ctx, req.(*RestartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_AwaitRestart_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitRestartRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).AwaitRestart(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_AwaitRestart_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).AwaitRestart(ctx, req.(*AwaitRestartRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1893,6 +1971,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Leave",
 			Handler:    _Admin_Leave_Handler,
+		},
+		{
+			MethodName: "Restart",
+			Handler:    _Admin_Restart_Handler,
+		},
+		{
+			MethodName: "AwaitRestart",
+			Handler:    _Admin_AwaitRestart_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2454,7 +2454,9 @@ type RelayRequest struct {
 	Contact *Envelope `protobuf:"bytes,2,opt,name=contact,proto3" json:"contact,omitempty"`
 	// The tickets of connections that the edge lost together with its address, in the first message only.
 	// The relay closes those that it knows, and its own connections to the edge.
-	Lost          [][]byte `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
+	Lost [][]byte `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
+	// The edge is about to restart. The relay holds its callers for the edge's next stream.
+	Restarting    bool `protobuf:"varint,4,opt,name=restarting,proto3" json:"restarting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2508,6 +2510,13 @@ func (x *RelayRequest) GetLost() [][]byte {
 		return x.Lost
 	}
 	return nil
+}
+
+func (x *RelayRequest) GetRestarting() bool {
+	if x != nil {
+		return x.Restarting
+	}
+	return false
 }
 
 type RelayResponse struct {
@@ -4829,11 +4838,14 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"9\n" +
 	"\rReachResponse\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x12\x12\n" +
-	"\x04slow\x18\x02 \x01(\bR\x04slow\"m\n" +
+	"\x04slow\x18\x02 \x01(\bR\x04slow\"\x8d\x01\n" +
 	"\fRelayRequest\x12\x16\n" +
 	"\x06proven\x18\x01 \x03(\fR\x06proven\x121\n" +
 	"\acontact\x18\x02 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x12\n" +
-	"\x04lost\x18\x03 \x03(\fR\x04lost\"\xa3\x01\n" +
+	"\x04lost\x18\x03 \x03(\fR\x04lost\x12\x1e\n" +
+	"\n" +
+	"restarting\x18\x04 \x01(\bR\n" +
+	"restarting\"\xa3\x01\n" +
 	"\rRelayResponse\x12#\n" +
 	"\rregister_port\x18\x01 \x01(\rR\fregisterPort\x12\x1c\n" +
 	"\tthrottled\x18\x02 \x01(\bR\tthrottled\x12\x16\n" +

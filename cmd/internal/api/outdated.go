@@ -29,11 +29,16 @@ func Before(version, other string) bool {
 // releaseOf returns the version of g2g that a node runs. A program that embeds one can report its own version.
 func releaseOf(s *adminpb.Self) string { return cmp.Or(s.GetRelease(), s.GetVersion()) }
 
+// Release returns the version of g2g that the node runs, or "" if it does not answer.
+func (c *Client) Release(ctx context.Context) string {
+	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
+	return releaseOf(s.GetSelf())
+}
+
 // Outdated returns the advice to restart the node if it runs an earlier release than this binary,
 // as after the binary was replaced. Otherwise, or if the node does not answer, it returns "".
 func (c *Client) Outdated(ctx context.Context) string {
-	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
-	running, own := releaseOf(s.GetSelf()), cli.BuildVersion().Version
+	running, own := c.Release(ctx), cli.BuildVersion().Version
 	if !Before(running, own) {
 		return ""
 	}

@@ -3,8 +3,6 @@ package api
 import (
 	"context"
 	"runtime"
-
-	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // firstWithRestart is the first release whose nodes support g2g restart.
@@ -17,8 +15,7 @@ func (c *Client) CanRestart(ctx context.Context) bool {
 		return false
 	}
 
-	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
-	release := releaseOf(s.GetSelf())
+	release := c.Release(ctx)
 	if release == "" || Before(release, firstWithRestart) {
 		return false
 	}

@@ -118,7 +118,7 @@ func (a *App) addCommands(root *cobra.Command) {
 		routes.NewRouteCommand(a.App), routes.NewForwardCommand(a.App), doctor.NewCommand(a.App))
 	add("Membership", members.NewTokenCommand(a.App), members.NewRolesCommand(a.App), members.NewEvictCommand(a.App),
 		members.NewVouchCommand(a.App), members.NewForgetCommand(a.App), members.NewFounderKeyCommand(a.App), certs.NewCommand(a.App))
-	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App),
+	add("This node", settings.NewConfigCommand(a.App), settings.NewReloadCommand(a.App), setup.NewRestartCommand(a.App),
 		settings.NewTagsCommand(a.App), settings.NewSeedsCommand(a.App), setup.NewLeaveCommand(a.App),
 		backup.NewBackupCommand(a.App), backup.NewRestoreCommand(a.App), generate.NewCommand(a.App, a.templates))
 	add("Services, messages and data", routes.NewCatalogCommand(a.App), routes.NewConnectCommand(a.App), query.NewQueryCommand(a.App),

@@ -58,6 +58,7 @@ type handlers struct {
 	ctx        context.Context //nolint:containedctx // canceling it terminates all programs
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup
+	programs   sync.RWMutex  // held for reading by each running program
 	querySlots chan struct{} // one value for each running query handler
 	state      handlerState
 	reloaded   chan struct{} // notifies dispatch that the entries have changed
@@ -129,15 +130,34 @@ func (h *handlers) start() {
 	})
 }
 
-// stop terminates all programs and waits for them. It also waits for the node's last event.
+// stop is like suspend for a node that has left its network.
 func (h *handlers) stop() {
+	h.suspend()
+	h.reportOwnLeave()
+}
+
+// suspend terminates all programs and waits for them. It also waits for the node's last event.
+func (h *handlers) suspend() {
 	h.cancel()
 	h.tasks.Wait()
 	// Taking every slot waits for the query handlers, which are not in h.tasks.
 	for range maxQueryHandlers {
 		h.querySlots <- struct{}{}
 	}
-	h.reportOwnLeave()
+}
+
+// terminatePrograms is the part of stop that does not need the node to have stopped. Events are still queued afterward.
+func (h *handlers) terminatePrograms() {
+	h.cancel()
+	h.programs.Lock()
+	defer h.programs.Unlock()
+}
+
+// runProgram runs p to its end, and makes terminatePrograms wait for it.
+func (h *handlers) runProgram(ctx context.Context, p *program) error {
+	h.programs.RLock()
+	defer h.programs.RUnlock()
+	return h.execute(ctx, p)
 }
 
 // dispatch fills the queues until events is closed. A member event is only a signal to read the

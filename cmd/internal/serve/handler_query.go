@@ -69,7 +69,7 @@ func (h *handlers) answer(ctx context.Context, name string, payload []byte) ([]b
 		p.environ = append(p.environ, "G2G_EVENT_FROM="+sender.ID.String(), "G2G_EVENT_ROLES="+sender.Roles.String())
 	}
 
-	err = h.execute(ctx, p)
+	err = h.runProgram(ctx, p)
 	h.logResult(p, "query:"+name, err)
 	if err == nil {
 		return p.answer.data, nil

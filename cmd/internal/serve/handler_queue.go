@@ -225,7 +225,7 @@ var errTimedOut = errors.New("timed out")
 func (h *handlers) run(ctx context.Context, entry *handler, event string, p *program) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, entry.Timeout, fmt.Errorf("%w after %s", errTimedOut, entry.Timeout))
 	defer cancel()
-	err := h.execute(ctx, p)
+	err := h.runProgram(ctx, p)
 	if wasSignaled(err) {
 		// A supervisor or a Windows console may signal the node and its handlers together, and the
 		// handler can exit first. Such a run was interrupted by the shutdown; it did not fail.

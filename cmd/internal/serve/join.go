@@ -19,14 +19,18 @@ import (
 // startToken returns the token to join with at startup, or "". It returns errNoTokenYet if the node is not a
 // member and the token file does not exist. A member needs no token, so an unreadable one is ignored. A token for
 // the member's own network is still returned, so that the node remembers the addresses in it.
-func startToken(ctx context.Context, a *cli.App, o serveOptions, log *slog.Logger) (string, error) {
-	if !o.join && a.Getenv("G2G_TOKEN") == "" {
+func startToken(ctx context.Context, a *cli.App, o serveOptions, from handover, log *slog.Logger) (string, error) {
+	hasToken := o.join || a.Getenv("G2G_TOKEN") != ""
+	if !hasToken || from.Member { // the member has used its token before the restart, and standard input is empty now
 		return "", nil
 	}
 
-	membership, err := local.MembershipIn(o.dir)
-	if err != nil {
-		return "", local.BusyHint(err)
+	var membership local.Membership
+	if from.ID == "" { // otherwise, the node is no member, and its data directory is still locked
+		var err error
+		if membership, err = local.MembershipIn(o.dir); err != nil {
+			return "", local.BusyHint(err)
+		}
 	}
 
 	text, err := local.JoinToken(ctx, a, o.given)
@@ -102,7 +106,7 @@ const tokenReadTimeout = 10 * time.Second
 // standBy supervises a node that is still trying to join with its token, until end is called. The
 // service manager considers the node started as soon as its admin socket is open, because a unit
 // that waits for other machines would block the boot.
-func standBy(ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal) (end func()) {
+func standBy(ctx context.Context, a *cli.App, r *local.Running, reload *restarter, hangups <-chan os.Signal) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -115,6 +119,7 @@ func standBy(ctx context.Context, a *cli.App, r *local.Running, reload *reloader
 			return
 		}
 		notifyReady(a, "joining a network")
+		reload.process.markReady()
 		defer watchdog(a, r)()
 		for {
 			select {

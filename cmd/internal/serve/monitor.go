@@ -25,7 +25,14 @@ const (
 
 // A monitored is the node that monitoring systems see. Until the node exists, the process is
 // healthy but not ready, so that it is not killed while it waits for its token.
-type monitored struct{ node atomic.Pointer[node.Node] }
+type monitored struct {
+	node atomic.Pointer[node.Node]
+
+	// Set by open, unless the address is empty.
+	address  string
+	listener net.Listener
+	serving  *http.Server
+}
 
 // Picture implements monitor.Source.
 func (m *monitored) Picture(ctx context.Context) (admin.Picture, error) {
@@ -43,11 +50,43 @@ func (m *monitored) Counters() []admin.Counter {
 	return nil
 }
 
-// open serves metrics and health checks at address, unless that is empty, until end is called.
-func (m *monitored) open(address string, log *slog.Logger) (end func(), err error) {
+// open serves metrics and health checks at address, unless that is empty, until end is called. It uses the
+// inherited listener, unless that is nil.
+func (m *monitored) open(address string, inherited net.Listener, log *slog.Logger) (end func(), err error) {
 	if address == "" {
 		return func() {}, nil
 	}
+	l := inherited
+	if l == nil {
+		if l, err = listenMonitor(address, log); err != nil {
+			return nil, err
+		}
+	}
+
+	m.address = address
+	m.listener = l
+	m.serving = m.server(log)
+	go func() { _ = m.serving.Serve(l) }() // until end
+	log.Info("metrics and health checks are served", "address", l.Addr().String())
+	return func() { _ = m.serving.Close() }, nil
+}
+
+// handOver keeps the port for the next program, so that a probe waits instead of finding the node stopped.
+func (m *monitored) handOver() []item {
+	l, ok := m.listener.(*net.TCPListener)
+	if !ok {
+		return nil
+	}
+	file, err := l.File()
+	if err != nil { // the next program binds the address anew
+		return nil
+	}
+	_ = l.Close()
+	m.serving.SetKeepAlivesEnabled(false)
+	return []item{{Name: monitorItem, File: file, Data: []byte(m.address)}}
+}
+
+func listenMonitor(address string, log *slog.Logger) (net.Listener, error) {
 	if admin.SharesPort(address) {
 		log.Warn("another program also listens on the monitoring port, so its clients may reach this node instead; change one of the ports",
 			"address", address)
@@ -56,10 +95,7 @@ func (m *monitored) open(address string, log *slog.Logger) (end func(), err erro
 	if err != nil {
 		return nil, fmt.Errorf("open monitoring port: %w", err)
 	}
-	server := m.server(log)
-	go func() { _ = server.Serve(l) }() // until end
-	log.Info("metrics and health checks are served", "address", l.Addr().String())
-	return func() { _ = server.Close() }, nil
+	return l, nil
 }
 
 // server returns the HTTP server of the monitoring port.

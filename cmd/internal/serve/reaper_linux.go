@@ -44,10 +44,11 @@ func runChild(c *exec.Cmd) error {
 }
 
 // startReaper reaps orphaned processes until stop is called, if this process is PID 1 as in a container.
-// Otherwise, every orphan that exits there would remain a zombie.
-func startReaper() (stop func()) {
+// Otherwise, every orphan that exits there would remain a zombie. So would the children that the program before a restart
+// has left to background jobs of handlers.
+func startReaper(restarted bool) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
-	if os.Getpid() == 1 {
+	if os.Getpid() == 1 || restarted {
 		go reapOrphans(ctx)
 	}
 	return stop

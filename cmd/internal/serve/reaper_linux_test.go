@@ -28,7 +28,7 @@ func TestReapsOrphansAsInit(t *testing.T) {
 		}
 		return
 	}
-	t.Cleanup(startReaper())
+	t.Cleanup(startReaper(false))
 	h := startHandlers(t, config.Handler{Event: []string{"query:exit"}, Run: script(
 		`sleep 0.01 >/dev/null 2>&1 & echo $! >>"$OUT/orphans"; exit 7`)})
 	const runs = 15

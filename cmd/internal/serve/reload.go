@@ -73,6 +73,13 @@ func (r *reloader) logUndone(settings []admin.Setting) {
 	}
 }
 
+// settings returns the settings in effect.
+func (r *reloader) settings() config.Config {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current
+}
+
 // Settings implements [admin.Reloader].
 func (r *reloader) Settings() ([]admin.Setting, error) {
 	r.mu.Lock()

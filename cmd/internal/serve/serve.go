@@ -51,7 +51,7 @@ least half a second after the first, makes it exit immediately.
 
 On "g2g reload" or SIGHUP, the node reloads its configuration. If the new configuration is invalid,
 the node logs the error and keeps its current settings. Run "g2g help config" to see which settings
-require a restart.
+require a restart. "g2g restart" applies those too, or a new binary, without closing the node's ports.
 
 Under systemd, the node sends readiness, reload, shutdown and watchdog notifications. It reports
 readiness as soon as it accepts commands, even if it has not joined a network. To wait until it has,
@@ -64,6 +64,8 @@ run "g2g wait --for joined".`,
 	token := c.Flags().String("join", "", "token to join with at startup: TOKEN, @FILE, or - for standard input")
 	at := c.Flags().String("at", "", "with --join, the registration address to use instead of the addresses in the token")
 	flags := cli.WithNodeFlags(c)
+	check := c.Flags().Bool(checkFlag, false, "check that this binary could take over the running node")
+	c.Flags().Lookup(checkFlag).Hidden = true
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		o := serveOptions{given: *token, join: c.Flags().Changed("join"), at: *at, flags: flags.Values()}
 		var err error
@@ -72,6 +74,9 @@ run "g2g wait --for joined".`,
 		}
 		if err := local.CheckAt(&o.at); err != nil {
 			return err
+		}
+		if *check {
+			return answerCheck(c.Context(), a, o)
 		}
 		return serve(c.Context(), a, o)
 	}
@@ -102,7 +107,11 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 	if err := handleCrashes(); err != nil {
 		a.Warn("cannot disable core dumps, so systemd may not restart this node after a crash: %v", err)
 	}
-	defer startReaper()()
+	p, err := newProcess(a, o.dir)
+	if err != nil {
+		return err
+	}
+	defer startReaper(p.restarted())()
 
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // SIGHUP now requests a reload instead of killing the process
@@ -110,7 +119,10 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
-		return preventRestart(a, o.dir, err)
+		var restarted bool
+		if loaded, restarted = p.previousSettings(err); !restarted {
+			return preventRestart(a, o.dir, err)
+		}
 	}
 
 	log, err := cli.NewNodeLog(a.Err, loaded.Config.Log)
@@ -127,7 +139,41 @@ func serve(ctx context.Context, a *cli.App, o serveOptions) error {
 		log.Debug("ignoring unrecognized environment variables", "names", cli.List(names))
 	}
 	logWarnings(log, loaded.Config)
-	return runNode(ctx, a, o, loaded, log, hangups)
+	return runNodes(ctx, p, o, loaded, log, hangups)
+}
+
+// runNodes runs the node, and replaces the program when it stops for a restart. It runs the node again if a restart fails.
+func runNodes(ctx context.Context, p *process, o serveOptions, loaded config.Loaded, log cli.NodeLog, hangups chan os.Signal) error {
+	for {
+		if p.failure != nil {
+			log.Error("failed to restart", "error", p.failure)
+		}
+		reload := &restarter{reloader: newReloader(p.a, o, log, loaded), process: p, options: o, monitor: new(monitored)}
+		err := runNode(ctx, p.a, o, loaded, reload, hangups)
+
+		next := p.handedOver()
+		switch {
+		case ctx.Err() != nil:
+			return err
+		case next != nil:
+			if err != nil {
+				log.Warn("the node did not stop cleanly for its restart", "error", err)
+			}
+			loaded = config.Loaded{Config: reload.settings()}
+			if p = p.replace(ctx, next); ctx.Err() != nil {
+				return nil
+			}
+			signal.Notify(hangups, syscall.SIGHUP)
+		case err == nil:
+			return nil
+		default:
+			var restarted bool
+			if loaded, restarted = p.previousSettings(err); !restarted {
+				return err
+			}
+			_ = log.Set(loaded.Config.Log) // they were valid before
+		}
+	}
 }
 
 func logWarnings(log cli.NodeLog, cfg config.Config) {
@@ -137,20 +183,21 @@ func logWarnings(log cli.NodeLog, cfg config.Config) {
 }
 
 // runNode runs the node with its monitoring endpoints and handlers, once the process is set up.
-func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Loaded, log cli.NodeLog, hangups <-chan os.Signal) error {
+func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Loaded, reload *restarter, hangups <-chan os.Signal) error {
+	log, p := reload.log, reload.process
 	loss, lost := cli.FindConfigLoss(o.dir, loaded)
 	if lost {
 		log.Warn("check the configuration", "detail", loss.What+"; "+loss.Remedy)
 	}
 
-	var monitoring monitored
-	endMonitor, err := monitoring.open(loaded.Config.Monitor.Listen, log.Logger)
+	monitorAddress := loaded.Config.Monitor.Listen
+	endMonitor, err := reload.monitor.open(monitorAddress, p.takeMonitor(monitorAddress), log.Logger)
 	if err != nil {
 		return err
 	}
 	defer endMonitor()
 
-	token, err := startToken(ctx, a, o, log.Logger)
+	token, err := startToken(ctx, a, o, p.from, log.Logger)
 	awaitsTokenFile := errors.Is(err, errNoTokenYet)
 	if err != nil && !awaitsTokenFile {
 		return cli.IgnoreInterrupt(ctx, err)
@@ -159,32 +206,29 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 	// A new file would hide the loss of the old one.
 	savesName := !lost && isNewNode(o.dir)
 
-	reload := newReloader(a, o, log, loaded)
 	limitHeap()
 	reload.gc = tuneGC(loaded.Config)
 	defer reload.gc.stop()
 
-	var eventHandlers *handlers
 	endStandBy := func() {}
 	r, err := local.StartWith(ctx, o.dir, loaded.Config, node.Options{
 		Log: log.Logger, Token: token, Renew: newestToken(a, o.given), At: o.at, Reloader: reload, Standalone: true,
 		Setup: func(n *node.Node) error {
-			if !lost { // keep the saved copy of a lost file, so that the next start warns again
+			// Keep the saved copy of a lost file, so that the next start warns again, and that of a file that is not in use.
+			if !lost && p.failure == nil {
 				cli.RememberConfig(o.dir)
 			}
-			eventHandlers = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
-			reload.node = eventHandlers
+			reload.handlers = newHandlers(n, loaded.Config, o.dir, a.Environ, log.Logger)
+			reload.node = reload.handlers
 			if token != "" {
 				endStandBy = standBy(ctx, a, &local.Running{Node: n}, reload, hangups)
 			}
-			monitoring.node.Store(n)
+			reload.monitor.node.Store(n)
 			return nil
 		},
 	})
 	endStandBy()
-	if eventHandlers != nil { // Setup has run, even if the start failed afterwards
-		defer eventHandlers.stop()
-	}
+	defer reload.stopHandlers()
 	if errors.Is(err, node.ErrStopped) {
 		return nil // g2g leave stopped the node before it was a member
 	}
@@ -192,8 +236,8 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 		return cli.IgnoreInterrupt(ctx, local.StartFailure(err))
 	}
 
-	eventHandlers.start()
-	defer context.AfterFunc(ctx, eventHandlers.cancel)()
+	reload.handlers.start()
+	defer context.AfterFunc(ctx, reload.handlers.cancel)()
 
 	var joinFailed <-chan error
 	if awaitsTokenFile {
@@ -206,7 +250,7 @@ func runNode(ctx context.Context, a *cli.App, o serveOptions, loaded config.Load
 // error on joinFailed, from a join that continues in the background, stops the node. With savesName, it saves the
 // node's name once the node is a member.
 func supervise(
-	ctx context.Context, a *cli.App, r *local.Running, reload *reloader, hangups <-chan os.Signal, joinFailed <-chan error,
+	ctx context.Context, a *cli.App, r *local.Running, reload *restarter, hangups <-chan os.Signal, joinFailed <-chan error,
 	savesName bool,
 ) error {
 	defer watchdog(a, r)()
@@ -214,6 +258,7 @@ func supervise(
 		reload.log.Info("waiting to join or create a network", "for",
 			"g2g join"+a.AtDir(reload.dir)+" or g2g init"+a.AtDir(reload.dir))
 		notifyReady(a, "waiting for g2g join or g2g init in "+reload.dir)
+		reload.process.markReady()
 	}
 
 	entered := r.Node.Entered()
@@ -228,6 +273,7 @@ func supervise(
 			}
 			if r.Node.AwaitRoles(ctx) == nil { // otherwise, the node is stopping
 				announceReady(a, r, reload.log)
+				reload.process.markReady()
 			}
 		case err := <-joinFailed:
 			joinFailed = nil
@@ -235,7 +281,9 @@ func supervise(
 				return errors.Join(err, r.Stop())
 			}
 		case <-r.Node.Done():
-			notifySystemd(a, "STOPPING=1")
+			if reload.process.handedOver() == nil {
+				notifySystemd(a, "STOPPING=1")
+			}
 			return r.Stop()
 		case <-ctx.Done():
 			notifySystemd(a, "STOPPING=1")

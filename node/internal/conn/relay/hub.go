@@ -111,6 +111,7 @@ type Credentials struct {
 type Session struct {
 	Offers  <-chan Offer
 	Changed chan struct{} // receives a value when Throttled changes
+	Held    chan struct{} // closed by Hold
 	Done    chan struct{} // closed when the hub ends the session
 	Err     error         // why; set before Done is closed
 
@@ -182,7 +183,10 @@ func (h *Hub) Attach(c Credentials) (*Session, error) {
 	if h.edges == nil {
 		h.edges, h.calls = map[edgeKey]*edge{}, map[Ticket]*call{}
 	}
-	e.session = &Session{Offers: e.offers, Changed: make(chan struct{}, 1), Done: make(chan struct{}), hub: h, edge: e, credentials: c}
+	e.session = &Session{
+		Offers: e.offers, Changed: make(chan struct{}, 1), Held: make(chan struct{}), Done: make(chan struct{}),
+		hub: h, edge: e, credentials: c,
+	}
 	h.edges[keyOf(c.ID)] = e
 	h.attached++
 	return e.session, nil
@@ -194,6 +198,27 @@ func (e *edge) attached() bool { return e != nil && e.session.Err == nil }
 func (h *Hub) reached(limit Limit, edge pki.ID) {
 	if h.Reached != nil {
 		h.Reached(limit, edge)
+	}
+}
+
+// Hold records that the edge is about to restart, so that its offers must wait for its next session.
+func (s *Session) Hold() {
+	s.hub.mu.Lock()
+	defer s.hub.mu.Unlock()
+	if !chans.Closed(s.Held) {
+		close(s.Held)
+	}
+}
+
+// AwaitRestart keeps a held session open after its stream has ended, until the next one replaces it. Callers thus wait as
+// they would at the edge's own port, and for as long as for any pickup.
+func (s *Session) AwaitRestart() {
+	if !chans.Closed(s.Held) {
+		return
+	}
+	select {
+	case <-s.Done:
+	case <-time.After(PickupTime):
 	}
 }
 

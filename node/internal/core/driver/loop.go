@@ -57,6 +57,9 @@ type Config struct {
 	Life    *lifecycle.Life
 	Events  *eventlog.Log
 	Log     *slog.Logger
+
+	// Restarts reports whether the node is stopping for a restart. It may be nil.
+	Restarts func() bool
 }
 
 // A Loop is a node's event loop. Its methods are safe for concurrent use, except for those that say
@@ -313,15 +316,22 @@ func (l *Loop) apply(effects gossip.Effects, j *job) {
 	}
 }
 
-// leave notifies the active peers, and waits briefly for their responses.
+// leave notifies the active peers, and waits briefly for their responses. A node that restarts only saves its state.
 func (l *Loop) leave() {
 	if l.machine == nil {
 		return
 	}
-	l.machine.Leave(time.Now())
+	restarts := l.Restarts != nil && l.Restarts()
+	if restarts {
+		l.machine.Suspend(time.Now())
+	} else {
+		l.machine.Leave(time.Now())
+	}
 	l.postponeDeliveries()
 	l.Commit()
-	l.awaitCalls()
+	if !restarts {
+		l.awaitCalls()
+	}
 }
 
 // awaitCalls runs jobs until the node's calls to peers have ended, for at most leaveTimeout.

@@ -13,7 +13,7 @@ import (
 // Authorize returns nil if the owner of chain is a member that the list allows. Otherwise, the error
 // says that it has lost its membership, or is one of those of [allow.List.Check].
 func (s *Self) Authorize(list config.AllowList, chain pki.Chain) error {
-	if err := s.checkMembership(chain); err != nil {
+	if err := s.CheckMembership(chain); err != nil {
 		return err
 	}
 	return allow.Of(list).Check(s.Identify(chain.Subject().ID(), chain))
@@ -28,8 +28,8 @@ func (s *Self) CheckSender(chain *pki.Chain) error {
 	return s.Authorize(config.Allow(chain.Subject().ID().String()), *chain)
 }
 
-// checkMembership returns an error if the chain is evicted or has expired.
-func (s *Self) checkMembership(chain pki.Chain) error {
+// CheckMembership returns an error if the chain is evicted or has expired.
+func (s *Self) CheckMembership(chain pki.Chain) error {
 	ends, err := s.Trust().Rulings.Judge(chain)
 	if err == nil {
 		err = pki.Over(ends, time.Now())

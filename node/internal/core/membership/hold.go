@@ -107,7 +107,7 @@ func (s *Self) AwaitRecordsFor(ctx context.Context, caller pki.Member, needsRole
 	switch {
 	case err != nil || caller.Chain.IsZero():
 	case caller.Leaf.ID.IsZero():
-		err = s.checkMembership(caller.Chain)
+		err = s.CheckMembership(caller.Chain)
 	default:
 		_, err = s.Trust().JudgeWith(caller.Leaf, s.Member().Gate.VerifyChain)
 	}

@@ -55,7 +55,7 @@ func (s *Self) Providers() (peers provider.Snapshot, own *gossip.Place) {
 // AsCaller returns the node as the caller of its own routes, or the zero Member if it is not a member. It does not block.
 func (s *Self) AsCaller() pki.Member {
 	m := s.Member()
-	if m == nil || !s.order.now.Load().own.isMember || s.checkMembership(m.Chain()) != nil {
+	if m == nil || !s.order.now.Load().own.isMember || s.CheckMembership(m.Chain()) != nil {
 		return pki.Member{}
 	}
 	return pki.Member{ID: s.ID(), Chain: m.Chain()}

@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/base/errno"
 	"github.com/g2g-net/g2g/node/internal/base/sharing"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 )
 
 const (
@@ -174,6 +175,19 @@ type shortListener struct {
 	socketDir string
 	pointer   string
 	once      sync.Once
+}
+
+// File implements [handover.Socket], so Close then removes no file.
+func (l *shortListener) File() (*os.File, error) {
+	socket, ok := l.Listener.(handover.Socket)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	file, err := socket.File()
+	if err == nil {
+		l.once.Do(func() {})
+	}
+	return file, err
 }
 
 // Close closes the socket. Only the first call removes files, because a later listener may have recreated them.

@@ -44,6 +44,16 @@ func listenAt(path string) (net.Listener, error) {
 	return l, nil
 }
 
+// Inherit returns the listener for a socket that the previous program has opened at path. It closes l if the file is gone.
+func Inherit(l net.Listener, path string) (net.Listener, error) {
+	info, err := os.Lstat(path)
+	if err != nil {
+		_ = l.Close()
+		return nil, err
+	}
+	return &unixListener{Listener: l, path: path, info: info}, nil
+}
+
 // A unixListener changes and removes its file only as long as nothing has taken its place.
 type unixListener struct {
 	net.Listener
@@ -65,6 +75,18 @@ func (l *unixListener) Chmod(mode string) error {
 	}
 	bits, _ := strconv.ParseUint(cmp.Or(mode, "600"), 8, 9)
 	return os.Chmod(l.path, fs.FileMode(bits))
+}
+
+// File implements handover.Socket, so Close then leaves the socket's file in place.
+func (l *unixListener) File() (*os.File, error) {
+	if !l.Exists() {
+		return nil, fs.ErrNotExist
+	}
+	file, err := l.Listener.(*net.UnixListener).File()
+	if err == nil {
+		l.once.Do(func() {})
+	}
+	return file, err
 }
 
 func (l *unixListener) Close() error {

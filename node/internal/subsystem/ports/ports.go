@@ -1,4 +1,4 @@
-// Package ports binds a node's gossip and registration ports, runs their gRPC servers, and stops
+// Package ports binds a node's gossip and registration ports and its admin socket, runs their gRPC servers, and stops
 // servers gracefully. Package transport builds the servers and authorizes callers, and package node
 // supplies the handlers. This package must not handle a request or import another subsystem.
 package ports
@@ -17,8 +17,10 @@ import (
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/internal/conn/handoff"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
@@ -31,6 +33,7 @@ type Config struct {
 	Log      *slog.Logger
 	Settings func() *config.Config
 	Listen   func(network, address string) (net.Listener, error)
+	Handover *handover.Set
 }
 
 // Ports holds a node's servers. Bind is safe for concurrent use. Drain runs once the node is stopping,
@@ -39,10 +42,13 @@ type Ports struct {
 	Config
 	gossip   *gossipPort // nil until the node serves
 	register *grpc.Server
+
+	mu    sync.Mutex
+	bound map[string]net.Listener // by the keys of package handover; a join that has failed leaves closed ones
 }
 
 // New returns the ports of a node that is not listening yet.
-func New(cfg Config) *Ports { return &Ports{Config: cfg} }
+func New(cfg Config) *Ports { return &Ports{Config: cfg, bound: map[string]net.Listener{}} }
 
 // Bind opens the listeners of a node in the given mode. If the settings leave a port number to the
 // system, it tries the previous one first.
@@ -85,9 +91,44 @@ func (s *Ports) Bind(mode pki.Mode) (membership.Listeners, error) {
 	return listeners, nil
 }
 
-// bind listens on address for the named port, "gossip" or "register". If the address has port 0, it first tries
-// lastPort, unless that is 0 too.
+// bind returns the listener of the named port, "gossip" or "register", which may be inherited.
 func (s *Ports) bind(name, address string, lastPort uint16) (net.Listener, error) {
+	return s.open(handover.Key(address, name), func() (net.Listener, error) { return s.listen(name, address, lastPort) })
+}
+
+// BindAdmin returns the listener of the admin socket, which may be inherited, and its path.
+func (s *Ports) BindAdmin() (net.Listener, string, error) {
+	l, err := s.open(handover.AdminKey, func() (net.Listener, error) {
+		l, _, err := sockfile.Listen(s.Dir.Path())
+		return l, err
+	})
+	return l, sockfile.SocketPath(s.Dir.Path()), err
+}
+
+// open returns the inherited listener with a key, or else the result of listen.
+func (s *Ports) open(key string, listen func() (net.Listener, error)) (l net.Listener, err error) {
+	if l = s.Handover.TakeListener(key); l == nil {
+		if l, err = listen(); err != nil {
+			return nil, err
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bound[key] = l
+	return l, nil
+}
+
+// HandOver keeps the ports and the admin socket for the next program. The servers accept no more connections.
+func (s *Ports) HandOver() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, l := range s.bound {
+		s.Handover.KeepListener(key, l)
+	}
+}
+
+// listen listens on address for the named port. If the address has port 0, it first tries lastPort, unless that is 0 too.
+func (s *Ports) listen(name, address string, lastPort uint16) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil && port == "0" && lastPort != 0 {
 		l, err := s.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(lastPort)))

@@ -64,12 +64,25 @@ func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 // to have no other relay, because nobody can call that edge until this node has restarted.
 func (r *Relays) Drain(ctx context.Context) {
 	r.Hub.Stop()
-	isOtherRelay := func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) }
 	for wait := r.Hub.Stats().Programs > 0; wait && chans.Sleep(ctx, drainPoll); {
 		_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // after a failure, the next poll tries again
-			wait = slices.ContainsFunc(r.Hub.Stats().Called, func(id pki.ID) bool {
-				return m.Held(id) == nil || slices.ContainsFunc(m.Relays(id), isOtherRelay)
-			})
+			wait = slices.ContainsFunc(r.Hub.Stats().Called, func(id pki.ID) bool { return m.Held(id) == nil || r.hasOtherRelay(m, id) })
 		})
 	}
+}
+
+// DismissEdges is like Drain, but does nothing unless every edge stays reachable through another relay.
+func (r *Relays) DismissEdges(ctx context.Context) {
+	stats := r.Hub.Stats()
+	allCanMove := false
+	_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
+		allCanMove = !slices.ContainsFunc(stats.Edges, func(id pki.ID) bool { return !r.hasOtherRelay(m, id) })
+	})
+	if allCanMove && stats.Programs > 0 {
+		r.Drain(ctx)
+	}
+}
+
+func (r *Relays) hasOtherRelay(m *gossip.Machine, edge pki.ID) bool {
+	return slices.ContainsFunc(m.Relays(edge), func(via view.Relay) bool { return !slices.Contains(r.Self.Contact().Addresses, via.Address) })
 }

@@ -66,7 +66,8 @@ type Relays struct {
 	moved  meter.Meter
 	warned [len(limitWarnings)]rate.Sometimes
 
-	reconciling sync.Map // has the ID of each peer with a call of reconcile in progress
+	restarts    chan struct{} // see HoldCallers
+	reconciling sync.Map      // has the ID of each peer with a call of reconcile in progress
 
 	// Where the node accepts relayed connections. Set them before it serves.
 	Port         *transport.Port
@@ -96,7 +97,7 @@ type relayedPeer struct {
 
 // New returns the state of a node without relays. It starts no goroutines.
 func New(cfg Config) *Relays {
-	r := &Relays{Config: cfg, links: map[pki.ID]*relayLink{}}
+	r := &Relays{Config: cfg, links: map[pki.ID]*relayLink{}, restarts: make(chan struct{})}
 	for i := range r.warned {
 		r.warned[i].Interval = limitWarningEvery
 	}
@@ -196,6 +197,7 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 
 	l.Config = transport.PoolConfig{Source: r.Self, Registry: m.Registry, Dial: r.Dial}
 	l.Port, l.Contact = r.Port, r.Self.Contact
+	l.Restarts = r.restarts
 	l.Up = func(s gossip.RelayState) {
 		post(func(now time.Time, machine *gossip.Machine) { machine.RelayUp(now, to.ID, s) })
 	}
@@ -211,6 +213,9 @@ func (r *Relays) startLink(m *membership.Member, to *view.Contact) {
 		})
 	})
 }
+
+// HoldCallers asks the node's relays to keep its callers waiting while it restarts. It may be called only once.
+func (r *Relays) HoldCallers() { close(r.restarts) }
 
 // Close ends all links and relayed connections. The event loop must have ended.
 func (r *Relays) Close() {

@@ -26,6 +26,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
@@ -54,6 +55,7 @@ type Config struct {
 	Log      *slog.Logger
 	Settings func() *config.Config
 	Dir      string // the data directory
+	Handover *handover.Set
 
 	// These come from the node's Options.
 	Registered transport.Services
@@ -148,7 +150,7 @@ func New(cfg Config) *Services {
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.listen, Network: network{s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
-		RolesCommand: s.rolesCommand, Routes: s.Routes,
+		RolesCommand: s.rolesCommand, Routes: s.Routes, Handover: s.Handover, ProviderRestarts: s.providerRestarts,
 	})
 	return s
 }
@@ -247,6 +249,7 @@ func (s *Services) AwaitsRoles() bool {
 // Recheck ends the calls, and then the connections, that the allow lists no longer accept.
 func (s *Services) Recheck() {
 	s.Calls.Recheck()
+	s.Calls.EndPaused(func(caller pki.Chain) bool { return s.Self.CheckMembership(caller) != nil })
 	s.Routes.RecheckLoopback()
 	if m := s.Self.Member(); m != nil {
 		m.Registry.CloseDisallowed()
@@ -385,13 +388,30 @@ func (s *Services) nameOf(id pki.ID) string {
 	return s.Events.Trail.NameOf(id) // clients are not in the query order
 }
 
-// OpenForwards opens the ports of all forwards, or none.
-func (s *Services) OpenForwards() error {
+// OpenForwards opens the ports of all forwards, or none. It serves them only once start has succeeded, because the
+// connections that have waited during a restart arrive at once, and need the node's membership.
+func (s *Services) OpenForwards(start func() error) error {
 	change, err := s.Forwards.Prepare(s.Settings().Forwards)
-	if err == nil {
-		change.Commit(0)
+	if err != nil {
+		return err
 	}
-	return err
+	if err := start(); err != nil {
+		change.Cancel()
+		return err
+	}
+	change.Commit(0)
+	proxy.InheritClients(s.Forwards)
+	return nil
+}
+
+// Withdraw asks the callers of the routes to prefer other providers, because the node is about to restart.
+func (s *Services) Withdraw(ctx context.Context) {
+	_ = s.Loop.Do(ctx, func(time.Time, *gossip.Machine) { proxy.Withdraw(s.Routes) }) // the restart goes on without it
+}
+
+// providerRestarts implements [proxy.ForwardsConfig.ProviderRestarts].
+func (s *Services) providerRestarts(stream context.Context) context.Context {
+	return s.Self.Member().Registry.PeerRestarts(stream)
 }
 
 // Close ends the routes and forwards after the event loop has stopped.

@@ -1,0 +1,150 @@
+package serve
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/preflight"
+)
+
+// Before a restart, the node runs its own command line with the new binary and the hidden flag checkFlag. That process
+// reads a checkRequest, writes a checkResult and exits. Both pass between releases, so they must stay readable. A binary
+// without g2g restart rejects the flag before it does anything.
+const (
+	checkFlag = "check-restart"
+
+	// checkTimeout allows for a large binary on a slow disk.
+	checkTimeout = 30 * time.Second
+)
+
+type checkRequest struct {
+	Format int      `json:"format"` // of the handover
+	Held   []string `json:"held"`   // the addresses on which the node listens now
+}
+
+type checkResult struct {
+	Ready   bool   `json:"ready"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// runCheck returns an error unless the binary at path could take over from this program.
+func runCheck(ctx context.Context, path string, environ, held []string) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	request, _ := json.Marshal(checkRequest{Format: handoverFormat, Held: held}) // cannot fail for this type
+
+	var stdout, stderr bytes.Buffer
+	c := exec.CommandContext(ctx, path, append(slices.Clone(os.Args[1:]), "--"+checkFlag)...) //nolint:gosec // this node's own binary
+	c.Env = environ
+	c.Stdin = bytes.NewReader(request)
+	c.Stdout = &stdout
+	c.Stderr = &stderr
+	c.WaitDelay = time.Second
+	err := runChild(c)
+
+	var result checkResult
+	answered := err == nil && json.Unmarshal(stdout.Bytes(), &result) == nil
+	firstLine, _, _ := strings.Cut(stderr.String(), "\n")
+	switch {
+	case answered && result.Ready:
+		return nil
+	case answered:
+		return errors.New(result.Problem)
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s did not finish its check within %s", path, checkTimeout)
+	case err == nil || c.ProcessState.ExitCode() == cli.ExitUsage && strings.Contains(firstLine, checkFlag):
+		return fmt.Errorf("%s cannot take over a running node, because it is too old or not g2g; to use it, stop the node and start it again", path)
+	}
+	return fmt.Errorf("%s does not run, so install it again: %s", path, strings.TrimSuffix(fmt.Sprintf("%v: %.200s", err, firstLine), ": "))
+}
+
+// answerCheck is the process that runCheck starts.
+func answerCheck(ctx context.Context, a *cli.App, o serveOptions) error {
+	var request checkRequest
+	if err := json.NewDecoder(a.In).Decode(&request); err != nil {
+		return fmt.Errorf("read the request of a restarting node: %w", err)
+	}
+
+	result := checkResult{Ready: true}
+	if err := checkStart(ctx, a, o, request); err != nil {
+		result = checkResult{Problem: cli.Reason(err)}
+	}
+	return json.NewEncoder(a.Out).Encode(result)
+}
+
+// checkStart returns why this program could not take over the running node, or nil.
+func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRequest) error {
+	if request.Format != handoverFormat {
+		return errors.New("the new binary cannot take over from the running release; stop the node and start it again")
+	}
+
+	loaded, err := a.Load(o.dir, o.flags)
+	if err != nil {
+		return err
+	}
+	if loss, lost := cli.FindConfigLoss(o.dir, loaded); lost {
+		return fmt.Errorf("%s; %s", loss.What, loss.Remedy)
+	}
+	member := local.StartingMembership(ctx, o.dir)
+	_, err = member.CheckConfig(loaded.Config)
+	if err = cmp.Or(err, preflight.CheckEnvironment(loaded.Config)); err != nil {
+		return err
+	}
+
+	for _, address := range listenAddresses(loaded.Config, member.Mode == api.ModeServer) {
+		if err := checkAddress(address, request.Held); err != nil {
+			return fmt.Errorf("cannot listen on the new address %s: %w", address, err)
+		}
+	}
+	return nil
+}
+
+// listenAddresses returns the addresses on which a node listens. Only a server-mode member has ports for its peers.
+func listenAddresses(c config.Config, isServer bool) (addresses []string) {
+	if c.Monitor.Listen != "" {
+		addresses = append(addresses, c.Monitor.Listen)
+	}
+	if isServer {
+		addresses = append(addresses, c.Gossip.Listen, c.Register.Listen)
+	}
+	for _, f := range c.Forwards {
+		addresses = append(addresses, f.Address)
+	}
+	return addresses
+}
+
+// checkAddress returns an error if the node could not listen on an address once it has released those that it holds.
+func checkAddress(address string, held []string) error {
+	if slices.Contains(held, address) {
+		return nil
+	}
+
+	// If the node holds the port at another address, only the host can be tested.
+	host, port, _ := net.SplitHostPort(address)
+	_, notNumeric := strconv.Atoi(port) // the path of a Unix socket
+	holdsPort := func(other string) bool { return strings.HasSuffix(other, ":"+port) }
+	l, err := admin.ListenForward(address, net.Listen)
+	if admin.AddressInUse(err) && notNumeric == nil && slices.ContainsFunc(held, holdsPort) {
+		l, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
+	}
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}

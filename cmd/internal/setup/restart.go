@@ -1,0 +1,186 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+const (
+	// startTimeout is how long the old program may take to stop once its calls have ended, and the new one to be ready.
+	startTimeout = time.Minute
+
+	// absenceTimeout is how long the admin socket may be missing. It is so only while a node returns to its previous settings.
+	absenceTimeout = 5 * time.Second
+	redialPause    = 50 * time.Millisecond
+)
+
+// A restartView is the result of g2g restart.
+type restartView struct {
+	Program         string `json:"program"`
+	PreviousRelease string `json:"previous_release"`
+	Release         string `json:"release"`
+	Kept            int    `json:"kept"` // TCP connections that were paused
+	Cut             int    `json:"cut"`  // calls and connections
+}
+
+// NewRestartCommand returns the restart command.
+func NewRestartCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:   "restart",
+		Short: "Restart or upgrade the node without closing its ports",
+		Long: `Makes "g2g serve" replace its program with the binary that is now at the same path, and read g2g.toml
+again. The process keeps its ID, flags and environment. Its ports stay open, its TCP connections
+pause and continue, and peers see no change.
+
+The new binary first checks the configuration and any new ports. If that fails, the old program
+keeps running. The node then waits up to stop.timeout for the calls that cannot pause, such as gRPC
+calls. If it has to cut any, the command warns with their number, and still exits with status 0.
+
+Exit status 0 means that the new program is running and ready. Once the check has passed, the
+restart continues even if this command is interrupted.
+
+On Windows, and for a node that is embedded in a program, stop the node and start it again instead.`,
+		Example: "  g2g restart\n  g2g restart -o json | jq .cut",
+		Args:    cli.ExactArgs(0),
+	}
+
+	f := cli.Output(c)
+
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if runtime.GOOS == "windows" {
+			return &cli.Failure{
+				Why:  errors.New("a program cannot replace itself on Windows"),
+				Hint: "restart the node's service or task, or run g2g leave and then g2g serve", Code: cli.ExitFailed,
+			}
+		}
+		view, err := api.Ask(c.Context(), a, func(node *api.Client) (restartView, error) { return restart(c.Context(), a, node) })
+		if err != nil {
+			return err
+		}
+
+		a.Note("the node has restarted and is ready")
+		return cli.WriteObject(a.Out, f.Value, view, view.Release, []cli.Field{
+			{Label: "program", Value: view.Program},
+			{Label: "release", Value: view.Release + " (was " + view.PreviousRelease + ")"},
+			{Label: "connections", Value: fmt.Sprintf("%d kept, %d cut", view.Kept, view.Cut)},
+		})
+	}
+	return c
+}
+
+// restart restarts the node, waits until it is ready, and warns of what it has lost.
+func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, error) {
+	previous := node.Release(ctx)
+	unsaved := unsavedTags(ctx, node)
+
+	// Ask for the report first, because the node may have stopped a moment after Restart.
+	watching, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop, err := node.RPC.WatchStop(watching, &adminpb.WatchStopRequest{})
+	if err != nil {
+		return restartView{}, err
+	}
+	plan, err := node.RPC.Restart(ctx, &adminpb.RestartRequest{})
+	if err != nil {
+		return restartView{}, refusal(a, node.Dir, err)
+	}
+
+	timeout := time.Duration(plan.GetTimeoutMs()) * time.Millisecond
+	if n := int(plan.GetCalls()); n > 0 {
+		a.Note("waiting up to %s for %s that cannot pause", timeout, cli.Count(n, "call"))
+	}
+	defer time.AfterFunc(timeout+startTimeout, cancel).Stop()
+	report, err := stop.Recv()
+	if err != nil {
+		return restartView{}, unfinished(ctx, "the node exited or hung before it had stopped for the restart", err)
+	}
+	warnOfLosses(a, report)
+	if len(unsaved) > 0 {
+		a.Warn("the node has dropped the tags that were set without --save: %s", strings.Join(unsaved, ", "))
+	}
+
+	release, dropped, err := awaitRestart(ctx, node.Dir, plan.GetId())
+	if err != nil {
+		return restartView{}, err
+	}
+	if dropped > 0 {
+		a.Warn("the node reset %s, because the routes or forwards have changed", cli.Count(dropped, "paused connection"))
+	}
+	return restartView{
+		Program: plan.GetProgram(), PreviousRelease: previous, Release: release,
+		Kept: int(report.GetPaused()) - dropped, Cut: int(report.GetCalls()+report.GetAbsent()) + dropped,
+	}, nil
+}
+
+// unsavedTags returns the keys of the tags that a restart drops. A node that cannot list its tags has none.
+func unsavedTags(ctx context.Context, node *api.Client) (keys []string) {
+	tags, _ := node.ChangeTags(ctx, nil, nil)
+	for _, tag := range tags {
+		if tag.Origin == "set" {
+			keys = append(keys, tag.Key)
+		}
+	}
+	return keys
+}
+
+// refusal explains why a node has not accepted the restart.
+func refusal(a *cli.App, dir string, err error) error {
+	switch status.Code(err) {
+	case codes.Unimplemented:
+		hint := "run systemctl restart g2g, or without systemd, nohup sh -c '(g2g leave" + a.AtDir(dir) +
+			"; exec g2g serve" + a.AtDir(dir) + ") &' >>g2g.log 2>&1; either one ends the sessions through the node"
+		return &cli.Failure{Why: errors.New("the running node is too old for this command"), Hint: hint, Code: cli.ExitFailed, Outdated: true}
+	case codes.Unknown:
+		return &cli.Failure{Why: err, Hint: "the node keeps running as before", Code: cli.ExitFailed, Outdated: true}
+	}
+	return err
+}
+
+// unfinished returns the error for a restart whose outcome is unknown.
+func unfinished(ctx context.Context, what string, err error) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w; the restart continues", context.Cause(ctx))
+	}
+	return &cli.Failure{Why: fmt.Errorf("%s: %w", what, err), Hint: "check its log, and run g2g status", Code: cli.ExitFailed}
+}
+
+// awaitRestart waits until the new program is ready. It returns its release, and how many paused connections it has reset.
+func awaitRestart(ctx context.Context, dir, id string) (release string, dropped int, err error) {
+	waiting, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+
+	// The socket stays open, so a connection usually just waits for the new program.
+	for seen := time.Now(); time.Since(seen) < absenceTimeout && waiting.Err() == nil; cli.Pause(waiting, redialPause) {
+		var node *api.Client
+		if node, err = api.Dial(waiting, dir); err != nil {
+			continue
+		}
+		var reply *adminpb.AwaitRestartResponse
+		if reply, err = node.RPC.AwaitRestart(waiting, &adminpb.AwaitRestartRequest{Id: id}); err == nil {
+			release = node.Release(waiting)
+		}
+		node.Close()
+
+		switch status.Code(err) {
+		case codes.OK:
+			return release, int(reply.GetDropped()), nil
+		case codes.Unavailable, codes.Canceled:
+			seen = time.Now()
+		default:
+			return "", 0, unfinished(ctx, "the restart has failed", err)
+		}
+	}
+	return "", 0, unfinished(ctx, "the node has stopped, and is not running again", err)
+}
