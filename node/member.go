@@ -89,6 +89,7 @@ func (n *Node) startMember(
 		m.Registry.Resumer = n.services.Resumer()
 	}
 
+	saved.Reach = n.opt.inherited.Reach(m.Gate)
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err
@@ -170,6 +171,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
 
+	n.relays.Hub.Expect(n.opt.inherited.Edges())
 	port := transport.NewPort(listeners.Gossip, gate, &n.relays.Hub)
 	gossipConfig := registerConfig // a copy, because only the gossip port serves routes
 	n.relays.Port = port

@@ -65,6 +65,7 @@ func (n *Node) pause() {
 	time.Sleep(restart.AcceptedTime)
 	inbound, cancel := context.WithTimeout(context.Background(), restart.PauseTime)
 	defer cancel()
+	n.restarter.KeepPaths(n.relays.Suspend(inbound))
 	calls.Pause(inflight.Server)
 	lost.Calls, lost.Unconfirmed = n.drainInbound(inbound)
 	n.replicator.Close(inbound)

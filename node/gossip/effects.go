@@ -94,6 +94,7 @@ type Saved struct {
 	Services    []string // seed addresses that an operator added
 	Seeds       []Seed
 	Admissions  admissions.Log
+	Reach       *Reach // nil unless the node has restarted in place
 	Tables
 }
 

@@ -222,6 +222,7 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.distances = distance.New(distance.Config{View: m.view, Random: cfg.Random, Rebuild: cfg.Rebuild, Stacks: cfg.Stacks, Scratch: &m.scratch.distances}, now)
 	m.seeds.add(saved.Seeds)
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
+	m.reach.inherit(now, saved.Reach)
 
 	m.rebuildTrust()
 	m.aliveChanged(now)

@@ -58,6 +58,8 @@ type relays struct {
 	lost      []lostRelay  // the MaxRelays that failed last, the latest first
 	withdrawn time.Time    // when a member record last changed the list without adding to it
 
+	inheritedUntil time.Time // see inherited
+
 	edges   []*view.Contact
 	nextPin time.Time
 }
@@ -166,6 +168,7 @@ func (rc *reachability) relayDown(now time.Time, id pki.ID, reason string, full 
 // dropRelay gives up a relay. An empty reason means that the node no longer wants it.
 func (rc *reachability) dropRelay(now time.Time, l *relayLink, reason string) {
 	rc.relays.links = slices.DeleteFunc(rc.relays.links, func(other *relayLink) bool { return other == l })
+	rc.relays.inheritedUntil = time.Time{}
 	rc.effects.Relays = true
 	switch {
 	case !l.up() || rc.host.hasLeft():
@@ -280,6 +283,9 @@ func (rc *reachability) reviewRelay(now time.Time, l *relayLink) (reason string,
 	switch e := rc.view.Get(l.record.ID); {
 	case rc.wantRelays() == 0:
 		return "", true
+	case e == nil && rc.relays.inherited(now):
+		rc.effects.Relays = rc.effects.Relays || !l.up()
+		return "", false
 	case e == nil:
 		return "it is no longer listed", true
 	case !rc.cfg.Relay.allows(e.Contact):
@@ -361,7 +367,7 @@ func (r *relays) addsNothing(list []view.Relay) bool {
 func (rc *reachability) announceRelays(now time.Time) {
 	r := &rc.relays
 	list := rc.relaysToAnnounce(now)
-	if rc.delaysAnnouncement(now, list) {
+	if r.inherited(now) || rc.delaysAnnouncement(now, list) {
 		return
 	}
 

@@ -131,5 +131,8 @@ func relayError(err error) error {
 	if errors.Is(err, relay.ErrFull) {
 		return status.Error(codes.ResourceExhausted, err.Error())
 	}
+	if errors.Is(err, relay.ErrRestarting) { // the edge reopens a stream that ends like a broken one
+		return status.Error(codes.Unavailable, err.Error())
+	}
 	return status.Error(codes.FailedPrecondition, err.Error())
 }

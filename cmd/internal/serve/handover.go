@@ -5,7 +5,7 @@ import "os"
 // handoverFormat is the version of a handover and of its items. It changes only if the previous one cannot be read.
 const handoverFormat = 1
 
-// An item is an open file for the next program. It is the type Item of node/internal/conn/handover.
+// An item is an open file, or only data, for the next program. It is the type Item of node/internal/conn/handover.
 type item = struct {
 	Name string
 	File *os.File

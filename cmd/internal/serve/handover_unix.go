@@ -31,7 +31,7 @@ type manifest struct {
 
 type manifestItem struct {
 	Name       string `json:"name"`
-	Descriptor int    `json:"descriptor"`
+	Descriptor int    `json:"descriptor"` // zero if it has no file, since standard input is never one
 	Path       string `json:"path"`
 	Size       int    `json:"size"` // of its data
 }
@@ -68,7 +68,11 @@ func readHandover(r *bufio.Reader) (handover, error) {
 		if _, err := io.ReadFull(r, data); err != nil {
 			return handover{}, err
 		}
-		m.items = append(m.items, item{Name: listed.Name, File: adopt(listed.Descriptor, listed.Path), Data: data})
+		it := item{Name: listed.Name, Data: data}
+		if listed.Descriptor != 0 {
+			it.File = adopt(listed.Descriptor, listed.Path)
+		}
+		m.items = append(m.items, it)
 	}
 	return m.handover, nil
 }
@@ -121,9 +125,13 @@ func execute(ctx context.Context, h *handover, dir string, environ []string) err
 func writeHandover(file *os.File, h *handover) (descriptors []int, err error) {
 	m := manifest{handover: *h}
 	for _, it := range h.items {
-		d := descriptorOf(it.File)
-		descriptors = append(descriptors, d)
-		m.Items = append(m.Items, manifestItem{Name: it.Name, Descriptor: d, Path: it.File.Name(), Size: len(it.Data)})
+		listed := manifestItem{Name: it.Name, Size: len(it.Data)}
+		if it.File != nil {
+			listed.Descriptor = descriptorOf(it.File)
+			listed.Path = it.File.Name()
+			descriptors = append(descriptors, listed.Descriptor)
+		}
+		m.Items = append(m.Items, listed)
 	}
 
 	w := bufio.NewWriter(file)

@@ -13,8 +13,8 @@ import (
 	"sync"
 )
 
-// An Item is an open file with what the next program must know about it. It is an alias of an unnamed type, so that
-// g2g serve can declare the same type without a public package.
+// An Item is an open file, which may be nil, with what the next program must know about it. It is an alias of an unnamed
+// type, so that g2g serve can declare the same type without a public package.
 type Item = struct {
 	Name string
 	File *os.File
@@ -27,6 +27,7 @@ const (
 	Listener = "listener" // its data is its key; see Key
 	Client   = "client"   // the caller's end of a paused tunnel
 	Backend  = "backend"  // the provider's end
+	Paths    = "paths"    // how peers reach the node; it has no file
 )
 
 // AdminKey is the key of the admin socket's listener.
@@ -157,12 +158,19 @@ func (s *Set) keep(name string, socket Socket, data []byte) error {
 	return nil
 }
 
+// KeepData keeps an item without a file.
+func (s *Set) KeepData(name string, data []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.kept = append(s.kept, Item{Name: name, Data: data})
+}
+
 // KeptConns returns the number of paused connections that are kept.
 func (s *Set) KeptConns() (count int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, item := range s.kept {
-		if item.Name != Listener {
+		if item.Name == Client || item.Name == Backend {
 			count++
 		}
 	}
@@ -181,6 +189,6 @@ func (s *Set) TakeKept() []Item {
 // Close closes the files of items. That resets a paused connection.
 func Close(items []Item) {
 	for _, item := range items {
-		_ = item.File.Close()
+		_ = item.File.Close() // a nil file is only an error
 	}
 }

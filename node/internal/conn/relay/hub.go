@@ -201,27 +201,6 @@ func (h *Hub) reached(limit Limit, edge pki.ID) {
 	}
 }
 
-// Hold records that the edge is about to restart, so that its offers must wait for its next session.
-func (s *Session) Hold() {
-	s.hub.mu.Lock()
-	defer s.hub.mu.Unlock()
-	if !chans.Closed(s.Held) {
-		close(s.Held)
-	}
-}
-
-// AwaitRestart keeps a held session open after its stream has ended, until the next one replaces it. Callers thus wait as
-// they would at the edge's own port, and for as long as for any pickup.
-func (s *Session) AwaitRestart() {
-	if !chans.Closed(s.Held) {
-		return
-	}
-	select {
-	case <-s.Done:
-	case <-time.After(PickupTime):
-	}
-}
-
 // Close ends the session. It reports whether that leaves the edge without one.
 func (s *Session) Close() (detached bool) {
 	s.hub.mu.Lock()

@@ -63,6 +63,9 @@ func (r *Relays) reportLimit(limit relay.Limit, edge pki.ID) {
 // of programs, which they do once their calls have ended. It does not wait for an edge that is known
 // to have no other relay, because nobody can call that edge until this node has restarted.
 func (r *Relays) Drain(ctx context.Context) {
+	if chans.Closed(r.restarts) { // the edges stay, so their connections would not close
+		return
+	}
 	r.Hub.Stop()
 	for wait := r.Hub.Stats().Programs > 0; wait && chans.Sleep(ctx, drainPoll); {
 		_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // after a failure, the next poll tries again
@@ -71,11 +74,22 @@ func (r *Relays) Drain(ctx context.Context) {
 	}
 }
 
+// Suspend makes the node's edges open new streams, which wait for the next program. It returns them, and how peers reach this
+// node, which is nil without a network.
+func (r *Relays) Suspend(ctx context.Context) (reach *gossip.Reach, edges []relay.Edge) {
+	_ = r.Loop.DoWhenFree(ctx, func(_ time.Time, m *gossip.Machine) { // after a failure, the next program finds its paths again
+		if m != nil {
+			reach = m.Reach()
+		}
+	})
+	return reach, r.Hub.Suspend()
+}
+
 // DismissEdges is like Drain, but does nothing unless every edge stays reachable through another relay.
 func (r *Relays) DismissEdges(ctx context.Context) {
 	stats := r.Hub.Stats()
 	allCanMove := false
-	_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
+	_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // without a network, there are no edges
 		allCanMove = !slices.ContainsFunc(stats.Edges, func(id pki.ID) bool { return !r.hasOtherRelay(m, id) })
 	})
 	if allCanMove && stats.Programs > 0 {

@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"encoding/json"
 	"net"
 	"os"
 	"slices"
@@ -20,6 +21,7 @@ const backlogTime = 5 * time.Second
 type Inheritance struct {
 	Sockets *handover.Set
 	Lock    *os.File // of the data directory; nil unless the node has restarted
+	state   state
 }
 
 // Inherit takes the files that a program has inherited for the node in dir. The program may be nil. Inherit closes the
@@ -47,8 +49,12 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 			} else {
 				_ = l.Close()
 			}
-		default:
+		case handover.Paths:
+			_ = json.Unmarshal(item.Data, &in.state) // without it, the node finds its paths again
+		case handover.Client, handover.Backend:
 			in.Sockets.InheritConn(item)
+		default: // from a later release
+			_ = item.File.Close()
 		}
 	}
 	return in
