@@ -24,7 +24,9 @@ func (s *service) Restart(ctx context.Context, pb *adminpb.RestartRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.RestartResponse{Id: plan.ID, Program: plan.Program, Calls: count(plan.Calls), TimeoutMs: millis(plan.Timeout)}, nil
+	return &adminpb.RestartResponse{
+		Id: plan.ID, Program: plan.Program, Calls: count(plan.Calls), Relayed: count(plan.Relayed), TimeoutMs: millis(plan.Timeout),
+	}, nil
 }
 
 // AwaitRestart waits until the new program is ready.

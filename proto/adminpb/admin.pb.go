@@ -8423,7 +8423,8 @@ type RestartResponse struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                 // Identifies this restart in AwaitRestart.
 	Program       string                 `protobuf:"bytes,2,opt,name=program,proto3" json:"program,omitempty"`                       // The path of the new program.
 	Calls         uint32                 `protobuf:"varint,3,opt,name=calls,proto3" json:"calls,omitempty"`                          // Calls that cannot pause. The node keeps serving until they have ended.
-	TimeoutMs     int64                  `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that limits that wait.
+	Relayed       uint32                 `protobuf:"varint,4,opt,name=relayed,proto3" json:"relayed,omitempty"`                      // Connections between other members that can use another relay. It waits for those too.
+	TimeoutMs     int64                  `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The stop.timeout that limits that wait.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8475,6 +8476,13 @@ func (x *RestartResponse) GetProgram() string {
 func (x *RestartResponse) GetCalls() uint32 {
 	if x != nil {
 		return x.Calls
+	}
+	return 0
+}
+
+func (x *RestartResponse) GetRelayed() uint32 {
+	if x != nil {
+		return x.Relayed
 	}
 	return 0
 }
@@ -10374,13 +10382,14 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\arelayed\x18\x04 \x01(\rR\arelayed\x12\x16\n" +
 	"\x06absent\x18\x05 \x01(\rR\x06absent\x12\x16\n" +
 	"\x06paused\x18\x06 \x01(\rR\x06paused\"\x10\n" +
-	"\x0eRestartRequest\"p\n" +
+	"\x0eRestartRequest\"\x8a\x01\n" +
 	"\x0fRestartResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aprogram\x18\x02 \x01(\tR\aprogram\x12\x14\n" +
-	"\x05calls\x18\x03 \x01(\rR\x05calls\x12\x1d\n" +
+	"\x05calls\x18\x03 \x01(\rR\x05calls\x12\x18\n" +
+	"\arelayed\x18\x04 \x01(\rR\arelayed\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\"%\n" +
+	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\"%\n" +
 	"\x13AwaitRestartRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"0\n" +
 	"\x14AwaitRestartResponse\x12\x18\n" +

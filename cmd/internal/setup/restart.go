@@ -101,6 +101,9 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	if n := int(plan.GetCalls()); n > 0 {
 		a.Note("waiting up to %s for %s that cannot pause", timeout, cli.Count(n, "call"))
 	}
+	if n := int(plan.GetRelayed()); n > 0 {
+		a.Note("waiting up to %s for %s to use another relay", timeout, cli.Count(n, "relayed connection"))
+	}
 	defer time.AfterFunc(timeout+startTimeout, cancel).Stop()
 	report, err := stop.Recv()
 	if err != nil {

@@ -7,5 +7,6 @@ type Restart struct {
 	ID      string
 	Program string        // the path of the next program
 	Calls   int           // that cannot pause, and for which the node waits first
+	Relayed int           // connections between other members, for which it waits too
 	Timeout time.Duration // limits that wait
 }

@@ -85,16 +85,16 @@ func (r *Relays) Suspend(ctx context.Context) (reach *gossip.Reach, edges []rela
 	return reach, r.Hub.Suspend()
 }
 
-// DismissEdges is like Drain, but does nothing unless every edge stays reachable through another relay.
-func (r *Relays) DismissEdges(ctx context.Context) {
+// Movable returns the number of relayed connections of programs, or zero unless every edge has another relay. Drain then
+// leaves no edge unreachable.
+func (r *Relays) Movable(ctx context.Context) (connections int) {
 	stats := r.Hub.Stats()
-	allCanMove := false
 	_ = r.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { // without a network, there are no edges
-		allCanMove = !slices.ContainsFunc(stats.Edges, func(id pki.ID) bool { return !r.hasOtherRelay(m, id) })
+		if !slices.ContainsFunc(stats.Edges, func(id pki.ID) bool { return !r.hasOtherRelay(m, id) }) {
+			connections = stats.Programs
+		}
 	})
-	if allCanMove && stats.Programs > 0 {
-		r.Drain(ctx)
-	}
+	return connections
 }
 
 func (r *Relays) hasOtherRelay(m *gossip.Machine, edge pki.ID) bool {

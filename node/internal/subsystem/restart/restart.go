@@ -69,8 +69,9 @@ type Config struct {
 	// Withdraw asks callers to prefer other providers.
 	Withdraw func(context.Context)
 
-	// DismissEdges blocks until the members that this node relays for have moved elsewhere, if they all can.
-	DismissEdges func(context.Context)
+	// MovableRelayed counts the connections that could use another relay. DrainRelay blocks until they have closed.
+	MovableRelayed func(context.Context) int
+	DrainRelay     func(context.Context)
 }
 
 // A Restarter is safe for concurrent use.
@@ -106,19 +107,21 @@ func (r *Restarter) Restart() (report.Restart, error) {
 	}
 
 	running := r.Calls.WatchUnpausable()
-	plan := report.Restart{ID: id, Program: path, Calls: running(), Timeout: r.Settings().Stop.Timeout}
-	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls)
-	go r.run(ctx, plan.Timeout, running)
+	plan := report.Restart{ID: id, Program: path, Calls: running(), Relayed: r.MovableRelayed(ctx), Timeout: r.Settings().Stop.Timeout}
+	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls, "awaited_relayed", plan.Relayed)
+	go r.run(ctx, plan, running)
 	return plan, nil
 }
 
 // run keeps the node serving for as long as that saves calls, and then stops it. A request to stop, which ends ctx, wins.
-func (r *Restarter) run(ctx context.Context, timeout time.Duration, running func() int) {
-	waiting, cancel := context.WithTimeout(ctx, timeout)
+func (r *Restarter) run(ctx context.Context, plan report.Restart, running func() int) {
+	waiting, cancel := context.WithTimeout(ctx, plan.Timeout)
 	defer cancel()
 
 	var edges sync.WaitGroup
-	edges.Go(func() { r.DismissEdges(waiting) })
+	if plan.Relayed > 0 {
+		edges.Go(func() { r.DrainRelay(waiting) })
+	}
 	r.Withdraw(waiting)
 
 	// Long calls can begin during the wait, so it is repeated until the calls that it finds are short.
