@@ -19,6 +19,7 @@ contents:
   - {src: "${FILES}/completions/g2g.fish", dst: /usr/share/fish/vendor_completions.d/g2g.fish, expand: true}
   - {src: LICENSE, dst: /usr/share/doc/g2g/copyright}
 scripts:
+  preinstall: .ci/package/preinstall
   postinstall: .ci/package/postinstall
   preremove: .ci/package/preremove
   postremove: .ci/package/postremove
