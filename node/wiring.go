@@ -78,7 +78,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 	})
 	n.restarter = restart.New(restart.Config{
 		Program: opt.program, Sockets: sockets, Life: n.life, Calls: n.services.Calls, Log: n.log, Settings: settings,
-		Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
+		CatchingUp: n.self.CatchingUp, Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
 	})
 
 	n.evictor = eviction.New(eviction.Config{

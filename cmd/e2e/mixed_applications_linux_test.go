@@ -22,8 +22,8 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// oldSite returns a node that runs version 0.5, the last without applications. The upgrade step of .ci/run sets BASELINE_BINARY
-// to that version.
+// oldSite returns a node that runs BASELINE_BINARY. The upgrade step of .ci/run sets that to the release that a test needs. In this
+// file, it is 0.5, the last without applications.
 func oldSite(t *testing.T) *site {
 	t.Helper()
 	s := newSite(t, "old")

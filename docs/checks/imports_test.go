@@ -53,6 +53,7 @@ var layers = map[string]int{
 	"node/internal/conn/codec":        0,
 	"node/internal/conn/frames":       0,
 	"node/internal/conn/handoff":      0,
+	"node/internal/conn/handover":     0,
 	"node/internal/conn/outbound":     0,
 	"node/internal/conn/resume":       0,
 	"node/internal/testhook":          0,

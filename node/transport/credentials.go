@@ -199,7 +199,7 @@ func (c serverCredentials) ServerHandshake(accepted net.Conn) (net.Conn, credent
 		secured = open.paced.Load()
 	}
 	if c.calls != nil && open.isMember() { // the notices show which services exist
-		secured = drain.WatchRestart(c.calls.Drains().Wrap(secured), true, open.load.CallerRestarts)
+		secured = drain.WatchRestart(c.calls.Drains().Wrap(secured), true, open.calls().load.CallerRestarts)
 	}
 	return secured, info, nil
 }

@@ -38,7 +38,7 @@ const (
 	relayOpenTimeout = 3 * helloTimeout // to connect, and to test both kinds of pickup
 
 	// relayCheck is how often a link checks whether the node has a new certificate. It is also how
-	// long a stream must have lasted for the link to reopen it without reporting a failure.
+	// long a reopened stream must have lasted for the link to reopen it without reporting a failure.
 	relayCheck = 5 * time.Second
 
 	// maxPickups limits the connections that a link is opening at once, so that they fit into the
@@ -105,11 +105,13 @@ func (l *RelayLink) Run(ctx context.Context) *RelayError {
 	ticker := time.NewTicker(relayCheck)
 	defer ticker.Stop()
 	current, err := l.open(ctx)
+	first := current
 	for err == nil {
 		select {
 		case err = <-current.ended:
-			// The connection also breaks when either node revokes its certificates, so reopen a stream that had lasted.
-			if Unreached(err) && time.Since(current.opened) >= relayCheck {
+			// The connection also breaks when the relay restarts, or either node revokes its certificates. Reopen it,
+			// unless that has just been tried.
+			if Unreached(err) && (current == first || time.Since(current.opened) >= relayCheck) {
 				current, err = l.open(ctx)
 			}
 		case <-ticker.C:

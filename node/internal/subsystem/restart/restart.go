@@ -66,6 +66,9 @@ type Config struct {
 	Log      *slog.Logger
 	Settings func() *config.Config
 
+	// CatchingUp reports whether new calls have to wait, because the node has just started.
+	CatchingUp func() bool
+
 	// Withdraw asks callers to prefer other providers.
 	Withdraw func(context.Context)
 
@@ -109,12 +112,16 @@ func (r *Restarter) Restart() (report.Restart, error) {
 	running := r.Calls.WatchUnpausable()
 	plan := report.Restart{ID: id, Program: path, Calls: running(), Relayed: r.MovableRelayed(ctx), Timeout: r.Settings().Stop.Timeout}
 	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls, "awaited_relayed", plan.Relayed)
-	go r.run(ctx, plan, running)
+	go r.run(ctx, plan)
 	return plan, nil
 }
 
 // run keeps the node serving for as long as that saves calls, and then stops it. A request to stop, which ends ctx, wins.
-func (r *Restarter) run(ctx context.Context, plan report.Restart, running func() int) {
+func (r *Restarter) run(ctx context.Context, plan report.Restart) {
+	// A stop would fail the calls that wait for the node to catch up, including the tunnels of the previous restart.
+	for r.CatchingUp() && chans.Sleep(ctx, callPoll) {
+	}
+
 	waiting, cancel := context.WithTimeout(ctx, plan.Timeout)
 	defer cancel()
 
@@ -127,13 +134,13 @@ func (r *Restarter) run(ctx context.Context, plan report.Restart, running func()
 	// Long calls can begin during the wait, so it is repeated until the calls that it finds are short.
 	for {
 		began := time.Now()
+		running := r.Calls.WatchUnpausable()
 		for running() > 0 && chans.Sleep(waiting, callPoll) {
 		}
 		edges.Wait()
 		if time.Since(began) < PauseTime/2 || waiting.Err() != nil {
 			break
 		}
-		running = r.Calls.WatchUnpausable()
 	}
 	if ctx.Err() != nil {
 		return
