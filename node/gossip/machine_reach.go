@@ -83,6 +83,9 @@ func (m *Machine) EdgeDetached(now time.Time, id pki.ID) {
 	}
 }
 
+// Reach returns what the machine after a restart needs in [Saved].
+func (m *Machine) Reach() *Reach { return m.reach.current() }
+
 // MissingRelays returns the entries of relay.use that the driver should look up beyond the view.
 func (m *Machine) MissingRelays(now time.Time) []string { return m.reach.missingRelays(now) }
 

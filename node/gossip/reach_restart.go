@@ -27,11 +27,10 @@ type Reach struct {
 	Partly     bool          `json:"partly"`
 }
 
-// Reach returns what the machine after a restart needs in [Saved].
-func (m *Machine) Reach() *Reach {
-	rc := m.reach
+// current returns how peers connect to this node now.
+func (rc *reachability) current() *Reach {
 	r := &Reach{
-		Configured: rc.addresses.base, Addresses: m.cfg.Addresses, Announced: rc.relays.announced, Offered: rc.relays.offered,
+		Configured: rc.addresses.base, Addresses: rc.cfg.Addresses, Announced: rc.relays.announced, Offered: rc.relays.offered,
 		Relays: lists.Map(rc.relays.working(), func(l *relayLink) *view.Contact { return l.record }),
 	}
 	if t := rc.test.failed; t != nil {
