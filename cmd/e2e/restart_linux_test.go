@@ -503,9 +503,9 @@ func TestRestartsLeaveNoTrace(t *testing.T) {
 	testenv.NeedRoot(t, "create a PID namespace")
 	p, founder := startRestartPair(t)
 	s, marks := p.far, t.TempDir()
-	founder.configure(fmt.Sprintf("[[on]]\nevent = ['alive', 'dead', 'left', 'tags']\nrun = ['sh', '-c', 'cat >>%s/peer']\n", marks))
+	founder.configure(fmt.Sprintf("[[on]]\nevent = ['alive', 'dead', 'left', 'tags']\nrun = ['/bin/sh', '-c', 'cat >>%s/peer']\n", marks))
 	founder.run("reload")
-	s.configure(fmt.Sprintf("[[on]]\nevent = ['alive']\nrun = ['sh', '-c', 'ls -l /proc/self/fd/ >>%s/own; sleep 0.3 &']\n", marks))
+	s.configure(fmt.Sprintf("[[on]]\nevent = ['alive']\nrun = ['/bin/sh', '-c', 'ls -l /proc/self/fd/ >>%s/own; sleep 0.3 &']\n", marks))
 
 	for _, isInit := range []bool{false, true} {
 		s.stop()
