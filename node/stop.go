@@ -43,7 +43,8 @@ func (n *Node) drain() error {
 	lost.Absent = abandoned.Calls - abandonedBefore.Calls
 
 	n.losses = lost
-	n.logLosses()
+	n.logTimeout()
+	n.logLostPaths()
 	if count := undelivered.Load(); count > 0 {
 		return fmt.Errorf("stop.timeout (%s) passed before all data was delivered and confirmed; closed connections affected: %d", timeout, count)
 	}
@@ -87,7 +88,10 @@ func (n *Node) pause() {
 	lost.Relayed = n.relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls
 	n.losses = lost
-	n.logLosses()
+	if lost.Calls+lost.Unconfirmed > 0 {
+		n.log.Warn("the restart cut the calls that could not pause", "calls", lost.Calls, "unconfirmed_connections", lost.Unconfirmed)
+	}
+	n.logLostPaths()
 }
 
 // drainInbound closes the node's ports, and waits for the calls that it serves or relays until ctx ends. It returns the
@@ -122,15 +126,21 @@ func (n *Node) drainInbound(ctx context.Context) (cutCalls, cutUnconfirmed int) 
 	return cutCalls, cutUnconfirmed
 }
 
-func (n *Node) logLosses() {
+// logTimeout logs what stop.timeout has cut.
+func (n *Node) logTimeout() {
 	lost := n.losses
 	if lost.Calls > 0 {
 		n.log.Warn("stop.timeout passed, so the open calls and connections were cut", "calls", lost.Calls, "timeout", lost.Timeout,
-			"advice", "raise it for long calls; if these were idle pooled connections, set it to 1s and give the callers' forwards --wait")
+			"advice", "raise it for long calls; g2g restart keeps TCP connections")
 	}
 	if lost.Unconfirmed > 0 {
 		n.log.Warn("stop.timeout passed before all callers confirmed their responses", "connections", lost.Unconfirmed)
 	}
+}
+
+// logLostPaths logs the other losses of a stop.
+func (n *Node) logLostPaths() {
+	lost := n.losses
 	if lost.Absent > 0 {
 		n.log.Warn("ended the sessions that were waiting for their callers to return", "sessions", lost.Absent)
 	}

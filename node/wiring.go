@@ -30,7 +30,6 @@ import (
 // subsystem is still nil.
 func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
 	settings, opt := n.cfg.Load, n.opt
-	sockets := opt.inherited.Sockets
 	n.loop = driver.New(driver.Config{
 		ID: identity.ID(), Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
 		Restarts: func() bool { return n.restarter.Begun() },
@@ -40,7 +39,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		RecheckAccess: func() { n.services.Recheck() },
 	})
 
-	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen, Handover: sockets})
+	n.ports = ports.New(ports.Config{Dir: n.dir, Loop: n.loop, Log: n.log, Settings: settings, Listen: opt.Listen, Handover: opt.inherited.Sockets})
 	n.tags = tags.New(tags.Config{Loop: n.loop, Life: n.life, Settings: settings, Advertise: n.advertise})
 	n.certs = certs.New(certs.Config{
 		Loop: n.loop, Self: n.self, Events: n.events, Log: n.log, Settings: settings, Random: opt.Random,
@@ -74,12 +73,9 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Advertise: n.advertise, ListsChanged: func() { n.evictor.ListsChanged() },
 		Maintain: n.queries.Maintain, Widen: n.queries.Widen, Replace: n.queries.Replace, Partial: n.queries.Partial,
 		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
-		AddressesOf: n.queries.AddressesOf, Handover: sockets,
+		AddressesOf: n.queries.AddressesOf, Handover: opt.inherited.Sockets,
 	})
-	n.restarter = restart.New(restart.Config{
-		Program: opt.program, Sockets: sockets, Life: n.life, Calls: n.services.Calls, Log: n.log, Settings: settings,
-		CatchingUp: n.self.CatchingUp, Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
-	})
+	n.restarter = n.newRestarter()
 
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,
@@ -103,6 +99,14 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Call: n.self.Call, Explain: n.self.Explain, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
 	}, n.hooks()...)
 	return nil
+}
+
+// newRestarter is the part of wire that builds the restarter. It needs the services and the relays.
+func (n *Node) newRestarter() *restart.Restarter {
+	return restart.New(restart.Config{
+		Program: n.opt.program, Sockets: n.opt.inherited.Sockets, Life: n.life, Calls: n.services.Calls, Log: n.log, Settings: n.cfg.Load,
+		CatchingUp: n.self.CatchingUp, Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
+	})
 }
 
 // parts returns what wire has built, for the tests in node/integration.

@@ -280,7 +280,7 @@ func TestRestartReturnsToThePreviousSettings(t *testing.T) {
 	p.wantOpen(ends, "after the binary has vanished")
 
 	busy := listenLoopback(t).Addr().String()
-	s.runBeforeStart(fmt.Sprintf(`printf '[[forward]]\nservice = "a.B"\nlisten = "%s"\nallow = ["*"]\n' >>%s`, busy, path))
+	s.runBeforeStart(fmt.Sprintf(`printf '[[forward]]\nservice = "a.B"\nlisten = %q\nallow = ["*"]\n' >>%s`, busy, path))
 	wantFailure("address already in use")
 	pollUntil(t, clitest.Timeout, func() error { return p.near.ping(s) })
 
@@ -414,10 +414,10 @@ func TestRestartWaitsForLongCalls(t *testing.T) {
 	release.Lock()
 	defer release.Unlock()
 	p.far.run("config", "set", "stop.timeout", "1s")
-	go calls["a gRPC call"]() //nolint:errcheck // it is cut
+	go calls["a gRPC call"]()
 	<-began
 	result, messages := p.far.restart()
-	if result.Cut != 1 || !strings.Contains(messages, "still open: 1") {
+	if result.Cut != 1 || !strings.Contains(messages, "could not pause: 1") {
 		t.Errorf("with an endless call: got %+v and %q, want it reported", result, messages)
 	}
 }
@@ -432,7 +432,7 @@ func (p *restartPair) addLongCalls(wait func()) map[string]func() error {
 		return stream.SendMsg(new(emptypb.Empty))
 	}))
 	p.t.Cleanup(server.Stop)
-	go server.Serve(grpcBackend) //nolint:errcheck // until Stop
+	go server.Serve(grpcBackend)
 
 	download := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "first half")
@@ -440,7 +440,7 @@ func (p *restartPair) addLongCalls(wait func()) map[string]func() error {
 		wait()
 		fmt.Fprint(w, "second half")
 	})
-	go http.Serve(webBackend, download) //nolint:errcheck,gosec // until the listener closes
+	go http.Serve(webBackend, download) //nolint:gosec // it needs no timeouts
 
 	invoker := func(service string, flags ...string) func() error {
 		address := connect(p.far, p.near, "grpc", service, grpcBackend.Addr().String(), flags...)
@@ -449,7 +449,9 @@ func (p *restartPair) addLongCalls(wait func()) map[string]func() error {
 			p.t.Fatal(err)
 		}
 		p.t.Cleanup(func() { _ = conn.Close() })
-		return func() error { return conn.Invoke(context.Background(), "/"+service+"/Long", new(emptypb.Empty), new(emptypb.Empty)) }
+		return func() error {
+			return conn.Invoke(context.Background(), "/"+service+"/Long", new(emptypb.Empty), new(emptypb.Empty))
+		}
 	}
 	p.far.run("route", "add", "web", "--protocol", "tcp", "--backend", webBackend.Addr().String(), "--allow", "*")
 	proxy := p.near.run("forward", "add", "*", "--protocol", "http-proxy", "--listen", "127.0.0.1:0", "--allow", "*", "-o", "name")

@@ -122,7 +122,8 @@ func (d *doctor) pending(ctx context.Context, node *api.Client, running api.Conf
 		d.warn("config", "fix the file, then run g2g reload"+d.a.AtDir(d.dir), "the node cannot reload: %s", running.Error)
 	}
 	for _, s := range running.Settings {
-		inFile, hint := s.Pending, ""
+		inFile := s.Pending
+		var hint string
 		switch {
 		case inFile == nil:
 			inFile, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"

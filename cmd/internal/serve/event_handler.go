@@ -150,7 +150,7 @@ func (h *handlers) suspend() {
 func (h *handlers) terminatePrograms() {
 	h.cancel()
 	h.programs.Lock()
-	defer h.programs.Unlock()
+	h.programs.Unlock() //nolint:gocritic,staticcheck // the lock only waits for the readers
 }
 
 // runProgram runs p to its end, and makes terminatePrograms wait for it.

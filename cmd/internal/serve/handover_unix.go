@@ -105,8 +105,12 @@ func execute(ctx context.Context, h *handover, dir string, environ []string) err
 	// No child may be started while the descriptors can be inherited.
 	syscall.ForkLock.Lock()
 	defer syscall.ForkLock.Unlock()
+	defer func() {
+		for _, d := range descriptors {
+			syscall.CloseOnExec(d)
+		}
+	}()
 	for _, d := range descriptors {
-		defer syscall.CloseOnExec(d)
 		if _, err := unix.FcntlInt(uintptr(d), unix.F_SETFD, 0); err != nil { //nolint:gosec // not negative
 			return err
 		}

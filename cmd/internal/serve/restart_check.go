@@ -102,8 +102,8 @@ func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRe
 		return fmt.Errorf("%s; %s", loss.What, loss.Remedy)
 	}
 	member := local.StartingMembership(ctx, o.dir)
-	_, err = member.CheckConfig(loaded.Config)
-	if err = cmp.Or(err, preflight.CheckEnvironment(loaded.Config)); err != nil {
+	_, cannotStart := member.CheckConfig(loaded.Config)
+	if err := cmp.Or(cannotStart, preflight.CheckEnvironment(loaded.Config)); err != nil {
 		return err
 	}
 

@@ -160,8 +160,9 @@ func runNodes(ctx context.Context, p *process, o serveOptions, loaded config.Loa
 				log.Warn("the node did not stop cleanly for its restart", "error", err)
 			}
 			loaded = config.Loaded{Config: reload.settings()}
-			if p = p.replace(ctx, next); ctx.Err() != nil {
-				return nil
+			p = p.replace(ctx, next)
+			if ctx.Err() != nil {
+				return nil //nolint:nilerr // a signal is no error
 			}
 			signal.Notify(hangups, syscall.SIGHUP)
 		case err == nil:

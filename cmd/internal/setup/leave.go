@@ -40,15 +40,16 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) error {
 	if err != nil && status.Code(err) != codes.Unimplemented { // an older node has no report
 		a.Warn("the node exited before it had finished stopping, and may have cut calls")
 	}
-	warnOfLosses(a, report)
+	warnOfTimeout(a, report)
+	warnOfLostPaths(a, report)
 	if canRestart && report.GetCalls() > 0 {
 		a.Hint("to restart a node without cutting its TCP connections, use g2g restart instead")
 	}
 	return nil
 }
 
-// warnOfLosses prints a report, which may be nil.
-func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
+// warnOfTimeout prints what a report, which may be nil, says that stop.timeout has cut.
+func warnOfTimeout(a *cli.App, r *adminpb.StopReport) {
 	timeout := time.Duration(r.GetTimeoutMs()) * time.Millisecond
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("stop.timeout (%s) passed, so the node cut the calls and connections that were still open: %d", timeout, n)
@@ -58,6 +59,10 @@ func warnOfLosses(a *cli.App, r *adminpb.StopReport) {
 		a.Warn("stop.timeout (%s) passed before callers confirmed the responses on %s, so their calls may have failed",
 			timeout, cli.Count(n, "connection"))
 	}
+}
+
+// warnOfLostPaths prints the rest of a report.
+func warnOfLostPaths(a *cli.App, r *adminpb.StopReport) {
 	if n := int(r.GetAbsent()); n > 0 {
 		a.Warn("the node ended %s that had no path to the caller", cli.Count(n, "session"))
 	}

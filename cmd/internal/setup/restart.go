@@ -109,10 +109,7 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	if err != nil {
 		return restartView{}, unfinished(ctx, "the node exited or hung before it had stopped for the restart", err)
 	}
-	warnOfLosses(a, report)
-	if len(unsaved) > 0 {
-		a.Warn("the node has dropped the tags that were set without --save: %s", strings.Join(unsaved, ", "))
-	}
+	warnOfRestartLosses(a, report, unsaved)
 
 	release, dropped, err := awaitRestart(ctx, node.Dir, plan.GetId())
 	if err != nil {
@@ -125,6 +122,20 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 		Program: plan.GetProgram(), PreviousRelease: previous, Release: release,
 		Kept: int(report.GetPaused()) - dropped, Cut: int(report.GetCalls()+report.GetAbsent()) + dropped,
 	}, nil
+}
+
+func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
+	if n := r.GetCalls(); n > 0 {
+		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
+		a.Hint("to let long calls finish, raise stop.timeout")
+	}
+	if n := int(r.GetUnconfirmed()); n > 0 {
+		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
+	}
+	warnOfLostPaths(a, r)
+	if len(unsaved) > 0 {
+		a.Warn("the node has dropped the tags that were set without --save: %s", strings.Join(unsaved, ", "))
+	}
 }
 
 // unsavedTags returns the keys of the tags that a restart drops. A node that cannot list its tags has none.
