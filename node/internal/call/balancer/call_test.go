@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
+	"github.com/g2g-net/g2g/node/internal/call/balance"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -116,4 +118,19 @@ func TestTimeoutsEjectAPeer(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A paused tunnel says nothing about its provider, and continues there although another is nearer.
+func TestPausedTunnelStaysWithItsProvider(t *testing.T) {
+	paused := balancer.DoneInfo{BytesSent: true, BytesReceived: true, Trailer: metadata.Pairs(inflight.Pause, "true")}
+	tunnel := &call{attempt: &attempt.Attempt{Tunnel: true}}
+	if got := tunnel.outcome(paused); got != balance.Unsent {
+		t.Errorf("got the outcome %v, want Unsent", got)
+	}
+
+	testutil.Bubble(t, func(t *testing.T) {
+		if peer, _ := connectedChannel(2).attempt(&attempt.Attempt{Tunnel: true, Only: pki.ID{2}}); peer[0] != 2 {
+			t.Errorf("the tunnel went to the peer %d, want 2", peer[0])
+		}
+	})
 }
