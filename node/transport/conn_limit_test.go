@@ -445,3 +445,58 @@ func TestRelayAdmitsMoreHandshakesOfMembers(t *testing.T) {
 		}
 	})
 }
+
+// A backlogListener has one connection from each address waiting.
+type backlogListener struct {
+	net.Listener
+	from []string
+}
+
+func (l *backlogListener) Accept() (net.Conn, error) {
+	conn := &fakeConn{from: l.from[0]}
+	l.from = l.from[1:]
+	return conn, nil
+}
+
+// After a restart, a whole backlog arrives at once, from an address that the gate has forgotten. Only a paced gate keeps it all.
+func TestPacedGateAdmitsABurst(t *testing.T) {
+	const burst = 4 * MaxUnproven
+	for _, pacedFor := range []time.Duration{0, 5 * time.Second} {
+		testutil.Bubble(t, func(t *testing.T) {
+			g := NewGate(GateConfig{PacedUntil: time.Now().Add(pacedFor)})
+			l := &backlogListener{from: slices.Repeat([]string{"192.0.2.1:1"}, burst)}
+			for range burst {
+				conn := testutil.Must(g.accept(l))
+				time.AfterFunc(100*time.Millisecond, func() { _ = conn.prove(false) })
+			}
+
+			<-time.After(UnprovenLife)
+			if dropped := g.Counts().Dropped; (dropped == 0) != (pacedFor > 0) {
+				t.Errorf("paced for %s: %d connections were dropped, want none only if the gate is paced", pacedFor, dropped)
+			}
+		})
+	}
+}
+
+// A silent client delays the connections behind it by maxSlotWait, and none once the pacing has ended. Its limit still holds.
+func TestPacedGateAdmitsOthersBehindASilentClient(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		const pacedFor = 5 * time.Second
+		began := time.Now()
+		g := NewGate(GateConfig{PacedUntil: began.Add(pacedFor)})
+		wantAdmittedBy := func(limit time.Duration, silent int) {
+			t.Helper()
+			l := &backlogListener{from: append(slices.Repeat([]string{"192.0.2.1:1"}, silent), "198.51.100.1:1")}
+			for range silent {
+				testutil.Must(g.accept(l))
+			}
+			err := testutil.Must(g.accept(l)).prove(false)
+			if took, open := time.Since(began), g.Counts().Unknown; err != nil || took > limit || open != MaxUnprovenPerAddress {
+				t.Errorf("behind %d silent connections: got %v after %s, and %d of them open; want admission within %s, and %d",
+					silent, err, took, open, limit, MaxUnprovenPerAddress)
+			}
+		}
+		wantAdmittedBy(maxSlotWait+slotPoll, MaxUnprovenPerAddress+1)
+		wantAdmittedBy(pacedFor+slotPoll, 100)
+	})
+}
