@@ -8,7 +8,6 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
-	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
@@ -183,7 +182,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	}
 
 	n.services.ApplyRoutes(cfg.Routes, cfg.Stop.Timeout)
-	proxy.InheritBackends(n.services.Routes, n.opt.inherited.Sockets, m.Genesis)
+	n.services.InheritBackends(m.Genesis)
 	if len(cfg.Routes) > 0 || n.services.HasListeners() {
 		gossipConfig.Routes = n.services.Routes
 	}

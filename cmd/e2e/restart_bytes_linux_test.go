@@ -40,7 +40,8 @@ func TestRestartKeepsEveryByte(t *testing.T) {
 	}
 	stopNew := m.keepConnecting(entrances)
 
-	rounds := [][]*site{{far}, {near}, {far, near}}
+	// The provider restarts last, because it counts the attempts that a restarting caller has canceled.
+	rounds := [][]*site{{far, near}, {near}, {far}}
 	for i := range testenv.ByTier(3, 3, 30) {
 		var restarts sync.WaitGroup
 		for _, s := range rounds[i%len(rounds)] {

@@ -139,8 +139,13 @@ func (r *Rule) Park(from pki.Member, end func()) *Call {
 
 	t.mu.Lock()
 	r.add(c)
+	denied := markDenied(c.conn.tracked) // the list may have changed since the tunnel's stream ended
 	t.mu.Unlock()
+
 	c.conn.Enter()
+	for _, end := range denied {
+		go end() // it may need a lock that the caller holds
+	}
 	return c
 }
 

@@ -245,9 +245,11 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		return r.unreachable(rt, in, err)
 	}
 
-	// The next program continues the tunnel. The refusal precedes the rule, which would count it as a failure.
-	if isTunnel && r.config.Calls.Pausing(inflight.Server).Err() != nil && inflight.Continues(ctx) {
-		return unsent(in, errRestarts)
+	isWholeConn := isTunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
+	if isTunnel && inflight.Continues(ctx) {
+		if err := r.checkContinues(isWholeConn); err != nil {
+			return unsent(in, err)
+		}
 	}
 
 	abort := conn.Aborter(ctx)
@@ -265,7 +267,6 @@ func (r *Routes) Handle(in grpc.ServerStream, conn *inflight.Conn, caller pki.Me
 		defer func() { ended(err) }()
 	}
 
-	isWholeConn := isTunnel && len(metadata.ValueFromIncomingContext(ctx, connectionKey)) > 0
 	switch {
 	case isWholeConn && rt.Balance == config.BalanceConnection:
 		call.Attribute(inflight.ByBackend, false)

@@ -29,13 +29,8 @@ import (
 //
 // An end that does not see its part of this exchange complete resets its socket, so data is never lost unnoticed.
 
-const (
-	// tokenSize is the length of the result of rand.Text. Only the two nodes know a token, so no data can look like the mark.
-	tokenSize = 26
-
-	// maxSpool is four times the default window. Beyond it, the tunnel waits for its reader again.
-	maxSpool = 32 << 20
-)
+// tokenSize is the length of the result of rand.Text. Only the two nodes know a token, so no data can look like the mark.
+const tokenSize = 26
 
 // errPaused ends one direction of a stream whose tunnel pauses.
 var errPaused = errors.New("the tunnel is paused")
@@ -125,7 +120,7 @@ func (s *socket) writeOrSpool(data net.Buffers) error {
 		s.spool = append(s.spool, b...)
 	}
 	s.call.Keep(len(s.spool))
-	if len(s.spool) > maxSpool {
+	if !s.call.Budget().CanSpool() { // the tunnel waits for its reader again
 		return s.flushSpool(s.write)
 	}
 	return nil
@@ -171,6 +166,7 @@ type pausedEnd struct {
 	Caller []byte `json:"caller,omitempty"` // at a route: its admission chain
 
 	// At a forward:
+	Client   string `json:"client,omitempty"`   // its address, which the system forgets when the connection ends
 	Provider string `json:"provider,omitempty"` // its ID; empty if the tunnel has not opened yet
 	Proxied  string `json:"proxied,omitempty"`  // the service that the client of an HTTP proxy has asked for
 	ByMember bool   `json:"by_member,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -156,6 +157,7 @@ func (s *socket) handOverClient(set *handover.Set, end pausedEnd) error {
 		end.Provider = s.provider.String()
 	}
 	end.ByMember = s.byMember
+	end.Client = addrPortOf(s.conn.RemoteAddr()).String()
 	return s.handOver(set, handover.Client, end)
 }
 
@@ -187,6 +189,10 @@ func InheritClients(f *Forwards) {
 			return false
 		}
 
+		if conn.RemoteAddr() == nil { // it may still have data to read
+			from, _ := netip.ParseAddrPort(end.Client)
+			client.conn = endedConn{Conn: conn, remote: net.TCPAddrFromAddrPort(from)}
+		}
 		client.provider, _ = pki.ParseID(end.Provider) // zero if the tunnel has not opened
 		client.paused = !client.provider.IsZero()
 		client.established = client.paused
@@ -200,3 +206,13 @@ func InheritClients(f *Forwards) {
 		return false
 	})
 }
+
+// An endedConn is an inherited connection whose client has closed or reset it. The gate still needs its address.
+type endedConn struct {
+	net.Conn
+	remote net.Addr
+}
+
+func (c endedConn) RemoteAddr() net.Addr { return c.remote }
+
+func (c endedConn) Unwrap() net.Conn { return c.Conn }

@@ -17,10 +17,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-var (
-	errNotContinued = status.Errorf(codes.Aborted, "the caller has not continued the paused connection within %s", inflight.PauseLimit)
-	errRestarts     = status.Error(codes.Unavailable, "the provider is restarting")
-)
+var errNotContinued = status.Errorf(codes.Aborted, "the caller has not continued the paused connection within %s", inflight.PauseLimit)
 
 // pausedBackends holds the provider's ends of the paused tunnels. The limits on calls bound it, because each counts as one.
 type pausedBackends struct {
@@ -36,9 +33,11 @@ type pausedKey struct {
 }
 
 type parkedBackend struct {
-	socket *socket // its call stands for the pause
-	caller pki.Member
-	expiry *time.Timer
+	socket    *socket // its call stands for the pause
+	caller    pki.Member
+	expiry    *time.Timer
+	ended     context.Context //nolint:containedctx // ends with the pause
+	markEnded context.CancelFunc
 }
 
 // tokenOf returns the token of an inbound tunnel, or "" if its caller cannot pause.
@@ -58,6 +57,7 @@ func pausedKeyOf(rt *route, caller pki.ID, token string) pausedKey {
 func (p *pausedBackends) park(rt *route, caller pki.Member, s *socket) {
 	key := pausedKeyOf(rt, caller.ID, s.token)
 	parked := &parkedBackend{socket: s, caller: caller}
+	parked.ended, parked.markEnded = context.WithCancel(context.Background())
 	reset := func() {
 		if p.remove(key, parked) {
 			parked.end(errNotContinued) // unless the tracker has a reason of its own
@@ -103,27 +103,46 @@ func (p *pausedBackends) find(key pausedKey) *parkedBackend {
 // end ends the pause, and leaves the socket open.
 func (b *parkedBackend) end(err error) {
 	b.expiry.Stop()
+	b.markEnded()
 	b.socket.call.Keep(0)
 	_ = b.socket.call.End(err)
 }
 
+// checkContinues returns why a call that asks to continue a tunnel must not reach its rule. The rule would count a refusal as
+// a failure, and exempts such a call from a drain.
+func (r *Routes) checkContinues(isWholeConn bool) error {
+	switch {
+	case isWholeConn:
+		return status.Error(codes.InvalidArgument, "a whole gRPC connection cannot pause")
+	case r.config.Calls.Pausing(inflight.Server).Err() != nil: // the next program continues it
+		return status.Error(codes.Unavailable, "the provider is restarting")
+	}
+	return nil
+}
+
 // takePaused answers a call that continues a tunnel, and returns the parked socket once the caller has confirmed that.
-func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.ID) (*socket, error) {
+func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.ID, abort func(*status.Status)) (*socket, error) {
 	key := pausedKeyOf(rt, caller, tokenOf(in.Context()))
-	errGone := status.Errorf(codes.Aborted, "route %s: the paused connection is gone", rt.Service)
+	gone := status.Newf(codes.Aborted, "route %s: the paused connection is gone", rt.Service)
 	parked := r.paused.find(key)
 	if parked == nil {
-		return nil, errGone
+		return nil, gone.Err()
 	}
 
-	if err := rt.openTunnel(in, call, true); err != nil {
-		return nil, err
+	// A caller that never confirms must not outlast the pause.
+	stop := context.AfterFunc(parked.ended, func() { abort(gone) })
+	err := rt.openTunnel(in, call, true)
+	if err == nil {
+		err = receiveMark(in, key.token)
 	}
-	if err := receiveMark(in, key.token); err != nil {
+	if !stop() {
+		return nil, gone.Err()
+	}
+	if err != nil {
 		return nil, err
 	}
 	if !r.paused.remove(key, parked) {
-		return nil, errGone
+		return nil, gone.Err()
 	}
 
 	parked.end(nil)

@@ -39,7 +39,7 @@ type parking struct {
 	routes   *Routes
 	calls    *inflight.Tracker
 	backends chan net.Conn
-	evicted  atomic.Bool // every caller has evaded an eviction
+	evicted  atomic.Bool // every caller is in the lists, but its ID is evicted
 }
 
 // withParking runs f, and then checks that the provider has released all that it kept.
@@ -238,7 +238,7 @@ func TestOnlyTheMarkTakesAPausedSocket(t *testing.T) {
 
 		late := attempt(p.Context())
 		p.wantContinues(backend)
-		testutil.NoError(p.T, sendMark(late, testToken))
+		_ = sendMark(late, testToken) // the provider may have ended the attempt already
 		wantFails("that confirms too late", late)
 	})
 }
@@ -317,5 +317,68 @@ func TestContinuedTunnelIsHeldAndHasNotFailed(t *testing.T) {
 			p.Errorf("during the restart: got %v, want UNAVAILABLE", err)
 		}
 		wantNoFailures(p.T, p.calls)
+	})
+}
+
+// The list can change between the end of a stream and the parking of its socket.
+func TestSocketOfADeniedCallerIsNotParked(t *testing.T) {
+	withParking(t, func(p *parking) {
+		p.apply(func(db *config.Passage) { db.Allow = config.Allow(otherMember.String()) })
+		near, backend := net.Pipe()
+		p.routes.paused.park((*p.routes.table.Load())["db"], pki.Member{ID: owner}, newSocket(near))
+		synctest.Wait()
+		if !isClosed(backend) {
+			p.Error("the socket is open")
+		}
+	})
+}
+
+func TestWholeConnectionCannotClaimToContinue(t *testing.T) {
+	withParking(t, func(p *parking) {
+		p.apply(func(db *config.Passage) {
+			db.Protocol = config.ProtocolGRPC
+			db.Balance = config.BalanceConnection
+			db.Drain = true
+		})
+		_, err := p.connect(owner).request(p.Context(), "db", connectionKey, "true", inflight.Continue, "true")
+		if len(p.backends) > 0 {
+			p.Errorf("the draining route has connected to its backend, and the caller got %v", err)
+		}
+	})
+}
+
+func TestUnconfirmedAttemptEndsWithThePause(t *testing.T) {
+	withParking(t, func(p *parking) {
+		p.pauseTunnel()
+		_, err := p.connect(owner).resume(p.Context(), "db", testToken)
+		testutil.NoError(p.T, err)
+		<-time.After(inflight.PauseLimit)
+		synctest.Wait()
+		if running := p.routes.Status()[0].Running; running != 0 {
+			p.Errorf("the route has %d calls after the pause has expired, want none", running)
+		}
+	})
+}
+
+// A member that announces a restart and keeps sending cannot make the provider hold more than its memory.
+func TestSpoolStaysWithinTheBudget(t *testing.T) {
+	withParking(t, func(p *parking) {
+		const memory = 1 << 20
+		p.calls.Budget().SetMemory(memory)
+		c := p.connect(owner)
+		out, err := c.request(p.Context(), "db", inflight.Pause, testToken)
+		testutil.NoError(p.T, err)
+		c.load.CallerRestarts()
+
+		var sent atomic.Int64
+		go func() {
+			for chunk := strings.Repeat("x", chunkSize); sent.Load() < 16*memory && sendText(out, chunk) == nil; {
+				sent.Add(chunkSize)
+			}
+		}()
+		synctest.Wait()
+		if got := sent.Load(); got < memory || got > 8*memory {
+			p.Errorf("the provider has taken %d bytes for a backend that does not read, want about %d and a window", got, memory)
+		}
 	})
 }

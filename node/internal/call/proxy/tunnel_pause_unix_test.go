@@ -342,3 +342,24 @@ func TestSocketIsHandedOverWithItsSpool(t *testing.T) {
 		}
 	}
 }
+
+// A socket that was reset before it is inherited has no remote address to compare with the sources.
+func TestClientIsResetDuringARestart(t *testing.T) {
+	r := newRestartable(t)
+	client, _ := r.openFully()
+	inherited := r.stopCaller()
+	_ = client.SetLinger(0)
+	_ = client.Close()
+
+	r.forward.Sources = "127.0.0.0/8"
+	r.startCaller(inherited)
+	r.openFully()
+}
+
+func TestNextProgramResetsTheSocketOfADeniedCaller(t *testing.T) {
+	r := newRestartable(t)
+	_, server := r.openFully()
+	r.route.Allow = config.Allow(otherMember.String())
+	r.startProvider(r.stopProvider())
+	wantReset(t, "backend", server)
+}

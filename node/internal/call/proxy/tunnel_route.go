@@ -26,7 +26,7 @@ import (
 func (r *Routes) tunnel(rt *route, in grpc.ServerStream, call *inflight.Call, caller pki.Member, abort func(*status.Status)) (err error) {
 	var s *socket
 	if inflight.Continues(in.Context()) {
-		s, err = r.takePaused(rt, in, call, caller.ID)
+		s, err = r.takePaused(rt, in, call, caller.ID, abort)
 	} else {
 		s, err = r.openBackend(rt, in, call, caller)
 	}

@@ -73,6 +73,10 @@ func (b *Budget) Keep(n int64) { b.kept.Add(n) }
 // CanKeep reports whether n more bytes of kept requests are within the budget.
 func (b *Budget) CanKeep(n int64) bool { return b.kept.Load()+n <= b.memory.Load()/messageShare }
 
+// CanSpool reports whether paused tunnels may keep more bytes. Those were in windows a moment ago, so they have no share of
+// their own, and the whole memory is their limit.
+func (b *Budget) CanSpool() bool { return b.kept.Load() < b.memory.Load() }
+
 // Retain adds n, which may be negative, to the bytes that resumable connections keep until their peers confirm them.
 func (b *Budget) Retain(n int64) { b.retained.Add(n) }
 

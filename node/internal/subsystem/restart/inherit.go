@@ -14,8 +14,9 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 )
 
-// backlogTime allows for a full queue of handshakes, a few at a time.
-const backlogTime = 5 * time.Second
+// backlogTime allows for a full queue of handshakes, a few at a time. Clients that do not authenticate can delay all others
+// for that long, so it is less than peers take to declare the node dead.
+const backlogTime = 2 * time.Second
 
 // An Inheritance is what a node takes over from the previous program of its process.
 type Inheritance struct {

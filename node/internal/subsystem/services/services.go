@@ -249,7 +249,7 @@ func (s *Services) AwaitsRoles() bool {
 // Recheck ends the calls, and then the connections, that the allow lists no longer accept.
 func (s *Services) Recheck() {
 	s.Calls.Recheck()
-	s.Calls.EndPaused(func(caller pki.Chain) bool { return s.Self.CheckMembership(caller) != nil })
+	s.endPausedOfNonMembers()
 	s.Routes.RecheckLoopback()
 	if m := s.Self.Member(); m != nil {
 		m.Registry.CloseDisallowed()
@@ -402,16 +402,6 @@ func (s *Services) OpenForwards(start func() error) error {
 	change.Commit(0)
 	proxy.InheritClients(s.Forwards)
 	return nil
-}
-
-// Withdraw asks the callers of the routes to prefer other providers, because the node is about to restart.
-func (s *Services) Withdraw(ctx context.Context) {
-	_ = s.Loop.Do(ctx, func(time.Time, *gossip.Machine) { proxy.Withdraw(s.Routes) }) // the restart goes on without it
-}
-
-// providerRestarts implements [proxy.ForwardsConfig.ProviderRestarts].
-func (s *Services) providerRestarts(stream context.Context) context.Context {
-	return s.Self.Member().Registry.PeerRestarts(stream)
 }
 
 // Close ends the routes and forwards after the event loop has stopped.
