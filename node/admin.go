@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/balance"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
@@ -58,7 +59,7 @@ func (n adminBackend) AwaitLosses(ctx context.Context) (inflight.Losses, error) 
 
 func (n adminBackend) Restart() (report.Restart, error) { return n.restarter.Restart() }
 
-func (n adminBackend) AwaitRestart(ctx context.Context, id string) (dropped int, err error) {
+func (n adminBackend) AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error) {
 	return n.restarter.Await(ctx, id)
 }
 

@@ -88,7 +88,7 @@ func (n *Node) startMember(
 		m.Registry.Resumer = n.services.Resumer()
 	}
 
-	saved.Reach = n.opt.inherited.Reach(m.Gate)
+	n.opt.inherited.Restore(&saved, m.Gate)
 	machine, err := n.newMachine(now, m, saved)
 	if err != nil {
 		return nil, err

@@ -104,7 +104,8 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 // newRestarter is the part of wire that builds the restarter. It needs the services and the relays.
 func (n *Node) newRestarter() *restart.Restarter {
 	return restart.New(restart.Config{
-		Program: n.opt.program, Sockets: n.opt.inherited.Sockets, Life: n.life, Calls: n.services.Calls, Log: n.log, Settings: n.cfg.Load,
+		Program: n.opt.program, Sockets: n.opt.inherited.Sockets, ID: n.ID(), Dir: n.dir, Loop: n.loop, Life: n.life,
+		Calls: n.services.Calls, Log: n.log, Settings: n.cfg.Load,
 		CatchingUp: n.self.CatchingUp, Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
 	})
 }

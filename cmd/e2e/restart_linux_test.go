@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -23,16 +24,18 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
 type restartResult struct {
-	Program, Release string
-	Kept, Cut        int
+	Program, Release  string
+	Kept, Paused, Cut int
 }
 
 // tryRestart runs g2g restart with this tree's binary, and returns its messages and exit status too.
@@ -121,10 +124,10 @@ func pathOfG2G(t testing.TB) string {
 // A restartPair is a provider and a caller whose binaries can be replaced, with a forward to a backend that hands its
 // connections to the test.
 type restartPair struct {
-	t         *testing.T
-	far, near *site
-	forward   string
-	accepted  chan net.Conn
+	t                *testing.T
+	far, near        *site
+	backend, forward string
+	accepted         chan net.Conn
 }
 
 // startRestartPair makes a third node the founder, so that it can remove either of the two.
@@ -138,6 +141,7 @@ func startRestartPair(t *testing.T) (p *restartPair, founder *site) {
 	network(t, []*site{founder, p.far, p.near})
 
 	backend := listenLoopback(t)
+	p.backend = backend.Addr().String()
 	go func() {
 		for conn, err := backend.Accept(); err == nil; conn, err = backend.Accept() {
 			go func() {
@@ -149,7 +153,7 @@ func startRestartPair(t *testing.T) (p *restartPair, founder *site) {
 			}()
 		}
 	}()
-	p.far.run("route", "add", "lines", "--protocol", "tcp", "--backend", backend.Addr().String(), "--allow", "*")
+	p.far.run("route", "add", "lines", "--protocol", "tcp", "--backend", p.backend, "--allow", "*")
 	p.near.awaitProviders("lines", 1)
 	p.forward = p.near.run("forward", "add", "lines", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "*", "-o", "name")
 	return p, founder
@@ -214,6 +218,7 @@ func TestRestartRefusesWhatCouldNotStart(t *testing.T) {
 	s, ends := p.near, p.open()
 	path := filepath.Join(s.dir, config.FileName)
 	original, _ := os.ReadFile(path)
+	key, state := filepath.Join(s.dir, store.IdentityFile), filepath.Join(s.dir, store.StateFile)
 	binary, _ := os.ReadFile(pathOfG2G(t))
 	busy := listenLoopback(t).Addr().String()
 	prepend := func(text string) func() {
@@ -235,6 +240,8 @@ func TestRestartRefusesWhatCouldNotStart(t *testing.T) {
 		{"a busy monitoring port", prepend("monitor.listen = '" + busy + "'"), "address already in use"},
 		{"a busy forward", forward(busy), "address already in use"},
 		{"a socket in a missing directory", forward("unix:/nonexistent/other.sock"), "no such file"},
+		{"a key that others can read", func() { _ = os.Chmod(key, 0o604) }, "identity.key"},
+		{"a moved database", func() { _ = os.Rename(state, state+".moved") }, "replaced or deleted"},
 		{"a missing binary", func() { _ = os.Remove(s.binary) }, "find the new binary"},
 		{"a truncated binary", func() { s.replaceBinary(string(binary[:len(binary)/4])) }, "does not run"},
 		{"another program", func() { s.replaceBinary("#!/bin/sh\n") }, "too old or not g2g"},
@@ -245,6 +252,8 @@ func TestRestartRefusesWhatCouldNotStart(t *testing.T) {
 		}
 		p.wantOpen(ends, "after "+c.name)
 		_ = clitest.WriteFile(s.dir, config.FileName, string(original))
+		_ = os.Chmod(key, 0o600)
+		_ = os.Rename(state+".moved", state)
 		s.replaceBinary("")
 	}
 	if got := s.starts(); got != 1 {
@@ -345,6 +354,8 @@ func TestRestartChecksAccessAgain(t *testing.T) {
 				if victim == "near" { // the provider does not wait for the caller to return
 					_ = ends.server.SetDeadline(time.Now().Add(20 * time.Second))
 					wantReset(t, ends.server, "the backend's")
+				} else {
+					cli.Pause(t.Context(), 5*time.Second) // after a shorter gap, the removal could arrive too late
 				}
 				finish()
 				if victim == "far" {
@@ -356,21 +367,95 @@ func TestRestartChecksAccessAgain(t *testing.T) {
 	}
 }
 
-func TestRestartResetsTheConnectionsOfAChangedRoute(t *testing.T) {
-	p, _ := startRestartPair(t)
-	ends := p.open()
-	path := filepath.Join(p.far.dir, config.FileName)
-	text, _ := os.ReadFile(path)
-	moved := strings.Replace(string(text), ends.server.LocalAddr().String(), listenLoopback(t).Addr().String(), 1)
-	_ = clitest.WriteFile(p.far.dir, config.FileName, moved)
-
-	result, messages := p.far.restart()
-	if result.Kept != 0 || result.Cut != 1 {
-		t.Errorf("got %+v, want one connection cut", result)
+// Only a connection that has continued counts as kept.
+func TestRestartAppliesChangesToPausedConnections(t *testing.T) {
+	p, founder := startRestartPair(t)
+	restartWith := func(s *site, replacements ...string) (restartResult, string) {
+		text, _ := os.ReadFile(filepath.Join(s.dir, config.FileName))
+		_ = clitest.WriteFile(s.dir, config.FileName, strings.NewReplacer(replacements...).Replace(string(text)))
+		return s.restart()
 	}
-	clitest.WantContains(t, messages, "reset 1 paused connection")
-	wantReset(t, ends.server, "the backend's")
-	wantReset(t, ends.client, "the client's")
+	wantCut := func(s *site, old, changed string) {
+		t.Helper()
+		ends := p.open()
+		result, messages := restartWith(s, old, changed)
+		if result.Kept != 0 || result.Cut+result.Paused != 1 {
+			t.Errorf("%s with %s: got %+v, want one connection that is not kept", s.name, changed, result)
+		}
+		clitest.WantContains(t, messages, "1 paused connection")
+		wantReset(t, ends.client, "the client's")
+		if s == p.far {
+			wantReset(t, ends.server, "the backend's")
+		}
+		restartWith(s, changed, old)
+		p.awaitPath()
+	}
+
+	everyone, onlyFounder := `["*"]`, fmt.Sprintf("[%q]", founder.ready["id"])
+	wantCut(p.far, p.backend, listenLoopback(t).Addr().String())
+	wantCut(p.far, everyone, onlyFounder)
+	wantCut(p.near, everyone, onlyFounder)
+}
+
+// The connections of a Go program pause too, whether it has accepted or dialed them.
+func TestGoProgramOutlivesItsPeersRestart(t *testing.T) {
+	p, founder := startRestartPair(t)
+	cfg := config.Default()
+	cfg.Name = "program"
+	cfg.Gossip.Listen = "127.0.0.1:0"
+	cfg.Register.Listen = "127.0.0.1:0"
+	n, err := node.Start(t.Context(), t.TempDir(), cfg, node.Options{Token: founder.run("nominate", "-q"), NoAdmin: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer n.Close()
+	l, err := n.Listen("own", config.Allow("*"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.far.awaitProviders("own", 1)
+
+	var accepted, dialed linkedEnds
+	accepted.client = dialTCP(t, p.far.run("forward", "add", "own", "--protocol", "tcp", "--listen", "127.0.0.1:0", "--allow", "*", "-o", "name"))
+	fmt.Fprintln(accepted.client)
+	for read := 0; read == 0 && err == nil; { // the test of the path sends nothing
+		if accepted.server, err = l.Accept(); err == nil {
+			defer accepted.server.Close() //nolint:gocritic // at most two
+			read, _ = accepted.server.Read(make([]byte, 1))
+		}
+	}
+	if err == nil {
+		dialed.client, err = n.DialContext(t.Context(), "tcp", "far:lines")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dialed.client.Close()
+	fmt.Fprintln(dialed.client)
+	dialed.server = <-p.accepted
+	defer dialed.server.Close()
+
+	if result, _ := p.far.restart(); result.Kept != 2 {
+		t.Errorf("got %+v, want both connections kept", result)
+	}
+	p.wantOpen(accepted, "accepted by the program")
+	p.wantOpen(dialed, "dialed by the program")
+}
+
+// A quick restart does not make calls wait for a stopped server, as a start does.
+func TestRestartStaysCaughtUp(t *testing.T) {
+	p, founder := startRestartPair(t)
+	founder.run("roles", "set", "near", "app")
+	p.far.run("route", "add", "lines", "--replace", "--allow", "role:app")
+	p.awaitPath()
+	ends := p.open()
+	founder.stop()
+
+	p.far.restart()
+	p.wantOpen(ends, "after the restart")
+	if events := p.far.events("roles"); slices.ContainsFunc(events, func(e api.EventView) bool { return strings.Contains(e.Detail, "with only") }) {
+		t.Errorf("got the events %+v, want no wait for the stopped server", events)
+	}
 }
 
 // A restart waits for calls that cannot pause, and serves new ones meanwhile. It reports those that outlast stop.timeout.

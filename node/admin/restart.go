@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -10,7 +11,7 @@ import (
 // A restarter is a node that may be able to replace its program.
 type restarter interface {
 	Restart() (report.Restart, error)
-	AwaitRestart(ctx context.Context, id string) (dropped int, err error)
+	AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error)
 }
 
 // Restart checks the next program, and starts the restart.
@@ -36,9 +37,9 @@ func (s *service) AwaitRestart(ctx context.Context, pb *adminpb.AwaitRestartRequ
 		return s.UnimplementedAdminServer.AwaitRestart(ctx, pb)
 	}
 
-	dropped, err := node.AwaitRestart(ctx, pb.GetId())
+	outcomes, err := node.AwaitRestart(ctx, pb.GetId())
 	if err != nil {
 		return nil, err
 	}
-	return &adminpb.AwaitRestartResponse{Dropped: count(dropped)}, nil
+	return &adminpb.AwaitRestartResponse{Dropped: count(outcomes.Reset), Paused: count(outcomes.Paused)}, nil
 }

@@ -94,7 +94,11 @@ type Saved struct {
 	Services    []string // seed addresses that an operator added
 	Seeds       []Seed
 	Admissions  admissions.Log
-	Reach       *Reach // nil unless the node has restarted in place
+
+	// These are set only if the node has restarted in place.
+	Reach      *Reach
+	CaughtUpAt time.Time // when the previous machine stopped, unless its calls were waiting for a catch-up
+
 	Tables
 }
 

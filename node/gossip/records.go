@@ -60,7 +60,7 @@ func newSignedRecords(p part[recordsHost], table *rulings.Table, absent *absentM
 	sr.rulings.Limit = p.cfg.TableLimit
 	sr.grants.Limit = p.cfg.TableLimit
 	sr.effects.Roles = true
-	sr.startCatchUp(now)
+	sr.startCatchUp(now, saved.CaughtUpAt)
 	sr.openBroadcasts(now, saved.Tables)
 	sr.tables = sr.newRecordTables() // last, because it binds methods of the loaded tables
 	return sr

@@ -78,8 +78,8 @@ func (s tableSet) complete() bool {
 	return !slices.ContainsFunc(accessKinds, func(k RecordKind) bool { return !s[k] })
 }
 
-// startCatchUp begins the catch-up of a new machine.
-func (sr *signedRecords) startCatchUp(now time.Time) {
+// startCatchUp begins the catch-up of a new machine. For caughtUpAt, see [Saved].
+func (sr *signedRecords) startCatchUp(now, caughtUpAt time.Time) {
 	c, chain := &sr.catchUp, sr.cfg.Chain
 	sr.beginCatchUp(now)
 	c.since = time.Time{}
@@ -93,7 +93,18 @@ func (sr *signedRecords) startCatchUp(now time.Time) {
 		c.anyPeer = true
 		c.deadline = now.Add(catchUpLimit)
 	}
+
+	// A restart that is too short to count as a suspension makes no call wait, just as a pause of the process would not.
+	if gap := now.Sub(caughtUpAt); gap >= 0 && gap <= records.SuspendedAfter {
+		sr.releaseCalls()
+	}
 	sr.checkCatchUp(now)
+}
+
+func (sr *signedRecords) releaseCalls() {
+	sr.catchUp.resumed = time.Time{}
+	sr.catchUp.synchronized = true
+	sr.effects.Roles = true
 }
 
 // beginCatchUp starts to wait for the members in the address cache.
@@ -325,9 +336,7 @@ func (sr *signedRecords) checkCatchUp(now time.Time) {
 			sr.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s%s; the stored grants count, "+
 				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit, c.describeReturning())
 		}
-		c.resumed = time.Time{}
-		c.synchronized = true
-		sr.effects.Roles = true
+		sr.releaseCalls()
 	}
 	c.timedOut = !c.deadline.IsZero() && !now.Before(c.deadline)
 	gaveUpLongAgo := c.timedOut && now.Sub(c.deadline) >= awayAfter

@@ -9,6 +9,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/g2g-net/g2g/pki"
 )
 
 // The files in a data directory.
@@ -195,15 +198,35 @@ func (d *Dir) lockState(file *os.File) error {
 	if err := d.openDatabase(file); err != nil {
 		return err
 	}
-	// A restore may have replaced the file while this process was waiting for its lock.
-	locked, err := d.file.Stat()
-	if err != nil {
-		return err
-	}
-	if current, err := d.root.Stat(StateFile); err != nil || !os.SameFile(locked, current) {
+	if !d.holdsState() { // a restore may have replaced the file while this process was waiting for its lock
 		return ErrBusy
 	}
 	return d.checkRestoring()
+}
+
+// holdsState reports whether the open file is still state.db.
+func (d *Dir) holdsState() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	locked, _ := d.file.Stat()
+	current, _ := os.Stat(filepath.Join(d.path, StateFile))
+	return os.SameFile(locked, current) // false if either is missing
+}
+
+// CheckReopen returns an error if the node with the ID could not open the directory again, because its files have been
+// changed while it was running.
+func (d *Dir) CheckReopen(id pki.ID) error {
+	if !d.holdsState() {
+		return fmt.Errorf("%s has been replaced or deleted", filepath.Join(d.path, StateFile))
+	}
+	if err := cmp.Or(CheckReadable(d.path, recordFiles()...), d.restrictKeys()); err != nil {
+		return err
+	}
+	identity, err := d.Identity()
+	if err == nil && identity.ID() != id {
+		err = fmt.Errorf("%s holds the key of another node", filepath.Join(d.path, IdentityFile))
+	}
+	return err
 }
 
 // Close closes the directory and releases its lock.

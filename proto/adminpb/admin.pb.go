@@ -8538,9 +8538,11 @@ func (x *AwaitRestartRequest) GetId() string {
 	return ""
 }
 
+// AwaitRestartResponse counts the connections in StopReport.paused that have not continued.
 type AwaitRestartResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Dropped       uint32                 `protobuf:"varint,1,opt,name=dropped,proto3" json:"dropped,omitempty"` // Paused connections that were reset, because their routes or forwards have changed.
+	Dropped       uint32                 `protobuf:"varint,1,opt,name=dropped,proto3" json:"dropped,omitempty"` // They were reset, for example because their routes have changed.
+	Paused        uint32                 `protobuf:"varint,2,opt,name=paused,proto3" json:"paused,omitempty"`   // They still wait for the other node.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8578,6 +8580,13 @@ func (*AwaitRestartResponse) Descriptor() ([]byte, []int) {
 func (x *AwaitRestartResponse) GetDropped() uint32 {
 	if x != nil {
 		return x.Dropped
+	}
+	return 0
+}
+
+func (x *AwaitRestartResponse) GetPaused() uint32 {
+	if x != nil {
+		return x.Paused
 	}
 	return 0
 }
@@ -10391,9 +10400,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x05 \x01(\x03R\ttimeoutMs\"%\n" +
 	"\x13AwaitRestartRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"0\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"H\n" +
 	"\x14AwaitRestartResponse\x12\x18\n" +
-	"\adropped\x18\x01 \x01(\rR\adropped\"\x11\n" +
+	"\adropped\x18\x01 \x01(\rR\adropped\x12\x16\n" +
+	"\x06paused\x18\x02 \x01(\rR\x06paused\"\x11\n" +
 	"\x0fCountersRequest\"b\n" +
 	"\x10CountersResponse\x12\x1b\n" +
 	"\tuptime_us\x18\x01 \x01(\x03R\buptimeUs\x121\n" +

@@ -138,7 +138,7 @@ func (p *process) replace(ctx context.Context, to *handover) *process {
 	}
 	return &process{
 		a: p.a, dir: p.dir, path: p.path, from: *to, ready: make(chan struct{}),
-		failure: fmt.Errorf("cannot run %s, so the old program goes on with the previous settings: %w", p.path, err),
+		failure: fmt.Errorf("cannot hand over to %s, so the old program goes on with the previous settings: %w", p.path, err),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"slices"
@@ -71,7 +72,7 @@ func runCheck(ctx context.Context, path string, environ, held []string) error {
 	case err == nil || c.ProcessState.ExitCode() == cli.ExitUsage && strings.Contains(firstLine, checkFlag):
 		return fmt.Errorf("%s cannot take over a running node, because it is too old or not g2g; to use it, stop the node and start it again", path)
 	}
-	return fmt.Errorf("%s does not run, so install it again: %s", path, strings.TrimSuffix(fmt.Sprintf("%v: %.200s", err, firstLine), ": "))
+	return fmt.Errorf("%s does not run, and may be damaged: %s", path, strings.TrimSuffix(fmt.Sprintf("%v: %.200s", err, firstLine), ": "))
 }
 
 // answerCheck is the process that runCheck starts.
@@ -135,14 +136,56 @@ func checkAddress(address string, held []string) error {
 		return nil
 	}
 
-	// If the node holds the port at another address, only the host can be tested.
+	err := tryListen(address)
 	host, port, _ := net.SplitHostPort(address)
 	_, notNumeric := strconv.Atoi(port) // the path of a Unix socket
 	holdsPort := func(other string) bool { return strings.HasSuffix(other, ":"+port) }
-	l, err := admin.ListenForward(address, net.Listen)
-	if admin.AddressInUse(err) && notNumeric == nil && slices.ContainsFunc(held, holdsPort) {
-		l, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if !admin.AddressInUse(err) || notNumeric != nil || !slices.ContainsFunc(held, holdsPort) {
+		return err
 	}
+
+	// The node itself has the port at another address, so test the host by itself.
+	if err := tryListen(net.JoinHostPort(host, "0")); err != nil {
+		return err
+	}
+	if !isWildcard(host) {
+		return nil
+	}
+	return checkOtherHosts(port, held)
+}
+
+// checkOtherHosts returns an error if another program has the port at an address that the node does not hold.
+func checkOtherHosts(port string, held []string) error {
+	var own []netip.Addr
+	for _, address := range held {
+		host, heldPort, _ := net.SplitHostPort(address)
+		ip, err := netip.ParseAddr(host)
+		switch {
+		case heldPort != port:
+		case err != nil || ip.IsUnspecified(): // it may hold any of them
+			return nil //nolint:nilerr // a name or a wildcard
+		default:
+			own = append(own, ip)
+		}
+	}
+
+	interfaces, _ := net.InterfaceAddrs() // without them, a conflict shows when the node starts
+	for _, a := range interfaces {
+		prefix, err := netip.ParsePrefix(a.String())
+		if err != nil || slices.Contains(own, prefix.Addr()) {
+			continue
+		}
+		if err := tryListen(net.JoinHostPort(prefix.Addr().String(), port)); admin.AddressInUse(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
+func tryListen(address string) error {
+	l, err := admin.ListenForward(address, net.Listen)
 	if err != nil {
 		return err
 	}

@@ -31,8 +31,9 @@ type restartView struct {
 	Program         string `json:"program"`
 	PreviousRelease string `json:"previous_release"`
 	Release         string `json:"release"`
-	Kept            int    `json:"kept"` // TCP connections that were paused
-	Cut             int    `json:"cut"`  // calls and connections
+	Kept            int    `json:"kept"`   // TCP connections that have paused and continued
+	Paused          int    `json:"paused"` // those that still wait for the other node
+	Cut             int    `json:"cut"`    // calls and connections
 }
 
 // NewRestartCommand returns the restart command.
@@ -70,11 +71,15 @@ On Windows, and for a node that is embedded in a program, stop the node and star
 			return err
 		}
 
-		a.Note("the node has restarted and is ready")
+		a.Note("the node has restarted")
+		connections := fmt.Sprintf("%d kept, %d cut", view.Kept, view.Cut)
+		if view.Paused > 0 {
+			connections += fmt.Sprintf(", %d still paused", view.Paused)
+		}
 		return cli.WriteObject(a.Out, f.Value, view, view.Release, []cli.Field{
 			{Label: "program", Value: view.Program},
 			{Label: "release", Value: view.Release + " (was " + view.PreviousRelease + ")"},
-			{Label: "connections", Value: fmt.Sprintf("%d kept, %d cut", view.Kept, view.Cut)},
+			{Label: "connections", Value: connections},
 		})
 	}
 	return c
@@ -111,23 +116,40 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	}
 	warnOfRestartLosses(a, report, unsaved)
 
-	release, dropped, err := awaitRestart(ctx, node.Dir, plan.GetId())
+	outcome, err := awaitRestart(ctx, node.Dir, plan.GetId())
 	if err != nil {
 		return restartView{}, err
 	}
-	if dropped > 0 {
-		a.Warn("the node reset %s, because the routes or forwards have changed", cli.Count(dropped, "paused connection"))
-	}
+	outcome.warn(a)
 	return restartView{
-		Program: plan.GetProgram(), PreviousRelease: previous, Release: release,
-		Kept: int(report.GetPaused()) - dropped, Cut: int(report.GetCalls()+report.GetAbsent()) + dropped,
+		Program: plan.GetProgram(), PreviousRelease: previous, Release: outcome.release, Paused: outcome.paused,
+		Kept: int(report.GetPaused()) - outcome.dropped - outcome.paused, Cut: int(report.GetCalls()+report.GetAbsent()) + outcome.dropped,
 	}, nil
+}
+
+// A restartOutcome is what the new program reports.
+type restartOutcome struct {
+	release         string
+	dropped, paused int    // connections that have not continued
+	evicted         string // why the node is no longer a member, or ""
+}
+
+func (o restartOutcome) warn(a *cli.App) {
+	if o.dropped > 0 {
+		a.Warn("the node reset %s; its log names the cause unless a route or forward has changed", cli.Count(o.dropped, "paused connection"))
+	}
+	if o.paused > 0 {
+		a.Warn("the other node has not yet continued %s; that must happen within 30 s", cli.Count(o.paused, "paused connection"))
+	}
+	if o.evicted != "" {
+		a.Warn("the node is no longer a member: %s", o.evicted)
+	}
 }
 
 func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
-		a.Hint("to let long calls finish, raise stop.timeout")
+		a.Hint("a long call needs a higher stop.timeout; a TCP connection needs the other node to respond, and to run 0.8 or later")
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
@@ -167,11 +189,11 @@ func unfinished(ctx context.Context, what string, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w; the restart continues", context.Cause(ctx))
 	}
-	return &cli.Failure{Why: fmt.Errorf("%s: %w", what, err), Hint: "check its log, and run g2g status", Code: cli.ExitFailed}
+	return &cli.Failure{Why: fmt.Errorf("%s: %w", what, err), Hint: "the node's log has the details", Code: cli.ExitFailed}
 }
 
-// awaitRestart waits until the new program is ready. It returns its release, and how many paused connections it has reset.
-func awaitRestart(ctx context.Context, dir, id string) (release string, dropped int, err error) {
+// awaitRestart waits until the new program is ready.
+func awaitRestart(ctx context.Context, dir, id string) (outcome restartOutcome, err error) {
 	waiting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
@@ -181,20 +203,29 @@ func awaitRestart(ctx context.Context, dir, id string) (release string, dropped 
 		if node, err = api.Dial(waiting, dir); err != nil {
 			continue
 		}
-		var reply *adminpb.AwaitRestartResponse
-		if reply, err = node.RPC.AwaitRestart(waiting, &adminpb.AwaitRestartRequest{Id: id}); err == nil {
-			release = node.Release(waiting)
-		}
+		outcome, err = askOutcome(waiting, node, id)
 		node.Close()
 
 		switch status.Code(err) {
 		case codes.OK:
-			return release, int(reply.GetDropped()), nil
+			return outcome, nil
 		case codes.Unavailable, codes.Canceled:
 			seen = time.Now()
 		default:
-			return "", 0, unfinished(ctx, "the restart has failed", err)
+			return outcome, unfinished(ctx, "the restart has failed", err)
 		}
 	}
-	return "", 0, unfinished(ctx, "the node has stopped, and is not running again", err)
+	return outcome, unfinished(ctx, "the node has stopped, and is not running again", err)
+}
+
+func askOutcome(ctx context.Context, node *api.Client, id string) (restartOutcome, error) {
+	reply, err := node.RPC.AwaitRestart(ctx, &adminpb.AwaitRestartRequest{Id: id})
+	if err != nil {
+		return restartOutcome{}, err
+	}
+	outcome := restartOutcome{release: node.Release(ctx), dropped: int(reply.GetDropped()), paused: int(reply.GetPaused())}
+	if p, err := node.Picture(ctx); err == nil {
+		outcome.evicted = p.Self.Status.Evicted
+	}
+	return outcome, nil
 }

@@ -115,7 +115,10 @@ func (s *socket) limitBuffers(budget *flowctl.Budget) {
 	}
 }
 
-func (s *socket) close() { _ = s.conn.Close() }
+func (s *socket) close() {
+	_ = s.conn.Close()
+	s.settle(false)
+}
 
 // read returns the next bytes in a buffer from the pool.
 func (s *socket) read() (*[]byte, error) {

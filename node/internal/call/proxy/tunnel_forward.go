@@ -221,6 +221,7 @@ func (f *forward) connectOnce(ctx context.Context, s *socket, conn grpc.ClientCo
 			s.connected(seen)
 		}
 	}
+	s.settle(true)
 	return false, s.session(ctx, &pacedRequests{out, pacer{call: s.call}}, cancel)
 }
 

@@ -40,6 +40,8 @@ type pauseState struct {
 	token    string // empty unless this end can pause
 	pausable bool   // both ends of the present stream can
 
+	inherited func(continued bool) // see settle; nil unless the socket is from the previous program
+
 	spooling atomic.Bool
 	spool    []byte // received but not yet written; owned by the goroutine that receives
 }
@@ -83,6 +85,13 @@ func (s *socket) interruptRead() { _ = s.conn.SetReadDeadline(time.Unix(1, 0)) }
 func (s *socket) unpause() {
 	s.spooling.Store(false)
 	_ = s.conn.SetReadDeadline(time.Time{}) // the next read reports a broken connection
+}
+
+// settle lets g2g restart know whether an inherited socket has found its tunnel again. Only its first call counts.
+func (s *socket) settle(continued bool) {
+	if s.inherited != nil {
+		s.inherited(continued)
+	}
 }
 
 func (s *socket) isMark(f *frame) bool {
@@ -180,10 +189,11 @@ func (s *socket) handOver(set *handover.Set, name string, end pausedEnd) error {
 }
 
 // inheritSocket undoes handOver. It reports false if the data is malformed.
-func inheritSocket(conn net.Conn, data []byte) (s *socket, end pausedEnd, ok bool) {
-	line, spool, _ := bytes.Cut(data, []byte("\n"))
+func inheritSocket(in handover.Inherited) (s *socket, end pausedEnd, ok bool) {
+	line, spool, _ := bytes.Cut(in.Data, []byte("\n"))
 	err := json.Unmarshal(line, &end)
-	s = newSocket(conn)
+	s = newSocket(in.Conn)
+	s.inherited = in.Settle
 	s.token = end.Token
 	s.spool = spool
 	return s, end, err == nil && len(end.Token) == tokenSize

@@ -129,6 +129,10 @@ func (f *forward) offerPaused(ctx context.Context, s *socket, waited time.Durati
 		var unopened bool
 		unopened, attemptErr = f.connect(ctx, s, conn, seen)
 		continued = !unopened
+		if unopened && status.Code(attemptErr) == codes.Unimplemented && !seen.Unsent() {
+			// No route has answered. The provider's old gossip port can be its registration port now.
+			attemptErr = status.Error(codes.Unavailable, reasonOf(attemptErr))
+		}
 		return false, nil // nor has the path
 	})
 	if err != nil {
@@ -175,8 +179,8 @@ func HandOverPorts(f *Forwards) {
 // InheritClients continues the tunnels that the previous program has handed over, if their forwards are unchanged. It must
 // not run concurrently with a change of the forwards.
 func InheritClients(f *Forwards) {
-	f.config.Handover.TakeConns(handover.Client, func(conn net.Conn, data []byte) bool {
-		client, end, ok := inheritSocket(conn, data)
+	f.config.Handover.TakeConns(handover.Client, func(in handover.Inherited) bool {
+		client, end, ok := inheritSocket(in)
 		protocol := config.ProtocolTCP
 		if end.Proxied != "" {
 			protocol = config.ProtocolHTTPProxy
@@ -189,9 +193,9 @@ func InheritClients(f *Forwards) {
 			return false
 		}
 
-		if conn.RemoteAddr() == nil { // it may still have data to read
+		if in.Conn.RemoteAddr() == nil { // it may still have data to read
 			from, _ := netip.ParseAddrPort(end.Client)
-			client.conn = endedConn{Conn: conn, remote: net.TCPAddrFromAddrPort(from)}
+			client.conn = endedConn{Conn: in.Conn, remote: net.TCPAddrFromAddrPort(from)}
 		}
 		client.provider, _ = pki.ParseID(end.Provider) // zero if the tunnel has not opened
 		client.paused = !client.provider.IsZero()

@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"maps"
-	"net"
 	"sync"
 	"time"
 
@@ -147,6 +146,7 @@ func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call
 
 	parked.end(nil)
 	parked.socket.unpause()
+	parked.socket.settle(true)
 	return parked.socket, nil
 }
 
@@ -174,8 +174,8 @@ func HandOverBackends(r *Routes, set *handover.Set) (reset int) {
 
 // InheritBackends parks the sockets that the previous program has handed over, if their routes are unchanged.
 func InheritBackends(r *Routes, set *handover.Set, genesis pki.Genesis) {
-	set.TakeConns(handover.Backend, func(conn net.Conn, data []byte) bool {
-		s, end, ok := inheritSocket(conn, data)
+	set.TakeConns(handover.Backend, func(in handover.Inherited) bool {
+		s, end, ok := inheritSocket(in)
 		rt := (*r.table.Load())[end.Service]
 		if !ok || rt == nil || !rt.TCP() || rt.Address != end.Address {
 			return false

@@ -89,7 +89,8 @@ func (r *restartable) startProvider(inherited *handover.Set) int {
 	InheritBackends(routes, inherited, r.genesis)
 	r.load.Store(r.calls.Open(inflight.Member, func() {}))
 	r.routes.Store(routes)
-	return inherited.CloseUnused()
+	inherited.CloseUnused()
+	return inherited.Outcomes().Reset
 }
 
 func (r *restartable) startCaller(inherited *handover.Set) int {
@@ -106,7 +107,8 @@ func (r *restartable) startCaller(inherited *handover.Set) int {
 	testutil.Must(r.forwards.Prepare([]config.Passage{r.forward})).Commit(0)
 	InheritClients(r.forwards)
 	r.address = r.forwards.Status()[0].Bound
-	return inherited.CloseUnused()
+	inherited.CloseUnused()
+	return inherited.Outcomes().Reset
 }
 
 // stopProvider and stopCaller pause the tunnels, and return what the next program inherits.
@@ -332,12 +334,12 @@ func TestSocketIsHandedOverWithItsSpool(t *testing.T) {
 	item := set.TakeKept()[0]
 	defer item.File.Close()
 
-	next, end, ok := inheritSocket(nil, item.Data)
+	next, end, ok := inheritSocket(handover.Inherited{Data: item.Data})
 	if !ok || next.token != s.token || !bytes.Equal(next.spool, s.spool) || end.Service != "db" || end.Address != "unix:a\nb" {
 		t.Errorf("got %+v, the spool %q and ok = %t; want what was handed over", end, next.spool, ok)
 	}
 	for _, malformed := range []string{"", "{\n", `{"token":"short"}` + "\n"} {
-		if _, _, ok := inheritSocket(nil, []byte(malformed)); ok {
+		if _, _, ok := inheritSocket(handover.Inherited{Data: []byte(malformed)}); ok {
 			t.Errorf("%q was accepted", malformed)
 		}
 	}

@@ -27,7 +27,7 @@ const (
 	Listener = "listener" // its data is its key; see Key
 	Client   = "client"   // the caller's end of a paused tunnel
 	Backend  = "backend"  // the provider's end
-	Paths    = "paths"    // how peers reach the node; it has no file
+	State    = "state"    // what the node remembers besides; it has no file
 )
 
 // AdminKey is the key of the admin socket's listener.
@@ -53,7 +53,7 @@ type Set struct {
 	mu        sync.Mutex
 	listeners map[string][]net.Listener // inherited and not yet taken, by key
 	inherited []Item                    // likewise; the paused connections
-	dropped   int
+	outcomes  Outcomes
 	kept      []Item
 }
 
@@ -72,6 +72,7 @@ func (s *Set) InheritConn(item Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inherited = append(s.inherited, item)
+	s.outcomes.Paused++
 }
 
 // TakeListener returns an inherited listener, or nil.
@@ -86,8 +87,17 @@ func (s *Set) TakeListener(key string) net.Listener {
 	return listeners[0]
 }
 
+// An Inherited is a paused connection of the previous program.
+type Inherited struct {
+	Conn net.Conn
+	Data []byte
+
+	// Settle records whether the connection has continued or was closed. Only its first call counts.
+	Settle func(continued bool)
+}
+
 // TakeConns passes each inherited connection with the given name to adopt. It closes those for which adopt returns false.
-func (s *Set) TakeConns(name string, adopt func(conn net.Conn, data []byte) bool) {
+func (s *Set) TakeConns(name string, adopt func(Inherited) bool) {
 	s.mu.Lock()
 	hasName := func(item Item) bool { return item.Name == name }
 	items := slices.Clone(s.inherited)
@@ -98,22 +108,49 @@ func (s *Set) TakeConns(name string, adopt func(conn net.Conn, data []byte) bool
 		if !hasName(item) {
 			continue
 		}
+		settle := s.settler()
 		conn, err := net.FileConn(item.File)
 		_ = item.File.Close() // conn is a duplicate
-		if err == nil && adopt(conn, item.Data) {
-			continue
-		}
-		if err == nil {
+		if err != nil {
+			settle(false)
+		} else if !adopt(Inherited{Conn: conn, Data: item.Data, Settle: settle}) {
 			_ = conn.Close()
+			settle(false)
 		}
-		s.mu.Lock()
-		s.dropped++
-		s.mu.Unlock()
 	}
 }
 
-// CloseUnused closes what was inherited and has not been taken. It returns how many paused connections have found no use.
-func (s *Set) CloseUnused() (dropped int) {
+func (s *Set) settler() func(continued bool) {
+	settled := false
+	return func(continued bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if settled {
+			return
+		}
+		settled = true
+		s.outcomes.Paused--
+		if !continued {
+			s.outcomes.Reset++
+		}
+	}
+}
+
+// Outcomes counts the inherited connections that have not continued.
+type Outcomes struct {
+	Reset  int
+	Paused int // they may yet continue
+}
+
+// Outcomes returns what has become of the inherited connections so far.
+func (s *Set) Outcomes() Outcomes {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outcomes
+}
+
+// CloseUnused closes what was inherited and has not been taken.
+func (s *Set) CloseUnused() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, listeners := range s.listeners {
@@ -122,10 +159,10 @@ func (s *Set) CloseUnused() (dropped int) {
 		}
 	}
 	Close(s.inherited)
-	s.dropped += len(s.inherited)
+	s.outcomes.Paused -= len(s.inherited)
+	s.outcomes.Reset += len(s.inherited)
 	s.listeners = nil
 	s.inherited = nil
-	return s.dropped
 }
 
 // KeepListener closes l, but keeps its socket open, so that new connections wait in the kernel for the next program.
@@ -158,19 +195,12 @@ func (s *Set) keep(name string, socket Socket, data []byte) error {
 	return nil
 }
 
-// KeepData keeps an item without a file.
-func (s *Set) KeepData(name string, data []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.kept = append(s.kept, Item{Name: name, Data: data})
-}
-
 // KeptConns returns the number of paused connections that are kept.
 func (s *Set) KeptConns() (count int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, item := range s.kept {
-		if item.Name == Client || item.Name == Backend {
+		if item.Name != Listener {
 			count++
 		}
 	}

@@ -50,7 +50,7 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 			} else {
 				_ = l.Close()
 			}
-		case handover.Paths:
+		case handover.State:
 			_ = json.Unmarshal(item.Data, &in.state) // without it, the node finds its paths again
 		case handover.Client, handover.Backend:
 			in.Sockets.InheritConn(item)

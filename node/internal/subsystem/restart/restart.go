@@ -6,8 +6,10 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"sync"
@@ -18,9 +20,12 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/chans"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/pki"
 )
 
 const (
@@ -30,7 +35,11 @@ const (
 	// AcceptedTime lets the connections that were accepted just before their port was handed over begin their first call.
 	AcceptedTime = 100 * time.Millisecond
 
-	callPoll = 10 * time.Millisecond
+	// continueTime is how long g2g restart waits for the paused connections, which usually continue within a round trip.
+	continueTime = 5 * time.Second
+
+	saveTimeout = 30 * time.Second
+	callPoll    = 10 * time.Millisecond
 )
 
 var (
@@ -61,6 +70,9 @@ type Program interface {
 type Config struct {
 	Program  Program // nil if the node is embedded
 	Sockets  *handover.Set
+	ID       pki.ID
+	Dir      *store.Dir
+	Loop     *driver.Loop
 	Life     *lifecycle.Life
 	Calls    *inflight.Tracker
 	Log      *slog.Logger
@@ -83,6 +95,8 @@ type Restarter struct {
 	busy     atomic.Bool // a restart is being checked or has been accepted
 	begun    atomic.Bool // the node is stopping for it
 	canceled atomic.Bool
+
+	state state // for the next program; written only in the steps of the stop, which follow each other
 }
 
 // New returns the restarter of a node.
@@ -100,6 +114,9 @@ func (r *Restarter) Restart() (report.Restart, error) {
 	// The restart does not depend on its command, whose own session may end.
 	ctx := r.Life.Context()
 	id, path, err := r.Program.CheckRestart(ctx)
+	if err == nil {
+		err = r.checkDataDirectory(ctx)
+	}
 	if ctx.Err() != nil {
 		err = nodeerr.ErrStopped
 	}
@@ -114,6 +131,17 @@ func (r *Restarter) Restart() (report.Restart, error) {
 	r.Log.Info("restarting", "program", path, "awaited_calls", plan.Calls, "awaited_relayed", plan.Relayed)
 	go r.run(ctx, plan)
 	return plan, nil
+}
+
+// checkDataDirectory returns an error if the next program could not open the directory, or would miss what only this one
+// has in memory, such as an eviction.
+func (r *Restarter) checkDataDirectory(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
+	defer cancel()
+	if err := cmp.Or(r.Loop.SaveAll(ctx, r.Loop.DoWhenFree), r.Loop.DiskErr()); err != nil {
+		return fmt.Errorf("save the node's state: %w", err)
+	}
+	return r.Dir.CheckReopen(r.ID)
 }
 
 // run keeps the node serving for as long as that saves calls, and then stops it. A request to stop, which ends ctx, wins.
@@ -147,6 +175,9 @@ func (r *Restarter) run(ctx context.Context, plan report.Restart) {
 	}
 
 	r.Program.BeginRestart()
+	if !r.CatchingUp() {
+		r.state.CaughtUpAt = time.Now()
+	}
 	r.begun.Store(true)
 	r.Life.RequestStop()
 }
@@ -158,27 +189,31 @@ func (r *Restarter) Cancel() { r.canceled.Store(true) }
 func (r *Restarter) Begun() bool { return r.begun.Load() && !r.canceled.Load() }
 
 // Finish passes the files of a node that has stopped to the program, or closes them if the restart has been canceled. The
-// lock is that of the data directory, and may be nil.
-func (r *Restarter) Finish(lock *os.File) {
+// lock is that of the data directory, and may be nil. saved says that the node has stopped without an error.
+func (r *Restarter) Finish(lock *os.File, saved bool) {
 	items := r.Sockets.TakeKept()
 	if lock != nil {
 		items = append(items, handover.Item{Name: handover.Lock, File: lock})
 	}
 	if r.Begun() {
-		r.Program.HandOver(items)
+		r.Program.HandOver(append(items, r.stateItem(saved)))
 	} else {
 		handover.Close(items)
 	}
 }
 
-// Await blocks until the program is ready after the restart with the ID. It returns how many paused connections were
-// reset because their routes or forwards have changed.
-func (r *Restarter) Await(ctx context.Context, id string) (dropped int, err error) {
+// Await blocks until the program is ready after the restart with the ID, and briefly for its paused connections.
+func (r *Restarter) Await(ctx context.Context, id string) (handover.Outcomes, error) {
 	if r.Program == nil {
-		return 0, errEmbedded
+		return handover.Outcomes{}, errEmbedded
 	}
 	if err := r.Program.AwaitRestart(ctx, id); err != nil {
-		return 0, err
+		return handover.Outcomes{}, err
 	}
-	return r.Sockets.CloseUnused(), nil
+
+	ctx, cancel := context.WithTimeout(ctx, continueTime)
+	defer cancel()
+	for r.Sockets.Outcomes().Paused > 0 && chans.Sleep(ctx, callPoll) {
+	}
+	return r.Sockets.Outcomes(), nil
 }

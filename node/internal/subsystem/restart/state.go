@@ -16,6 +16,8 @@ type state struct {
 	Reach  *gossip.Reach  `json:"reach"`
 	Relays []pki.Envelope `json:"relays"` // the member records of Reach.Relays
 	Edges  []relay.Edge   `json:"edges"`
+
+	CaughtUpAt time.Time `json:"caught_up_at,omitzero"` // see gossip.Saved
 }
 
 // KeepPaths records how peers reach the node, and which members it relays for. It does nothing if reach is nil.
@@ -23,26 +25,34 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 	if reach == nil {
 		return
 	}
-	s := state{Reach: reach, Edges: edges}
+	r.state.Reach = reach
+	r.state.Edges = edges
 	for _, record := range reach.Relays {
-		s.Relays = append(s.Relays, record.Sealed)
+		r.state.Relays = append(r.state.Relays, record.Sealed)
 	}
-	data, _ := json.Marshal(s) // cannot fail for this type
-	r.Sockets.KeepData(handover.Paths, data)
 }
 
-// Reach returns how peers reached the node before its restart, or nil. It omits the relays whose records no longer verify.
-func (in Inheritance) Reach(gate *wire.Gate) *gossip.Reach {
-	if in.state.Reach == nil {
-		return nil
+// stateItem returns the state for the next program. Unless the node has saved all of its records, that must catch up.
+func (r *Restarter) stateItem(saved bool) handover.Item {
+	if !saved {
+		r.state.CaughtUpAt = time.Time{}
 	}
-	reach := *in.state.Reach
+	data, _ := json.Marshal(r.state) // cannot fail for this type
+	return handover.Item{Name: handover.State, Data: data}
+}
+
+// Restore adds what the node knew before its restart to its saved state. It omits the relays whose records no longer verify.
+func (in Inheritance) Restore(saved *gossip.Saved, gate *wire.Gate) {
+	saved.CaughtUpAt = in.state.CaughtUpAt
+	if in.state.Reach == nil {
+		return
+	}
+	saved.Reach = new(*in.state.Reach)
 	for _, sealed := range in.state.Relays {
 		if record, err := gate.Contact(time.Now(), wire.Envelope(sealed)); err == nil {
-			reach.Relays = append(reach.Relays, record)
+			saved.Reach.Relays = append(saved.Reach.Relays, record)
 		}
 	}
-	return &reach
 }
 
 // Edges returns the members that the node relayed for before its restart.
