@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -605,6 +606,8 @@ func TestRestartsLeaveNoTrace(t *testing.T) {
 		pid := fmt.Sprint(s.process.Process.Pid)
 		if isInit {
 			pid = childrenOf(pid)[0]
+			number, _ := strconv.Atoi(pid)
+			t.Cleanup(func() { _ = syscall.Kill(number, syscall.SIGKILL) }) // a restart makes it outlive unshare
 		}
 		p.awaitPath()
 		ends := p.open()
