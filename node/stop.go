@@ -64,23 +64,21 @@ func (n *Node) pause() {
 	n.relays.HoldCallers()
 	n.ports.HandOver()
 	time.Sleep(restart.AcceptedTime)
-	inbound, cancel := context.WithTimeout(context.Background(), restart.PauseTime)
+	began := time.Now()
+	n.restarter.KeepPaths(n.relays.Suspend())
+	inbound, cancel := n.restarter.Pause(inflight.Server, restart.PauseTime)
 	defer cancel()
-	n.restarter.KeepPaths(n.relays.Suspend(inbound))
-	calls.Pause(inflight.Server)
 	lost.Calls, lost.Unconfirmed = n.drainInbound(inbound)
 	n.replicator.Close(inbound)
 
 	// Peers declare a node dead after twice PauseTime, so the forwards get only a little extra time.
 	proxy.HandOverPorts(n.services.Forwards)
 	time.Sleep(restart.AcceptedTime)
-	deadline, _ := inbound.Deadline()
-	outbound, cancel := context.WithTimeout(context.Background(), max(time.Until(deadline), restart.PauseTime/4))
-	defer cancel()
 	if m := n.self.Member(); m != nil {
 		m.Registry.AnnounceRestart()
 	}
-	calls.Pause(inflight.Client)
+	outbound, cancel := n.restarter.Pause(inflight.Client, max(restart.PauseTime-time.Since(began), restart.PauseTime/4))
+	defer cancel()
 	ports.Drain(outbound, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
 	lost.Calls += proxy.HandOverBackends(n.services.Routes, sockets)

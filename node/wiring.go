@@ -107,6 +107,7 @@ func (n *Node) newRestarter() *restart.Restarter {
 		Program: n.opt.program, Sockets: n.opt.inherited.Sockets, ID: n.ID(), Dir: n.dir, Loop: n.loop, Life: n.life,
 		Calls: n.services.Calls, Log: n.log, Settings: n.cfg.Load,
 		CatchingUp: n.self.CatchingUp, Withdraw: n.services.Withdraw, MovableRelayed: n.relays.Movable, DrainRelay: n.relays.Drain,
+		SinceRead: func(peer pki.ID) time.Duration { return n.self.Member().Registry.SinceRead(peer) }, // only a member has peers
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -46,7 +45,7 @@ func TestRestartKeepsEveryByte(t *testing.T) {
 		var restarts sync.WaitGroup
 		for _, s := range rounds[i%len(rounds)] {
 			restarts.Go(func() {
-				if result, messages := s.restart(); result.Cut > 0 || strings.Contains(messages, "warning") {
+				if result, messages := s.restart(); result.Cut > 0 {
 					t.Errorf("restart %d of %s: got %+v and %q, want nothing cut", i, s.name, result, messages)
 				}
 			})

@@ -71,6 +71,26 @@ func (c *Call) Pausing() []context.Context {
 // SetPausable records whether the call would outlive a restart of this node.
 func (c *Call) SetPausable(pausable bool) { c.pausable.Store(pausable) }
 
+// AwaitBeforePause makes a restart wait for the call as if it could not pause, because it may lose that ability unnoticed.
+func (c *Call) AwaitBeforePause() { c.awaited.Store(true) }
+
+// PausingPeers returns the peer of each tunnel of a side that can pause and has yet to. It is zero if the tunnel has none.
+func (t *Tracker) PausingPeers(side Side) (peers []pki.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for conn := range t.conns {
+		if conn.kind == Paused || conn.kind == Loopback { // the forward's call covers that of the loopback
+			continue
+		}
+		for call := range conn.tracked {
+			if call.rule.side == side && call.pausable.Load() {
+				peers = append(peers, call.peer)
+			}
+		}
+	}
+	return peers
+}
+
 // SetDismiss sets the function that asks the client of a whole gRPC connection to finish its calls and to reconnect.
 // That function must not block.
 func (c *Call) SetDismiss(dismiss func()) { c.dismiss.Store(&dismiss) }
@@ -114,7 +134,8 @@ func (c *Conn) unpausable(calls []*Call) (count int) {
 		return 0
 	}
 	for _, call := range calls {
-		if _, running := c.tracked[call]; running && !call.pausable.Load() {
+		_, running := c.tracked[call]
+		if running && (!call.pausable.Load() || call.awaited.Load()) {
 			count++
 		}
 	}

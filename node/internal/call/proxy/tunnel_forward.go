@@ -345,6 +345,7 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 		s.paused = true
 		return nil
 	case errors.Is(err, io.EOF):
+		s.call.SetPausable(false)
 		_ = s.finishSpool() // like any write to a client that has left, a failure is no error of the tunnel
 	}
 	return endStatus(err, clientGone)
@@ -366,7 +367,7 @@ func (s *socket) sendRequests(ctx context.Context, out grpc.ClientStream, cancel
 
 	// The client has half-closed. The provider may now end the stream while a slow client has much left to read, and an
 	// ended tunnel cannot pause.
-	s.call.SetPausable(false)
+	s.call.AwaitBeforePause()
 	select {
 	case <-s.left: // it no longer reads either
 		_ = out.CloseSend()

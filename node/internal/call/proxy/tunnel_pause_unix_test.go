@@ -184,7 +184,7 @@ func runFlow(restarted context.Context, t *testing.T, name string, state flowSta
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	writer.Go(func() {
-		defer from.CloseWrite() //nolint:errcheck // likewise
+		defer from.CloseWrite()
 		switch half := len(data) / 2; state {
 		case flowIdle:
 			<-restarted.Done()

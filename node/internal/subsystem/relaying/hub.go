@@ -76,8 +76,8 @@ func (r *Relays) Drain(ctx context.Context) {
 
 // Suspend makes the node's edges open new streams, which wait for the next program. It returns them, and how peers reach this
 // node, which is nil without a network.
-func (r *Relays) Suspend(ctx context.Context) (reach *gossip.Reach, edges []relay.Edge) {
-	_ = r.Loop.DoWhenFree(ctx, func(_ time.Time, m *gossip.Machine) { // after a failure, the next program finds its paths again
+func (r *Relays) Suspend() (reach *gossip.Reach, edges []relay.Edge) {
+	_ = r.Loop.DoWhenFree(context.Background(), func(_ time.Time, m *gossip.Machine) { // after a failure, the next program finds its paths again
 		if m != nil {
 			reach = m.Reach()
 		}

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,9 @@ import (
 const (
 	// PauseTime is how long a restarting node waits for its last calls, while new connections wait in the kernel.
 	PauseTime = 2 * time.Second
+
+	// maxPauseTime limits how long the tunnels of one side may take to pause. Patient callers wait a little longer.
+	maxPauseTime = 8 * time.Second
 
 	// AcceptedTime lets the connections that were accepted just before their port was handed over begin their first call.
 	AcceptedTime = 100 * time.Millisecond
@@ -80,6 +84,9 @@ type Config struct {
 
 	// CatchingUp reports whether new calls have to wait, because the node has just started.
 	CatchingUp func() bool
+
+	// SinceRead returns how long a peer has been silent on all of its connections.
+	SinceRead func(pki.ID) time.Duration
 
 	// Withdraw asks callers to prefer other providers.
 	Withdraw func(context.Context)
@@ -180,6 +187,33 @@ func (r *Restarter) run(ctx context.Context, plan report.Restart) {
 	}
 	r.begun.Store(true)
 	r.Life.RequestStop()
+}
+
+// Pause asks the tunnels of one side to pause. It returns a context that ends when the remaining calls must be cut, which is
+// grace after the last of those tunnels. On a busy host or a slow path, they can need longer than peers wait for a verdict,
+// but a lost session is worse than that. A tunnel whose peer is silent gets only PauseTime.
+func (r *Restarter) Pause(side inflight.Side, grace time.Duration) (context.Context, context.CancelFunc) {
+	r.Calls.Pause(side)
+	ctx, cancel := context.WithTimeout(context.Background(), maxPauseTime)
+	began := time.Now()
+	responds := func(peer pki.ID) bool {
+		return peer.IsZero() || peer == r.ID || r.SinceRead(peer) < min(time.Since(began), PauseTime)
+	}
+
+	go func() {
+		defer cancel()
+		for last := began; chans.Sleep(ctx, callPoll); {
+			peers := r.Calls.PausingPeers(side)
+			if slices.ContainsFunc(peers, responds) {
+				last = time.Now()
+			}
+			mayYetRespond := len(peers) > 0 && time.Since(began) < PauseTime
+			if time.Since(last) >= grace && !mayYetRespond {
+				return
+			}
+		}
+	}()
+	return ctx, cancel
 }
 
 // Cancel turns a restart into a stop. The node's peers learn of that only if the restart has not begun.
