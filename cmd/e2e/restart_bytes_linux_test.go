@@ -33,7 +33,8 @@ func TestRestartKeepsEveryByte(t *testing.T) {
 	entrances := m.openEntrances(far, near)
 
 	for _, enter := range entrances {
-		for range 4 {
+		m.start(enter, modelDirection{}, modelDirection{size: 900_000, stalled: true}) // its stream ends before it is read
+		for range 3 {
 			m.start(enter, randomDirection(random), randomDirection(random))
 		}
 	}
@@ -107,9 +108,6 @@ type entrance struct {
 func (m *byteModel) openEntrances(far, near *site) []entrance {
 	backend := listenLoopback(m.t)
 	go m.accept(backend)
-	for _, s := range []*site{far, near} {
-		s.run("config", "set", "stop.timeout", "1s") // a client that has half-closed is awaited that long
-	}
 
 	port := connect(far, near, "tcp", "bytes", backend.Addr().String())
 	socket := filepath.Join(testenv.ShortTempDir(m.t), "bytes.sock")

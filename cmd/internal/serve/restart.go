@@ -60,7 +60,7 @@ func ownPath() string {
 	}
 
 	// A supervisor can pass any text as the first argument.
-	named, _ := os.Stat(path)
+	named, _ := os.Stat(path) //nolint:gosec // the operator has chosen the path
 	running, _ := os.Stat(executable)
 	if err != nil || !os.SameFile(named, running) {
 		return executable

@@ -71,9 +71,6 @@ func (c *Call) Pausing() []context.Context {
 // SetPausable records whether the call would outlive a restart of this node.
 func (c *Call) SetPausable(pausable bool) { c.pausable.Store(pausable) }
 
-// AwaitBeforePause makes a restart wait for the call as if it could not pause, because it may lose that ability unnoticed.
-func (c *Call) AwaitBeforePause() { c.awaited.Store(true) }
-
 // PausingPeers returns the peer of each tunnel of a side that can pause and has yet to. It is zero if the tunnel has none.
 func (t *Tracker) PausingPeers(side Side) (peers []pki.ID) {
 	t.mu.Lock()
@@ -134,8 +131,7 @@ func (c *Conn) unpausable(calls []*Call) (count int) {
 		return 0
 	}
 	for _, call := range calls {
-		_, running := c.tracked[call]
-		if running && (!call.pausable.Load() || call.awaited.Load()) {
+		if _, running := c.tracked[call]; running && !call.pausable.Load() {
 			count++
 		}
 	}

@@ -293,7 +293,6 @@ type Call struct {
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
 	pausable atomic.Bool            // see SetPausable
-	awaited  atomic.Bool            // see AwaitBeforePause
 	dismiss  atomic.Pointer[func()] // see SetDismiss
 
 	// Set by the goroutine that calls End.

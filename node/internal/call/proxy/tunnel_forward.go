@@ -152,7 +152,11 @@ func (f *forward) carry(ctx context.Context, s *socket, onAttempt func(*upstream
 		return nil
 	}
 	for err == nil && s.paused && !s.mustHandOver() {
-		err = f.continueTunnel(ctx, s)
+		if s.ended {
+			s.deliverRest(ctx)
+		} else {
+			err = f.continueTunnel(ctx, s)
+		}
 	}
 	return err
 }
@@ -344,9 +348,10 @@ func (s *socket) splice(ctx context.Context, out grpc.ClientStream, cancel conte
 	case succeeded && marked.Load() && inflight.IsPaused(out.Trailer()):
 		s.paused = true
 		return nil
-	case errors.Is(err, io.EOF):
-		s.call.SetPausable(false)
-		_ = s.finishSpool() // like any write to a client that has left, a failure is no error of the tunnel
+	case errors.Is(err, io.EOF) && len(s.spool) > 0: // the tunnel has ended ahead of a slow client
+		s.paused = true
+		s.ended = true
+		return nil
 	}
 	return endStatus(err, clientGone)
 }
@@ -365,9 +370,7 @@ func (s *socket) sendRequests(ctx context.Context, out grpc.ClientStream, cancel
 		return false
 	}
 
-	// The client has half-closed. The provider may now end the stream while a slow client has much left to read, and an
-	// ended tunnel cannot pause.
-	s.call.AwaitBeforePause()
+	// The client has half-closed.
 	select {
 	case <-s.left: // it no longer reads either
 		_ = out.CloseSend()

@@ -148,7 +148,7 @@ func (s *socket) flushSpool(write func(net.Buffers) error) error {
 	return err
 }
 
-// finishSpool delivers the spool and the half-close behind it, for a tunnel that has ended before it could pause.
+// finishSpool delivers the spool and the half-close behind it, to a backend whose client has left.
 func (s *socket) finishSpool() error {
 	if len(s.spool) == 0 {
 		return nil
@@ -179,6 +179,7 @@ type pausedEnd struct {
 	Provider string `json:"provider,omitempty"` // its ID; empty if the tunnel has not opened yet
 	Proxied  string `json:"proxied,omitempty"`  // the service that the client of an HTTP proxy has asked for
 	ByMember bool   `json:"by_member,omitempty"`
+	Ended    bool   `json:"ended,omitempty"`
 }
 
 // handOver keeps the socket for the next program. Its data is a line with end, followed by the spool.

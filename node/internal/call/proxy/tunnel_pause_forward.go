@@ -37,7 +37,8 @@ var errHandOver = errors.New("this node is restarting")
 
 // A clientPause is the part of a socket that lets the caller's node pause and continue its tunnel.
 type clientPause struct {
-	paused   bool   // the tunnel has no stream, but must get one
+	paused   bool   // the tunnel has no stream, but its client is not finished
+	ended    bool   // it needs no other stream, because only the spool and the half-close behind it are left
 	provider pki.ID // zero until the tunnel has opened
 	byMember bool   // the client has named the provider, which need not be among those of the forward
 
@@ -105,6 +106,23 @@ func (f *forward) continueTunnel(ctx context.Context, s *socket) error {
 	return nil
 }
 
+// deliverRest writes the spool of a tunnel that has ended. It leaves the tunnel paused if this node restarts first.
+func (s *socket) deliverRest(ctx context.Context) {
+	defer context.AfterFunc(ctx, s.close)()
+	s.unpause()
+	s.settle(true)
+	if s.restarting != nil {
+		defer s.onPause([]context.Context{s.restarting}, nil)()
+	}
+
+	// As on a stream, a write to a client that has left is no error of the tunnel.
+	err := s.flushSpool(s.writeOrSpool)
+	s.paused = err == nil && len(s.spool) > 0
+	if err == nil && !s.paused {
+		s.closeWrite()
+	}
+}
+
 // offerPaused makes one attempt to continue a tunnel that has waited for some time, and reports whether it has continued.
 //
 // It prefers the forward's own connection, because a shared one has no hold. In a network larger than the view, the
@@ -161,6 +179,7 @@ func (s *socket) handOverClient(set *handover.Set, end pausedEnd) error {
 		end.Provider = s.provider.String()
 	}
 	end.ByMember = s.byMember
+	end.Ended = s.ended
 	end.Client = addrPortOf(s.conn.RemoteAddr()).String()
 	return s.handOver(set, handover.Client, end)
 }
@@ -201,6 +220,7 @@ func InheritClients(f *Forwards) {
 		client.paused = !client.provider.IsZero()
 		client.established = client.paused
 		client.byMember = end.ByMember
+		client.ended = end.Ended
 		switch s := entries[i].port.server.(type) {
 		case *tunnelServer:
 			return s.start(entries[i].forward, client)
