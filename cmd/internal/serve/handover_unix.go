@@ -80,7 +80,7 @@ func readHandover(r *bufio.Reader) (handover, error) {
 // adopt returns the file of an inherited descriptor, which handlers must not inherit in turn.
 func adopt(descriptor int, name string) *os.File {
 	syscall.CloseOnExec(descriptor)
-	return os.NewFile(uintptr(descriptor), name) //nolint:gosec,nolintlint // a descriptor is not negative
+	return os.NewFile(uintptr(descriptor), name)
 }
 
 // execute replaces the program with that of the handover, unless ctx has ended. It returns only if that fails. The manifest
@@ -111,7 +111,7 @@ func execute(ctx context.Context, h *handover, dir string, environ []string) err
 		}
 	}()
 	for _, d := range descriptors {
-		if _, err := unix.FcntlInt(uintptr(d), unix.F_SETFD, 0); err != nil { //nolint:gosec,nolintlint // not negative
+		if _, err := unix.FcntlInt(uintptr(d), unix.F_SETFD, 0); err != nil {
 			return err
 		}
 	}
@@ -150,4 +150,4 @@ func writeHandover(file *os.File, h *handover) (descriptors []int, err error) {
 	return descriptors, err
 }
 
-func descriptorOf(f *os.File) int { return int(f.Fd()) } //nolint:gosec,nolintlint // a descriptor fits
+func descriptorOf(f *os.File) int { return int(f.Fd()) }
