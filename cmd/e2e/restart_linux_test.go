@@ -492,7 +492,7 @@ func TestRestartWaitsForLongCalls(t *testing.T) {
 	if _, messages, code := p.far.tryRestart(); code == 0 || !strings.Contains(messages, "already restarting") {
 		t.Errorf("a second restart: got exit status %d and %q, want a refusal", code, messages)
 	}
-	cli.Pause(t.Context(), 3*time.Second) // longer than a node waits once its ports queue
+	cli.Pause(t.Context(), testenv.ByTier[time.Duration](3, 3, 10)*time.Second) // longer than a node waits once its ports queue
 	release.Unlock()
 	all.Wait()
 	p.wantOpen(ends, "after both restarts")
