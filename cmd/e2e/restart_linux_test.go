@@ -355,8 +355,6 @@ func TestRestartChecksAccessAgain(t *testing.T) {
 				if victim == "near" { // the provider does not wait for the caller to return
 					_ = ends.server.SetDeadline(time.Now().Add(20 * time.Second))
 					wantReset(t, ends.server, "the backend's")
-				} else {
-					cli.Pause(t.Context(), 5*time.Second) // after a shorter gap, the removal could arrive too late
 				}
 				finish()
 				if victim == "far" {

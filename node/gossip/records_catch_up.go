@@ -57,6 +57,10 @@ type catchUp struct {
 	resumed      time.Time
 	synchronized bool // resumed has been zero since the start
 
+	// brief says that the node was up to date until a restart of a few seconds. Only a peer that runs can have a record
+	// from that gap, so no call waits for a stopped one.
+	brief bool
+
 	// On the wall clock, which also advances while the host sleeps.
 	lastContact, lastTurn time.Time
 }
@@ -94,17 +98,9 @@ func (sr *signedRecords) startCatchUp(now, caughtUpAt time.Time) {
 		c.deadline = now.Add(catchUpLimit)
 	}
 
-	// A restart that is too short to count as a suspension makes no call wait, just as a pause of the process would not.
-	if gap := now.Sub(caughtUpAt); gap >= 0 && gap <= records.SuspendedAfter {
-		sr.releaseCalls()
-	}
+	gap := now.Sub(caughtUpAt)
+	c.brief = gap >= 0 && gap <= records.SuspendedAfter
 	sr.checkCatchUp(now)
-}
-
-func (sr *signedRecords) releaseCalls() {
-	sr.catchUp.resumed = time.Time{}
-	sr.catchUp.synchronized = true
-	sr.effects.Roles = true
 }
 
 // beginCatchUp starts to wait for the members in the address cache.
@@ -113,6 +109,7 @@ func (sr *signedRecords) beginCatchUp(now time.Time) {
 	c.pending = map[pki.ID]awaitedPeer{}
 	c.anyPeer = c.anyPeer && !c.timedOut
 	c.timedOut = false
+	c.brief = false
 	c.heard = 0
 	c.confirmed = 0
 	c.withGrants = 0
@@ -331,12 +328,17 @@ func (sr *signedRecords) checkCatchUp(now time.Time) {
 	c := &sr.catchUp
 	done := c.heardFromAll() || c.withGrants >= catchUpQuorum
 	callsWait := !c.resumed.IsZero()
-	if callsWait && (done || now.Sub(c.resumed) >= catchUpLimit) {
-		if !done && !sr.grants.Set().IsEmpty() {
+	waited := now.Sub(c.resumed)
+	briefWaitOver := c.brief && (!c.awaitsRunningPeer() || waited >= records.BriefCatchUp)
+	enough := done || briefWaitOver
+	if callsWait && (enough || waited >= catchUpLimit) {
+		if !enough && !sr.grants.Set().IsEmpty() {
 			sr.emit(KindRoles, Warning, pki.ID{}, "synchronized grants with only %s in %s%s; the stored grants count, "+
 				"and may include roles that have been removed", counted(c.withGrants, "peer"), catchUpLimit, c.describeReturning())
 		}
-		sr.releaseCalls()
+		c.resumed = time.Time{}
+		c.synchronized = true
+		sr.effects.Roles = true
 	}
 	c.timedOut = !c.deadline.IsZero() && !now.Before(c.deadline)
 	gaveUpLongAgo := c.timedOut && now.Sub(c.deadline) >= awayAfter

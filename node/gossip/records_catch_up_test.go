@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/records"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -198,6 +199,32 @@ func networkWithRole(t *testing.T, servers int) *testNetwork {
 	nw.nodes[0].grantRoles(nw.nodes[servers-1], web)
 	nw.advance(time.Second)
 	return nw
+}
+
+// A role is removed while its provider restarts, and another server has stopped. However short the gap, no call starts
+// before the removal has arrived. Only after a long gap do calls also wait for the stopped server.
+func TestCatchUpAfterARestartInPlace(t *testing.T) {
+	for _, gap := range []time.Duration{time.Second, records.SuspendedAfter + time.Second} {
+		nw := networkWithRole(t, 4)
+		root, provider, stopped, holder := nw.nodes[0], nw.nodes[1], nw.nodes[2], nw.nodes[3]
+		stopped.kill()
+		provider.kill()
+		provider.disk.CaughtUpAt = nw.now
+		root.grantRoles(holder, pki.Roles{})
+		nw.advance(gap)
+
+		provider.start()
+		for end := nw.now.Add(records.BriefCatchUp); !provider.RolesSynchronized() && nw.now.Before(end); {
+			nw.advance(time.Millisecond)
+		}
+
+		if released, want := provider.RolesSynchronized(), gap <= records.SuspendedAfter; released != want {
+			t.Errorf("after a gap of %s: got calls released %t, want %t", gap, released, want)
+		}
+		if roles := provider.rolesOf(holder); !roles.IsZero() || provider.warnedOfStaleGrants() {
+			t.Errorf("after a gap of %s: got the roles %q and warned %t, want neither", gap, roles, provider.warnedOfStaleGrants())
+		}
+	}
 }
 
 // absences are the ways in which servers can be away together. Each function returns the one that brings them back.

@@ -12,9 +12,8 @@ import (
 )
 
 const (
-	// briefHold limits the wait of calls that depend on no role. It covers a pull from a running peer,
-	// without making a network that has lost a host wait for that host at every restart.
-	briefHold = 2 * time.Second
+	// briefHold limits the wait of calls that depend on no role.
+	briefHold = records.BriefCatchUp
 
 	// roleHold limits the wait of calls that depend on a role, in case the event loop does not end that wait.
 	roleHold = records.CatchUpLimit + 3*time.Second

@@ -22,6 +22,10 @@ const MaxBatchBytes = 48 << 10
 const (
 	SuspendedAfter = 5 * time.Second  // without a turn of the event loop, which has one about every 2 s at least
 	CatchUpLimit   = 10 * time.Second // how long a node waits for the records that it has missed
+
+	// BriefCatchUp covers a pull from a running peer, without making a network that has lost a host wait for that host
+	// at every restart.
+	BriefCatchUp = 2 * time.Second
 )
 
 // ErrFull means that a change was refused because a table has no space for it.
