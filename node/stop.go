@@ -81,7 +81,8 @@ func (n *Node) pause() {
 	defer cancel()
 	ports.Drain(outbound, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
-	lost.Calls += proxy.HandOverBackends(n.services.Routes, sockets)
+	proxy.HandOverBackends(n.services.Routes, sockets)
+	lost.Calls += sockets.Unkept()
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.relays.Hub.Stats().Programs
 	lost.Absent = calls.Abandoned().Calls - abandonedBefore.Calls

@@ -150,9 +150,9 @@ func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call
 	return parked.socket, nil
 }
 
-// HandOverBackends keeps the provider's ends of the paused tunnels for the next program, and returns how many it had to
-// reset instead. It is not a method, because the methods of Routes are released through an alias.
-func HandOverBackends(r *Routes, set *handover.Set) (reset int) {
+// HandOverBackends keeps the provider's ends of the paused tunnels for the next program. It is not
+// a method, because the methods of Routes are released through an alias.
+func HandOverBackends(r *Routes, set *handover.Set) {
 	r.paused.mu.Lock()
 	all := maps.Clone(r.paused.parked)
 	r.paused.mu.Unlock()
@@ -166,10 +166,8 @@ func HandOverBackends(r *Routes, set *handover.Set) (reset int) {
 		parked.end(err)
 		if err != nil {
 			parked.socket.close()
-			reset++
 		}
 	}
-	return reset
 }
 
 // InheritBackends parks the sockets that the previous program has handed over, if their routes are unchanged.

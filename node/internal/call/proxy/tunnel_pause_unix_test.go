@@ -117,7 +117,8 @@ func (r *restartable) stopProvider() *handover.Set {
 	r.calls.Pause(inflight.Server)
 	r.awaitIdle()
 	kept := new(handover.Set)
-	if reset := HandOverBackends(r.routes.Load(), kept); reset > 0 {
+	HandOverBackends(r.routes.Load(), kept)
+	if reset := kept.Unkept(); reset > 0 {
 		r.Errorf("the provider has reset %d tunnels, want none", reset)
 	}
 	return r.inherit(kept)

@@ -55,6 +55,7 @@ type Set struct {
 	inherited []Item                    // likewise; the paused connections
 	outcomes  Outcomes
 	kept      []Item
+	unkept    int // see Unkept
 }
 
 // InheritListener adds a listener of the previous program.
@@ -166,7 +167,7 @@ func (s *Set) CloseUnused() {
 }
 
 // KeepListener closes l, but keeps its socket open, so that new connections wait in the kernel for the next program.
-// If that fails, l is left as it is, and the next program binds the address anew.
+// If that fails, l is left as it is, and the next program binds the address again.
 func (s *Set) KeepListener(key string, l net.Listener) {
 	if socket, ok := l.(Socket); ok {
 		_ = s.keep(Listener, socket, []byte(key))
@@ -175,11 +176,23 @@ func (s *Set) KeepListener(key string, l net.Listener) {
 
 // KeepConn is like KeepListener for a paused connection.
 func (s *Set) KeepConn(name string, conn net.Conn, data []byte) error {
-	socket, ok := conn.(Socket)
-	if !ok {
-		return errors.ErrUnsupported
+	err := errors.ErrUnsupported
+	if socket, ok := conn.(Socket); ok {
+		err = s.keep(name, socket, data)
 	}
-	return s.keep(name, socket, data)
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.unkept++
+	}
+	return err
+}
+
+// Unkept returns how often KeepConn has failed, as it does when the process has no descriptors left.
+func (s *Set) Unkept() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unkept
 }
 
 func (s *Set) keep(name string, socket Socket, data []byte) error {
