@@ -30,10 +30,7 @@ import (
 // subsystem is still nil.
 func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err error) {
 	settings, opt := n.cfg.Load, n.opt
-	n.loop = driver.New(driver.Config{
-		ID: identity.ID(), Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
-		Restarts: func() bool { return n.restarter.Begun() },
-	})
+	n.loop = n.newLoop(identity.ID())
 	n.self = membership.New(membership.Config{
 		Identity: identity, Loop: n.loop, Life: n.life, Events: n.events,
 		RecheckAccess: func() { n.services.Recheck() },
@@ -99,6 +96,14 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Call: n.self.Call, Explain: n.self.Explain, Classify: n.self.Classify, DialSeed: n.dialer.DialSeed, CheckSender: n.self.CheckSender,
 	}, n.hooks()...)
 	return nil
+}
+
+// newLoop is the part of wire that builds the event loop.
+func (n *Node) newLoop(id pki.ID) *driver.Loop {
+	return driver.New(driver.Config{
+		ID: id, Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
+		Restarts: func() bool { return n.restarter.Begun() },
+	})
 }
 
 // newRestarter is the part of wire that builds the restarter. It needs the services and the relays.

@@ -78,7 +78,7 @@ func (m *monitored) handOver() []item {
 		return nil
 	}
 	file, err := l.File()
-	if err != nil { // the next program binds the address anew
+	if err != nil { // the next program binds the address again
 		return nil
 	}
 	_ = l.Close()

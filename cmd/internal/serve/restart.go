@@ -39,12 +39,14 @@ type process struct {
 
 // newProcess takes what the previous program has left for this one, if there was any.
 func newProcess(a *cli.App, dir string) (*process, error) {
-	p := &process{a: a, dir: dir, ready: make(chan struct{})}
-	var err error
-	if p.from, a.Environ, err = inherit(a.Environ); err != nil {
+	from, environ, err := inherit(a.Environ)
+	if err != nil {
 		return nil, fmt.Errorf("take over from the previous program: %w", err)
 	}
-	if p.path = p.from.Program; p.path == "" {
+	a.Environ = environ
+
+	p := &process{a: a, dir: dir, path: from.Program, from: from, ready: make(chan struct{})}
+	if p.path == "" {
 		p.path = ownPath()
 	}
 	return p, nil
@@ -100,7 +102,7 @@ func (p *process) takeMonitor(address string) net.Listener {
 	if string(inherited.Data) != address {
 		return nil
 	}
-	l, _ := net.FileListener(inherited.File) // after a failure, the address is bound anew
+	l, _ := net.FileListener(inherited.File) // after a failure, the address is bound again
 	return l
 }
 

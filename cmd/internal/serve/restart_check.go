@@ -62,6 +62,7 @@ func runCheck(ctx context.Context, path string, environ, held []string) error {
 	var result checkResult
 	answered := err == nil && json.Unmarshal(stdout.Bytes(), &result) == nil
 	firstLine, _, _ := strings.Cut(stderr.String(), "\n")
+	rejectsFlag := c.ProcessState.ExitCode() == cli.ExitUsage && strings.Contains(firstLine, checkFlag)
 	switch {
 	case answered && result.Ready:
 		return nil
@@ -69,7 +70,7 @@ func runCheck(ctx context.Context, path string, environ, held []string) error {
 		return errors.New(result.Problem)
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s did not finish its check within %s", path, checkTimeout)
-	case err == nil || c.ProcessState.ExitCode() == cli.ExitUsage && strings.Contains(firstLine, checkFlag):
+	case err == nil || rejectsFlag:
 		return fmt.Errorf("%s cannot take over a running node, because it is too old or not g2g; to use it, stop the node and start it again", path)
 	}
 	return fmt.Errorf("%s does not run, and may be damaged: %s", path, strings.TrimSuffix(fmt.Sprintf("%v: %.200s", err, firstLine), ": "))

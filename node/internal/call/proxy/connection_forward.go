@@ -101,15 +101,8 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		responses = newResponseFilter(client.write, observe, field(PeerID, seen.Peer().String()))
 		responses.claim = claim
 
-		// Send a GOAWAY when the forward is replaced or closed. That must not precede the backend's SETTINGS, so the
-		// watch starts after the first message.
-		watchDraining := sync.OnceFunc(func() {
-			call.SetDismiss(func() { go responses.goAway() })
-			for _, draining := range []context.Context{up.Draining(), s.closing} {
-				stop := context.AfterFunc(draining, responses.goAway)
-				context.AfterFunc(ctx, func() { stop() })
-			}
-		})
+		// A GOAWAY must not precede the backend's SETTINGS, so the watch starts after the first message.
+		watchDraining := sync.OnceFunc(func() { s.dismissWhenDraining(ctx, up, call, responses) })
 		client.deliver = func(data net.Buffers) error {
 			defer watchDraining()
 			return responses.pass(data)
@@ -130,6 +123,15 @@ func (s *grpcServer) tunnel(f *forward, c *clientConn, taken chan<- bool) {
 		_ = c.SetReadDeadline(time.Time{})
 		_, _ = io.Copy(io.Discard, c.Conn) // unread data would cause a reset, which can destroy the GOAWAY
 		_ = c.Close()
+	}
+}
+
+// dismissWhenDraining sends a GOAWAY if the forward is replaced or closed, or the node restarts, before ctx ends.
+func (s *grpcServer) dismissWhenDraining(ctx context.Context, up *upstream.Upstream, call *inflight.Call, responses *filter) {
+	call.SetDismiss(func() { go responses.goAway() })
+	for _, draining := range []context.Context{up.Draining(), s.closing} {
+		stop := context.AfterFunc(draining, responses.goAway)
+		context.AfterFunc(ctx, func() { stop() })
 	}
 }
 

@@ -55,7 +55,7 @@ func TestForwardSocketOutlivesARestart(t *testing.T) {
 	wantGone(t, path)
 }
 
-// Nobody can reach a socket whose file was deleted, so the next program must bind it anew.
+// Nobody can reach a socket whose file was deleted, so the next program must bind it again.
 func TestDeletedSocketIsNotInherited(t *testing.T) {
 	path := filepath.Join(testenv.ShortTempDir(t), "s")
 	l := testutil.Must(ListenForward("unix:"+path, nil))

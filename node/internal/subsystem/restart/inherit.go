@@ -42,7 +42,7 @@ func Inherit(program Program, dir string, cfg config.Config) Inheritance {
 		case handover.Listener:
 			key := string(item.Data)
 			l, err := listenerOf(item.File, key, dir)
-			if err != nil { // the node binds the address anew
+			if err != nil { // the node binds the address again
 				continue
 			}
 			if slices.Contains(wanted, key) {
