@@ -490,7 +490,8 @@ func TestRestartWaitsForLongCalls(t *testing.T) {
 	if _, messages, code := p.far.tryRestart(); code == 0 || !strings.Contains(messages, "already restarting") {
 		t.Errorf("a second restart: got exit status %d and %q, want a refusal", code, messages)
 	}
-	cli.Pause(t.Context(), testenv.ByTier[time.Duration](3, 3, 10)*time.Second) // longer than a node waits once its ports queue
+	hold := testenv.ByTier(3*time.Second, 3*time.Second, 10*time.Second) // longer than a node waits once its ports queue
+	cli.Pause(t.Context(), hold)
 	release.Unlock()
 	all.Wait()
 	p.wantOpen(ends, "after both restarts")
