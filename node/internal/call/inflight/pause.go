@@ -69,7 +69,14 @@ func (c *Call) Pausing() []context.Context {
 }
 
 // SetPausable records whether the call would outlive a restart of this node.
-func (c *Call) SetPausable(pausable bool) { c.pausable.Store(pausable) }
+func (c *Call) SetPausable(pausable bool) {
+	c.pausable.Store(pausable)
+	c.opening.Store(false)
+}
+
+// SetOpening records that the tunnel can pause as soon as its provider has answered, until the next [Call.SetPausable].
+// A provider that has just restarted answers only once it has caught up.
+func (c *Call) SetOpening() { c.opening.Store(true) }
 
 // PausingPeers returns the peer of each tunnel of a side that can pause and has yet to. It is zero if the tunnel has none.
 func (t *Tracker) PausingPeers(side Side) (peers []pki.ID) {
@@ -80,7 +87,8 @@ func (t *Tracker) PausingPeers(side Side) (peers []pki.ID) {
 			continue
 		}
 		for call := range conn.tracked {
-			if call.rule.side == side && call.pausable.Load() {
+			awaitsAnswer := call.opening.Load() && !call.peer.IsZero()
+			if call.rule.side == side && (call.pausable.Load() || awaitsAnswer) {
 				peers = append(peers, call.peer)
 			}
 		}

@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/status"
@@ -80,4 +81,24 @@ func TestPausedTunnelAwaitsRoles(t *testing.T) {
 	if !ended {
 		t.Error("the tunnel has outlived the role of its caller")
 	}
+}
+
+// An opening tunnel must not prolong a restart while it has no provider, because every paused session would wait for it.
+func TestRestartAwaitsAnOpeningTunnelOnceItHasAProvider(t *testing.T) {
+	tracker := NewTracker(Config{})
+	forward, provider := tracker.NewRule(Client, "db", allow.Of(config.Allow("*"))), pki.ID{1}
+	call := testutil.Must(forward.Begin(t.Context(), tracker.Open(Local, func() {}), pki.Member{}, func(*status.Status) {}))
+	want := func(when string, peers ...pki.ID) {
+		t.Helper()
+		if got := tracker.PausingPeers(Client); !slices.Equal(got, peers) {
+			t.Errorf("%s: got the peers %v, want %v", when, got, peers)
+		}
+	}
+
+	call.SetOpening()
+	want("without a provider")
+	testutil.NoError(t, call.SetVerifiedPeer(provider, pki.Chain{}))
+	want("before the provider has answered", provider)
+	call.SetPausable(false)
+	want("after a provider that cannot pause has answered")
 }

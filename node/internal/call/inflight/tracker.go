@@ -293,6 +293,7 @@ type Call struct {
 	readers [2]atomic.Pointer[flowctl.Reader] // by Direction; see Watch
 
 	pausable atomic.Bool            // see SetPausable
+	opening  atomic.Bool            // see SetOpening
 	dismiss  atomic.Pointer[func()] // see SetDismiss
 
 	// Set by the goroutine that calls End.

@@ -24,6 +24,11 @@ func (s *httpServer) tunnel(ctx context.Context, f *forward, host proxyHost, cli
 		}
 
 		client.call.SetPausable(client.restarting != nil) // so far, only an inherited tunnel can be handed over
+		isConnect := client.token != ""
+		if isConnect && client.canHandOver() {
+			client.call.SetOpening()
+		}
+
 		err := s.tunnelToHost(ctx, f, host, client)
 		if !client.established { // the node may have learned of its eviction from this very attempt
 			err = cmp.Or(s.checkMembership(ctx), err)
