@@ -120,6 +120,10 @@ func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]
 	return admin.Members(listing), err
 }
 
+func (n adminBackend) Survey(ctx context.Context) (lookup.Survey, error) {
+	return n.queries.Survey(ctx)
+}
+
 func (n adminBackend) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
 	return n.queries.Forget(ctx, peers)
 }

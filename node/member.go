@@ -18,6 +18,7 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // startIfMember starts the membership if the data directory belongs to a network.
@@ -138,7 +139,7 @@ func (n *Node) newMachine(now time.Time, m *membership.Member, saved gossip.Save
 	settings := n.settings(m, *cfg)
 	n.dialer.SetAdvertised(cfg, m, settings.Addresses)
 	return gossip.New(gossip.Config{
-		Settings: settings, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(),
+		Settings: settings, Identity: n.self.Identity, Genesis: m.Genesis, Chain: m.Chain(), Release: health.WithoutCommit(ownRelease()),
 		Period: cfg.Signature.Period, LeafLife: cfg.Leaf.Life, Strict: cfg.Stale.Strict,
 		Rebuild: cfg.Order.Rebuild, Stacks: cfg.Order.Strict, Random: random, Secrets: n.opt.Random, TableLimit: n.opt.tableLimit,
 		SealSummary: func(s signature.Statement) (*view.Summary, error) {

@@ -84,6 +84,9 @@ type Peer struct {
 
 	// Roles holds the roles that the peer has been granted.
 	Roles pki.Roles
+
+	// Release is the peer's version of g2g, such as "v0.8.0". It is empty for a release before 0.8.
+	Release string
 }
 
 // Peers returns the other members that this node knows, sorted by ID. A client-mode member is
@@ -109,7 +112,7 @@ func peerOf(p gossip.Peer) Peer {
 	return Peer{
 		ID: p.ID, Name: p.Name, Mode: p.Mode, State: p.State.String(), Addresses: slices.Clone(p.Addresses),
 		Age: p.Age, Latency: p.Path.Distance, Distance: p.Distance, Comparable: p.Comparable, Tags: pki.TagMap(p.Tags),
-		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)),
+		Roles: p.Roles, DataSync: string(cmp.Or(p.DataSync, summary.Unknown)), Release: p.Release,
 	}
 }
 
@@ -162,7 +165,7 @@ func (n *Node) AllPeers(ctx context.Context, tags map[string]string) (PeerList, 
 	for _, r := range listing.Records {
 		list.Peers = append(list.Peers, Peer{
 			ID: r.ID, Name: r.Name, Mode: r.Mode, State: r.State.String(), Addresses: slices.Clone(r.Addresses),
-			Age: r.Age, Tags: pki.TagMap(r.Tags),
+			Age: r.Age, Tags: pki.TagMap(r.Tags), Release: r.Release,
 		})
 	}
 	return list, nil

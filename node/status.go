@@ -17,7 +17,7 @@ import (
 // Programs use [Node.Info] and [Node.Peers].
 func (n *Node) Picture(ctx context.Context) (Picture, error) {
 	p := Picture{
-		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Release: Version, Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
+		ID: n.ID(), Name: n.cfg.Load().Name, Version: n.opt.Version, Release: ownRelease(), Started: n.started, Now: time.Now(), AdminAddress: n.Info().Admin,
 		Leaving: n.life.StopRequested.Reached(), Tags: n.tags.List(),
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/internal/subsystem/eviction"
 	"github.com/g2g-net/g2g/node/internal/subsystem/heartbeat"
+	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
@@ -51,9 +52,10 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Stalled: opt.Stalled,
 	})
 
+	n.inspection = n.newInspection()
 	n.queries, err = queries.New(queries.Config{
 		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,
-		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
+		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand, Examine: n.inspection.Examine,
 	})
 	if err != nil {
 		return err
@@ -104,6 +106,21 @@ func (n *Node) newLoop(id pki.ID) *driver.Loop {
 		ID: id, Started: n.started, Dir: n.dir, Life: n.life, Events: n.events, Log: n.log,
 		Restarts: func() bool { return n.restarter.Begun() },
 	})
+}
+
+// newInspection is the part of wire that builds the inspection subsystem.
+func (n *Node) newInspection() *inspection.Inspection {
+	return inspection.New(inspection.Config{
+		Dir: n.dir, Loop: n.loop, LocalPicture: n.Picture, FindingKinds: findingKinds,
+	})
+}
+
+// findingKinds returns the kinds of the findings of the node in p.
+func findingKinds(p Picture) (kinds []string) {
+	for _, f := range admin.Findings(p) {
+		kinds = append(kinds, f.GetKind())
+	}
+	return kinds
 }
 
 // newRestarter is the part of wire that builds the restarter. It needs the services and the relays.

@@ -38,6 +38,9 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	add("cert", certificateWords(s, p.GetLeaf(), w)...)
 	const minutes = "2006-01-02 15:04"
 	text("member", fmt.Sprintf("%s mode, depth %d, since %s", orDash(p.GetMode()), p.GetDepth(), s.clock(admittedMs(p), minutes)))
+	if release := p.GetRelease(); release != "" {
+		text("release", release)
+	}
 	text("chain", chainOf(s, p))
 	text("seen", fmt.Sprintf("first %s, last exchange %s", s.clock(p.GetFirstSeenMs(), minutes), s.ago(p.GetLastExchangeMs())))
 

@@ -103,6 +103,7 @@ type snapshot struct {
 	byHash        bool                    // see comparesHashes
 	outliers      []*adminpb.Peer         // see outliersOf
 	hasRoles      bool                    // roles are in use, so the views show them
+	mixedReleases bool                    // a peer's release differs from the node's, so the table shows them
 	countsErrors  bool                    // the node reports the error rates of providers
 	provisional   bool                    // the latency groups are likely to change
 	previousStats []*adminpb.ServiceStats // of the previous snapshot
@@ -124,6 +125,7 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	snap.services = servicesOf(snap)
 	snap.relays = relaysOf(s)
 	snap.hasRoles = hasRoles(s)
+	snap.mixedReleases = mixedReleases(s)
 	snap.hasData = hasData(s)
 	snap.byHash = comparesHashes(s)
 	snap.outliers = outliersOf(snap)
@@ -133,6 +135,11 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	// The groups are also provisional if groupsOf has discarded the node's single initial group.
 	snap.provisional = health.ProvisionalGroups(s) || len(snap.groups) < len(s.GetSelf().GetGroups())
 	return snap
+}
+
+func mixedReleases(s *adminpb.Snapshot) bool {
+	own := health.OwnRelease(s.GetSelf())
+	return slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetRelease() != own })
 }
 
 // slot returns the history slot of the snapshot.

@@ -15,6 +15,7 @@ type columnKind int
 const (
 	stateColumn columnKind = iota
 	nameColumn
+	releaseColumn
 	rolesColumn
 	tagsColumn
 	groupColumn
@@ -47,8 +48,8 @@ type column struct {
 
 // priority is the order in which columns get space when they do not all fit.
 var priority = []columnKind{
-	stateColumn, nameColumn, ageColumn, barColumn, heartbeatColumn, latencyColumn, groupColumn, rolesColumn, placeColumn, p99Column,
-	medianColumn, witnessColumn, modeColumn, epochColumn, depthColumn, addressColumn, distanceColumn, tagsColumn, expiryColumn,
+	stateColumn, nameColumn, ageColumn, barColumn, releaseColumn, heartbeatColumn, latencyColumn, groupColumn, rolesColumn, placeColumn,
+	p99Column, medianColumn, witnessColumn, modeColumn, epochColumn, depthColumn, addressColumn, distanceColumn, tagsColumn, expiryColumn,
 }
 
 // hiddenByDefault marks the columns that the user must enable with c.
@@ -60,6 +61,9 @@ var columns = [columnKinds]column{
 	stateColumn: {title: "STATE", help: "peer state, or why the peer is dead", width: 9, left: true},
 	nameColumn: {title: "PEER", help: "peer name", left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, name(p)}
+	}},
+	releaseColumn: {title: "RELEASE", help: "version of g2g; shown only if they differ", width: 7, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+		return word{plain, orDash(p.GetRelease())}
 	}},
 	rolesColumn: {title: "ROLES", help: "granted roles; shown only if roles are in use", width: 5, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return roleCell(p.GetRoles())
@@ -170,9 +174,10 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 		widths[k] = columns[k].width
 	}
 	widths[nameColumn] = 4
-	// Names, roles and tags get the width of their longest value, up to a fraction of the table.
+	// Names, releases, roles and tags get the width of their longest value, up to a fraction of the table.
 	for _, p := range rows {
 		widths[nameColumn] = max(widths[nameColumn], width(name(p)))
+		widths[releaseColumn] = max(widths[releaseColumn], min(width(p.GetRelease()), w/6))
 		widths[rolesColumn] = max(widths[rolesColumn], min(width(roleCell(p.GetRoles()).text), w/6))
 		if len(p.GetTags()) > 0 && widths[tagsColumn] < w/5 {
 			widths[tagsColumn] = max(widths[tagsColumn], min(width(tagList(p)), w/5))
@@ -191,7 +196,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	widths := minWidths(rows, w)
 	shown := [columnKinds]bool{}
 	unused := map[columnKind]bool{
-		rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
+		releaseColumn: !s.snap.mixedReleases, rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,
 		tagsColumn: !slices.ContainsFunc(s.snap.GetPeers(), func(p *adminpb.Peer) bool { return len(p.GetTags()) > 0 }),
 	}
 

@@ -98,7 +98,7 @@ func describe(r wire.Record, listed *adminpb.Peer) *adminpb.Peer {
 	out := &adminpb.Peer{
 		Id: r.ID.String(), Name: r.Name, Mode: r.Mode.String(), State: r.State.String(), AgeMs: millis(r.Age),
 		Addresses: r.Addresses, Serves: r.Serves, Tags: pki.TagMap(r.Tags), Depth: count(r.Depth), ContactSequence: r.Sequence,
-		Offers: offersOf(r.Offers), MemberAddress: memberaddr.Of(r.ID).String(),
+		Offers: offersOf(r.Offers), MemberAddress: memberaddr.Of(r.ID).String(), Release: r.Release,
 	}
 	switch {
 	case r.State == view.Dead && r.Stalled:

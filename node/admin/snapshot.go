@@ -224,6 +224,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 		Tags: pki.TagMap(peer.Tags), Active: peer.Active, ContactSequence: peer.Sequence, Incarnation: peer.Incarnation, Chain: chainOf(peer.Chain),
 	}
 
+	out.Release = peer.Release
 	out.Offers = offersOf(peer.Offers)
 	out.DirectLimitMs = millis(peer.DirectLimit)
 	out.Roles = peer.Roles.Names()

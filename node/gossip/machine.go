@@ -82,6 +82,7 @@ type Config struct {
 	Identity *pki.Identity
 	Genesis  pki.Genesis
 	Chain    pki.Chain
+	Release  string        // of g2g, for the member record
 	Period   time.Duration // between heartbeats
 	LeafLife time.Duration
 	Strict   bool          // use the plain staleness rule, without the corrections for few peers or mass failures

@@ -57,6 +57,18 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 // does not list, because of a restart or their age. A member can occur more than once.
 func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }
 
+// Finished returns the members that do not respond and are presumed to be finished jobs, whether or not the view lists
+// them.
+func (m *Machine) Finished(now time.Time) map[pki.ID]bool {
+	finished := map[pki.ID]bool{}
+	for key, departed := range m.absent.departed(now) {
+		if departed {
+			finished[key.ID()] = true
+		}
+	}
+	return finished
+}
+
 // Expected returns the members that ought to answer queries, but that the view does not list. A view
 // that does not hold the whole network cannot determine who is absent.
 func (m *Machine) Expected(now time.Time) []admissions.Record { return m.absent.expected(now) }

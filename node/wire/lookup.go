@@ -41,6 +41,9 @@ type Lookup struct {
 	// Lost also asks for the members that went silent and whose member records a node has dropped.
 	Lost bool
 
+	// Diagnose, together with Lost, asks each node for its Diagnosis.
+	Diagnose bool
+
 	// Admissions asks for admission records instead of member records. Only Peer and Subjects apply.
 	Admissions bool
 
@@ -79,6 +82,7 @@ func EncodeLookup(l Lookup) ([]byte, error) {
 	}
 	pb := &gossippb.LookupRequest{
 		Peer: l.Peer, Tags: l.Tags, Signed: l.Signed, Admissions: l.Admissions, Subjects: l.Subjects, Role: l.Role, Lost: l.Lost,
+		Diagnose: l.Diagnose,
 	}
 	pb.Service, pb.ServiceEscaped = escapeService(l.Service)
 	pb.Known = lists.Map(l.Known, func(v Version) *gossippb.RecordVersion {
@@ -97,7 +101,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 
 	l = Lookup{
 		Peer: pb.GetPeer(), Service: pb.GetService(), Tags: pb.GetTags(), Signed: pb.GetSigned(),
-		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(), Lost: pb.GetLost(),
+		Admissions: pb.GetAdmissions(), Subjects: pb.GetSubjects(), Role: pb.GetRole(), Lost: pb.GetLost(), Diagnose: pb.GetDiagnose(),
 	}
 	if strings.Contains(l.Service, "-") { // Check would accept a hyphen, but the wire form has none
 		return l, fmt.Errorf("service name %.80q is not escaped", l.Service)
@@ -122,7 +126,7 @@ func ParseLookup(payload []byte) (l Lookup, err error) {
 // A Record is what one node knows about a member.
 type Record struct {
 	// Contact is the member record. Unless the lookup asked for signed records, it is unverified
-	// and has only the ID, name, mode, sequence, addresses, gRPC services and tags.
+	// and has only the ID, name, mode, sequence, addresses, gRPC services, tags and release.
 	*view.Contact
 
 	State   view.State
@@ -130,6 +134,8 @@ type Record struct {
 	Age     time.Duration // of the latest heartbeat
 	Own     bool          // the member itself reported this
 	Depth   int           // length of the admission chain
+
+	Diagnosis *Diagnosis // nil unless Own is set, the lookup asked for it and the member supports that
 }
 
 // LostRecord returns the answer to [Lookup.Lost] about a member.
@@ -157,12 +163,14 @@ func EncodeRecord(r Record, signed bool) []byte {
 		State: uint32(r.State), Stalled: r.Stalled, Own: r.Own,
 		AgeMs: uint64(max(0, r.Age.Milliseconds())), Depth: uint32(r.Depth), //nolint:gosec // at most pki.MaxDepth
 	}
+	pb.Diagnosis = encodeDiagnosis(r.Diagnosis)
 	if signed {
 		pb.Contact = Envelope(r.Sealed)
 	} else {
 		c := escapeOffers(*r.Contact)
 		pb.Summary = withOffers(&gossippb.Contact{
 			Mode: gossippb.Mode(c.Mode), Sequence: c.Sequence, Addresses: c.Addresses, Serves: c.Serves, Tags: c.Tags,
+			Release: c.Release,
 		}, c.Offers)
 	}
 	body, _ := proto.Marshal(pb) // fails only for invalid UTF-8, which no member record contains
@@ -185,6 +193,12 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond, //nolint:gosec // min keeps it in range
 		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
 	}
+	if r.Own {
+		if r.Diagnosis, err = parseDiagnosis(pb.GetDiagnosis()); err != nil {
+			return r, err
+		}
+	}
+
 	var signed pki.Envelope
 	if verify == nil {
 		r.Contact, err = parseSummary(id, name, pb.GetSummary())
@@ -206,7 +220,7 @@ func parseSummary(id pki.ID, name string, pb *gossippb.Contact) (*view.Contact, 
 	}
 	c := &view.Contact{
 		ID: id, Name: name, Mode: mode, Sequence: pb.GetSequence(),
-		Addresses: pb.GetAddresses(), Serves: pb.GetServes(), Tags: pb.GetTags(),
+		Addresses: pb.GetAddresses(), Serves: pb.GetServes(), Tags: pb.GetTags(), Release: validRelease(pb.GetRelease()),
 	}
 	if c.Offers, err = parseOffers(pb); err != nil {
 		return nil, err

@@ -149,6 +149,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 		Left:        pb.GetLeft(),
 		Tags:        pb.GetTags(),
 		Features:    pb.GetFeatures(),
+		Release:     validRelease(pb.GetRelease()),
 		Relays:      parseRelays(pb),
 		OffersRelay: pb.GetOffersRelay(),
 		Interval:    min(time.Duration(pb.GetIntervalS())*time.Second, view.MaxPeriod),

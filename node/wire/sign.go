@@ -33,9 +33,16 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contac
 	c.Serves = slices.Clone(c.Serves)
 	c.Offers = slices.Clone(c.Offers)
 	c.Relays = slices.Clone(c.Relays)
+	c.Release = validRelease(c.Release)
+
+	// The release is only displayed and the proof only makes a leave cheaper, so a record that fits without them must
+	// not be refused.
 	b, err := encodeContact(network, c, c.Chain.Bytes())
+	if err != nil && c.Release != "" {
+		c.Release = ""
+		b, err = encodeContact(network, c, c.Chain.Bytes())
+	}
 	if err != nil && c.LeaveProof != (view.Link{}) {
-		// The proof only makes a leave cheaper, so a record that fits without it must not be refused.
 		c.LeaveProof = view.Link{}
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}
@@ -114,6 +121,7 @@ func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Conta
 		ProtocolMax:  ProtocolVersion,
 		Tags:         c.Tags,
 		Features:     c.Features,
+		Release:      c.Release,
 		LeafNotAfter: c.LeafEnds,
 		LeaveProof:   leaveProofBytes(c.LeaveProof),
 

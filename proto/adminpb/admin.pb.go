@@ -2778,6 +2778,7 @@ type Peer struct {
 	// The loopback address that stands for the peer at the backends of routes with member_address. It is
 	// the same on every node. Do not use it for authorization.
 	MemberAddress string `protobuf:"bytes,45,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"`
+	Release       string `protobuf:"bytes,46,opt,name=release,proto3" json:"release,omitempty"` // The peer's version of g2g, without a commit. Empty if either node runs one before 0.8.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3123,6 +3124,13 @@ func (x *Peer) GetDataSync() string {
 func (x *Peer) GetMemberAddress() string {
 	if x != nil {
 		return x.MemberAddress
+	}
+	return ""
+}
+
+func (x *Peer) GetRelease() string {
+	if x != nil {
+		return x.Release
 	}
 	return ""
 }
@@ -9276,7 +9284,7 @@ func (x *MembersRequest) GetTags() map[string]string {
 type MembersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Members other than this node. For those outside its view, only the identity, mode, state,
-	// reason, age, addresses, gRPC services, tags and depth are set.
+	// reason, age, addresses, gRPC services, tags, depth and release are set.
 	Peers       []*Peer        `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`
 	Coverage    string         `protobuf:"bytes,2,opt,name=coverage,proto3" json:"coverage,omitempty"` // As in QueryResponse.
 	Missed      []*QueryMember `protobuf:"bytes,3,rep,name=missed,proto3" json:"missed,omitempty"`
@@ -9353,6 +9361,232 @@ func (x *MembersResponse) GetExhaustive() bool {
 	return false
 }
 
+type DiagnoseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{120}
+}
+
+// DiagnoseResponse is part of a list. Only the last message has the fields after members.
+type DiagnoseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// This node and the server-mode members that should be running, sorted by name, then by ID.
+	Members       []*Diagnosis `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	Exhaustive    bool         `protobuf:"varint,2,opt,name=exhaustive,proto3" json:"exhaustive,omitempty"`                      // As in MembersResponse.
+	PartialView   bool         `protobuf:"varint,3,opt,name=partial_view,json=partialView,proto3" json:"partial_view,omitempty"` // As in Self. The list then lacks the members that died long ago.
+	Clients       uint32       `protobuf:"varint,4,opt,name=clients,proto3" json:"clients,omitempty"`                            // Number of other client-mode members that are running. They cannot be checked.
+	Left          uint32       `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`                                  // Number of server-mode members that have recently left. They are not listed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseResponse) Reset() {
+	*x = DiagnoseResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseResponse) ProtoMessage() {}
+
+func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
+func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *DiagnoseResponse) GetMembers() []*Diagnosis {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *DiagnoseResponse) GetExhaustive() bool {
+	if x != nil {
+		return x.Exhaustive
+	}
+	return false
+}
+
+func (x *DiagnoseResponse) GetPartialView() bool {
+	if x != nil {
+		return x.PartialView
+	}
+	return false
+}
+
+func (x *DiagnoseResponse) GetClients() uint32 {
+	if x != nil {
+		return x.Clients
+	}
+	return 0
+}
+
+func (x *DiagnoseResponse) GetLeft() uint32 {
+	if x != nil {
+		return x.Left
+	}
+	return 0
+}
+
+// Diagnosis is the state of one member. If dead or unchecked is set, the fields after those are not.
+type Diagnosis struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Mode  string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	Self  bool                   `protobuf:"varint,4,opt,name=self,proto3" json:"self,omitempty"`
+	Dead  string                 `protobuf:"bytes,5,opt,name=dead,proto3" json:"dead,omitempty"` // "stalled" or "silent" if the member is dead.
+	// Why any other member was not checked: "old" if it runs a release before 0.8, "absent" if only its
+	// admission is known, "no answer", or a reason of QueryMember.
+	Unchecked          string   `protobuf:"bytes,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
+	Findings           []string `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`                                                // Their kinds, as in Finding.
+	CertificateOverdue bool     `protobuf:"varint,8,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"` // Less than a quarter of its certificate's lifetime remains.
+	// By how much its clock is at least ahead of this node's or, if negative, behind.
+	ClockOffsetMs int64 `protobuf:"varint,9,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Diagnosis) Reset() {
+	*x = Diagnosis{}
+	mi := &file_adminpb_admin_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Diagnosis) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Diagnosis) ProtoMessage() {}
+
+func (x *Diagnosis) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
+func (*Diagnosis) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *Diagnosis) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetSelf() bool {
+	if x != nil {
+		return x.Self
+	}
+	return false
+}
+
+func (x *Diagnosis) GetDead() string {
+	if x != nil {
+		return x.Dead
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetUnchecked() string {
+	if x != nil {
+		return x.Unchecked
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetFindings() []string {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *Diagnosis) GetCertificateOverdue() bool {
+	if x != nil {
+		return x.CertificateOverdue
+	}
+	return false
+}
+
+func (x *Diagnosis) GetClockOffsetMs() int64 {
+	if x != nil {
+		return x.ClockOffsetMs
+	}
+	return 0
+}
+
 type QueryAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -9369,7 +9603,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[120]
+	mi := &file_adminpb_admin_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9381,7 +9615,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[120]
+	mi := &file_adminpb_admin_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9394,7 +9628,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{120}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -9464,7 +9698,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[121]
+	mi := &file_adminpb_admin_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9476,7 +9710,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[121]
+	mi := &file_adminpb_admin_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9489,7 +9723,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{121}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9529,7 +9763,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[122]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9541,7 +9775,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[122]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9911,7 +10145,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\x8c\f\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xa6\f\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9961,7 +10195,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"via_reason\x18* \x01(\tR\tviaReason\x12\x19\n" +
 	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x12\x1b\n" +
 	"\tdata_sync\x18, \x01(\tR\bdataSync\x12%\n" +
-	"\x0emember_address\x18- \x01(\tR\rmemberAddress\x1a7\n" +
+	"\x0emember_address\x18- \x01(\tR\rmemberAddress\x12\x18\n" +
+	"\arelease\x18. \x01(\tR\arelease\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -10473,7 +10708,26 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fmissed_count\x18\x04 \x01(\rR\vmissedCount\x12\x1e\n" +
 	"\n" +
 	"exhaustive\x18\x05 \x01(\bR\n" +
-	"exhaustive\"\xd7\x01\n" +
+	"exhaustive\"\x11\n" +
+	"\x0fDiagnoseRequest\"\xb6\x01\n" +
+	"\x10DiagnoseResponse\x121\n" +
+	"\amembers\x18\x01 \x03(\v2\x17.g2g.admin.v1.DiagnosisR\amembers\x12\x1e\n" +
+	"\n" +
+	"exhaustive\x18\x02 \x01(\bR\n" +
+	"exhaustive\x12!\n" +
+	"\fpartial_view\x18\x03 \x01(\bR\vpartialView\x12\x18\n" +
+	"\aclients\x18\x04 \x01(\rR\aclients\x12\x12\n" +
+	"\x04left\x18\x05 \x01(\rR\x04left\"\xfe\x01\n" +
+	"\tDiagnosis\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\tR\x04mode\x12\x12\n" +
+	"\x04self\x18\x04 \x01(\bR\x04self\x12\x12\n" +
+	"\x04dead\x18\x05 \x01(\tR\x04dead\x12\x1c\n" +
+	"\tunchecked\x18\x06 \x01(\tR\tunchecked\x12\x1a\n" +
+	"\bfindings\x18\a \x03(\tR\bfindings\x12/\n" +
+	"\x13certificate_overdue\x18\b \x01(\bR\x12certificateOverdue\x12&\n" +
+	"\x0fclock_offset_ms\x18\t \x01(\x03R\rclockOffsetMs\"\xd7\x01\n" +
 	"\vQueryAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10487,7 +10741,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xaa\x1b\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xf7\x1b\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -10511,7 +10765,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05Query\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse\x12H\n" +
 	"\vStreamQuery\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse0\x01\x12=\n" +
 	"\x04Find\x12\x19.g2g.admin.v1.FindRequest\x1a\x1a.g2g.admin.v1.FindResponse\x12H\n" +
-	"\aMembers\x12\x1c.g2g.admin.v1.MembersRequest\x1a\x1d.g2g.admin.v1.MembersResponse0\x01\x12I\n" +
+	"\aMembers\x12\x1c.g2g.admin.v1.MembersRequest\x1a\x1d.g2g.admin.v1.MembersResponse0\x01\x12K\n" +
+	"\bDiagnose\x12\x1d.g2g.admin.v1.DiagnoseRequest\x1a\x1e.g2g.admin.v1.DiagnoseResponse0\x01\x12I\n" +
 	"\bServices\x12\x1d.g2g.admin.v1.ServicesRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12M\n" +
 	"\n" +
 	"AddService\x12\x1f.g2g.admin.v1.AddServiceRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12S\n" +
@@ -10553,7 +10808,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -10675,13 +10930,16 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*FindResponse)(nil),             // 117: g2g.admin.v1.FindResponse
 	(*MembersRequest)(nil),           // 118: g2g.admin.v1.MembersRequest
 	(*MembersResponse)(nil),          // 119: g2g.admin.v1.MembersResponse
-	(*QueryAnswer)(nil),              // 120: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 121: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 122: g2g.admin.v1.Balancer.Provider
-	nil,                              // 123: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 124: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 125: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 126: g2g.admin.v1.MembersRequest.TagsEntry
+	(*DiagnoseRequest)(nil),          // 120: g2g.admin.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),         // 121: g2g.admin.v1.DiagnoseResponse
+	(*Diagnosis)(nil),                // 122: g2g.admin.v1.Diagnosis
+	(*QueryAnswer)(nil),              // 123: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 124: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 125: g2g.admin.v1.Balancer.Provider
+	nil,                              // 126: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 127: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 128: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 129: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -10706,13 +10964,13 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 19: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	9,   // 20: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	13,  // 21: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	122, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	125, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	13,  // 23: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	18,  // 24: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
 	21,  // 25: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	23,  // 26: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	25,  // 27: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	123, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	126, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	16,  // 29: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	8,   // 30: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	8,   // 31: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -10733,7 +10991,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	60,  // 46: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	67,  // 47: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	77,  // 48: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	124, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	127, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	85,  // 50: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	89,  // 51: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	88,  // 52: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
@@ -10743,118 +11001,121 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	96,  // 56: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
 	115, // 57: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
 	111, // 58: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	125, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	120, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	128, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	123, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
 	115, // 61: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
 	115, // 62: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
 	114, // 63: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
 	115, // 64: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	126, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	129, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	26,  // 66: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
 	115, // 67: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	121, // 68: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	18,  // 69: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
-	0,   // 70: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 71: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	27,  // 72: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	29,  // 73: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	31,  // 74: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	35,  // 75: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	37,  // 76: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	38,  // 77: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	40,  // 78: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	39,  // 79: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	41,  // 80: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	46,  // 81: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	50,  // 82: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	92,  // 83: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	52,  // 84: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	54,  // 85: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	56,  // 86: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	112, // 87: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	112, // 88: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
-	116, // 89: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	118, // 90: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	58,  // 91: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	61,  // 92: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	62,  // 93: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	109, // 94: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	63,  // 95: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	65,  // 96: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	68,  // 97: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	70,  // 98: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	68,  // 99: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	72,  // 100: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	74,  // 101: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	76,  // 102: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	78,  // 103: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	81,  // 104: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	83,  // 105: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	80,  // 106: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	86,  // 107: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	116, // 108: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	14,  // 109: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	90,  // 110: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	94,  // 111: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	97,  // 112: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	99,  // 113: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	101, // 114: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	103, // 115: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
-	105, // 116: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
-	107, // 117: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
-	2,   // 118: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 119: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	28,  // 120: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	30,  // 121: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	32,  // 122: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	36,  // 123: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	45,  // 124: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 125: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 126: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 127: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 128: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	47,  // 129: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	51,  // 130: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	93,  // 131: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	53,  // 132: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	55,  // 133: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	57,  // 134: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	113, // 135: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	113, // 136: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	117, // 137: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	119, // 138: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	59,  // 139: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 140: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 141: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	110, // 142: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	64,  // 143: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	66,  // 144: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	69,  // 145: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 146: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	69,  // 147: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	73,  // 148: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	75,  // 149: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	77,  // 150: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	67,  // 151: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	82,  // 152: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	84,  // 153: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	79,  // 154: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	87,  // 155: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 156: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	15,  // 157: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	91,  // 158: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	95,  // 159: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	98,  // 160: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	100, // 161: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	102, // 162: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	104, // 163: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
-	106, // 164: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
-	108, // 165: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
-	118, // [118:166] is the sub-list for method output_type
-	70,  // [70:118] is the sub-list for method input_type
-	70,  // [70:70] is the sub-list for extension type_name
-	70,  // [70:70] is the sub-list for extension extendee
-	0,   // [0:70] is the sub-list for field type_name
+	122, // 68: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
+	124, // 69: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	18,  // 70: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
+	0,   // 71: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 72: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	27,  // 73: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	29,  // 74: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	31,  // 75: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	35,  // 76: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	37,  // 77: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	38,  // 78: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	40,  // 79: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	39,  // 80: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	41,  // 81: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	46,  // 82: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	50,  // 83: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	92,  // 84: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	52,  // 85: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	54,  // 86: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	56,  // 87: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	112, // 88: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	112, // 89: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	116, // 90: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	118, // 91: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	120, // 92: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
+	58,  // 93: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	61,  // 94: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	62,  // 95: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	109, // 96: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	63,  // 97: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	65,  // 98: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	68,  // 99: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	70,  // 100: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	68,  // 101: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	72,  // 102: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	74,  // 103: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	76,  // 104: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	78,  // 105: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	81,  // 106: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	83,  // 107: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	80,  // 108: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	86,  // 109: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	116, // 110: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	14,  // 111: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	90,  // 112: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	94,  // 113: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	97,  // 114: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	99,  // 115: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	101, // 116: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	103, // 117: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
+	105, // 118: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
+	107, // 119: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
+	2,   // 120: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 121: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	28,  // 122: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	30,  // 123: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	32,  // 124: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	36,  // 125: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	45,  // 126: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 127: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 128: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 129: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 130: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	47,  // 131: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	51,  // 132: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	93,  // 133: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	53,  // 134: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	55,  // 135: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	57,  // 136: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	113, // 137: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	113, // 138: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	117, // 139: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	119, // 140: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	121, // 141: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
+	59,  // 142: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 143: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 144: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	110, // 145: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	64,  // 146: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	66,  // 147: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	69,  // 148: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 149: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	69,  // 150: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	73,  // 151: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	75,  // 152: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	77,  // 153: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	67,  // 154: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	82,  // 155: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	84,  // 156: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	79,  // 157: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	87,  // 158: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 159: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	15,  // 160: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	91,  // 161: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	95,  // 162: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	98,  // 163: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	100, // 164: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	102, // 165: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	104, // 166: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	106, // 167: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
+	108, // 168: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
+	120, // [120:169] is the sub-list for method output_type
+	71,  // [71:120] is the sub-list for method input_type
+	71,  // [71:71] is the sub-list for extension type_name
+	71,  // [71:71] is the sub-list for extension extendee
+	0,   // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -10878,7 +11139,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   127,
+			NumMessages:   130,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

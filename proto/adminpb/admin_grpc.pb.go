@@ -43,6 +43,7 @@ const (
 	Admin_StreamQuery_FullMethodName      = "/g2g.admin.v1.Admin/StreamQuery"
 	Admin_Find_FullMethodName             = "/g2g.admin.v1.Admin/Find"
 	Admin_Members_FullMethodName          = "/g2g.admin.v1.Admin/Members"
+	Admin_Diagnose_FullMethodName         = "/g2g.admin.v1.Admin/Diagnose"
 	Admin_Services_FullMethodName         = "/g2g.admin.v1.Admin/Services"
 	Admin_AddService_FullMethodName       = "/g2g.admin.v1.Admin/AddService"
 	Admin_RemoveService_FullMethodName    = "/g2g.admin.v1.Admin/RemoveService"
@@ -130,6 +131,8 @@ type AdminClient interface {
 	Find(ctx context.Context, in *FindRequest, opts ...grpc.CallOption) (*FindResponse, error)
 	// Members lists the members of the whole network by querying all of them.
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error)
+	// Diagnose collects the kinds of findings of every server-mode member, and those of this node.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnoseResponse], error)
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. For gRPC and TCP services, see Peer.offers.
 	Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
@@ -470,6 +473,25 @@ func (c *adminClient) Members(ctx context.Context, in *MembersRequest, opts ...g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_MembersClient = grpc.ServerStreamingClient[MembersResponse]
 
+func (c *adminClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnoseResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_Diagnose_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DiagnoseRequest, DiagnoseResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_DiagnoseClient = grpc.ServerStreamingClient[DiagnoseResponse]
+
 func (c *adminClient) Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServicesResponse)
@@ -532,7 +554,7 @@ func (c *adminClient) PublishSignature(ctx context.Context, in *PublishSignature
 
 func (c *adminClient) LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[6], Admin_LoadData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_LoadData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -555,7 +577,7 @@ func (c *adminClient) ClearData(ctx context.Context, in *ClearDataRequest, opts 
 
 func (c *adminClient) PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_PreviewData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_PreviewData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -578,7 +600,7 @@ func (c *adminClient) PurgeData(ctx context.Context, in *PurgeDataRequest, opts 
 
 func (c *adminClient) DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_DataOrigins_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_DataOrigins_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -607,7 +629,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -646,7 +668,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -679,7 +701,7 @@ func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ..
 
 func (c *adminClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Connect_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Connect_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -692,7 +714,7 @@ type Admin_ConnectClient = grpc.BidiStreamingClient[ConnectRequest, ConnectRespo
 
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -751,7 +773,7 @@ func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 
 func (c *adminClient) WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_WatchStop_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[14], Admin_WatchStop_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -846,6 +868,8 @@ type AdminServer interface {
 	Find(context.Context, *FindRequest) (*FindResponse, error)
 	// Members lists the members of the whole network by querying all of them.
 	Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error
+	// Diagnose collects the kinds of findings of every server-mode member, and those of this node.
+	Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnoseResponse]) error
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. For gRPC and TCP services, see Peer.offers.
 	Services(context.Context, *ServicesRequest) (*ServicesResponse, error)
@@ -984,6 +1008,9 @@ func (UnimplementedAdminServer) Find(context.Context, *FindRequest) (*FindRespon
 }
 func (UnimplementedAdminServer) Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error {
 	return status.Error(codes.Unimplemented, "method Members not implemented")
+}
+func (UnimplementedAdminServer) Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnoseResponse]) error {
+	return status.Error(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedAdminServer) Services(context.Context, *ServicesRequest) (*ServicesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Services not implemented")
@@ -1422,6 +1449,17 @@ func _Admin_Members_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_MembersServer = grpc.ServerStreamingServer[MembersResponse]
+
+func _Admin_Diagnose_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DiagnoseRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Diagnose(m, &grpc.GenericServerStream[DiagnoseRequest, DiagnoseResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_DiagnoseServer = grpc.ServerStreamingServer[DiagnoseResponse]
 
 func _Admin_Services_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServicesRequest)
@@ -2010,6 +2048,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Members",
 			Handler:       _Admin_Members_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Diagnose",
+			Handler:       _Admin_Diagnose_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -262,7 +262,10 @@ type Contact struct {
 	IntervalS uint32 `protobuf:"varint,27,opt,name=interval_s,json=intervalS,proto3" json:"interval_s,omitempty"`
 	// Empty or 16 bytes: the hash of the node's leave notice or, if `left` is set, its secret. See
 	// "Leaves".
-	LeaveProof    []byte `protobuf:"bytes,28,opt,name=leave_proof,json=leaveProof,proto3" json:"leave_proof,omitempty"`
+	LeaveProof []byte `protobuf:"bytes,28,opt,name=leave_proof,json=leaveProof,proto3" json:"leave_proof,omitempty"`
+	// The node's release of g2g, such as `v0.8.0`: at most 32 bytes, starting with `v` and a digit, and
+	// consisting of letters, digits, dots and hyphens. Any other value counts as empty.
+	Release       string `protobuf:"bytes,29,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +494,13 @@ func (x *Contact) GetLeaveProof() []byte {
 		return x.LeaveProof
 	}
 	return nil
+}
+
+func (x *Contact) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
 }
 
 type RegisterRequest struct {
@@ -4133,7 +4143,10 @@ type LookupRequest struct {
 	// or relays. A node without feature flag 4096 ignores it.
 	Role string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
 	// Asks an unsigned `g2g.list` also for members that the node no longer lists. A node may ignore it.
-	Lost          bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
+	// With `lost`, asks each node to add a `Diagnosis` to its record of itself, and to report finished jobs
+	// as evicted. A node may ignore it.
+	Diagnose      bool `protobuf:"varint,12,opt,name=diagnose,proto3" json:"diagnose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4241,6 +4254,13 @@ func (x *LookupRequest) GetRole() string {
 func (x *LookupRequest) GetLost() bool {
 	if x != nil {
 		return x.Lost
+	}
+	return false
+}
+
+func (x *LookupRequest) GetDiagnose() bool {
+	if x != nil {
+		return x.Diagnose
 	}
 	return false
 }
@@ -4444,8 +4464,8 @@ type LookupRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The signed member record, if it was requested.
 	Contact *Envelope `protobuf:"bytes,1,opt,name=contact,proto3" json:"contact,omitempty"`
-	// Otherwise, the record's `mode`, `sequence`, `addresses`, `serves`, `unhealthy`, `service_flags` and
-	// `tags`.
+	// Otherwise, the record's `mode`, `sequence`, `addresses`, `serves`, `unhealthy`, `service_flags`,
+	// `tags` and `release`.
 	Summary *Contact `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The member's state at the answering node: 1 (alive), 2 (late), 3 (dead), 4 (left) or 5 (evicted).
 	State uint32 `protobuf:"varint,3,opt,name=state,proto3" json:"state,omitempty"`
@@ -4456,7 +4476,9 @@ type LookupRecord struct {
 	// Set if the member described itself.
 	Own bool `protobuf:"varint,6,opt,name=own,proto3" json:"own,omitempty"`
 	// The length of the member's admission chain.
-	Depth         uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
+	Depth uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
+	// Read only if `own` is set.
+	Diagnosis     *Diagnosis `protobuf:"bytes,8,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4540,6 +4562,77 @@ func (x *LookupRecord) GetDepth() uint32 {
 	return 0
 }
 
+func (x *LookupRecord) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
+// Diagnosis summarizes what is wrong with a node.
+type Diagnosis struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kinds of its findings: up to 64, each of up to 32 lowercase letters, digits and underscores.
+	Findings []string `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Set if less than a quarter of its certificate's lifetime remains.
+	CertificateOverdue bool `protobuf:"varint,2,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"`
+	// Its clock when it answered, in Unix milliseconds.
+	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Diagnosis) Reset() {
+	*x = Diagnosis{}
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Diagnosis) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Diagnosis) ProtoMessage() {}
+
+func (x *Diagnosis) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
+func (*Diagnosis) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Diagnosis) GetFindings() []string {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *Diagnosis) GetCertificateOverdue() bool {
+	if x != nil {
+		return x.CertificateOverdue
+	}
+	return false
+}
+
+func (x *Diagnosis) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 type QueryAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The answering node's ID and name. If `node` is empty, this entry continues the `body` of the
@@ -4567,7 +4660,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4672,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4685,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -4659,7 +4752,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xb6\x06\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xd0\x06\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -4691,7 +4784,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\n" +
 	"interval_s\x18\x1b \x01(\rR\tintervalS\x12\x1f\n" +
 	"\vleave_proof\x18\x1c \x01(\fR\n" +
-	"leaveProof\"\xbb\x01\n" +
+	"leaveProof\x12\x18\n" +
+	"\arelease\x18\x1d \x01(\tR\arelease\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +
@@ -4952,7 +5046,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vQueryMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xc4\x02\n" +
+	"\x06missed\x18\x03 \x01(\rR\x06missed\"\xe0\x02\n" +
 	"\rLookupRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x12\n" +
@@ -4967,7 +5061,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x0fservice_escaped\x18\t \x01(\bR\x0eserviceEscaped\x12\x12\n" +
 	"\x04role\x18\n" +
 	" \x01(\tR\x04role\x12\x12\n" +
-	"\x04lost\x18\v \x01(\bR\x04lost\"\xf0\x02\n" +
+	"\x04lost\x18\v \x01(\bR\x04lost\x12\x1a\n" +
+	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\xf0\x02\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -4983,7 +5078,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bexpected\x18\v \x01(\bR\bexpected\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
-	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\xe2\x01\n" +
+	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\x9a\x02\n" +
 	"\fLookupRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x120\n" +
 	"\asummary\x18\x02 \x01(\v2\x16.g2g.gossip.v1.ContactR\asummary\x12\x14\n" +
@@ -4991,7 +5086,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\astalled\x18\x04 \x01(\bR\astalled\x12\x15\n" +
 	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\x12\x10\n" +
 	"\x03own\x18\x06 \x01(\bR\x03own\x12\x14\n" +
-	"\x05depth\x18\a \x01(\rR\x05depth\"\xc2\x01\n" +
+	"\x05depth\x18\a \x01(\rR\x05depth\x126\n" +
+	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\"q\n" +
+	"\tDiagnosis\x12\x1a\n" +
+	"\bfindings\x18\x01 \x03(\tR\bfindings\x12/\n" +
+	"\x13certificate_overdue\x18\x02 \x01(\bR\x12certificateOverdue\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"\xc2\x01\n" +
 	"\vQueryAnswer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5045,7 +5145,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -5105,7 +5205,8 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*AdmissionRecord)(nil),     // 55: g2g.gossip.v1.AdmissionRecord
 	(*RecordVersion)(nil),       // 56: g2g.gossip.v1.RecordVersion
 	(*LookupRecord)(nil),        // 57: g2g.gossip.v1.LookupRecord
-	(*QueryAnswer)(nil),         // 58: g2g.gossip.v1.QueryAnswer
+	(*Diagnosis)(nil),           // 58: g2g.gossip.v1.Diagnosis
+	(*QueryAnswer)(nil),         // 59: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -5153,54 +5254,55 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 42: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
 	51, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
 	52, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	58, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	59, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
 	53, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
 	1,  // 47: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
 	56, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
 	2,  // 49: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	2,  // 50: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	3,  // 51: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	4,  // 52: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
-	12, // 53: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
-	14, // 54: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
-	18, // 55: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	31, // 56: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
-	25, // 57: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
-	21, // 58: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
-	23, // 59: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
-	27, // 60: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
-	16, // 61: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	49, // 62: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	35, // 63: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	38, // 64: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
-	43, // 65: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	40, // 66: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	45, // 67: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	47, // 68: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
-	29, // 69: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	5,  // 70: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 71: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 72: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 73: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	33, // 74: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 75: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 76: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 77: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 78: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 79: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	50, // 80: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	36, // 81: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	39, // 82: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	44, // 83: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	41, // 84: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	46, // 85: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	48, // 86: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 87: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	70, // [70:88] is the sub-list for method output_type
-	52, // [52:70] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	58, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
+	4,  // 53: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
+	12, // 54: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
+	14, // 55: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
+	18, // 56: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
+	31, // 57: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	25, // 58: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
+	21, // 59: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
+	23, // 60: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
+	27, // 61: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
+	16, // 62: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
+	49, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	35, // 64: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	38, // 65: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	43, // 66: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	40, // 67: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	45, // 68: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	47, // 69: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	29, // 70: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
+	5,  // 71: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 72: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 73: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 74: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	33, // 75: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 76: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 77: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 78: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 79: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 80: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	50, // 81: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	36, // 82: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	39, // 83: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	44, // 84: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	41, // 85: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	46, // 86: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	48, // 87: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 88: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	71, // [71:89] is the sub-list for method output_type
+	53, // [53:71] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_gossippb_gossip_proto_init() }
@@ -5228,7 +5330,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   57,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const (
@@ -16,15 +17,6 @@ const (
 	// versionTime keeps a node that hangs from delaying the report of an error.
 	versionTime = 2 * time.Second
 )
-
-// Before reports whether version belongs to an earlier release than other. Releases before 0.4 may
-// report no number, so text without one is the earliest.
-func Before(version, other string) bool {
-	var a, b [3]int
-	_, _ = fmt.Sscanf(version, "v%d.%d.%d", &a[0], &a[1], &a[2])
-	_, _ = fmt.Sscanf(other, "v%d.%d.%d", &b[0], &b[1], &b[2])
-	return version != "" && slices.Compare(a[:], b[:]) < 0
-}
 
 // releaseOf returns the version of g2g that a node runs. A program that embeds one can report its own version.
 func releaseOf(s *adminpb.Self) string { return cmp.Or(s.GetRelease(), s.GetVersion()) }
@@ -39,7 +31,7 @@ func (c *Client) Release(ctx context.Context) string {
 // as after the binary was replaced. Otherwise, or if the node does not answer, it returns "".
 func (c *Client) Outdated(ctx context.Context) string {
 	running, own := c.Release(ctx), cli.BuildVersion().Version
-	if !Before(running, own) {
+	if !health.Before(running, own) {
 		return ""
 	}
 	return fmt.Sprintf("the node still runs g2g %s, which may lack what you asked for; %s (%s)", running, restartAdvice, own)

@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"runtime"
+
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // firstWithRestart is the first release whose nodes support g2g restart.
@@ -16,7 +18,7 @@ func (c *Client) CanRestart(ctx context.Context) bool {
 	}
 
 	release := c.Release(ctx)
-	if release == "" || Before(release, firstWithRestart) {
+	if release == "" || health.Before(release, firstWithRestart) {
 		return false
 	}
 

@@ -18,13 +18,18 @@ var checkOf = map[health.Kind]string{
 	health.NoRelay: "relay", health.RelayThrottled: "relay", health.GRPCVersion: "version",
 }
 
+// levelOf returns the level of a node's finding.
+func levelOf(kind health.Kind, severity string) string {
+	if severity == health.Error || kind == health.Backend {
+		return LevelProblem
+	}
+	return LevelWarning
+}
+
 // diagnosis reports the findings of the running node.
 func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture) {
 	for _, f := range p.Self.Status.Findings {
-		found := Finding{Level: LevelWarning, Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
-		if f.Severity == health.Error || f.Kind == health.Backend {
-			found.Level = LevelProblem
-		}
+		found := Finding{Level: levelOf(f.Kind, f.Severity), Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
 		if f.Kind == health.Unjoined {
 			found.Hint = "join a network with g2g join" + d.a.AtDir(d.dir)
 		}

@@ -30,14 +30,12 @@ type Finding struct {
 	Hint  string `json:"hint"` // how to fix it; empty if there is nothing to fix
 
 	Kind health.Kind `json:"kind"` // empty unless the finding comes from the node's own diagnosis
+
+	// Members is set only by --all. It has each member's name, or its ID if another member has the same name.
+	Members []string `json:"members,omitempty"`
 }
 
-// NewCommand returns the doctor command.
-func NewCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "doctor",
-		Short: "Diagnose problems with a node and suggest fixes",
-		Long: `Checks a node for common problems and suggests how to fix them.
+const doctorHelp = `Checks a node for common problems and suggests how to fix them.
 
 The checks cover the data directory, the configuration and the system clock. If the node is running,
 the command first reports the node's own diagnosis, such as a stall, a blocked port, a partition or
@@ -53,12 +51,30 @@ Each result has one of three levels:
   warning  the node works, but may not behave as you intend
   problem  something is broken or insecure
 
-The command exits with status 7 if it finds a problem. Warnings do not affect the exit status.`,
-		Example: "  g2g doctor\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
+The command exits with status 7 if it finds a problem. Warnings do not affect the exit status.
+
+With --all, the command instead asks every server-mode member for the kinds of problems that it has
+detected, and prints one row per problem with the members that have it. It also finds full disks,
+wrong clocks, overdue certificates and dead members. It needs no role. It exits with status 7 if it
+finds a problem, and otherwise with status 3 if a server was not checked. Client-mode members cannot
+be checked. Members that have recently left and finished jobs do not count.`
+
+// NewCommand returns the doctor command.
+func NewCommand(a *cli.App) *cobra.Command {
+	c := &cobra.Command{
+		Use:     "doctor",
+		Short:   "Diagnose problems with a node and suggest fixes",
+		Long:    doctorHelp,
+		Example: "  g2g doctor\n  g2g doctor --all\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
 		Args:    cli.ExactArgs(0),
 	}
+	all := c.Flags().Bool("all", false, "check every server-mode member of the network")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if *all {
+			return checkAll(c.Context(), a, f.Value)
+		}
+
 		dir, err := a.Dir()
 		if err != nil {
 			return err

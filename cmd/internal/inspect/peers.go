@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -39,6 +40,8 @@ in +N has N more items. With -o wide, the table has all columns in full. They in
   VIA         for a peer that has relays: the relay that carries this node's connection to it,
               "direct", or in parentheses the peer's relays if the path is not known
   VIA-REASON  why that connection is not direct
+  RELEASE     the peer's version of g2g, or - if it is too old to say; shown if one differs from this
+              node's
   ROLES       the peer's verified roles (see "g2g roles"); shown only if a listed peer holds one
   SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
@@ -169,16 +172,32 @@ func parseChoice(filters []string, sort string) (peerChoice, error) {
 
 // listingSortedBy returns PeerListing, with the columns of the sort keys always shown.
 func listingSortedBy(sort string) cli.Listing[api.PeerView] {
-	l := PeerListing
+	return alwaysShowing(PeerListing, strings.Split(sort, ",")...)
+}
+
+// alwaysShowing returns a copy of l that always shows the columns with the given titles or sort keys.
+func alwaysShowing(l cli.Listing[api.PeerView], keys ...string) cli.Listing[api.PeerView] {
 	l.Columns = slices.Clone(l.Columns)
-	for word := range strings.SplitSeq(sort, ",") {
+	for _, key := range keys {
 		for i, c := range l.Columns {
-			if sortKey(c.Title) == sortKey(word) {
+			if sortKey(c.Title) == sortKey(key) {
 				l.Columns[i].Wide, l.Columns[i].Spare = false, 0
 			}
 		}
 	}
 	return l
+}
+
+const releaseTitle = "RELEASE"
+
+// write prints peers in format f. A table shows their releases if one differs from that of the node in p.
+func (c peerChoice) write(w io.Writer, f string, p api.Picture, peers []api.PeerView) error {
+	listing := c.listing
+	differs := func(peer api.PeerView) bool { return peer.Release != p.OwnRelease() }
+	if slices.ContainsFunc(peers, differs) {
+		listing = alwaysShowing(listing, releaseTitle)
+	}
+	return listing.Write(w, f, peers)
 }
 
 // of returns the peers that match the filters, in sorted order.
@@ -195,7 +214,7 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	}
 
 	peers := choice.of(p.Peers)
-	if err := choice.listing.Write(a.Out, f, peers); err != nil {
+	if err := choice.write(a.Out, f, p, peers); err != nil {
 		return err
 	}
 
@@ -255,11 +274,11 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 
 		// Render the listing into a buffer first, and print nothing if it has not changed.
 		var text strings.Builder
-		if err := choice.listing.Write(&text, comparedAs, compared); err != nil || text.String() == lastPrinted {
+		if err := choice.write(&text, comparedAs, p, compared); err != nil || text.String() == lastPrinted {
 			return err
 		}
 		lastPrinted = text.String()
-		return cmp.Or(a.Print(prefix), choice.listing.Write(a.Out, format, peers), a.Print(suffix))
+		return cmp.Or(a.Print(prefix), choice.write(a.Out, format, p, peers), a.Print(suffix))
 	}
 
 	err := follow(c.Context(), a, func(node *api.Client) error { return node.Watch(c.Context(), printSnapshot) })
@@ -294,6 +313,7 @@ var PeerListing = cli.Listing[api.PeerView]{
 		{Title: "STATE", Cell: api.Describe},
 		{Title: "MODE", Spare: 4, Need: hasClients, Cell: func(p api.PeerView) string { return p.Mode }},
 		{Title: "ROLES", Optional: true, List: true, Cell: func(p api.PeerView) string { return cli.List(p.Roles) }},
+		{Title: releaseTitle, Wide: true, Cell: func(p api.PeerView) string { return p.Release }},
 		{Title: "AGE", Spare: 5, Cell: func(p api.PeerView) string { return cli.Milliseconds(p.AgeMS) }},
 		{Title: "DATA-SYNC", Wide: true, Cell: func(p api.PeerView) string { return p.DataSync }},
 		{Title: "DIVERGENCE", Wide: true, Cell: func(p api.PeerView) string { return api.DistanceText(p.Distance) }},

@@ -24,10 +24,11 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		}
 	}
 
+	var p api.Picture
 	var members api.MembersView
 	var rolesUnknown []string
-	err := api.Call(ctx, a, func(node *api.Client) error {
-		p, err := node.Picture(ctx)
+	err := api.Call(ctx, a, func(node *api.Client) (err error) {
+		p, err = node.Picture(ctx)
 		if err = cmp.Or(err, peerfilter.Check(p, choice.filters)); err == nil {
 			members, err = node.Members(ctx, req)
 		}
@@ -41,7 +42,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 	}
 
 	peers := choice.of(members.Peers)
-	switch err := choice.listing.Write(a.Out, f, peers); {
+	switch err := choice.write(a.Out, f, p, peers); {
 	case err != nil:
 		return err
 	case !members.Complete:

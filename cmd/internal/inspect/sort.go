@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // comparers holds the comparison function for each sort key.
@@ -34,6 +35,7 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"first_seen":    func(a, b api.PeerView) int { return compareTimes(a.FirstSeen, b.FirstSeen) },
 	"last_exchange": func(a, b api.PeerView) int { return compareTimes(a.LastExchange, b.LastExchange) },
 	"addresses":     func(a, b api.PeerView) int { return slices.Compare(a.Addresses, b.Addresses) },
+	"release":       compareReleases,
 	"roles":         func(a, b api.PeerView) int { return slices.Compare(a.Roles, b.Roles) },
 	"seeds":         func(a, b api.PeerView) int { return slices.Compare(a.Services, b.Services) },
 	"tags":          func(a, b api.PeerView) int { return slices.Compare(pki.TagList(a.Tags), pki.TagList(b.Tags)) },
@@ -50,6 +52,17 @@ var sortAliases = map[string]string{"distance": "divergence", "pos": "position"}
 func sortKey(word string) string {
 	name := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(strings.TrimSpace(word), "-")), "-", "_")
 	return cmp.Or(sortAliases[name], name)
+}
+
+// compareReleases sorts the oldest release first. An unknown one is older than all others.
+func compareReleases(a, b api.PeerView) int {
+	switch {
+	case health.Before(a.Release, b.Release):
+		return -1
+	case health.Before(b.Release, a.Release):
+		return 1
+	}
+	return cmp.Compare(a.Release, b.Release)
 }
 
 // compareKnown sorts nil last.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // maxMethodRows limits the default table of a service's methods.
@@ -73,7 +74,7 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 }
 
 // countsErrors reports whether the node's release reports error rates. Those of an earlier one would read as zero.
-func countsErrors(p api.Picture) bool { return !api.Before(p.Self.Status.Release, "v0.6.0") }
+func countsErrors(p api.Picture) bool { return !health.Before(p.Self.Status.Release, "v0.6.0") }
 
 func providerName(v api.ShareView) string { return cmp.Or(v.Name, cli.ShortID(v.ID)) }
 

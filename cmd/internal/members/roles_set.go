@@ -14,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const rolesSetHelp = `Replaces the roles that PEER holds. The change needs no restart, and ends the calls that needed a
@@ -141,7 +142,7 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 		return result, err
 	}
 
-	r.signsAgain = !api.Before(p.Self.Status.Release, "v0.5")
+	r.signsAgain = !health.Before(p.Self.Status.Release, "v0.5")
 	req := &adminpb.SetRolesRequest{
 		Roles: r.roles, MayGrant: r.mayGrant, KeepRoles: r.keepRoles, KeepMayGrant: r.keepMayGrant, Founder: founder != nil,
 	}

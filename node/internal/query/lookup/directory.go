@@ -15,9 +15,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -27,12 +29,22 @@ import (
 // it keeps in its view.
 const MaxProviders = 8
 
+// Peers supplies what a node knows about the other members. [overlay.Cache] implements it.
+type Peers interface {
+	Get(ctx context.Context) (*overlay.Snapshot, error)
+	Admissions(ctx context.Context) (admissions.Log, error)
+}
+
 // A Directory implements [fanout.Directory]. It is safe for concurrent use.
 type Directory struct {
 	// RolesOf returns the roles of a member. Set it before the first lookup.
 	RolesOf func(pki.Chain) pki.Roles
 
-	peers    *overlay.Cache
+	// Examine returns this node's part of a lookup with Diagnose. Any member can cause a call, so it must cache its
+	// result. Set it before the first lookup.
+	Examine func(context.Context) (Examination, error)
+
+	peers    Peers
 	verify   func(pki.Envelope) (*view.Contact, error)
 	admitted AdmissionVerifier
 	throttle *throttle
@@ -40,7 +52,7 @@ type Directory struct {
 }
 
 // NewDirectory returns the directory of a node. Verify must validate a signed member record.
-func NewDirectory(peers *overlay.Cache, verify func(pki.Envelope) (*view.Contact, error), admitted AdmissionVerifier) *Directory {
+func NewDirectory(peers Peers, verify func(pki.Envelope) (*view.Contact, error), admitted AdmissionVerifier) *Directory {
 	return &Directory{peers: peers, verify: verify, admitted: admitted, throttle: newThrottle()}
 }
 
@@ -120,31 +132,53 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 		return rank(r), true
 	}}
 
+	// If the examination fails, the node still answers, and the asker reports it as not checked.
+	var exam Examination
+	var diagnosis *wire.Diagnosis
+	if l.Diagnose {
+		if exam, err = d.Examine(ctx); err == nil {
+			diagnosis = exam.diagnosisAt(time.Now())
+		}
+	}
+
 	if matches(l, s.Self.Contact) {
 		self := recordOf(s.Self, true)
+		self.Diagnosis = diagnosis
 		if s.Overdue { // its own report outranks those of its peers
 			self.State = view.Late
 		}
 		records.Answers = append(records.Answers, answer(self, l.Signed))
 	}
 
-	for _, e := range s.Entries {
-		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {
-			records.Answers = append(records.Answers, answer(listed(l, e), l.Signed))
+	for _, r := range absentRecords(l, s) {
+		if exam.Finished[r.ID] && r.State == view.Dead {
+			r.State = view.Evicted // as in listed, no answer is due from it
 		}
-	}
-
-	if l.Lost && !l.Signed {
-		for _, a := range s.Expected {
-			if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
-				records.Answers = append(records.Answers, answer(r, false))
-			}
-		}
-		for _, m := range s.Lost {
-			records.Answers = append(records.Answers, answer(wire.LostRecord(m.ID, cmp.Or(m.Name, "unknown")), false))
-		}
+		records.Answers = append(records.Answers, answer(r, l.Signed))
 	}
 	return records, nil
+}
+
+// absentRecords returns the records of the members in s that match l and cannot answer for themselves.
+func absentRecords(l wire.Lookup, s *overlay.Snapshot) (records []wire.Record) {
+	for _, e := range s.Entries {
+		if !answersItself(e, view.FeatureCompleteQueries) && e.Listed && matches(l, e.Contact) {
+			records = append(records, listed(l, e))
+		}
+	}
+	if !l.Lost || l.Signed {
+		return records
+	}
+
+	for _, a := range s.Expected {
+		if r := wire.ExpectedRecord(a); matches(l, r.Contact) {
+			records = append(records, r)
+		}
+	}
+	for _, m := range s.Lost {
+		records = append(records, wire.LostRecord(m.ID, cmp.Or(m.Name, "unknown")))
+	}
+	return records
 }
 
 // listed returns a peer's record for a listing. For a query's listing, a member of a standing token that

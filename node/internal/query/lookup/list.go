@@ -62,7 +62,11 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 	if err != nil {
 		return Listing{}, err
 	}
+	return f.merge(l, s, result), nil
+}
 
+// merge combines the answers to l with the matches in the local view.
+func (f *Finder) merge(l wire.Lookup, s *overlay.Snapshot, result fanout.Result) Listing {
 	records := map[pki.ID]wire.Record{}
 	// Keep the highest-ranking report about each member other than this node.
 	for _, a := range result.Answers {
@@ -87,7 +91,7 @@ func (f *Finder) list(ctx context.Context, l wire.Lookup, budget time.Duration) 
 		}),
 		Coverage: result.Coverage, Reached: len(result.Reached), Missed: result.Missed,
 		Exhaustive: exhaustive(s, result),
-	}, nil
+	}
 }
 
 // exhaustive reports whether the view makes up for the members that did not answer. It must hold the

@@ -130,6 +130,18 @@ func (q *Queries) List(ctx context.Context, l wire.Lookup) (listing lookup.Listi
 	return listing, nil
 }
 
+// Survey asks every member what is wrong with it.
+func (q *Queries) Survey(ctx context.Context) (survey lookup.Survey, err error) {
+	err = q.asMember(ctx, lookupPatience, func(ctx context.Context) (int, []fanout.Member, error) {
+		survey, err = q.finder.Survey(ctx)
+		return survey.Reached, survey.Missed, err
+	})
+	if err != nil {
+		return lookup.Survey{}, fmt.Errorf("check members: %w", err)
+	}
+	return survey, nil
+}
+
 // Admissions collects admission records from the whole network, within half of the context's time.
 // A failure is reported in the result's Gap, because the local records may be enough.
 func (q *Queries) Admissions(ctx context.Context, peer string, subjects []uint64) (found lookup.Admissions) {

@@ -49,6 +49,7 @@ type Config struct {
 	Tags     fanout.Tagged
 	Random   io.Reader
 	NewRand  func() (*rand.Rand, error)
+	Examine  func(context.Context) (lookup.Examination, error) // see lookup.Directory
 }
 
 // Queries connects the query engine to a node. It implements [fanout.Carrier], [fanout.Overlay] and
@@ -85,6 +86,7 @@ func New(cfg Config) (*Queries, error) {
 		return q.Self.Member().Gate.Admission(body, known)
 	})
 	directory.RolesOf = q.Self.RolesOf
+	directory.Examine = q.Examine
 	q.Engine = fanout.New(fanout.Config{
 		ID: q.Self.ID(), Carrier: q, Random: random, IDs: q.Random, Log: q.Log, Tagged: q.Tags, Directory: directory,
 		Authenticator: q,

@@ -1,0 +1,139 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// survey returns the result of the node's survey in one line.
+func (tn *testNode) survey() string {
+	s := testutil.Must(tn.parts.Queries.Survey(context.Background()))
+	var parts []string
+	for _, m := range s.Members {
+		switch {
+		case m.Dead:
+			parts = append(parts, m.Name+" dead")
+		case m.Diagnosis == nil:
+			parts = append(parts, m.Name+" "+m.Unchecked)
+		default:
+			parts = append(parts, fmt.Sprint(m.Name, m.Diagnosis.Findings))
+		}
+	}
+	return fmt.Sprintf("%s; %d clients, %d left, exhaustive %t", strings.Join(parts, ", "), s.Clients, s.Left, s.Exhaustive)
+}
+
+func (tn *testNode) expectSurvey(want string) {
+	tn.nw.t.Helper()
+	if got := tn.survey(); got != want {
+		tn.nw.t.Errorf("survey by %s:\n got %s\nwant %s", tn.name, got, want)
+	}
+}
+
+// Every way of listing peers has their release.
+func TestPeersHaveARelease(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		nw.joinServer(1, founder, func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.Version = "v3.1.4" } })
+		nw.settle()
+
+		ctx := context.Background()
+		members, _, _ := founder.Members(ctx)
+		for _, peers := range [][]node.Peer{testutil.Must(founder.Peers(ctx)), testutil.Must(founder.AllPeers(ctx, nil)).Peers, members} {
+			if len(peers) == 0 || peers[0].Release != node.Version || peers[len(peers)-1].Release != node.Version {
+				nw.t.Errorf("got %+v, want the release %s", peers, node.Version)
+			}
+		}
+	})
+}
+
+// A survey finds a full disk before the node has tried to save anything. A member that has stopped does not count while it
+// is listed as having left. Once the views have dropped it or a dead one, it is not checked until it is forgotten.
+func TestSurveyFollowsTheMembers(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(5)
+		client := nw.joinClient(5, nodes[0])
+		nw.settle()
+		nodes[0].expectSurvey("n0[], n1[], n2[], n3[], n4[]; 1 clients, 0 left, exhaustive true")
+		client.expectSurvey("n0[], n1[], n2[], n3[], n4[], n5[]; 0 clients, 0 left, exhaustive true")
+
+		var full atomic.Bool
+		for _, tn := range nodes[:2] {
+			defer store.InjectFaults(tn.dir, func(_, step string) error {
+				if full.Load() && step == "make probe" {
+					return syscall.ENOSPC
+				}
+				return nil
+			})()
+		}
+		full.Store(true)
+		nw.settle()
+		nodes[0].expectSurvey("n0[disk_failing], n1[disk_failing], n2[], n3[], n4[]; 1 clients, 0 left, exhaustive true")
+
+		full.Store(false)
+		stopped, killed := nodes[3].ID(), nodes[4].ID()
+		nodes[3].stop()
+		nodes[4].kill()
+		nw.advance(30 * time.Second)
+		nodes[0].expectSurvey("n0[], n1[], n2[], n4 dead; 1 clients, 1 left, exhaustive true")
+
+		client.stop()
+		nw.advance(view.Forget + time.Minute)
+		nodes[0].expectSurvey("n0[], n1[], n2[], n3 absent, n4 absent; 0 clients, 0 left, exhaustive true")
+
+		testutil.Must(nodes[0].parts.Queries.Forget(context.Background(), []pki.ID{stopped, killed}))
+		nodes[0].expectSurvey("n0[], n1[], n2[]; 0 clients, 0 left, exhaustive true")
+	})
+}
+
+// A job that is killed is no problem, also after the node that surveys has restarted and no longer lists it.
+func TestSurveyIgnoresFinishedJobs(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		job := nw.joinManyWithToken(2, 1, nodes[0].newStandingToken(time.Hour), nodes[0])[0]
+		nw.settle()
+		nodes[0].expectSurvey("n0[], n1[], n2[]; 0 clients, 0 left, exhaustive true")
+
+		job.kill()
+		nw.advance(30 * time.Second)
+		nodes[0].expectSurvey("n0[], n1[]; 0 clients, 0 left, exhaustive true")
+
+		for _, tn := range nodes {
+			tn.stop()
+			tn.start()
+			nw.advance(20 * time.Second)
+		}
+		nodes[0].expectSurvey("n0[], n1[]; 0 clients, 0 left, exhaustive true")
+	})
+}
+
+// Any member may start a survey, so a node must not examine itself for each.
+func TestSurveysShareAnExamination(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		var probes atomic.Int64
+		defer store.InjectFaults(nodes[1].dir, func(_, step string) error {
+			if step == "make probe" {
+				probes.Add(1)
+			}
+			return nil
+		})()
+
+		for range 50 {
+			nodes[0].survey()
+		}
+		if got := probes.Load(); got != 1 {
+			nw.t.Errorf("50 surveys tested the disk %d times, want once", got)
+		}
+	})
+}
