@@ -21,6 +21,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -43,6 +44,13 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 
 // adminBackend implements [admin.Node]. It adds the operations that commands need to the public API.
 type adminBackend struct{ *Node }
+
+// inspectedBackend is the node as other members see it.
+type inspectedBackend struct{ adminBackend }
+
+func (n inspectedBackend) Picture(ctx context.Context) (Picture, error) {
+	return n.inspection.Picture(ctx)
+}
 
 func (n adminBackend) Turn() uint64 { return n.loop.Counts().Turns }
 
@@ -122,6 +130,14 @@ func (n adminBackend) Members(ctx context.Context, peer string, tags map[string]
 
 func (n adminBackend) Survey(ctx context.Context) (lookup.Survey, error) {
 	return n.queries.Survey(ctx)
+}
+
+func (n adminBackend) InspectionTarget(ctx context.Context, peer string) (report.InspectionTarget, error) {
+	return n.inspection.Target(ctx, peer)
+}
+
+func (n adminBackend) Inspect(ctx context.Context, id pki.ID, method string, request []byte, take func(transport.ReplyPart) error) error {
+	return n.inspection.Call(ctx, id, method, request, take)
 }
 
 func (n adminBackend) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {

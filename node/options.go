@@ -103,7 +103,8 @@ type Options struct {
 	// waits for "g2g join" or a call to [Node.Join].
 	Unjoined bool
 
-	// NoAdmin disables the admin socket, which g2g commands need to control the running node.
+	// NoAdmin disables the admin socket, which g2g commands need to control the running node. Other
+	// members then cannot inspect the node with --on either.
 	NoAdmin bool
 
 	// Version is the program version that "g2g status" shows. It defaults to the package variable

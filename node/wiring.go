@@ -8,6 +8,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/subsystem/certs"
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
@@ -52,10 +53,10 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Stalled: opt.Stalled,
 	})
 
-	n.inspection = n.newInspection()
 	n.queries, err = queries.New(queries.Config{
 		Dir: n.dir, Started: n.started, Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Settings: settings,
-		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand, Examine: n.inspection.Examine,
+		Events: n.events, Tags: n.tags, Random: opt.Random, NewRand: opt.newRand,
+		Examine: func(ctx context.Context) (lookup.Examination, error) { return n.inspection.Examine(ctx) },
 	})
 	if err != nil {
 		return err
@@ -75,6 +76,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		AddressesOf: n.queries.AddressesOf, Handover: opt.inherited.Sockets,
 	})
 	n.restarter = n.newRestarter()
+	n.inspection = n.newInspection()
 
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,
@@ -108,11 +110,17 @@ func (n *Node) newLoop(id pki.ID) *driver.Loop {
 	})
 }
 
-// newInspection is the part of wire that builds the inspection subsystem.
+// newInspection is the part of wire that builds the inspection subsystem. It needs the queries and the services.
 func (n *Node) newInspection() *inspection.Inspection {
-	return inspection.New(inspection.Config{
-		Dir: n.dir, Loop: n.loop, LocalPicture: n.Picture, FindingKinds: findingKinds,
-	})
+	cfg := inspection.Config{
+		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Panics: n.panics,
+		LocalPicture: n.Picture, FindingKinds: findingKinds,
+		Resolve: n.queries.ResolveOrSelf, AddressesOf: n.queries.AddressesOf, NameOf: n.services.NameOf, RolesCommand: n.services.RolesCommand,
+	}
+	if !n.opt.NoAdmin {
+		cfg.Answer = admin.ReadOnly(inspectedBackend{adminBackend{n}}, n.events.Ring, n.history)
+	}
+	return inspection.New(cfg)
 }
 
 // findingKinds returns the kinds of the findings of the node in p.
@@ -137,7 +145,7 @@ func (n *Node) newRestarter() *restart.Restarter {
 func (n *Node) parts() *testaccess.Parts {
 	return &testaccess.Parts{
 		Admin: adminBackend{n}, Settings: n.cfg.Load, Dir: n.dir, Loop: n.loop, Self: n.self, Events: n.events,
-		Dialer: n.dialer, Enroller: n.enroller, Evictor: n.evictor, Queries: n.queries, Relays: n.relays,
+		Dialer: n.dialer, Enroller: n.enroller, Evictor: n.evictor, Inspection: n.inspection, Queries: n.queries, Relays: n.relays,
 		Replicator: n.replicator, Services: n.services,
 	}
 }

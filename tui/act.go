@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -132,6 +133,8 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 		return tea.DisableMouse
 	case key.Matches(k, keys.Why):
 		return m.openWhy()
+	case slices.Contains(keys.Viewpoint.Keys(), k.String()): // if it is disabled, the footer says why
+		return m.toggleViewpoint()
 	case key.Matches(k, keys.Ping):
 		return m.ping()
 	case key.Matches(k, keys.Rotate):
@@ -152,6 +155,8 @@ func (m *model) pressAction(k tea.KeyMsg) tea.Cmd {
 		m.editRoles()
 	case keys.disabled(k) && m.link.replay:
 		m.fail("a recording is read-only")
+	case keys.disabled(k) && m.link.on != nil:
+		m.fail("another member can only be viewed; press @ to return to " + m.link.on.From)
 	case keys.disabled(k):
 		m.fail("read-only; run g2g top --allow-actions to use this key")
 	}

@@ -40,7 +40,7 @@ func drawBanner(a area, s *scene) {
 		label, color = " ERROR ", bad
 	}
 	if n := len(s.snap.alerts) - 1; n > 0 {
-		more = fmt.Sprintf(" (+%d in g2g status)", n)
+		more = fmt.Sprintf(" (+%d in g2g status%s)", n, s.link.onFlag())
 	}
 	x := a.put(1, 0, reverse|bold|color, label) + 1
 	text := strings.Replace(health.Text(first), "the node", "this node", 1)

@@ -25,7 +25,11 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 		return m.batchReplay(n)
 	}
 
-	conn, err := opt.Dial(ctx)
+	dial, remote := opt.Dial, opt.On != nil
+	if remote {
+		dial = opt.On.Dial
+	}
+	conn, err := dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -41,7 +45,7 @@ func Batch(ctx context.Context, opt Options, size Size, n int) error {
 			}
 		}
 
-		s, events, err := fetch(ctx, conn)
+		s, events, err := fetch(ctx, conn, 3*timeoutFor(remote))
 		if err != nil {
 			return err
 		}
@@ -102,8 +106,8 @@ func (m *model) print(i int) error {
 }
 
 // fetch requests a snapshot and the events from a node.
-func fetch(ctx context.Context, conn Conn) (*adminpb.Snapshot, []*adminpb.Event, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*requestTimeout)
+func fetch(ctx context.Context, conn Conn, timeout time.Duration) (*adminpb.Snapshot, []*adminpb.Event, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	stream, err := conn.Watch(ctx, &adminpb.WatchRequest{HistoryMs: time.Minute.Milliseconds()})

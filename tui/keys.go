@@ -16,6 +16,7 @@ type keyMap struct {
 
 	Pages                           []key.Binding // in the order of the tabs
 	Why, Pause, Now, Earlier, Later key.Binding
+	Viewpoint                       key.Binding
 
 	Filter, Sort, Reverse, Columns, Zoom, In, Out key.Binding
 	Serious, Kind                                 key.Binding
@@ -42,6 +43,8 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Previous: bind("[", "previous peer", "["), Next: bind("]", "next peer", "]"),
 
 		Why: bind("w", "explain peer", "w"), Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
+
+		Viewpoint: bind("@", "inspect peer", "@"),
 
 		Earlier: bind("<", "rewind", "<"), Later: bind(">", "skip forward", ">"),
 
@@ -117,7 +120,7 @@ func (k keyMap) groups() []keyGroup {
 	}
 	groups := []keyGroup{
 		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
-		{"Views", append(slices.Clip(k.Pages), k.Why, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
+		{"Views", append(slices.Clip(k.Pages), k.Why, k.Viewpoint, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
 		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
 		{actionsTitle, actions},
 	}
@@ -141,12 +144,15 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 	roles := relabel(k.Roles, "roles")
 	onPeer := []key.Binding{relabel(k.Ping, "ping"), relabel(k.Evict, "evict"), roles, relabel(k.Vouch, "vouch"), relabel(k.Forget, "forget")}
 
+	inspect := relabel(k.Viewpoint, "inspect")
+	inspect.SetEnabled(inspect.Enabled() && s.link.on == nil)
+
 	var out []key.Binding
 	switch {
 	case s.ui.helpPage > 0, s.ui.choosing:
 		return []key.Binding{k.Back, k.Quit}
 	case s.ui.page == peerPage:
-		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), relabel(k.Why, "why")}, onPeer)
+		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), relabel(k.Why, "why"), inspect}, onPeer)
 	case s.ui.page == eventsPage:
 		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
 	case s.ui.page == servicesPage:
@@ -159,12 +165,18 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 			if i == leadingControls {
 				out = append(out, detail, k.Filter)
 			}
+			if i == leadingControls-1 { // a small screen has space for only one of the two
+				out = append(out, inspect)
+			}
 			out = append(out, relabel(b, s.ui.briefs[i]))
 		}
 	default:
-		out = slices.Concat([]key.Binding{detail, k.Filter}, onPeer, []key.Binding{relabel(k.Tags, "tags"), k.Sort, relabel(k.Columns, "columns")})
+		out = slices.Concat([]key.Binding{detail, k.Filter, inspect}, onPeer, []key.Binding{relabel(k.Tags, "tags"), k.Sort, relabel(k.Columns, "columns")})
 	}
 
+	if s.link.on != nil {
+		out = slices.Insert(out, 0, relabel(k.Viewpoint, "back to "+fit(s.link.on.From, 16)))
+	}
 	if s.ui.pausedAt.IsZero() {
 		out = append(out, k.Pause)
 	} else {

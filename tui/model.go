@@ -12,24 +12,34 @@ import (
 // A model is the dashboard's state: the data received and the user's choices.
 type model struct {
 	scene
-	opt         Options
-	reconnect   func()                // reconnects to the node now
-	skip        func(time.Duration)   // skips ahead in a recording
-	archive     archive               // earlier snapshots, for rewinding
-	fullHistory *history              // of all snapshots; a rewound screen may show another
-	latest      *snapshot             // the newest, while paused
-	allEvents   []*adminpb.Event      // including those that a paused screen does not show yet
-	noteEnd     time.Time             // when the note disappears
-	call        func(call) tea.Cmd    // acts on the node
-	clockOf     func() time.Time      // the time to display
-	draw        func(s *scene) string // view, except in tests
-	mouse       bool
+	received
+	opt       Options
+	reconnect func()                // reconnects to the node now
+	switchTo  func(*Viewpoint)      // asks the source to watch another member, or the local node for nil
+	skip      func(time.Duration)   // skips ahead in a recording
+	noteEnd   time.Time             // when the note disappears
+	call      func(call) tea.Cmd    // acts on the node
+	clockOf   func() time.Time      // the time to display
+	draw      func(s *scene) string // view, except in tests
+	mouse     bool
 
-	ctx          context.Context // ends with the dashboard
-	latestTokens tokensMsg       // the newest, while paused
-	whyAt        time.Time       // when the explanation arrived
-	askingWhy    bool
-	nodeID       string // of the latest snapshot
+	ctx       context.Context // ends with the dashboard
+	askingWhy bool
+}
+
+// received holds what the dashboard has received from one node, apart from what is on the screen.
+type received struct {
+	archive      archive          // earlier snapshots, for rewinding
+	fullHistory  *history         // of all snapshots; a rewound screen may show another
+	latest       *snapshot        // the newest, while paused
+	allEvents    []*adminpb.Event // including those that a paused screen does not show yet
+	latestTokens tokensMsg        // the newest, while paused
+	whyAt        time.Time        // when the explanation arrived
+	nodeID       string           // of the latest snapshot
+}
+
+func newReceived(replay bool) received {
+	return received{archive: archive{all: replay}, fullHistory: newHistory()}
 }
 
 func newModel(opt Options, renderer *renderer) *model {
@@ -39,23 +49,20 @@ func newModel(opt Options, renderer *renderer) *model {
 	}
 
 	m.renderer = renderer
-	m.fullHistory = newHistory()
-	m.past = m.fullHistory
+	m.link.replay = opt.Replay != nil
+	m.setViewpoint(opt.On)
 
 	m.ui.hidden = hiddenByDefault
 	m.ui.interval = opt.Interval
-	m.ui.actions = opt.AllowActions
 	m.ui.hint = opt.Try
-	m.ui.keys = newKeys(opt.AllowActions, opt.Controls)
 	for _, c := range opt.Controls {
 		m.ui.briefs = append(m.ui.briefs, c.Brief)
 	}
 
-	m.link = link{name: opt.Name, replay: opt.Replay != nil, attempt: 1}
 	m.reconnect = func() {}
+	m.switchTo = func(*Viewpoint) {}
 	m.skip = func(time.Duration) {}
 	m.call = func(call) tea.Cmd { return nil }
-	m.archive.all = m.link.replay
 
 	m.now = m.clockOf()
 	m.ui.page = viewPages[opt.View]
@@ -111,9 +118,11 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case resultMsg:
 		msg.to.finish(msg.text, msg.err)
 	case lostMsg:
-		m.link.down = msg.why
-		m.link.attempt = msg.attempt
-		m.link.retryAt = msg.next
+		m.lost(msg)
+	case inspectedMsg:
+		m.inspected(msg)
+	case switchedMsg:
+		m.setViewpoint(msg.on)
 	case endedMsg:
 		m.link.ended = true
 		if msg.err != nil {
@@ -133,6 +142,16 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		}
 	}
 	return m, nil
+}
+
+// lost marks the node as unreachable. Another member may also have refused, so the footer gives the reason.
+func (m *model) lost(msg lostMsg) {
+	m.link.down = msg.why
+	m.link.attempt = msg.attempt
+	m.link.retryAt = msg.next
+	if m.link.on != nil {
+		m.fail(msg.why + "; @ returns to " + m.link.on.From)
+	}
 }
 
 // addSnapshot stores a snapshot, and displays it unless the screen is paused.

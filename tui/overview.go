@@ -199,7 +199,11 @@ func (s *scene) tableArea() (a area, rows int) {
 
 // drawWaiting draws the body until the first snapshot arrives.
 func drawWaiting(a area, s *scene) {
-	a.put(2, 1, plain, "waiting for the node in "+fit(s.link.name, a.w-30))
+	awaited := "the node in " + s.link.name
+	if s.link.on != nil {
+		awaited = s.link.on.Name
+	}
+	a.put(2, 1, plain, "waiting for "+fit(awaited, a.w-18))
 	if s.link.down != "" {
 		a.put(2, 2, bad, fit(s.link.down, a.w-4))
 	}
@@ -211,6 +215,9 @@ func drawSmall(a area, s *scene) {
 	title := s.link.name
 	if s.snap != nil {
 		title = orDash(s.snap.GetSelf().GetNetworkName()) + "/" + s.snap.GetSelf().GetName()
+	}
+	if s.link.on != nil {
+		title = s.link.on.Name + s.link.fromText()
 	}
 	title = fmt.Sprintf("g2g top %s (size %dx%d, min %dx%d)", title, s.w, s.h, minWidth, minHeight)
 	if s.stale() {

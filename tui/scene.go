@@ -47,6 +47,8 @@ type link struct {
 	down      string    // why there is no connection; empty while there is one
 	attempt   int       // number of the next attempt
 	retryAt   time.Time // time of the next attempt
+
+	on *Viewpoint // the member that is shown; nil for the local node
 }
 
 // ui holds the user's choices.

@@ -90,18 +90,18 @@ func (p *snapshot) callRate(svc *service) string {
 
 // usageFields returns the overview's lines below the services: the error of the worst one, the relays
 // and this node's roles.
-func (p *snapshot) usageFields() (fields []field) {
-	if failing := p.failingServices(); len(failing) > 0 {
-		fields = append(failing[0].failureFields(), failing[0].errorFields()...)
+func (s *scene) usageFields() (fields []field) {
+	if failing := s.snap.failingServices(); len(failing) > 0 {
+		fields = append(failing[0].failureFields(s.link), failing[0].errorFields()...)
 	}
-	return slices.Concat(fields, p.relayFields(), p.ownRoles())
+	return slices.Concat(fields, s.snap.relayFields(), s.snap.ownRoles())
 }
 
 // usageHeight returns the height that drawUsage needs at width w, or 0 if it has nothing to show.
 func usageHeight(s *scene, w int) int {
 	const mostServices = 8
 	border := tableBorder(s.framed())
-	h := len(wrapFields(s.snap.usageFields(), w-2*border))
+	h := len(wrapFields(s.usageFields(), w-2*border))
 	if n := len(s.snap.services); n > 0 {
 		h += 1 + min(n, mostServices)
 	}
@@ -118,7 +118,7 @@ func drawUsage(a area, s *scene) {
 		}
 	}
 	in := panel(a, s.framed(), strings.Join(titles, " / "), nil)
-	fields := s.snap.usageFields()
+	fields := s.usageFields()
 	if n > 0 {
 		// The list has a header, and the rows that fit above the fields. It keeps two rows even if that cuts the fields.
 		h := 1 + min(n, max(2, in.h-1-len(wrapFields(fields, in.w))))
@@ -160,7 +160,7 @@ func drawServices(a area, s *scene) {
 	case s.ui.search != "":
 		list.put(margin, 1, dim, "no services match the filter")
 	case s.snap.GetSelf().GetHasRules():
-		list.put(margin, 1, dim, "no services; add one with g2g route add")
+		list.put(margin, 1, dim, s.link.advice("no services; add one with g2g route add"))
 	}
 }
 
@@ -168,7 +168,7 @@ func drawServices(a area, s *scene) {
 func drawService(a area, s *scene, svc *service) {
 	var hint []word
 	if (svc.balancer != nil || svc.routeHasErrors()) && !svc.isWildcard() {
-		hint = []word{{dim, "details: g2g why " + svc.name}}
+		hint = []word{{dim, "details: g2g why " + svc.name + s.link.onFlag()}}
 	}
 	in := panel(a, s.framed(), "Providers of "+svc.name, hint)
 	recent := svc.recentErrors()
@@ -184,10 +184,10 @@ func drawService(a area, s *scene, svc *service) {
 	}
 	// A failure and its fix matter more than the tables. The other fields do not.
 	fieldsArea := in
-	if len(svc.failureFields()) == 0 {
+	if len(svc.failureFields(s.link)) == 0 {
 		fieldsArea = in.at(0, 0, in.w, max(2, in.h-minStackHeight(tables)))
 	}
-	y := drawFields(fieldsArea, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.failureFields(), s.snap.ownRoles()))
+	y := drawFields(fieldsArea, slices.Concat(svc.balancerFields(), svc.ruleFields(), svc.failureFields(s.link), s.snap.ownRoles()))
 	drawStack(withCursorColumn(in.at(0, y, in.w, in.h)), tables)
 }
 
@@ -353,19 +353,20 @@ func (svc *service) routeField() field {
 }
 
 // failureFields explains why this node's route or forwards for a service fail, and what to do.
-func (svc *service) failureFields() (fields []field) {
+func (svc *service) failureFields(l link) (fields []field) {
 	if text := svc.route.GetError(); text != "" && !svc.route.GetDrain() {
-		fields = append(fields, textField("error", bad, text), textField("fix", plain, health.BackendAdvice(svc.route)))
+		fields = append(fields, textField("error", bad, text), textField("fix", plain, l.advice(health.BackendAdvice(svc.route))))
 	}
 	if len(svc.checks) > 0 {
 		check := svc.checks[0]
-		fields = append(fields, textField("error", bad, check.String()), textField("fix", plain, check.Advice))
+		fields = append(fields, textField("error", bad, check.String()), textField("fix", plain, l.advice(check.Advice)))
 	} else if svc.stranded() && len(svc.names(provider.available)) > 0 {
 		fields = append(fields, textField("error", bad, "the forward's tags, protocol or allow list exclude every other provider"))
 	}
 	if len(svc.denied) > 0 {
+		fix := fmt.Sprintf("if you trust %s, run g2g route allow %s %s", svc.denied[0], svc.name, svc.route.GetDenied()[0])
 		fields = append(fields, textField("denied", warn, someOf(svc.denied, 4)+": not in the route's allow list"),
-			textField("fix", plain, fmt.Sprintf("if you trust %s, run g2g route allow %s %s", svc.denied[0], svc.name, svc.route.GetDenied()[0])))
+			textField("fix", plain, l.advice(fix)))
 	}
 	return fields
 }

@@ -52,7 +52,16 @@ type live struct {
 	dial      Dial
 	every     time.Duration
 	reconnect chan struct{} // signals to reconnect now
+	remote    bool          // the node is another member, which serves no tokens
 	seen      SeenEvents
+}
+
+// timeoutFor returns the time limit of a simple request to the local node or another member.
+func timeoutFor(remote bool) time.Duration {
+	if remote {
+		return remoteTimeout
+	}
+	return requestTimeout
 }
 
 func newLive(dial Dial, every time.Duration) *live {
@@ -104,7 +113,7 @@ func (l *live) session(ctx context.Context, send func(any)) (reached bool, err e
 	}
 	defer conn.Close()
 	// Check that the node responds, because a hung node would still accept the streams.
-	if _, err := poll(ctx, conn); err != nil {
+	if _, err := poll(ctx, conn, timeoutFor(l.remote)); err != nil {
 		return false, err
 	}
 	stream, err := conn.Watch(ctx, &adminpb.WatchRequest{HistoryMs: time.Minute.Milliseconds(), IntervalMs: l.every.Milliseconds()})
@@ -114,9 +123,18 @@ func (l *live) session(ctx context.Context, send func(any)) (reached bool, err e
 	snapshots, failed := make(chan *adminpb.Snapshot), make(chan error, 2)
 	go receive(ctx, stream.Recv, snapshots, failed)
 	incoming := make(chan *adminpb.Event, 256)
-	// Errors of the event stream are ignored. The snapshot stream detects a lost connection.
-	if follow, err := conn.Events(ctx, &adminpb.EventsRequest{Follow: true}); err == nil {
-		go receive(ctx, follow.Recv, incoming, make(chan error, 1))
+
+	// The local node's streams end together, so the snapshot stream detects a lost connection. Another member can refuse or
+	// end either stream alone.
+	eventsFailed := make(chan error, 1)
+	if l.remote {
+		eventsFailed = failed
+	}
+	follow, err := conn.Events(ctx, &adminpb.EventsRequest{Follow: true})
+	if err == nil {
+		go receive(ctx, follow.Recv, incoming, eventsFailed)
+	} else {
+		eventsFailed <- err
 	}
 	return l.watch(ctx, conn, snapshots, incoming, failed, send)
 }
@@ -137,9 +155,9 @@ func receive[T any](ctx context.Context, recv func() (T, error), to chan<- T, fa
 	}
 }
 
-// poll requests one snapshot. After requestTimeout, it returns the context's error rather than a gRPC status.
-func poll(ctx context.Context, conn Conn) (*adminpb.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+// poll requests one snapshot. After the timeout, it returns the context's error rather than a gRPC status.
+func poll(ctx context.Context, conn Conn, timeout time.Duration) (*adminpb.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s, err := conn.Show(ctx, &adminpb.ShowRequest{})
 	if err != nil && ctx.Err() != nil {
@@ -159,7 +177,9 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 	defer due.Stop()
 
 	tokens := make(chan tokensMsg)
-	go pollTokens(ctx, conn, tokens)
+	if !l.remote {
+		go pollTokens(ctx, conn, tokens)
+	}
 
 	var pending *adminpb.Snapshot // received, but not sent yet
 	intervalOver := false
@@ -195,7 +215,7 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 		case msg := <-tokens:
 			send(msg)
 		case <-quiet.C:
-			s, err := poll(ctx, conn)
+			s, err := poll(ctx, conn, timeoutFor(l.remote))
 			if err != nil {
 				return reached, err
 			}

@@ -21,6 +21,9 @@ func drawTitle(a area, s *scene) {
 
 // titleWords names the network and the node, in less detail if the width w is small.
 func titleWords(s *scene, w int) []word {
+	if s.link.on != nil {
+		return viewpointWords(s, w)
+	}
 	if s.snap == nil {
 		return []word{{plain, " " + fit(s.link.name, w/3)}}
 	}
@@ -33,6 +36,15 @@ func titleWords(s *scene, w int) []word {
 		{dim, " net "}, {bold, fit(network, 20)}, {dim, "  node "}, {bold, fit(self.GetName(), 24)},
 		{dim, " " + fit(self.GetGossipAddress(), 24)},
 	}
+}
+
+// viewpointWords names an inspected member and the local node. It is highlighted, because all else on the screen looks as
+// it does for the local node.
+func viewpointWords(s *scene, w int) (words []word) {
+	if s.snap != nil && w >= 100 {
+		words = []word{{dim, " net "}, {bold, fit(orDash(s.snap.GetSelf().GetNetworkName()), 20)}, {plain, "  "}}
+	}
+	return append(words, word{reverse | bold, " node " + fit(s.link.on.Name, w/5) + s.link.fromText() + " "})
 }
 
 // liveness describes whether the snapshot is current. The text is highlighted if it is not.
@@ -98,7 +110,7 @@ func (s *scene) titleRight(w int) []word {
 	if s.snap != nil && w >= 100 {
 		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
-	if s.ui.hint != "" && s.snap != nil {
+	if s.ui.hint != "" && s.snap != nil && s.link.on == nil {
 		selected := s.snap.named(s.ui.cursor)
 		return []word{{good, strings.ReplaceAll(s.ui.hint, "%s", fit(selected, 16))}}
 	}

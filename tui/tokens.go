@@ -165,6 +165,8 @@ func drawTokens(a area, s *scene) {
 	case t != nil:
 		in := panel(rest, s.framed(), "Token "+t.GetTokenId(), nil)
 		drawFields(in, append(s.tokenFields(t), s.snap.ownRoles()...))
+	case s.link.on != nil:
+		list.put(margin, 1, dim, "only the local node shows tokens; press @ to return to it")
 	case s.ui.rewound > 0:
 		list.put(margin, 1, dim, "tokens have no history; press space to resume")
 	case s.tokens.err != nil:

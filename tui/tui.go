@@ -45,6 +45,10 @@ type Options struct {
 	Controls     []Control
 	Try          string         // optional hint in the title bar; %s expands to the selected peer's name
 	Zone         *time.Location // time zone for displayed times; nil means local time
+
+	// Inspect returns the viewpoint of a member that answers, given its ID. It is required for the key @.
+	Inspect func(ctx context.Context, id string) (*Viewpoint, error)
+	On      *Viewpoint // to show first; nil for the local node
 }
 
 // framesPerSecond limits redraws. A higher rate makes no visible difference.
@@ -133,10 +137,12 @@ func (m *model) source(ctx context.Context) func(ctx context.Context, send func(
 		m.skip = func(d time.Duration) { offer(skip, d) }
 		return func(ctx context.Context, send func(any)) { m.opt.Replay.run(ctx, skip, send) }
 	}
-	l := newLive(m.opt.Dial, m.opt.Interval)
-	m.reconnect = func() { offer(l.reconnect, struct{}{}) }
+	s := switcher{local: m.opt.Dial, every: m.opt.Interval, reconnect: make(chan struct{}, 1), requests: make(chan *Viewpoint, 1)}
+	m.reconnect = func() { offer(s.reconnect, struct{}{}) }
+	m.switchTo = func(on *Viewpoint) { offer(s.requests, on) }
 	m.call = newCaller(ctx, m.opt.Dial)
-	return l.run
+	first := m.opt.On
+	return func(ctx context.Context, send func(any)) { s.run(ctx, first, send) }
 }
 
 // offer sends a request without blocking. It drops the request if the channel is full.

@@ -23,8 +23,8 @@ type Tunnel interface {
 	Wait() error
 }
 
-// A tunnelError is the status of a tunnel, which the client receives unchanged.
-type tunnelError struct{ error }
+// A peerStatus is the status of a call to another member, which the client receives unchanged.
+type peerStatus struct{ error }
 
 // Connect carries one connection to a TCP service.
 func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
@@ -55,7 +55,7 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 		err = carry(stream, first, tunnel)
 	}
 	if status.Code(err) != codes.Unknown && err != nil {
-		return tunnelError{err}
+		return peerStatus{err}
 	}
 	return err
 }

@@ -42,13 +42,13 @@ var statusCodes = []struct {
 	{context.DeadlineExceeded, codes.DeadlineExceeded},
 }
 
-// statusOf converts an error to a gRPC status that keeps the error's full text. A tunnel's status is passed on
+// statusOf converts an error to a gRPC status that keeps the error's full text. A peerStatus is passed on
 // unchanged. The interceptors apply it to the result of every call.
 func statusOf(err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := errors.AsType[tunnelError](err); ok {
+	if e, ok := errors.AsType[peerStatus](err); ok {
 		return e.error
 	}
 	for _, s := range statusCodes {

@@ -39,6 +39,7 @@ func Table() []Rule {
 		{Method: gossippb.Gossip_Revocations_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Grants_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Broadcasts_FullMethodName, Client: true, Server: true},
+		{Method: gossippb.Gossip_Inspect_FullMethodName, Client: true, Server: true},
 		{Method: gossippb.Gossip_Push_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Nominations_FullMethodName, Server: true},
 		{Method: gossippb.Gossip_Transfer_FullMethodName, Server: true},

@@ -47,6 +47,8 @@ type GossipService struct {
 	Giver    Giver
 	Registry *Registry // of the server
 	Relaying Relaying
+
+	Inspectable Inspectable
 }
 
 // AddTo registers the service with a server from NewGossipServer. Ping, Reach and Claim have methods

@@ -50,10 +50,13 @@ const (
 	FeatureConfinedKeeps   = 262144 // kept lists that override no other signer
 	FeatureLeaveNotices    = 524288 // leave notices, and clients that part from a server
 
+	FeatureInspection = 1048576 // the Inspect call
+
 	// Features is the set of all flags that this version supports.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
-		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices
+		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices |
+		FeatureInspection
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

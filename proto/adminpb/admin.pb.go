@@ -9587,6 +9587,143 @@ func (x *Diagnosis) GetClockOffsetMs() int64 {
 	return 0
 }
 
+type InspectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`       // A name, an ID or an ID prefix. It may be this node's, which needs no role.
+	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`   // For example, "Show". If it is empty, the node only resolves peer.
+	Request       []byte                 `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"` // The method's encoded request.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectRequest) Reset() {
+	*x = InspectRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectRequest) ProtoMessage() {}
+
+func (x *InspectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
+func (*InspectRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *InspectRequest) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *InspectRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *InspectRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+// InspectResponse identifies the member in the first message. The others hold its encoded replies, in parts.
+type InspectResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	RolesCommand  string                 `protobuf:"bytes,3,opt,name=roles_command,json=rolesCommand,proto3" json:"roles_command,omitempty"` // If this node lacks the role, the command that grants it.
+	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	End           bool                   `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"` // True if data completes a reply.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectResponse) Reset() {
+	*x = InspectResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectResponse) ProtoMessage() {}
+
+func (x *InspectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
+func (*InspectResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *InspectResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *InspectResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *InspectResponse) GetRolesCommand() string {
+	if x != nil {
+		return x.RolesCommand
+	}
+	return ""
+}
+
+func (x *InspectResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *InspectResponse) GetEnd() bool {
+	if x != nil {
+		return x.End
+	}
+	return false
+}
+
 type QueryAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -9603,7 +9740,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[123]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9615,7 +9752,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[123]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9628,7 +9765,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{123}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -9698,7 +9835,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[124]
+	mi := &file_adminpb_admin_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9710,7 +9847,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[124]
+	mi := &file_adminpb_admin_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9723,7 +9860,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{124}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9763,7 +9900,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[125]
+	mi := &file_adminpb_admin_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9775,7 +9912,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[125]
+	mi := &file_adminpb_admin_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10727,7 +10864,17 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tunchecked\x18\x06 \x01(\tR\tunchecked\x12\x1a\n" +
 	"\bfindings\x18\a \x03(\tR\bfindings\x12/\n" +
 	"\x13certificate_overdue\x18\b \x01(\bR\x12certificateOverdue\x12&\n" +
-	"\x0fclock_offset_ms\x18\t \x01(\x03R\rclockOffsetMs\"\xd7\x01\n" +
+	"\x0fclock_offset_ms\x18\t \x01(\x03R\rclockOffsetMs\"V\n" +
+	"\x0eInspectRequest\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x18\n" +
+	"\arequest\x18\x03 \x01(\fR\arequest\"\x80\x01\n" +
+	"\x0fInspectResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
+	"\rroles_command\x18\x03 \x01(\tR\frolesCommand\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\bR\x03end\"\xd7\x01\n" +
 	"\vQueryAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10741,7 +10888,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xf7\x1b\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xc1\x1c\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -10766,7 +10913,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\vStreamQuery\x12\x1a.g2g.admin.v1.QueryRequest\x1a\x1b.g2g.admin.v1.QueryResponse0\x01\x12=\n" +
 	"\x04Find\x12\x19.g2g.admin.v1.FindRequest\x1a\x1a.g2g.admin.v1.FindResponse\x12H\n" +
 	"\aMembers\x12\x1c.g2g.admin.v1.MembersRequest\x1a\x1d.g2g.admin.v1.MembersResponse0\x01\x12K\n" +
-	"\bDiagnose\x12\x1d.g2g.admin.v1.DiagnoseRequest\x1a\x1e.g2g.admin.v1.DiagnoseResponse0\x01\x12I\n" +
+	"\bDiagnose\x12\x1d.g2g.admin.v1.DiagnoseRequest\x1a\x1e.g2g.admin.v1.DiagnoseResponse0\x01\x12H\n" +
+	"\aInspect\x12\x1c.g2g.admin.v1.InspectRequest\x1a\x1d.g2g.admin.v1.InspectResponse0\x01\x12I\n" +
 	"\bServices\x12\x1d.g2g.admin.v1.ServicesRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12M\n" +
 	"\n" +
 	"AddService\x12\x1f.g2g.admin.v1.AddServiceRequest\x1a\x1e.g2g.admin.v1.ServicesResponse\x12S\n" +
@@ -10808,7 +10956,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -10933,13 +11081,15 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*DiagnoseRequest)(nil),          // 120: g2g.admin.v1.DiagnoseRequest
 	(*DiagnoseResponse)(nil),         // 121: g2g.admin.v1.DiagnoseResponse
 	(*Diagnosis)(nil),                // 122: g2g.admin.v1.Diagnosis
-	(*QueryAnswer)(nil),              // 123: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 124: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 125: g2g.admin.v1.Balancer.Provider
-	nil,                              // 126: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 127: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 128: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 129: g2g.admin.v1.MembersRequest.TagsEntry
+	(*InspectRequest)(nil),           // 123: g2g.admin.v1.InspectRequest
+	(*InspectResponse)(nil),          // 124: g2g.admin.v1.InspectResponse
+	(*QueryAnswer)(nil),              // 125: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 126: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 127: g2g.admin.v1.Balancer.Provider
+	nil,                              // 128: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 129: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 130: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 131: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -10964,13 +11114,13 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 19: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	9,   // 20: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	13,  // 21: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	125, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	127, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	13,  // 23: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	18,  // 24: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
 	21,  // 25: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	23,  // 26: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	25,  // 27: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	126, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	128, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	16,  // 29: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	8,   // 30: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	8,   // 31: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -10991,7 +11141,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	60,  // 46: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	67,  // 47: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	77,  // 48: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	127, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	129, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
 	85,  // 50: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
 	89,  // 51: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
 	88,  // 52: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
@@ -11001,17 +11151,17 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	96,  // 56: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
 	115, // 57: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
 	111, // 58: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	128, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	123, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	130, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	125, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
 	115, // 61: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
 	115, // 62: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
 	114, // 63: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
 	115, // 64: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	129, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	131, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
 	26,  // 66: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
 	115, // 67: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
 	122, // 68: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
-	124, // 69: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	126, // 69: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
 	18,  // 70: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
 	0,   // 71: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
 	1,   // 72: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
@@ -11035,84 +11185,86 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	116, // 90: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
 	118, // 91: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
 	120, // 92: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
-	58,  // 93: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	61,  // 94: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	62,  // 95: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	109, // 96: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	63,  // 97: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	65,  // 98: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	68,  // 99: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	70,  // 100: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	68,  // 101: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	72,  // 102: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	74,  // 103: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	76,  // 104: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	78,  // 105: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	81,  // 106: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	83,  // 107: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	80,  // 108: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	86,  // 109: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	116, // 110: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	14,  // 111: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	90,  // 112: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	94,  // 113: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	97,  // 114: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	99,  // 115: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	101, // 116: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	103, // 117: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
-	105, // 118: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
-	107, // 119: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
-	2,   // 120: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 121: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	28,  // 122: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	30,  // 123: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	32,  // 124: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	36,  // 125: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	45,  // 126: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 127: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 128: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 129: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 130: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	47,  // 131: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	51,  // 132: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	93,  // 133: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	53,  // 134: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	55,  // 135: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	57,  // 136: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	113, // 137: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	113, // 138: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	117, // 139: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	119, // 140: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	121, // 141: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
-	59,  // 142: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 143: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 144: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	110, // 145: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	64,  // 146: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	66,  // 147: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	69,  // 148: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 149: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	69,  // 150: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	73,  // 151: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	75,  // 152: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	77,  // 153: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	67,  // 154: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	82,  // 155: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	84,  // 156: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	79,  // 157: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	87,  // 158: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 159: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	15,  // 160: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	91,  // 161: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	95,  // 162: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	98,  // 163: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	100, // 164: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	102, // 165: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	104, // 166: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
-	106, // 167: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
-	108, // 168: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
-	120, // [120:169] is the sub-list for method output_type
-	71,  // [71:120] is the sub-list for method input_type
+	123, // 93: g2g.admin.v1.Admin.Inspect:input_type -> g2g.admin.v1.InspectRequest
+	58,  // 94: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	61,  // 95: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	62,  // 96: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	109, // 97: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	63,  // 98: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	65,  // 99: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	68,  // 100: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	70,  // 101: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	68,  // 102: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	72,  // 103: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	74,  // 104: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	76,  // 105: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	78,  // 106: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	81,  // 107: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	83,  // 108: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	80,  // 109: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	86,  // 110: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	116, // 111: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	14,  // 112: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	90,  // 113: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	94,  // 114: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	97,  // 115: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	99,  // 116: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	101, // 117: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	103, // 118: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
+	105, // 119: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
+	107, // 120: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
+	2,   // 121: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 122: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	28,  // 123: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	30,  // 124: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	32,  // 125: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	36,  // 126: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	45,  // 127: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 128: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 129: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 130: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 131: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	47,  // 132: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	51,  // 133: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	93,  // 134: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	53,  // 135: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	55,  // 136: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	57,  // 137: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	113, // 138: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	113, // 139: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	117, // 140: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	119, // 141: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	121, // 142: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
+	124, // 143: g2g.admin.v1.Admin.Inspect:output_type -> g2g.admin.v1.InspectResponse
+	59,  // 144: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 145: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 146: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	110, // 147: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	64,  // 148: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	66,  // 149: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	69,  // 150: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 151: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	69,  // 152: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	73,  // 153: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	75,  // 154: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	77,  // 155: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	67,  // 156: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	82,  // 157: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	84,  // 158: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	79,  // 159: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	87,  // 160: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 161: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	15,  // 162: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	91,  // 163: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	95,  // 164: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	98,  // 165: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	100, // 166: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	102, // 167: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	104, // 168: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	106, // 169: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
+	108, // 170: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
+	121, // [121:171] is the sub-list for method output_type
+	71,  // [71:121] is the sub-list for method input_type
 	71,  // [71:71] is the sub-list for extension type_name
 	71,  // [71:71] is the sub-list for extension extendee
 	0,   // [0:71] is the sub-list for field type_name
@@ -11139,7 +11291,7 @@ func file_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   130,
+			NumMessages:   132,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -44,6 +44,7 @@ const (
 	Admin_Find_FullMethodName             = "/g2g.admin.v1.Admin/Find"
 	Admin_Members_FullMethodName          = "/g2g.admin.v1.Admin/Members"
 	Admin_Diagnose_FullMethodName         = "/g2g.admin.v1.Admin/Diagnose"
+	Admin_Inspect_FullMethodName          = "/g2g.admin.v1.Admin/Inspect"
 	Admin_Services_FullMethodName         = "/g2g.admin.v1.Admin/Services"
 	Admin_AddService_FullMethodName       = "/g2g.admin.v1.Admin/AddService"
 	Admin_RemoveService_FullMethodName    = "/g2g.admin.v1.Admin/RemoveService"
@@ -133,6 +134,9 @@ type AdminClient interface {
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MembersResponse], error)
 	// Diagnose collects the kinds of findings of every server-mode member, and those of this node.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiagnoseResponse], error)
+	// Inspect calls Show, Watch, Events, Why or Services on another member, which requires that this node holds
+	// the role g2g.inspect. That member chooses the replies and the text of its errors, so do not trust them.
+	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error)
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. For gRPC and TCP services, see Peer.offers.
 	Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error)
@@ -492,6 +496,25 @@ func (c *adminClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_DiagnoseClient = grpc.ServerStreamingClient[DiagnoseResponse]
 
+func (c *adminClient) Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_Inspect_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[InspectRequest, InspectResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_InspectClient = grpc.ServerStreamingClient[InspectResponse]
+
 func (c *adminClient) Services(ctx context.Context, in *ServicesRequest, opts ...grpc.CallOption) (*ServicesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServicesResponse)
@@ -554,7 +577,7 @@ func (c *adminClient) PublishSignature(ctx context.Context, in *PublishSignature
 
 func (c *adminClient) LoadData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[7], Admin_LoadData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_LoadData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -577,7 +600,7 @@ func (c *adminClient) ClearData(ctx context.Context, in *ClearDataRequest, opts 
 
 func (c *adminClient) PreviewData(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[LoadDataRequest, LoadDataResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[8], Admin_PreviewData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_PreviewData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -600,7 +623,7 @@ func (c *adminClient) PurgeData(ctx context.Context, in *PurgeDataRequest, opts 
 
 func (c *adminClient) DataOrigins(ctx context.Context, in *DataOriginsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DataOrigin], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[9], Admin_DataOrigins_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_DataOrigins_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -629,7 +652,7 @@ func (c *adminClient) DataStat(ctx context.Context, in *DataStatRequest, opts ..
 
 func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[10], Admin_DrawData_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_DrawData_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -668,7 +691,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[11], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -701,7 +724,7 @@ func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ..
 
 func (c *adminClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Connect_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_Connect_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -714,7 +737,7 @@ type Admin_ConnectClient = grpc.BidiStreamingClient[ConnectRequest, ConnectRespo
 
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[14], Admin_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -773,7 +796,7 @@ func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 
 func (c *adminClient) WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[14], Admin_WatchStop_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[15], Admin_WatchStop_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -870,6 +893,9 @@ type AdminServer interface {
 	Members(*MembersRequest, grpc.ServerStreamingServer[MembersResponse]) error
 	// Diagnose collects the kinds of findings of every server-mode member, and those of this node.
 	Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnoseResponse]) error
+	// Inspect calls Show, Watch, Events, Why or Services on another member, which requires that this node holds
+	// the role g2g.inspect. That member chooses the replies and the text of its errors, so do not trust them.
+	Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error
 	// Services lists the seed addresses known to this node and the result of the last attempt to dial
 	// each. For gRPC and TCP services, see Peer.offers.
 	Services(context.Context, *ServicesRequest) (*ServicesResponse, error)
@@ -1011,6 +1037,9 @@ func (UnimplementedAdminServer) Members(*MembersRequest, grpc.ServerStreamingSer
 }
 func (UnimplementedAdminServer) Diagnose(*DiagnoseRequest, grpc.ServerStreamingServer[DiagnoseResponse]) error {
 	return status.Error(codes.Unimplemented, "method Diagnose not implemented")
+}
+func (UnimplementedAdminServer) Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error {
+	return status.Error(codes.Unimplemented, "method Inspect not implemented")
 }
 func (UnimplementedAdminServer) Services(context.Context, *ServicesRequest) (*ServicesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Services not implemented")
@@ -1460,6 +1489,17 @@ func _Admin_Diagnose_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_DiagnoseServer = grpc.ServerStreamingServer[DiagnoseResponse]
+
+func _Admin_Inspect_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(InspectRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Inspect(m, &grpc.GenericServerStream[InspectRequest, InspectResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_InspectServer = grpc.ServerStreamingServer[InspectResponse]
 
 func _Admin_Services_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServicesRequest)
@@ -2053,6 +2093,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Diagnose",
 			Handler:       _Admin_Diagnose_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Inspect",
+			Handler:       _Admin_Inspect_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -2611,6 +2611,114 @@ func (x *RelayResponse) GetCallerPort() uint32 {
 	return 0
 }
 
+type InspectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `Show`, `Watch`, `Events`, `Why` or `Services`, and that method's encoded request.
+	Method        string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	Request       []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectRequest) Reset() {
+	*x = InspectRequest{}
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectRequest) ProtoMessage() {}
+
+func (x *InspectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
+func (*InspectRequest) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *InspectRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *InspectRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+// InspectResponse is part of a reply. One that has neither field shows that the responder is running.
+type InspectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next bytes of the encoded reply.
+	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// Set if they complete it.
+	End           bool `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectResponse) Reset() {
+	*x = InspectResponse{}
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectResponse) ProtoMessage() {}
+
+func (x *InspectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
+func (*InspectResponse) Descriptor() ([]byte, []int) {
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *InspectResponse) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *InspectResponse) GetEnd() bool {
+	if x != nil {
+		return x.End
+	}
+	return false
+}
+
 type NominationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The nominations that the caller already has, or refused because it does not know their nominators.
@@ -2621,7 +2729,7 @@ type NominationsRequest struct {
 
 func (x *NominationsRequest) Reset() {
 	*x = NominationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2741,7 @@ func (x *NominationsRequest) String() string {
 func (*NominationsRequest) ProtoMessage() {}
 
 func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[29]
+	mi := &file_gossippb_gossip_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2754,7 @@ func (x *NominationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsRequest.ProtoReflect.Descriptor instead.
 func (*NominationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{29}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NominationsRequest) GetVersions() []*NominationVersion {
@@ -2668,7 +2776,7 @@ type NominationVersion struct {
 
 func (x *NominationVersion) Reset() {
 	*x = NominationVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2788,7 @@ func (x *NominationVersion) String() string {
 func (*NominationVersion) ProtoMessage() {}
 
 func (x *NominationVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[30]
+	mi := &file_gossippb_gossip_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2801,7 @@ func (x *NominationVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationVersion.ProtoReflect.Descriptor instead.
 func (*NominationVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{30}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NominationVersion) GetTokenId() []byte {
@@ -2720,7 +2828,7 @@ type NominationsResponse struct {
 
 func (x *NominationsResponse) Reset() {
 	*x = NominationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2840,7 @@ func (x *NominationsResponse) String() string {
 func (*NominationsResponse) ProtoMessage() {}
 
 func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[31]
+	mi := &file_gossippb_gossip_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2853,7 @@ func (x *NominationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NominationsResponse.ProtoReflect.Descriptor instead.
 func (*NominationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{31}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NominationsResponse) GetNominations() []*Envelope {
@@ -2768,7 +2876,7 @@ type Ruling struct {
 
 func (x *Ruling) Reset() {
 	*x = Ruling{}
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2780,7 +2888,7 @@ func (x *Ruling) String() string {
 func (*Ruling) ProtoMessage() {}
 
 func (x *Ruling) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[32]
+	mi := &file_gossippb_gossip_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2793,7 +2901,7 @@ func (x *Ruling) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ruling.ProtoReflect.Descriptor instead.
 func (*Ruling) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{32}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Ruling) GetStatement() *Envelope {
@@ -2827,7 +2935,7 @@ type RulingsRequest struct {
 
 func (x *RulingsRequest) Reset() {
 	*x = RulingsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2839,7 +2947,7 @@ func (x *RulingsRequest) String() string {
 func (*RulingsRequest) ProtoMessage() {}
 
 func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[33]
+	mi := &file_gossippb_gossip_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2852,7 +2960,7 @@ func (x *RulingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsRequest.ProtoReflect.Descriptor instead.
 func (*RulingsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{33}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RulingsRequest) GetHeld() []byte {
@@ -2897,7 +3005,7 @@ type RulingsResponse struct {
 
 func (x *RulingsResponse) Reset() {
 	*x = RulingsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +3017,7 @@ func (x *RulingsResponse) String() string {
 func (*RulingsResponse) ProtoMessage() {}
 
 func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[34]
+	mi := &file_gossippb_gossip_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +3030,7 @@ func (x *RulingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RulingsResponse.ProtoReflect.Descriptor instead.
 func (*RulingsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{34}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RulingsResponse) GetRulings() []*Ruling {
@@ -2952,7 +3060,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2964,7 +3072,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[35]
+	mi := &file_gossippb_gossip_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2977,7 +3085,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{35}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Grant) GetStatement() *Envelope {
@@ -3008,7 +3116,7 @@ type GrantsRequest struct {
 
 func (x *GrantsRequest) Reset() {
 	*x = GrantsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3128,7 @@ func (x *GrantsRequest) String() string {
 func (*GrantsRequest) ProtoMessage() {}
 
 func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[36]
+	mi := &file_gossippb_gossip_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3141,7 @@ func (x *GrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsRequest.ProtoReflect.Descriptor instead.
 func (*GrantsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{36}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GrantsRequest) GetHeld() []byte {
@@ -3078,7 +3186,7 @@ type GrantsResponse struct {
 
 func (x *GrantsResponse) Reset() {
 	*x = GrantsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3198,7 @@ func (x *GrantsResponse) String() string {
 func (*GrantsResponse) ProtoMessage() {}
 
 func (x *GrantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[37]
+	mi := &file_gossippb_gossip_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3211,7 @@ func (x *GrantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantsResponse.ProtoReflect.Descriptor instead.
 func (*GrantsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{37}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GrantsResponse) GetGrants() []*Grant {
@@ -3141,7 +3249,7 @@ type RevocationsRequest struct {
 
 func (x *RevocationsRequest) Reset() {
 	*x = RevocationsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3261,7 @@ func (x *RevocationsRequest) String() string {
 func (*RevocationsRequest) ProtoMessage() {}
 
 func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[38]
+	mi := &file_gossippb_gossip_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3274,7 @@ func (x *RevocationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsRequest.ProtoReflect.Descriptor instead.
 func (*RevocationsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{38}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RevocationsRequest) GetHeld() []byte {
@@ -3210,7 +3318,7 @@ type RevocationsResponse struct {
 
 func (x *RevocationsResponse) Reset() {
 	*x = RevocationsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3330,7 @@ func (x *RevocationsResponse) String() string {
 func (*RevocationsResponse) ProtoMessage() {}
 
 func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[39]
+	mi := &file_gossippb_gossip_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3343,7 @@ func (x *RevocationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevocationsResponse.ProtoReflect.Descriptor instead.
 func (*RevocationsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{39}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RevocationsResponse) GetRevocations() []*Envelope {
@@ -3265,7 +3373,7 @@ type Broadcast struct {
 
 func (x *Broadcast) Reset() {
 	*x = Broadcast{}
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3385,7 @@ func (x *Broadcast) String() string {
 func (*Broadcast) ProtoMessage() {}
 
 func (x *Broadcast) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[40]
+	mi := &file_gossippb_gossip_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3398,7 @@ func (x *Broadcast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broadcast.ProtoReflect.Descriptor instead.
 func (*Broadcast) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{40}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Broadcast) GetStatement() *Envelope {
@@ -3322,7 +3430,7 @@ type BroadcastsRequest struct {
 
 func (x *BroadcastsRequest) Reset() {
 	*x = BroadcastsRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3442,7 @@ func (x *BroadcastsRequest) String() string {
 func (*BroadcastsRequest) ProtoMessage() {}
 
 func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[41]
+	mi := &file_gossippb_gossip_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3455,7 @@ func (x *BroadcastsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastsRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{41}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BroadcastsRequest) GetHeld() []byte {
@@ -3388,7 +3496,7 @@ type BroadcastsResponse struct {
 
 func (x *BroadcastsResponse) Reset() {
 	*x = BroadcastsResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3508,7 @@ func (x *BroadcastsResponse) String() string {
 func (*BroadcastsResponse) ProtoMessage() {}
 
 func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[42]
+	mi := &file_gossippb_gossip_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3521,7 @@ func (x *BroadcastsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastsResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastsResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{42}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BroadcastsResponse) GetBroadcasts() []*Broadcast {
@@ -3438,7 +3546,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3558,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[43]
+	mi := &file_gossippb_gossip_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3571,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{43}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TransferRequest) GetHave() []byte {
@@ -3499,7 +3607,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3511,7 +3619,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[44]
+	mi := &file_gossippb_gossip_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3524,7 +3632,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{44}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TransferResponse) GetItems() [][]byte {
@@ -3560,7 +3668,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3680,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[45]
+	mi := &file_gossippb_gossip_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3693,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{45}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClaimRequest) GetTokenKey() []byte {
@@ -3651,7 +3759,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3771,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[46]
+	mi := &file_gossippb_gossip_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3784,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{46}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClaimResponse) GetChain() []byte {
@@ -3733,7 +3841,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +3853,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[47]
+	mi := &file_gossippb_gossip_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +3866,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{47}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *QueryRequest) GetId() []byte {
@@ -3851,7 +3959,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +3971,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[48]
+	mi := &file_gossippb_gossip_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +3984,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{48}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *QueryResponse) GetStep() isQueryResponse_Step {
@@ -3933,7 +4041,7 @@ type QueryAccepted struct {
 
 func (x *QueryAccepted) Reset() {
 	*x = QueryAccepted{}
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3945,7 +4053,7 @@ func (x *QueryAccepted) String() string {
 func (*QueryAccepted) ProtoMessage() {}
 
 func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[49]
+	mi := &file_gossippb_gossip_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3958,7 +4066,7 @@ func (x *QueryAccepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAccepted.ProtoReflect.Descriptor instead.
 func (*QueryAccepted) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{49}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *QueryAccepted) GetSeen() bool {
@@ -3990,7 +4098,7 @@ type QueryAnswers struct {
 
 func (x *QueryAnswers) Reset() {
 	*x = QueryAnswers{}
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4110,7 @@ func (x *QueryAnswers) String() string {
 func (*QueryAnswers) ProtoMessage() {}
 
 func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[50]
+	mi := &file_gossippb_gossip_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4123,7 @@ func (x *QueryAnswers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswers.ProtoReflect.Descriptor instead.
 func (*QueryAnswers) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{50}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *QueryAnswers) GetAnswers() []*QueryAnswer {
@@ -4067,7 +4175,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4187,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[51]
+	mi := &file_gossippb_gossip_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4200,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{51}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *QueryMember) GetNode() []byte {
@@ -4153,7 +4261,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4273,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[52]
+	mi := &file_gossippb_gossip_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4286,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{52}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LookupRequest) GetPeer() string {
@@ -4299,7 +4407,7 @@ type AdmissionRecord struct {
 
 func (x *AdmissionRecord) Reset() {
 	*x = AdmissionRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4419,7 @@ func (x *AdmissionRecord) String() string {
 func (*AdmissionRecord) ProtoMessage() {}
 
 func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[53]
+	mi := &file_gossippb_gossip_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4432,7 @@ func (x *AdmissionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRecord.ProtoReflect.Descriptor instead.
 func (*AdmissionRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{53}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AdmissionRecord) GetContact() *Envelope {
@@ -4416,7 +4524,7 @@ type RecordVersion struct {
 
 func (x *RecordVersion) Reset() {
 	*x = RecordVersion{}
-	mi := &file_gossippb_gossip_proto_msgTypes[54]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4428,7 +4536,7 @@ func (x *RecordVersion) String() string {
 func (*RecordVersion) ProtoMessage() {}
 
 func (x *RecordVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[54]
+	mi := &file_gossippb_gossip_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4441,7 +4549,7 @@ func (x *RecordVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordVersion.ProtoReflect.Descriptor instead.
 func (*RecordVersion) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{54}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RecordVersion) GetNode() uint64 {
@@ -4485,7 +4593,7 @@ type LookupRecord struct {
 
 func (x *LookupRecord) Reset() {
 	*x = LookupRecord{}
-	mi := &file_gossippb_gossip_proto_msgTypes[55]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4605,7 @@ func (x *LookupRecord) String() string {
 func (*LookupRecord) ProtoMessage() {}
 
 func (x *LookupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[55]
+	mi := &file_gossippb_gossip_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4618,7 @@ func (x *LookupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRecord.ProtoReflect.Descriptor instead.
 func (*LookupRecord) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{55}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LookupRecord) GetContact() *Envelope {
@@ -4584,7 +4692,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4596,7 +4704,7 @@ func (x *Diagnosis) String() string {
 func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[56]
+	mi := &file_gossippb_gossip_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4609,7 +4717,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{56}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Diagnosis) GetFindings() []string {
@@ -4660,7 +4768,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_gossippb_gossip_proto_msgTypes[57]
+	mi := &file_gossippb_gossip_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4780,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_gossippb_gossip_proto_msgTypes[57]
+	mi := &file_gossippb_gossip_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4793,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_gossippb_gossip_proto_rawDescGZIP(), []int{57}
+	return file_gossippb_gossip_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *QueryAnswer) GetNode() []byte {
@@ -4946,7 +5054,13 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06ticket\x18\x03 \x01(\fR\x06ticket\x12\x16\n" +
 	"\x06caller\x18\x04 \x01(\fR\x06caller\x12\x1f\n" +
 	"\vcaller_port\x18\x05 \x01(\rR\n" +
-	"callerPort\"R\n" +
+	"callerPort\"B\n" +
+	"\x0eInspectRequest\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\"7\n" +
+	"\x0fInspectResponse\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\bR\x03end\"R\n" +
 	"\x12NominationsRequest\x12<\n" +
 	"\bversions\x18\x01 \x03(\v2 .g2g.gossip.v1.NominationVersionR\bversions\"H\n" +
 	"\x11NominationVersion\x12\x19\n" +
@@ -5111,7 +5225,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x11COVERAGE_COMPLETE\x10\x01\x12\x14\n" +
 	"\x10COVERAGE_PARTIAL\x10\x022_\n" +
 	"\fRegistration\x12O\n" +
-	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xe4\t\n" +
+	"\bRegister\x12\x1e.g2g.gossip.v1.RegisterRequest\x1a\x1f.g2g.gossip.v1.RegisterResponse(\x010\x012\xb0\n" +
+	"\n" +
 	"\x06Gossip\x12?\n" +
 	"\x04Join\x12\x1a.g2g.gossip.v1.JoinRequest\x1a\x1b.g2g.gossip.v1.JoinResponse\x12K\n" +
 	"\bExchange\x12\x1e.g2g.gossip.v1.ExchangeRequest\x1a\x1f.g2g.gossip.v1.ExchangeResponse\x12?\n" +
@@ -5130,7 +5245,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vRevocations\x12!.g2g.gossip.v1.RevocationsRequest\x1a\".g2g.gossip.v1.RevocationsResponse\x12O\n" +
 	"\bTransfer\x12\x1e.g2g.gossip.v1.TransferRequest\x1a\x1f.g2g.gossip.v1.TransferResponse(\x010\x01\x12B\n" +
 	"\x05Claim\x12\x1b.g2g.gossip.v1.ClaimRequest\x1a\x1c.g2g.gossip.v1.ClaimResponse\x12F\n" +
-	"\x05Relay\x12\x1b.g2g.gossip.v1.RelayRequest\x1a\x1c.g2g.gossip.v1.RelayResponse(\x010\x01B'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
+	"\x05Relay\x12\x1b.g2g.gossip.v1.RelayRequest\x1a\x1c.g2g.gossip.v1.RelayResponse(\x010\x01\x12J\n" +
+	"\aInspect\x12\x1d.g2g.gossip.v1.InspectRequest\x1a\x1e.g2g.gossip.v1.InspectResponse0\x01B'Z%github.com/g2g-net/g2g/proto/gossippbb\x06proto3"
 
 var (
 	file_gossippb_gossip_proto_rawDescOnce sync.Once
@@ -5145,7 +5261,7 @@ func file_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_gossippb_gossip_proto_goTypes = []any{
 	(Mode)(0),                   // 0: g2g.gossip.v1.Mode
 	(Coverage)(0),               // 1: g2g.gossip.v1.Coverage
@@ -5178,35 +5294,37 @@ var file_gossippb_gossip_proto_goTypes = []any{
 	(*ReachResponse)(nil),       // 28: g2g.gossip.v1.ReachResponse
 	(*RelayRequest)(nil),        // 29: g2g.gossip.v1.RelayRequest
 	(*RelayResponse)(nil),       // 30: g2g.gossip.v1.RelayResponse
-	(*NominationsRequest)(nil),  // 31: g2g.gossip.v1.NominationsRequest
-	(*NominationVersion)(nil),   // 32: g2g.gossip.v1.NominationVersion
-	(*NominationsResponse)(nil), // 33: g2g.gossip.v1.NominationsResponse
-	(*Ruling)(nil),              // 34: g2g.gossip.v1.Ruling
-	(*RulingsRequest)(nil),      // 35: g2g.gossip.v1.RulingsRequest
-	(*RulingsResponse)(nil),     // 36: g2g.gossip.v1.RulingsResponse
-	(*Grant)(nil),               // 37: g2g.gossip.v1.Grant
-	(*GrantsRequest)(nil),       // 38: g2g.gossip.v1.GrantsRequest
-	(*GrantsResponse)(nil),      // 39: g2g.gossip.v1.GrantsResponse
-	(*RevocationsRequest)(nil),  // 40: g2g.gossip.v1.RevocationsRequest
-	(*RevocationsResponse)(nil), // 41: g2g.gossip.v1.RevocationsResponse
-	(*Broadcast)(nil),           // 42: g2g.gossip.v1.Broadcast
-	(*BroadcastsRequest)(nil),   // 43: g2g.gossip.v1.BroadcastsRequest
-	(*BroadcastsResponse)(nil),  // 44: g2g.gossip.v1.BroadcastsResponse
-	(*TransferRequest)(nil),     // 45: g2g.gossip.v1.TransferRequest
-	(*TransferResponse)(nil),    // 46: g2g.gossip.v1.TransferResponse
-	(*ClaimRequest)(nil),        // 47: g2g.gossip.v1.ClaimRequest
-	(*ClaimResponse)(nil),       // 48: g2g.gossip.v1.ClaimResponse
-	(*QueryRequest)(nil),        // 49: g2g.gossip.v1.QueryRequest
-	(*QueryResponse)(nil),       // 50: g2g.gossip.v1.QueryResponse
-	(*QueryAccepted)(nil),       // 51: g2g.gossip.v1.QueryAccepted
-	(*QueryAnswers)(nil),        // 52: g2g.gossip.v1.QueryAnswers
-	(*QueryMember)(nil),         // 53: g2g.gossip.v1.QueryMember
-	(*LookupRequest)(nil),       // 54: g2g.gossip.v1.LookupRequest
-	(*AdmissionRecord)(nil),     // 55: g2g.gossip.v1.AdmissionRecord
-	(*RecordVersion)(nil),       // 56: g2g.gossip.v1.RecordVersion
-	(*LookupRecord)(nil),        // 57: g2g.gossip.v1.LookupRecord
-	(*Diagnosis)(nil),           // 58: g2g.gossip.v1.Diagnosis
-	(*QueryAnswer)(nil),         // 59: g2g.gossip.v1.QueryAnswer
+	(*InspectRequest)(nil),      // 31: g2g.gossip.v1.InspectRequest
+	(*InspectResponse)(nil),     // 32: g2g.gossip.v1.InspectResponse
+	(*NominationsRequest)(nil),  // 33: g2g.gossip.v1.NominationsRequest
+	(*NominationVersion)(nil),   // 34: g2g.gossip.v1.NominationVersion
+	(*NominationsResponse)(nil), // 35: g2g.gossip.v1.NominationsResponse
+	(*Ruling)(nil),              // 36: g2g.gossip.v1.Ruling
+	(*RulingsRequest)(nil),      // 37: g2g.gossip.v1.RulingsRequest
+	(*RulingsResponse)(nil),     // 38: g2g.gossip.v1.RulingsResponse
+	(*Grant)(nil),               // 39: g2g.gossip.v1.Grant
+	(*GrantsRequest)(nil),       // 40: g2g.gossip.v1.GrantsRequest
+	(*GrantsResponse)(nil),      // 41: g2g.gossip.v1.GrantsResponse
+	(*RevocationsRequest)(nil),  // 42: g2g.gossip.v1.RevocationsRequest
+	(*RevocationsResponse)(nil), // 43: g2g.gossip.v1.RevocationsResponse
+	(*Broadcast)(nil),           // 44: g2g.gossip.v1.Broadcast
+	(*BroadcastsRequest)(nil),   // 45: g2g.gossip.v1.BroadcastsRequest
+	(*BroadcastsResponse)(nil),  // 46: g2g.gossip.v1.BroadcastsResponse
+	(*TransferRequest)(nil),     // 47: g2g.gossip.v1.TransferRequest
+	(*TransferResponse)(nil),    // 48: g2g.gossip.v1.TransferResponse
+	(*ClaimRequest)(nil),        // 49: g2g.gossip.v1.ClaimRequest
+	(*ClaimResponse)(nil),       // 50: g2g.gossip.v1.ClaimResponse
+	(*QueryRequest)(nil),        // 51: g2g.gossip.v1.QueryRequest
+	(*QueryResponse)(nil),       // 52: g2g.gossip.v1.QueryResponse
+	(*QueryAccepted)(nil),       // 53: g2g.gossip.v1.QueryAccepted
+	(*QueryAnswers)(nil),        // 54: g2g.gossip.v1.QueryAnswers
+	(*QueryMember)(nil),         // 55: g2g.gossip.v1.QueryMember
+	(*LookupRequest)(nil),       // 56: g2g.gossip.v1.LookupRequest
+	(*AdmissionRecord)(nil),     // 57: g2g.gossip.v1.AdmissionRecord
+	(*RecordVersion)(nil),       // 58: g2g.gossip.v1.RecordVersion
+	(*LookupRecord)(nil),        // 59: g2g.gossip.v1.LookupRecord
+	(*Diagnosis)(nil),           // 60: g2g.gossip.v1.Diagnosis
+	(*QueryAnswer)(nil),         // 61: g2g.gossip.v1.QueryAnswer
 }
 var file_gossippb_gossip_proto_depIdxs = []int32{
 	0,  // 0: g2g.gossip.v1.Contact.mode:type_name -> g2g.gossip.v1.Mode
@@ -5229,77 +5347,79 @@ var file_gossippb_gossip_proto_depIdxs = []int32{
 	2,  // 17: g2g.gossip.v1.ExchangeResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 18: g2g.gossip.v1.SignatureResponse.signature:type_name -> g2g.gossip.v1.Envelope
 	2,  // 19: g2g.gossip.v1.PushRequest.contacts:type_name -> g2g.gossip.v1.Envelope
-	42, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
-	34, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
+	44, // 20: g2g.gossip.v1.PushRequest.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	36, // 21: g2g.gossip.v1.PushRequest.rulings:type_name -> g2g.gossip.v1.Ruling
 	2,  // 22: g2g.gossip.v1.PushRequest.revocations:type_name -> g2g.gossip.v1.Envelope
 	19, // 23: g2g.gossip.v1.PushRequest.absences:type_name -> g2g.gossip.v1.Absence
-	37, // 24: g2g.gossip.v1.PushRequest.grants:type_name -> g2g.gossip.v1.Grant
+	39, // 24: g2g.gossip.v1.PushRequest.grants:type_name -> g2g.gossip.v1.Grant
 	2,  // 25: g2g.gossip.v1.ProbeResponse.contact:type_name -> g2g.gossip.v1.Envelope
 	2,  // 26: g2g.gossip.v1.HintResponse.contacts:type_name -> g2g.gossip.v1.Envelope
 	2,  // 27: g2g.gossip.v1.RelayRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	32, // 28: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
+	34, // 28: g2g.gossip.v1.NominationsRequest.versions:type_name -> g2g.gossip.v1.NominationVersion
 	2,  // 29: g2g.gossip.v1.NominationsResponse.nominations:type_name -> g2g.gossip.v1.Envelope
 	2,  // 30: g2g.gossip.v1.Ruling.statement:type_name -> g2g.gossip.v1.Envelope
-	34, // 31: g2g.gossip.v1.RulingsRequest.offered:type_name -> g2g.gossip.v1.Ruling
-	34, // 32: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
+	36, // 31: g2g.gossip.v1.RulingsRequest.offered:type_name -> g2g.gossip.v1.Ruling
+	36, // 32: g2g.gossip.v1.RulingsResponse.rulings:type_name -> g2g.gossip.v1.Ruling
 	2,  // 33: g2g.gossip.v1.Grant.statement:type_name -> g2g.gossip.v1.Envelope
-	37, // 34: g2g.gossip.v1.GrantsRequest.offered:type_name -> g2g.gossip.v1.Grant
-	37, // 35: g2g.gossip.v1.GrantsResponse.grants:type_name -> g2g.gossip.v1.Grant
+	39, // 34: g2g.gossip.v1.GrantsRequest.offered:type_name -> g2g.gossip.v1.Grant
+	39, // 35: g2g.gossip.v1.GrantsResponse.grants:type_name -> g2g.gossip.v1.Grant
 	2,  // 36: g2g.gossip.v1.RevocationsRequest.offered:type_name -> g2g.gossip.v1.Envelope
 	2,  // 37: g2g.gossip.v1.RevocationsResponse.revocations:type_name -> g2g.gossip.v1.Envelope
 	2,  // 38: g2g.gossip.v1.Broadcast.statement:type_name -> g2g.gossip.v1.Envelope
-	42, // 39: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
-	42, // 40: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
+	44, // 39: g2g.gossip.v1.BroadcastsRequest.told:type_name -> g2g.gossip.v1.Broadcast
+	44, // 40: g2g.gossip.v1.BroadcastsResponse.broadcasts:type_name -> g2g.gossip.v1.Broadcast
 	0,  // 41: g2g.gossip.v1.ClaimRequest.mode:type_name -> g2g.gossip.v1.Mode
 	2,  // 42: g2g.gossip.v1.ClaimRequest.contact:type_name -> g2g.gossip.v1.Envelope
-	51, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
-	52, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
-	59, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
-	53, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
+	53, // 43: g2g.gossip.v1.QueryResponse.accepted:type_name -> g2g.gossip.v1.QueryAccepted
+	54, // 44: g2g.gossip.v1.QueryResponse.answers:type_name -> g2g.gossip.v1.QueryAnswers
+	61, // 45: g2g.gossip.v1.QueryAnswers.answers:type_name -> g2g.gossip.v1.QueryAnswer
+	55, // 46: g2g.gossip.v1.QueryAnswers.members:type_name -> g2g.gossip.v1.QueryMember
 	1,  // 47: g2g.gossip.v1.QueryAnswers.coverage:type_name -> g2g.gossip.v1.Coverage
-	56, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
+	58, // 48: g2g.gossip.v1.LookupRequest.known:type_name -> g2g.gossip.v1.RecordVersion
 	2,  // 49: g2g.gossip.v1.AdmissionRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	2,  // 50: g2g.gossip.v1.LookupRecord.contact:type_name -> g2g.gossip.v1.Envelope
 	3,  // 51: g2g.gossip.v1.LookupRecord.summary:type_name -> g2g.gossip.v1.Contact
-	58, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
+	60, // 52: g2g.gossip.v1.LookupRecord.diagnosis:type_name -> g2g.gossip.v1.Diagnosis
 	4,  // 53: g2g.gossip.v1.Registration.Register:input_type -> g2g.gossip.v1.RegisterRequest
 	12, // 54: g2g.gossip.v1.Gossip.Join:input_type -> g2g.gossip.v1.JoinRequest
 	14, // 55: g2g.gossip.v1.Gossip.Exchange:input_type -> g2g.gossip.v1.ExchangeRequest
 	18, // 56: g2g.gossip.v1.Gossip.Push:input_type -> g2g.gossip.v1.PushRequest
-	31, // 57: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
+	33, // 57: g2g.gossip.v1.Gossip.Nominations:input_type -> g2g.gossip.v1.NominationsRequest
 	25, // 58: g2g.gossip.v1.Gossip.Ping:input_type -> g2g.gossip.v1.PingRequest
 	21, // 59: g2g.gossip.v1.Gossip.Probe:input_type -> g2g.gossip.v1.ProbeRequest
 	23, // 60: g2g.gossip.v1.Gossip.Hint:input_type -> g2g.gossip.v1.HintRequest
 	27, // 61: g2g.gossip.v1.Gossip.Reach:input_type -> g2g.gossip.v1.ReachRequest
 	16, // 62: g2g.gossip.v1.Gossip.Signature:input_type -> g2g.gossip.v1.SignatureRequest
-	49, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
-	35, // 64: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
-	38, // 65: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
-	43, // 66: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
-	40, // 67: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
-	45, // 68: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
-	47, // 69: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
+	51, // 63: g2g.gossip.v1.Gossip.Query:input_type -> g2g.gossip.v1.QueryRequest
+	37, // 64: g2g.gossip.v1.Gossip.Rulings:input_type -> g2g.gossip.v1.RulingsRequest
+	40, // 65: g2g.gossip.v1.Gossip.Grants:input_type -> g2g.gossip.v1.GrantsRequest
+	45, // 66: g2g.gossip.v1.Gossip.Broadcasts:input_type -> g2g.gossip.v1.BroadcastsRequest
+	42, // 67: g2g.gossip.v1.Gossip.Revocations:input_type -> g2g.gossip.v1.RevocationsRequest
+	47, // 68: g2g.gossip.v1.Gossip.Transfer:input_type -> g2g.gossip.v1.TransferRequest
+	49, // 69: g2g.gossip.v1.Gossip.Claim:input_type -> g2g.gossip.v1.ClaimRequest
 	29, // 70: g2g.gossip.v1.Gossip.Relay:input_type -> g2g.gossip.v1.RelayRequest
-	5,  // 71: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
-	13, // 72: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
-	15, // 73: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
-	20, // 74: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
-	33, // 75: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
-	26, // 76: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
-	22, // 77: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
-	24, // 78: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
-	28, // 79: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
-	17, // 80: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
-	50, // 81: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
-	36, // 82: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
-	39, // 83: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
-	44, // 84: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
-	41, // 85: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
-	46, // 86: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
-	48, // 87: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
-	30, // 88: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
-	71, // [71:89] is the sub-list for method output_type
-	53, // [53:71] is the sub-list for method input_type
+	31, // 71: g2g.gossip.v1.Gossip.Inspect:input_type -> g2g.gossip.v1.InspectRequest
+	5,  // 72: g2g.gossip.v1.Registration.Register:output_type -> g2g.gossip.v1.RegisterResponse
+	13, // 73: g2g.gossip.v1.Gossip.Join:output_type -> g2g.gossip.v1.JoinResponse
+	15, // 74: g2g.gossip.v1.Gossip.Exchange:output_type -> g2g.gossip.v1.ExchangeResponse
+	20, // 75: g2g.gossip.v1.Gossip.Push:output_type -> g2g.gossip.v1.PushResponse
+	35, // 76: g2g.gossip.v1.Gossip.Nominations:output_type -> g2g.gossip.v1.NominationsResponse
+	26, // 77: g2g.gossip.v1.Gossip.Ping:output_type -> g2g.gossip.v1.PingResponse
+	22, // 78: g2g.gossip.v1.Gossip.Probe:output_type -> g2g.gossip.v1.ProbeResponse
+	24, // 79: g2g.gossip.v1.Gossip.Hint:output_type -> g2g.gossip.v1.HintResponse
+	28, // 80: g2g.gossip.v1.Gossip.Reach:output_type -> g2g.gossip.v1.ReachResponse
+	17, // 81: g2g.gossip.v1.Gossip.Signature:output_type -> g2g.gossip.v1.SignatureResponse
+	52, // 82: g2g.gossip.v1.Gossip.Query:output_type -> g2g.gossip.v1.QueryResponse
+	38, // 83: g2g.gossip.v1.Gossip.Rulings:output_type -> g2g.gossip.v1.RulingsResponse
+	41, // 84: g2g.gossip.v1.Gossip.Grants:output_type -> g2g.gossip.v1.GrantsResponse
+	46, // 85: g2g.gossip.v1.Gossip.Broadcasts:output_type -> g2g.gossip.v1.BroadcastsResponse
+	43, // 86: g2g.gossip.v1.Gossip.Revocations:output_type -> g2g.gossip.v1.RevocationsResponse
+	48, // 87: g2g.gossip.v1.Gossip.Transfer:output_type -> g2g.gossip.v1.TransferResponse
+	50, // 88: g2g.gossip.v1.Gossip.Claim:output_type -> g2g.gossip.v1.ClaimResponse
+	30, // 89: g2g.gossip.v1.Gossip.Relay:output_type -> g2g.gossip.v1.RelayResponse
+	32, // 90: g2g.gossip.v1.Gossip.Inspect:output_type -> g2g.gossip.v1.InspectResponse
+	72, // [72:91] is the sub-list for method output_type
+	53, // [53:72] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
 	53, // [53:53] is the sub-list for extension extendee
 	0,  // [0:53] is the sub-list for field type_name
@@ -5320,7 +5440,7 @@ func file_gossippb_gossip_proto_init() {
 		(*RegisterResponse_Admitted)(nil),
 		(*RegisterResponse_Done)(nil),
 	}
-	file_gossippb_gossip_proto_msgTypes[48].OneofWrappers = []any{
+	file_gossippb_gossip_proto_msgTypes[50].OneofWrappers = []any{
 		(*QueryResponse_Accepted)(nil),
 		(*QueryResponse_Answers)(nil),
 	}
@@ -5330,7 +5450,7 @@ func file_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossippb_gossip_proto_rawDesc), len(file_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   58,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -152,6 +152,7 @@ const (
 	Gossip_Transfer_FullMethodName    = "/g2g.gossip.v1.Gossip/Transfer"
 	Gossip_Claim_FullMethodName       = "/g2g.gossip.v1.Gossip/Claim"
 	Gossip_Relay_FullMethodName       = "/g2g.gossip.v1.Gossip/Relay"
+	Gossip_Inspect_FullMethodName     = "/g2g.gossip.v1.Gossip/Inspect"
 )
 
 // GossipClient is the client API for Gossip service.
@@ -202,6 +203,9 @@ type GossipClient interface {
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
 	// See "Relays" in docs/internals/protocol.md.
 	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RelayRequest, RelayResponse], error)
+	// Inspect calls a read-only method of the responder's admin API, for a caller that holds the role
+	// `g2g.inspect`. See "Inspection" in docs/internals/protocol.md.
+	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error)
 }
 
 type gossipClient struct {
@@ -397,6 +401,25 @@ func (c *gossipClient) Relay(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Gossip_RelayClient = grpc.BidiStreamingClient[RelayRequest, RelayResponse]
 
+func (c *gossipClient) Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[InspectResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Gossip_ServiceDesc.Streams[3], Gossip_Inspect_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[InspectRequest, InspectResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_InspectClient = grpc.ServerStreamingClient[InspectResponse]
+
 // GossipServer is the server API for Gossip service.
 // All implementations must embed UnimplementedGossipServer
 // for forward compatibility.
@@ -445,6 +468,9 @@ type GossipServer interface {
 	// Relay asks the responder to pass connections on to the caller for as long as the stream is open.
 	// See "Relays" in docs/internals/protocol.md.
 	Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error
+	// Inspect calls a read-only method of the responder's admin API, for a caller that holds the role
+	// `g2g.inspect`. See "Inspection" in docs/internals/protocol.md.
+	Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error
 	mustEmbedUnimplementedGossipServer()
 }
 
@@ -505,6 +531,9 @@ func (UnimplementedGossipServer) Claim(context.Context, *ClaimRequest) (*ClaimRe
 }
 func (UnimplementedGossipServer) Relay(grpc.BidiStreamingServer[RelayRequest, RelayResponse]) error {
 	return status.Error(codes.Unimplemented, "method Relay not implemented")
+}
+func (UnimplementedGossipServer) Inspect(*InspectRequest, grpc.ServerStreamingServer[InspectResponse]) error {
+	return status.Error(codes.Unimplemented, "method Inspect not implemented")
 }
 func (UnimplementedGossipServer) mustEmbedUnimplementedGossipServer() {}
 func (UnimplementedGossipServer) testEmbeddedByValue()                {}
@@ -804,6 +833,17 @@ func _Gossip_Relay_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Gossip_RelayServer = grpc.BidiStreamingServer[RelayRequest, RelayResponse]
 
+func _Gossip_Inspect_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(InspectRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(GossipServer).Inspect(m, &grpc.GenericServerStream[InspectRequest, InspectResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Gossip_InspectServer = grpc.ServerStreamingServer[InspectResponse]
+
 // Gossip_ServiceDesc is the grpc.ServiceDesc for Gossip service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -885,6 +925,11 @@ var Gossip_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Gossip_Relay_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Inspect",
+			Handler:       _Gossip_Inspect_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "gossippb/gossip.proto",

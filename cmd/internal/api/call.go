@@ -11,14 +11,28 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 )
 
-// Call connects to the node in the data directory that the user selected, runs call and closes the connection. It passes
-// the error of call through [Client.Explain].
-func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
+// Open connects to the node that the user selected: the one in the data directory or, with --on, another member. The caller
+// must call Close.
+func Open(ctx context.Context, a *cli.App) (*Client, error) {
 	dir, err := a.Dir()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c, err := Dial(ctx, dir)
+	if a.On == "" {
+		return Dial(ctx, dir)
+	}
+
+	c, err := DialMember(ctx, dir, a.On, a.AtDir(dir))
+	if err == nil {
+		a.Note(`inspecting %s; "this node" and advice refer to %s, not to this machine`, cli.Named(c.On.ID, c.On.Name), c.On.Name)
+	}
+	return c, err
+}
+
+// Call connects to the node that the user selected, runs call and closes the connection. It passes the error of call through
+// [Client.Explain].
+func Call(ctx context.Context, a *cli.App, call func(*Client) error) error {
+	c, err := Open(ctx, a)
 	if err != nil {
 		return err
 	}

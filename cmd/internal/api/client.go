@@ -41,6 +41,7 @@ type Client struct {
 	Conn *grpc.ClientConn
 	RPC  adminpb.AdminClient
 	Dir  string
+	On   *Member // if not nil, RPC goes through the node to that member
 }
 
 // Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close.
@@ -139,7 +140,7 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 	if err != nil {
 		return Picture{}, err
 	}
-	return PictureOf(s), nil
+	return c.On.pictureOf(s), nil
 }
 
 // Watch calls visit with the current snapshot and each new one, until visit fails, ctx is done or the node stops. It
@@ -147,7 +148,7 @@ func (c *Client) Picture(ctx context.Context) (Picture, error) {
 func (c *Client) Watch(ctx context.Context, visit func(Picture) error) error {
 	ctx, cancel := withoutDeadline(ctx)
 	defer cancel()
-	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return visit(PictureOf(s)) })
+	err := each(ctx, c.RPC.Watch, &adminpb.WatchRequest{}, func(s *adminpb.Snapshot) error { return visit(c.On.pictureOf(s)) })
 	return c.ended(err)
 }
 
@@ -162,6 +163,9 @@ func withoutDeadline(ctx context.Context) (context.Context, context.CancelFunc) 
 // ended returns the error for a stream that ended too early with err. If err is nil or the connection was lost, the node
 // has stopped.
 func (c *Client) ended(err error) error {
+	if err == nil && c.On != nil { // the connection to a member explains all errors itself
+		return c.On.failure(cli.ExitUnreachable, errors.New("it has stopped"))
+	}
 	if err == nil || status.Code(err) == codes.Unavailable {
 		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
 	}
@@ -174,8 +178,12 @@ func (c *Client) Events(ctx context.Context, since time.Duration, follow bool, v
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req := &adminpb.EventsRequest{SinceMs: since.Milliseconds(), Follow: follow}
+	err := each(ctx, c.RPC.Events, req, func(e *adminpb.Event) error {
+		e.Detail = c.On.Quote(e.GetDetail())
+		return visit(EventOf(e))
+	})
 	// A followed stream should never end, so even a normal end means that the node has stopped.
-	if err := each(ctx, c.RPC.Events, req, func(e *adminpb.Event) error { return visit(EventOf(e)) }); err != nil || follow {
+	if err != nil || follow {
 		return c.ended(err)
 	}
 	return nil

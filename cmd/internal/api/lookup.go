@@ -31,10 +31,10 @@ func cannotLookUp(err error) bool {
 }
 
 // PictureWith returns the node's state after it has looked up the peer with the given name, ID or
-// ID prefix, which may have been outside its view.
+// ID prefix, which may have been outside its view. An inspected member cannot be made to look.
 func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) {
 	p, err := c.Picture(ctx)
-	if err != nil || peer == "" {
+	if err != nil || peer == "" || c.On != nil {
 		return p, err
 	}
 	if _, err := Resolve(p.Peers, peer); err == nil && !p.Self.PartialView {
@@ -54,9 +54,12 @@ func (c *Client) PictureWith(ctx context.Context, peer string) (Picture, error) 
 }
 
 // PictureServing returns the node's state after it has looked up providers of a gRPC service, if
-// its view is partial and holds none.
+// its view is partial and holds none. An inspected member cannot be made to look.
 func (c *Client) PictureServing(ctx context.Context, service string) (Picture, error) {
 	p, err := c.Picture(ctx)
+	if c.On != nil {
+		return p, err
+	}
 	// A service that is not a valid selector, such as a seed address, cannot be looked up.
 	if _, parseErr := pki.ParseSelector(service); err != nil || parseErr != nil || !p.Self.PartialView || len(p.Serving(service)) > 0 {
 		return p, err

@@ -34,6 +34,9 @@ func (c *Client) Outdated(ctx context.Context) string {
 	if !health.Before(running, own) {
 		return ""
 	}
+	if c.On != nil {
+		return fmt.Sprintf("%s runs g2g %s, which may lack what you asked for", c.On.Name, running)
+	}
 	return fmt.Sprintf("the node still runs g2g %s, which may lack what you asked for; %s (%s)", running, restartAdvice, own)
 }
 

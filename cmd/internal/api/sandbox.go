@@ -53,9 +53,10 @@ func (r RouteView) HiddenBackend() (HiddenPath, bool) {
 }
 
 // hiddenFrom reports whether systemd hides a file from a process. It reads the mounts of the process instead of a unit
-// file, so it accounts for drop-ins and for exceptions such as BindPaths. It reports false if they cannot be read.
+// file, so it accounts for drop-ins and for exceptions such as BindPaths. It reports false if they cannot be read, or if
+// pid is 0, as for a node on another machine.
 func hiddenFrom(pid uint32, name string) (HiddenPath, bool) {
-	if !path.IsAbs(name) {
+	if pid == 0 || !path.IsAbs(name) {
 		return HiddenPath{}, false
 	}
 

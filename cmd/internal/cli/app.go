@@ -15,6 +15,7 @@ type App struct {
 	*Terminal
 	Environ []string
 	DirFlag string
+	On      string // the member that --on names; empty for the local node
 
 	// OwnsProcess is false in tests, which run several commands in one process.
 	OwnsProcess bool

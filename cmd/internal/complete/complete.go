@@ -1,9 +1,10 @@
-// Package complete provides the shell completions that several command packages share. They ask the
-// running node, and must neither print an error nor wait longer than cli.CompletionTimeout.
+// Package complete provides the shell completions that several command packages share, and the flag --on. They
+// ask the running node, and must neither print an error nor wait longer than cli.CompletionTimeout.
 package complete
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -28,6 +29,19 @@ func Peers(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		return PeerNames(c.Context(), a, ""), cobra.ShellCompDirectiveNoFileComp
 	}
+}
+
+// OnFlag adds --on to a command that only reads a node's state.
+func OnFlag(a *cli.App, c *cobra.Command) {
+	// An empty value, as from an unset variable, must not select the local node.
+	c.Flags().Func("on", "inspect this `member` instead of the local node; needs the role "+api.InspectRole, func(member string) error {
+		if member == "" {
+			return errors.New("must not be empty")
+		}
+		a.On = member
+		return nil
+	})
+	cli.MustComplete(c, "on", Peers(a))
 }
 
 // PeerNames returns a completion for each peer, starting with prefix. It uses the ID of a peer whose name is ambiguous

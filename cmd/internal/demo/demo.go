@@ -46,6 +46,7 @@ Select a node in the dashboard and use these keys to inject faults:
   A  Rotate the certificates of all nodes
 
 You can perform the same actions from another terminal with subcommands such as "g2g demo stall".
+Press @ to see the network as the selected node sees it; node-1 holds the role g2g.inspect.
 
 With --headless, the demo runs until it is interrupted. It prints one line per node, with the flag
 that selects that node in other commands:

@@ -51,13 +51,14 @@ func (d *demo) configOf(node *demoNode) config.Config {
 	return c
 }
 
-// grantRoles has the first node give itself and the providers the roles that their rules allow.
+// grantRoles has the first node give itself and the providers the roles that their rules allow. It may
+// also inspect the others.
 func (d *demo) grantRoles(ctx context.Context) error {
 	for _, n := range d.nodes[:min(len(d.nodes), 1+demoProviders)] {
 		g := node.Grant{Peer: n.Node.ID()}
 		g.Roles, _ = pki.NewRoles(providerRole) // the names are valid
 		if n.index == 0 {
-			g.Roles, _ = pki.NewRoles(callerRole)
+			g.Roles, _ = pki.NewRoles(callerRole, api.InspectRole)
 		}
 		if err := d.nodes[0].Node.SetRoles(ctx, g); err != nil {
 			return n.failure(err)

@@ -31,7 +31,7 @@ func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture)
 	for _, f := range p.Self.Status.Findings {
 		found := Finding{Level: levelOf(f.Kind, f.Severity), Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
 		if f.Kind == health.Unjoined {
-			found.Hint = "join a network with g2g join" + d.a.AtDir(d.dir)
+			found.Hint = "join a network with g2g join" + d.atDir()
 		}
 		if f.Kind == health.Isolated {
 			explainIsolation(ctx, node, f, &found)
@@ -46,6 +46,11 @@ func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture)
 // reported reports whether a check has a finding.
 func (d *doctor) reported(check string) bool {
 	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Check == check })
+}
+
+// reportedKind reports whether the node's own diagnosis has a finding of a kind.
+func (d *doctor) reportedKind(kind health.Kind) bool {
+	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == kind })
 }
 
 // explainIsolation adds the cause of an isolation and the advice for it to found.

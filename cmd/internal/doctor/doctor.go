@@ -11,7 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -31,8 +33,8 @@ type Finding struct {
 
 	Kind health.Kind `json:"kind"` // empty unless the finding comes from the node's own diagnosis
 
-	// Members is set only by --all. It has each member's name, or its ID if another member has the same name.
-	Members []string `json:"members,omitempty"`
+	// Members is empty without --all. It has each member's name, or its ID if another member has the same name.
+	Members []string `json:"members"`
 }
 
 const doctorHelp = `Checks a node for common problems and suggests how to fix them.
@@ -57,7 +59,10 @@ With --all, the command instead asks every server-mode member for the kinds of p
 detected, and prints one row per problem with the members that have it. It also finds full disks,
 wrong clocks, overdue certificates and dead members. It needs no role. It exits with status 7 if it
 finds a problem, and otherwise with status 3 if a server was not checked. Client-mode members cannot
-be checked. Members that have recently left and finished jobs do not count.`
+be checked. Members that have recently left and finished jobs do not count.
+
+With --on, the command checks one other member from the state that it reports. It lists the checks
+that need that member's machine as not checked.`
 
 // NewCommand returns the doctor command.
 func NewCommand(a *cli.App) *cobra.Command {
@@ -65,14 +70,20 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:     "doctor",
 		Short:   "Diagnose problems with a node and suggest fixes",
 		Long:    doctorHelp,
-		Example: "  g2g doctor\n  g2g doctor --all\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
+		Example: "  g2g doctor\n  g2g doctor --all\n  g2g doctor --on db-2\n  g2g doctor -o json | jq '.[] | select(.level != \"ok\")'",
 		Args:    cli.ExactArgs(0),
 	}
 	all := c.Flags().Bool("all", false, "check every server-mode member of the network")
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if *all {
+		switch {
+		case *all && a.On != "":
+			return cli.WrongUsage("--on cannot be used with --all", "")
+		case *all:
 			return checkAll(c.Context(), a, f.Value)
+		case a.On != "":
+			return api.Call(c.Context(), a, func(node *api.Client) error { return checkMember(c.Context(), a, node, f.Value) })
 		}
 
 		dir, err := a.Dir()
@@ -97,12 +108,21 @@ func NewCommand(a *cli.App) *cobra.Command {
 // A doctor checks one data directory and its node, and collects the findings.
 type doctor struct {
 	a     *cli.App
-	dir   string
+	dir   string      // empty if on is set
+	on    *api.Member // the inspected member; nil for the local node
 	now   time.Time
 	found []Finding
 
 	keyUnusable bool // the identity key is unusable, so checks that need it are skipped
 	tested      bool // the node has just tested its routes and forwards
+}
+
+// atDir returns the --dir of a suggested command. It is empty for an inspected member, whose data directory is not known.
+func (d *doctor) atDir() string {
+	if d.on != nil {
+		return ""
+	}
+	return d.a.AtDir(d.dir)
 }
 
 // ok records a check that passed.
@@ -176,5 +196,8 @@ func WriteFindings(w io.Writer, format string, findings []Finding) error {
 	if format == cli.AsWide {
 		format = cli.AsTable
 	}
-	return findingListing.Write(w, format, findings)
+	return findingListing.Write(w, format, cli.Map(findings, func(f Finding) Finding {
+		f.Members = cli.NonNil(f.Members)
+		return f
+	}))
 }

@@ -143,12 +143,15 @@ func TestKindsOfAddresses(t *testing.T) {
 		"127.0.0.1:1": "loopback", "[::1]:1": "loopback", "10.1.2.3:1": "private", "192.168.0.1:1": "private", "[fd00::1]:1": "private",
 		"[fe80::1]:1": "private", "192.0.2.1:1": "public", "[2001:db8::1]:1": "public", "localhost:1": "name",
 	} {
-		if got, err := kindOf(t.Context(), address); got != want || err != nil {
+		if got, err := kindOf(address); got != want || err != nil {
 			t.Errorf("kindOf(%q) = %s, %v; want %s", address, got, err, want)
 		}
 	}
-	if _, err := kindOf(t.Context(), "does-not-exist.invalid:1"); err == nil {
-		t.Error("kindOf resolved a name that does not exist")
+	if err := resolve(t.Context(), "localhost:1"); err != nil {
+		t.Error(err)
+	}
+	if resolve(t.Context(), "does-not-exist.invalid:1") == nil {
+		t.Error("resolved a name that does not exist")
 	}
 	advertised := []string{"192.0.2.1:7401", "[2001:db8::1]:7401"}
 	for host, want := range map[string]bool{"192.0.2.1": false, "2001:db8::1": false, "192.0.2.2": true, "127.0.0.1": false, "": false} {

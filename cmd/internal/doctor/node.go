@@ -110,7 +110,7 @@ func (d *doctor) running(ctx context.Context, node *api.Client, p api.Picture) {
 	if own := cli.BuildVersion().Version; own != s.Version && !strings.HasPrefix(own, s.Version+"+") {
 		hint := "restart the node with this binary so that the versions match"
 		if node.CanRestart(ctx) {
-			hint = "make sure that this binary has replaced the node's, then run g2g restart" + d.a.AtDir(d.dir)
+			hint = "make sure that this binary has replaced the node's, then run g2g restart" + d.atDir()
 		}
 		d.warn("version", hint, "the node is running g2g %s, but this binary is g2g %s", s.Version, own)
 	}
@@ -119,7 +119,7 @@ func (d *doctor) running(ctx context.Context, node *api.Client, p api.Picture) {
 // pending warns of each setting in g2g.toml that the node reports as not in effect.
 func (d *doctor) pending(ctx context.Context, node *api.Client, running api.ConfigView) {
 	if running.Error != "" {
-		d.warn("config", "fix the file, then run g2g reload"+d.a.AtDir(d.dir), "the node cannot reload: %s", running.Error)
+		d.warn("config", "fix the file, then run g2g reload"+d.atDir(), "the node cannot reload: %s", running.Error)
 	}
 	for _, s := range running.Settings {
 		inFile := s.Pending
@@ -128,9 +128,9 @@ func (d *doctor) pending(ctx context.Context, node *api.Client, running api.Conf
 		case inFile == nil:
 			inFile, hint = s.Overridden, s.Origin+" overrides the file; change or remove one of them"
 		case s.Reloadable:
-			hint = "run g2g reload" + d.a.AtDir(d.dir)
+			hint = "run g2g reload" + d.atDir()
 		default:
-			hint = node.RestartHint(ctx, d.a.AtDir(d.dir))
+			hint = node.RestartHint(ctx, d.atDir())
 		}
 		if inFile != nil {
 			d.warn("config", hint, "%s is set to %q, but the running node uses %q", cli.SettingName(s.Key), *inFile, s.Value)
@@ -222,14 +222,14 @@ func (d *doctor) certificate(p api.Picture) {
 		d.problem("leaf", "check the node's log", "the node has no certificate")
 		return
 	case cert.NotBefore.After(p.Taken):
-		d.problem("clock", clockHint+", then run g2g cert rotate"+d.a.AtDir(d.dir),
+		d.problem("clock", clockHint+", then run g2g cert rotate"+d.atDir(),
 			"the certificate is not valid for another %s: the system clock has moved backward",
 			cli.Span(cert.NotBefore.Sub(p.Taken)))
 	case !cert.NotAfter.After(p.Taken):
-		d.problem("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
+		d.problem("leaf", "run g2g cert rotate"+d.atDir()+", then check the log to see why automatic rotation failed",
 			"the certificate expired %s ago", cli.Span(p.Taken.Sub(*cert.NotAfter)))
 	case len(api.DueOf(api.CertsOf(p)[:1], p.Taken, 0)) > 0: // less than a quarter of the lifetime remains
-		d.warn("leaf", "run g2g cert rotate"+d.a.AtDir(d.dir)+", then check the log to see why automatic rotation failed",
+		d.warn("leaf", "run g2g cert rotate"+d.atDir()+", then check the log to see why automatic rotation failed",
 			"the certificate is overdue for rotation and expires in %s", cli.Span(cert.NotAfter.Sub(p.Taken)))
 	default:
 		d.ok("leaf", "%s", api.CertText(cert, p.Taken))

@@ -38,7 +38,10 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 
 	kinds := map[string]int{}
 	for _, address := range s.Advertised {
-		kind, err := kindOf(ctx, address)
+		kind, err := kindOf(address)
+		if kind == "name" && d.on == nil { // this machine's DNS says nothing about another's
+			err = resolve(ctx, address)
+		}
 		if err != nil {
 			d.problem("addresses", admin.DNSAdvice+", or correct gossip.advertise",
 				"cannot resolve advertised address %s: %v", address, err)
@@ -79,26 +82,31 @@ func (d *doctor) addresses(ctx context.Context, s api.StatusView) {
 	}
 }
 
-// kindOf classifies an address as loopback, private, public or a name, which must resolve.
-func kindOf(ctx context.Context, address string) (string, error) {
+// kindOf classifies an address as loopback, private, public or a name.
+func kindOf(address string) (string, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", err
 	}
 	ip, err := netip.ParseAddr(host)
-	if err != nil {
-		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-		defer cancel()
-		_, err := net.DefaultResolver.LookupHost(ctx, host)
-		return "name", err
-	}
-	switch {
+	switch isName := err != nil; {
+	case isName:
+		return "name", nil
 	case ip.IsLoopback():
 		return "loopback", nil
 	case ip.IsPrivate(), ip.IsLinkLocalUnicast():
 		return "private", nil
 	}
 	return "public", nil
+}
+
+// resolve returns an error unless the host name in an address resolves.
+func resolve(ctx context.Context, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	host, _, _ := net.SplitHostPort(address) // kindOf has checked it
+	_, err := net.DefaultResolver.LookupHost(ctx, host)
+	return err
 }
 
 // seenElsewhere reports whether host differs from all advertised addresses. It assumes that a DNS
@@ -152,6 +160,16 @@ func (d *doctor) viewSize(running api.ConfigView, p api.Picture) {
 
 // peers checks whether this node can reach its peers.
 func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
+	alive := d.peerStates(p)
+	responsive := d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
+	if p.Self.Status.Mode != api.ModeClient {
+		d.dimensions(ctx, node, dimensionSuspects(alive, responsive))
+	}
+}
+
+// peerStates warns of the servers that the node does not see as alive and reachable, and of shared names. It returns the
+// servers that are alive.
+func (d *doctor) peerStates(p api.Picture) []api.PeerView {
 	servers := api.Matching(p.Peers, func(peer api.PeerView) bool {
 		return peer.Mode != api.ModeClient && peer.State != api.StateLeft && peer.State != api.StateEvicted
 	})
@@ -160,7 +178,8 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 		d.ok("peers", "the node has no known peers")
 	}
 
-	for _, peer := range servers[:min(len(servers), maxPinged)] {
+	troubled := api.Matching(servers, func(peer api.PeerView) bool { return peer.State != api.StateAlive || peer.Unreachable })
+	for _, peer := range troubled[:min(len(troubled), maxPinged)] {
 		hint := "check that the peer is running and that this machine can connect to " + peer.DialTargets()
 		for _, f := range peer.DialFailures {
 			hint = adviceFor(f.Reason, f.Error, hint)
@@ -169,16 +188,14 @@ func (d *doctor) peers(ctx context.Context, node *api.Client, p api.Picture) {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
 
-		if peer.State != api.StateAlive || peer.Unreachable {
-			d.warn("peers", hint, "%s is %s", peer.Name, api.Describe(peer))
-		}
+		d.warn("peers", hint, "%s is %s", peer.Name, api.Describe(peer))
+	}
+	if others := len(troubled) - maxPinged; others > 0 {
+		d.warn("peers", "run g2g peers"+d.on.Flags()+d.atDir(), "%d more are not alive or not reachable", others)
 	}
 
 	d.names(p)
-	responsive := d.pingPeers(ctx, node, alive[:min(len(alive), maxPinged)])
-	if p.Self.Status.Mode != api.ModeClient {
-		d.dimensions(ctx, node, dimensionSuspects(alive, responsive))
-	}
+	return alive
 }
 
 // adviceFor returns the advice for a dial that failed with the given reason and message, or fallback if they call for
@@ -368,6 +385,6 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 				"two nodes share the same identity; stop one and rejoin it with a new data directory and token", "%s", what)
 			continue
 		}
-		d.warn("events", "for details, run g2g events"+d.a.AtDir(d.dir), "%s", what)
+		d.warn("events", "for details, run g2g events"+d.on.Flags()+d.atDir(), "%s", what)
 	}
 }

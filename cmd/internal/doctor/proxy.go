@@ -19,7 +19,7 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 	// The node's finding explains only the first backend that is down, and the others may need another fix.
 	var explained string
 	down := api.Matching(p.Self.Routes, func(r api.RouteView) bool { return r.Down() && !r.Drain })
-	if len(down) > 0 && slices.ContainsFunc(d.found, func(f Finding) bool { return f.Kind == health.Backend }) {
+	if len(down) > 0 && d.reportedKind(health.Backend) {
 		explained = down[0].Service
 	}
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/tui"
 )
 
@@ -31,6 +32,7 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
 	cli.HideShorthand(c, "follow") // -f is --filter in other commands
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if since < 0 {

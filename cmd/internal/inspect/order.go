@@ -32,6 +32,7 @@ command then says so.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {
@@ -98,6 +99,7 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 	pick := c.Flags().String("pick", config.PickOrder,
 		"peer selection policy: order (virtual query order) or near (nearest first)")
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	cli.MustComplete(c, "service", completeService(a))
 	cli.MustComplete(c, "filter", complete.TagFilter(a))
 	cli.MustComplete(c, "pick", cobra.FixedCompletions([]cobra.Completion{config.PickOrder, config.PickNear}, cobra.ShellCompDirectiveNoFileComp))
@@ -124,14 +126,15 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		if len(filters) > 0 {
 			places = p.Only(func(api.PeerView) bool { return true }) // p.Peers is already filtered
 			if len(places) == 0 {
-				return emptyOrder("no peers in the query order match the filter", "run g2g peers to see each peer's tags and roles")
+				return emptyOrder("no peers in the query order match the filter", "run g2g peers"+p.On.Flags()+" to see each peer's tags and roles")
 			}
 		}
 
 		if c.Flags().Changed("service") {
+			p.WarnIfUnsearched(a)
 			places = p.Serving(*service)
 			if len(places) == 0 {
-				return emptyOrder(fmt.Sprintf("no peer in the query order serves %q", *service), "run g2g catalog to list the services")
+				return emptyOrder(fmt.Sprintf("no peer in the query order serves %q", *service), "run g2g catalog"+p.On.Flags()+" to list the services")
 			}
 		}
 

@@ -98,12 +98,17 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	admitted := c.Flags().Bool("admitted", false, "list every known member, including absent ones")
 	allowEmpty := c.Flags().Bool("allow-empty", false, "exit with status 0 instead of 5 if no peers match the filter")
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	cli.MustComplete(c, "filter", complete.Filter(a))
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *all && (*evicted || *watch) {
 			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+		}
+
+		if a.On != "" && (*all || *admitted || *evicted) {
+			return cli.WrongUsage("--on cannot be used with --all, --admitted or --evicted", "those list the whole network from any member")
 		}
 
 		if *admitted {
@@ -219,7 +224,8 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	}
 
 	api.WarnThrottled(a, peers...)
-	if p.Self.PartialView {
+	p.WarnIfUnsearched(a)
+	if p.Self.PartialView && p.On == nil {
 		a.Note("this node knows only part of the network; add --all to list all members")
 	}
 
@@ -229,7 +235,7 @@ func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
 	if choice.mustMatch {
 		return &cli.Failure{
 			Why:  errors.New("no peers match the filter"),
-			Hint: fmt.Sprintf("this node knows %s; run g2g peers for the full list", cli.Count(len(p.Peers), "peer")),
+			Hint: fmt.Sprintf("this node knows %s; run g2g peers%s for the full list", cli.Count(len(p.Peers), "peer"), p.On.Flags()),
 			Code: cli.ExitNobody,
 		}
 	}

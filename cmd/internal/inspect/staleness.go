@@ -7,6 +7,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 )
 
 // NewStalenessCommand returns the staleness command.
@@ -37,6 +38,7 @@ A table then shows the state of each server-mode peer, with these columns:
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	complete.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		p, err := api.Fetch(c.Context(), a)
 		if err != nil {

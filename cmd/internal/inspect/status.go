@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/proto/health"
 )
 
@@ -27,16 +28,20 @@ line appears if some samples may have no replica (see "g2g data stat"); that is 
 
 Exits with status 3 if the node is not running or does not respond. Findings do not affect the exit
 status; to test for them in a script, use "g2g doctor" or "g2g wait --for healthy".`,
-		Example: "  g2g status\n  g2g status -o json | jq .peers.alive",
+		Example: "  g2g status\n  g2g status --on db-2\n  g2g status -o json | jq .peers.alive",
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		p, err := node.Picture(ctx)
 		if err != nil {
 			return err
 		}
-		fields := append(StatusFields(p, node.WrongAddresses(ctx, p.Self.Status)...), cli.Field{Label: "directory", Value: node.Dir})
+		fields := StatusFields(p, node.WrongAddresses(ctx, p.Self.Status)...)
+		if node.On == nil {
+			fields = append(fields, cli.Field{Label: "directory", Value: node.Dir})
+		}
 		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
 	})
 	return c
@@ -84,7 +89,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 		}
 	}
 	if len(draining) > 0 {
-		fields = append(fields, cli.Field{Label: api.Draining, Value: cli.ListFirst(draining) + "; g2g route list shows the calls left"})
+		fields = append(fields, cli.Field{Label: api.Draining, Value: cli.ListFirst(draining) + "; g2g route list" + p.On.Flags() + " shows the calls left"})
 	}
 	return fields
 }
@@ -104,20 +109,20 @@ func errorFields(p api.Picture) []cli.Field {
 		}
 	}
 	slices.Sort(services)
-	fields := cli.Map(slices.Compact(services), func(service string) cli.Field { return errorField(service, "") })
+	fields := cli.Map(slices.Compact(services), func(service string) cli.Field { return errorField(p, service, "") })
 	for _, b := range p.Self.Balancers {
 		failing := api.Matching(b.Providers, func(v api.ShareView) bool { return v.MostlyErrors })
 		if len(failing) > 0 && !slices.Contains(services, b.Service) {
-			fields = append(fields, errorField(b.Service, " on "+cli.ListFirst(cli.Map(failing, providerName))))
+			fields = append(fields, errorField(p, b.Service, " on "+cli.ListFirst(cli.Map(failing, providerName))))
 		}
 	}
 	return fields
 }
 
-func errorField(service, where string) cli.Field {
+func errorField(p api.Picture, service, where string) cli.Field {
 	return cli.Field{
 		Label: api.Errors,
-		Value: "most recent calls to " + service + where + " ended with an error; run g2g why --service " + cli.ShellWord(service),
+		Value: "most recent calls to " + service + where + " ended with an error; run g2g why --service " + cli.ShellWord(service) + p.On.Flags(),
 	}
 }
 

@@ -135,18 +135,22 @@ Errors of real calls and overflow do not fail a test. Neither does a draining ro
 a forward without a provider.
 
 Exits with status 5 if neither a peer nor a service is found, and with status 7 if a test fails or
-this node has no rule for the service.`,
+this node has no rule for the service.
+
+With --on, no test is run. For a service, the command shows what that member has recorded, and exits
+with status 3.`,
 		Example:           "  g2g why node-b\n  g2g why node-b -o json | jq .latency.samples\n  g2g why postgres",
 		Args:              cli.ExactArgs(1, "PEER"),
 		ValidArgsFunction: complete.Peers(a),
 	}
 	f := cli.Output(c, cli.AsTable, cli.AsJSON, cli.AsLines)
+	complete.OnFlag(a, c)
 	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
 		if *service || api.IsWildcard(args[0]) {
 			return explainService(ctx, a, node, args[0], f.Value, nil)
 		}
-		view, now, err := explain(ctx, node, args[0])
+		view, now, err := explain(ctx, a, node, args[0])
 		// No peer matches, so try the argument as a service.
 		if err != nil && cli.CodeOf(err) == cli.ExitNobody {
 			return explainService(ctx, a, node, args[0], f.Value, err)
@@ -160,11 +164,12 @@ this node has no rule for the service.`,
 }
 
 // explain returns the measurements of the peer that text refers to, and the node's time.
-func explain(ctx context.Context, node *api.Client, text string) (whyView, time.Time, error) {
+func explain(ctx context.Context, a *cli.App, node *api.Client, text string) (whyView, time.Time, error) {
 	p, err := node.PictureWith(ctx, text)
 	if err != nil {
 		return whyView{}, time.Time{}, err
 	}
+	p.WarnIfUnsearched(a)
 	peer, err := api.Resolve(p.Peers, text)
 	if err != nil {
 		return whyView{}, time.Time{}, err
@@ -446,7 +451,7 @@ type Explainer struct{ api.Console }
 // Why implements tui.Console.
 func (c Explainer) Why(ctx context.Context, id string) (e tui.Explanation, err error) {
 	e.Full, err = c.Capture(ctx, func(a *cli.App, node *api.Client) error {
-		view, now, err := explain(ctx, node, id)
+		view, now, err := explain(ctx, a, node, id)
 		if err != nil {
 			return err
 		}

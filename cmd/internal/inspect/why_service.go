@@ -43,6 +43,10 @@ func explainService(ctx context.Context, a *cli.App, node *api.Client, service, 
 		return cmp.Or(noPeer, cli.WrongUsage(err.Error(), ""))
 	}
 
+	if node.On != nil {
+		return explainRecorded(ctx, a, node, service, format, noPeer)
+	}
+
 	p, err := node.PictureServing(ctx, service)
 	hasRule := hasRuleFor(p, service)
 	if why := p.Self.Status.Evicted; err == nil && why != "" {

@@ -1,7 +1,10 @@
 package root
 
 import (
+	"context"
+
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/inspect"
 	"github.com/g2g-net/g2g/cmd/internal/members"
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
@@ -24,7 +27,16 @@ func connectDashboard(opt *tui.Options, dir string) {
 		c.DirFlag = " --dir " + opt.Dir
 	}
 	opt.Name = dir
-	opt.Dial = api.TopDial(dir)
+	opt.Dial = c.Dial
 	opt.ParseFilter = peerfilter.ForDashboard
 	opt.Console = console{inspect.Explainer{Console: c}, members.Actions{Console: c}, settings.TagEditor{Console: c}}
+	opt.Inspect = func(ctx context.Context, member string) (*tui.Viewpoint, error) {
+		remote, localName, err := c.Inspect(ctx, member)
+		if err != nil {
+			return nil, cli.WithHint(err)
+		}
+		return &tui.Viewpoint{
+			ID: remote.On.ID, Name: remote.On.Name, From: localName, Dial: remote.Dial, Why: inspect.Explainer{Console: remote}.Why,
+		}, nil
+	}
 }

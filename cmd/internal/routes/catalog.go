@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -43,6 +44,7 @@ Exits with status 3 if some members could not be queried.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var want pki.Selector
 		if len(args) > 0 {
@@ -66,7 +68,8 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	warnOfEviction(a, p)
 
 	members := api.MembersView{Peers: p.Peers, Complete: true}
-	if p.Self.PartialView {
+	unsearched := p.Self.PartialView && p.On != nil // an inspected member cannot be made to ask the others
+	if p.Self.PartialView && !unsearched {
 		if members, err = node.Members(ctx, &adminpb.MembersRequest{Tags: want.Tags}); err != nil {
 			return err
 		}
@@ -88,6 +91,11 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 	})...)
 
 	switch {
+	case unsearched:
+		return &cli.Failure{
+			Why:  fmt.Errorf("the list may be incomplete: %s knows only part of the network", p.On.Name),
+			Hint: "without --on, the command asks every member", Code: cli.ExitUnreachable,
+		}
 	case !members.Complete:
 		return &cli.Failure{Why: fmt.Errorf("the list may be incomplete: %s", members.Gap()), Code: cli.ExitUnreachable}
 	case want.Service != "" && (len(entries) == 0 || entries[0].Available == 0):
@@ -97,10 +105,10 @@ func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Se
 		}
 		return &cli.Failure{
 			Why: why, Code: cli.ExitNobody,
-			Hint: "run g2g why --service " + cli.ShellWord(want.String()) + ", or g2g route list on the node that should provide it",
+			Hint: "run g2g why --service " + cli.ShellWord(want.String()) + p.On.Flags() + ", or g2g route list on the node that should provide it",
 		}
 	case len(entries) == 0:
-		a.Note("no member provides a service; add one with g2g route add")
+		a.Note("no member provides a service; add one with g2g route add on the node next to its backend")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/proto/reason"
 )
@@ -174,6 +175,7 @@ ALLOW shows members by name, or by ID with -o wide.`,
 		Args:    cli.ExactArgs(0),
 	}
 	f := cli.Output(c)
+	complete.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		p, err := snapshotWithRules(ctx, node, "g2g forward")
 		if err != nil {
@@ -200,17 +202,19 @@ func providersCell(f api.ForwardView) string {
 	return fmt.Sprint(f.Providers)
 }
 
-func lastError(f api.ForwardView) string {
+// lastError says why a forward is failing, if it is. on is the inspected member, if any.
+func lastError(f api.ForwardView, on *api.Member) string {
 	if c, failed := f.Failure(); failed {
 		return c.String()
 	}
 	if f.MostlyErrors {
-		return api.Errors + ": most recent calls ended with an error; run g2g why --service " + cli.ShellWord(f.Service)
+		return api.Errors + ": most recent calls ended with an error; run g2g why --service " + cli.ShellWord(f.Service) + on.Flags()
 	}
 	return ""
 }
 
 func forwardListing(ctx context.Context, node *api.Client) cli.Listing[api.ForwardView] {
+	errorCell := func(f api.ForwardView) string { return lastError(f, node.On) }
 	return cli.Listing[api.ForwardView]{
 		Name: func(f api.ForwardView) string { return f.Listen },
 		Columns: []cli.Column[api.ForwardView]{
@@ -222,12 +226,12 @@ func forwardListing(ctx context.Context, node *api.Client) cli.Listing[api.Forwa
 			{Title: "PROVIDERS", Spare: 1, Cell: providersCell},
 			{Title: "ACTIVE", Spare: 3, Cell: func(f api.ForwardView) string { return fmt.Sprint(f.Running) }},
 			allowColumn(ctx, node, func(f api.ForwardView) []string { return f.Allow }),
-			{Title: "LAST ERROR", Optional: true, Wide: true, Cell: lastError},
+			{Title: "LAST ERROR", Optional: true, Wide: true, Cell: errorCell},
 		},
 		Notes: []cli.Column[api.ForwardView]{
 			{Title: "from", Cell: func(f api.ForwardView) string { return strings.Join(f.Sources, ", ") }},
 			{Title: "socket mode", Cell: func(f api.ForwardView) string { return f.SocketMode }},
-			{Title: "last error", Cell: lastError},
+			{Title: "last error", Cell: errorCell},
 		},
 	}
 }

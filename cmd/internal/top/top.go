@@ -53,12 +53,17 @@ views for a peer, events, services and tokens. Press ? for all keys.
 Press < and > to step through the last ten minutes of history. If the node stops, the dashboard
 keeps the last data on screen and reconnects when the node returns.
 
+Press @ to see the network as the selected peer sees it, and again to return. With --on, the
+dashboard starts from that member's point of view. Both need the role g2g.inspect. Actions and
+tokens are available only for the local node.
+
 The dashboard is read-only by default. With --allow-actions, you can ping, evict, vouch for and
 forget peers, set roles, issue and revoke tokens, edit this node's tags and rotate its certificate.
 Every change needs confirmation, and shows the equivalent g2g command.
 
 Without a terminal, the command exits with status 2 unless you pass --once or --batch.`,
 		Example: `  g2g top
+  g2g top --on db-2
   g2g top --once
   g2g top --once --view services
   g2g top --filter tag:zone=eu --allow-actions
@@ -85,6 +90,7 @@ Without a terminal, the command exits with status 2 unless you pass --once or --
 	c.Flags().StringVarP(&f.filter, "filter", "f", "", "initial filter, as typed after /")
 	cli.MustComplete(c, "view", cobra.FixedCompletions(tui.Views, cobra.ShellCompDirectiveNoFileComp))
 	cli.MustComplete(c, "filter", complete.Filter(a))
+	complete.OnFlag(a, c)
 
 	c.RunE = func(c *cobra.Command, _ []string) error { return top(c.Context(), a, f, connect) }
 	return c
@@ -116,6 +122,10 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 	if err := f.check(); err != nil {
 		return err
 	}
+	if a.On != "" && (f.actions || f.replay != "" || f.view == "tokens") {
+		return cli.WrongUsage("--on cannot be used with --allow-actions, --replay or --view tokens", "")
+	}
+
 	textOutput := f.once || f.batch
 	if !textOutput && !a.Interactive() {
 		return cli.WrongUsage("the dashboard needs a terminal",
@@ -159,7 +169,7 @@ func top(ctx context.Context, a *cli.App, f *topFlags, connect api.Connect) erro
 	return err
 }
 
-// topSource sets the dashboard's source: the running node or a recording.
+// topSource sets the dashboard's source: the running node, another member or a recording.
 func topSource(ctx context.Context, a *cli.App, opt *tui.Options, f *topFlags, connect api.Connect) error {
 	if f.replay != "" {
 		opt.Name = f.replay
@@ -178,7 +188,19 @@ func topSource(ctx context.Context, a *cli.App, opt *tui.Options, f *topFlags, c
 		opt.Dir = cli.ShellWord(dir)
 	}
 	connect(opt, dir)
-	return nil
+	if a.On == "" {
+		return nil
+	}
+
+	// Report a refusal as other commands do, before the dashboard takes over the screen.
+	id, err := api.Ask(ctx, a, func(node *api.Client) (string, error) { return node.On.ID, node.Probe(ctx) })
+	if err != nil {
+		return err
+	}
+	if opt.On, err = opt.Inspect(ctx, id); err == nil {
+		opt.On.Argument = cli.ShellWord(a.On)
+	}
+	return err
 }
 
 // openText returns a function that opens a text file and decodes it with text.NewReader.

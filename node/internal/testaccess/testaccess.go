@@ -17,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/subsystem/dialer"
 	"github.com/g2g-net/g2g/node/internal/subsystem/enroll"
 	"github.com/g2g-net/g2g/node/internal/subsystem/eviction"
+	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
@@ -56,6 +57,7 @@ type Parts struct {
 	Dialer     *dialer.Dialer
 	Enroller   *enroll.Enroller
 	Evictor    *eviction.Evictor
+	Inspection *inspection.Inspection
 	Queries    *queries.Queries
 	Relays     *relaying.Relays
 	Replicator *replication.Replicator

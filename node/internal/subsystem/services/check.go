@@ -137,9 +137,9 @@ func (s *Services) ApplyRoutes(routes []config.Passage, grace time.Duration) {
 	s.confirmed.Clear()
 }
 
-// rolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a
+// RolesCommand implements [proxy.ForwardsConfig.RolesCommand]. It returns the command that gives a role to a
 // member, or to this node if the chain is zero. The command lists the present roles too, because it replaces them.
-func (s *Services) rolesCommand(member pki.Chain, role string) string {
+func (s *Services) RolesCommand(member pki.Chain, role string) string {
 	if member.IsZero() {
 		member = s.Self.Member().Chain()
 	}

@@ -66,7 +66,7 @@ func (s *Services) waitingSessions() (list []report.WaitingSessions) {
 		}
 		for _, service := range slices.Sorted(maps.Keys(w.Calls)) {
 			list = append(list, report.WaitingSessions{
-				Peer: w.Peer, Name: s.nameOf(w.Peer), Side: side.String(), Service: service, Sessions: w.Calls[service], Since: w.Since, Until: w.Until,
+				Peer: w.Peer, Name: s.NameOf(w.Peer), Side: side.String(), Service: service, Sessions: w.Calls[service], Since: w.Since, Until: w.Until,
 			})
 		}
 	}

@@ -135,7 +135,7 @@ func New(cfg Config) *Services {
 	budget := flowctl.NewBudget(memoryFor(limits, s.Standalone, containerMemory()))
 	s.Calls = inflight.NewTracker(inflight.Config{
 		Budget: budget, Window: int64(budget.Initial(s.Limits.Window)), MaxMessage: int64(limits.MaxMessage),
-		OwnsHeap: s.Standalone, Trail: s.Events.Trail, Log: s.Log, NameOf: s.nameOf,
+		OwnsHeap: s.Standalone, Trail: s.Events.Trail, Log: s.Log, NameOf: s.NameOf,
 		CatchingUp: s.Self.CatchingUp, AwaitRecords: s.Self.AwaitRecordsFor,
 		Identify: s.Self.Identify, ChainOf: s.Self.ChainOf, Learn: s.Self.LearnGrants, Denied: s.reportDenial, Shed: s.reportOverload,
 	})
@@ -150,7 +150,7 @@ func New(cfg Config) *Services {
 	})
 	s.Forwards = proxy.NewForwards(proxy.ForwardsConfig{
 		Listen: s.listen, Network: network{s}, Peers: s.peers, Calls: s.Calls, MaxMessage: int(limits.MaxMessage), Log: s.Log,
-		RolesCommand: s.rolesCommand, Routes: s.Routes, Handover: s.Handover, ProviderRestarts: s.providerRestarts,
+		RolesCommand: s.RolesCommand, Routes: s.Routes, Handover: s.Handover, ProviderRestarts: s.providerRestarts,
 	})
 	return s
 }
@@ -371,12 +371,12 @@ func (s *Services) reportDenial(side inflight.Side, service string, peer pki.ID)
 	default:
 		event.Detail = fmt.Sprintf("%s is not allowed to provide %s", peer, service)
 	}
-	event.Name = s.nameOf(peer)
+	event.Name = s.NameOf(peer)
 	s.Events.Emit(event, "service", service)
 }
 
-// nameOf returns the name of this node or of a peer that it has known, or "". It does not block.
-func (s *Services) nameOf(id pki.ID) string {
+// NameOf returns the name of this node or of a peer that it has known, or "". It does not block.
+func (s *Services) NameOf(id pki.ID) string {
 	if id == s.Self.ID() {
 		return s.Settings().Name
 	}
