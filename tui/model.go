@@ -7,6 +7,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // A model is the dashboard's state: the data received and the user's choices.
@@ -195,6 +196,12 @@ func (m *model) keepCursorInTable() {
 }
 
 func (m *model) addEvents(events []*adminpb.Event) {
+	for _, e := range events {
+		if health.MentionsCommand(e.GetDetail()) {
+			e.Detail = m.link.advice(e.GetDetail())
+		}
+	}
+
 	m.allEvents = trimEvents(append(m.allEvents, events...))
 	if m.ui.pausedAt.IsZero() {
 		m.events = m.allEvents

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
@@ -26,6 +27,7 @@ func TestMixedVersionsBeyondTheView(t *testing.T) {
 		}
 	}
 	expectDeaths(t, sites, nil)
+	expectInspectionBeyondTheView(t, sites)
 
 	for _, s := range sites[:killed] {
 		s.kill()
@@ -73,6 +75,24 @@ func TestMixedVersionsBeyondTheViewReportLeaves(t *testing.T) {
 			}
 		})
 	}
+}
+
+// expectInspectionBeyondTheView has the second site check the whole network, and inspect a member that it does not list. The
+// sites with odd indexes must run this version.
+func expectInspectionBeyondTheView(t *testing.T, sites []*site) {
+	t.Helper()
+	ops := sites[1]
+	out, messages, code := ops.tryLine("doctor --all")
+	want := fmt.Sprintf("%d of %d servers checked", len(sites)/2, len(sites))
+	if code != cli.ExitUnreachable || !strings.Contains(messages, want) || !strings.Contains(messages, "larger than this node's view") {
+		t.Errorf("doctor --all: exit %d, want %q:\n%s%s", code, want, out, messages)
+	}
+
+	sites[0].run("roles", "set", "--token", ops.snapshot().Self.Status.StandingToken, api.InspectRole, "-q")
+	listed := strings.Fields(ops.run("peers", "-o", "name"))
+	target := sites[slices.IndexFunc(sites, func(s *site) bool { return s != ops && s.binary == ops.binary && !slices.Contains(listed, s.name) })]
+	ops.awaitInspection(target)
+	ops.expectEveryCommand(target, target.snapshot().Order[0].Name)
 }
 
 // startMixed starts servers with small views. isOld selects those that run the latest release.

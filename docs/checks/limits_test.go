@@ -290,7 +290,8 @@ func TestLimitsPagesAreCurrent(t *testing.T) {
 	for page, want := range map[string]string{
 		"reference/limits.md": limitsPage("Limits",
 			"These limits apply with default settings. See [Configuration](config.md) for the valid range of each setting,\n"+
-				"[Services](services.md#limits) for calls and tunnels, [HTTP proxy](http-proxy.md#limits) for proxy ports, and\n"+
+				"[Services](services.md#limits) for calls and tunnels, [HTTP proxy](http-proxy.md#limits) for proxy ports,\n"+
+				"[Inspecting other members](inspect.md#limits) for `--on`, and\n"+
 				"[Protocol limits](../internals/protocol-limits.md) for the sizes of messages.", userLimits) + growingCounts,
 		"internals/protocol-limits.md": limitsPage("Protocol limits",
 			"An implementation of the [protocol](protocol.md) must observe these limits, in addition to\n"+

@@ -1,51 +1,57 @@
 package transport
 
 import (
-	"github.com/g2g-net/g2g/node/internal/base/lists"
-	"github.com/g2g-net/g2g/pki"
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/proto/gossippb"
 )
 
-// Drop closes the connections to a peer, which fails its calls.
-func (p *Pool) Drop(id pki.ID) { p.Keep(func(other pki.ID) bool { return other != id }) }
-
-// Len returns the number of peers in the pool.
-func (p *Pool) Len() int { return len(p.Clients()) }
-
-// Close closes all connections of a node, including their streams, and returns their number.
-func (r *Registry) Close(id pki.ID) int {
-	return r.end(func(c *connection) bool { return c.claims.ID == id })
+// A fadingPeer sends one part and then some keepalives, one per second. It then goes silent, but keeps the stream open.
+type fadingPeer struct {
+	grpc.ClientConnInterface
+	grpc.ClientStream
+	ctx        context.Context
+	sent       int
+	keepalives int
 }
 
-// Counts holds the numbers of open connections, of distinct nodes that they lead to, and of calls
-// refused so far.
-type Counts struct {
-	Inbound, Outbound, Peers int
-	Refused                  uint64
+func (p *fadingPeer) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	p.ctx = ctx
+	return p, nil
 }
 
-func (r *Registry) Counts() Counts {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	counts := Counts{Refused: r.refused.Load()}
-	for id, conns := range r.peers {
-		inbound := lists.Count(conns, func(c *connection) bool { return c.inbound })
-		counts.Inbound += inbound
-		counts.Outbound += len(conns) - inbound
-		if !id.IsZero() { // otherwise, they are registrations
-			counts.Peers++
-		}
+func (p *fadingPeer) SendMsg(any) error { return nil }
+func (p *fadingPeer) CloseSend() error  { return nil }
+
+func (p *fadingPeer) RecvMsg(m any) error {
+	if p.sent > p.keepalives || p.ctx.Err() != nil {
+		<-p.ctx.Done()
+		return p.ctx.Err()
 	}
-	return counts
+	time.Sleep(time.Second)
+	m.(*gossippb.InspectResponse).End = p.sent == 0
+	p.sent++
+	return nil
 }
 
-// GateCounts holds the number of connections in each state of a gate, and of those that it has dropped.
-type GateCounts struct {
-	Unknown, Known, Proven int
-	Dropped                uint64
-}
-
-func (g *Gate) Counts() GateCounts {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return GateCounts{Unknown: len(g.unknown), Known: len(g.known), Proven: g.proven, Dropped: g.dropped}
+// Only the peer's silence ends a call. Neither a quiet stream nor a slow reader does.
+func TestAskInspectEndsAfterSilence(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		began := time.Now()
+		parts := 0
+		err := AskInspect(t.Context(), &fadingPeer{keepalives: 59}, "Events", nil, func(ReplyPart) error {
+			parts++
+			time.Sleep(time.Minute)
+			return nil
+		})
+		if took, want := time.Since(began), 2*time.Minute+inspectSilence; !errors.Is(err, errInspectSilence) || took != want || parts != 1 {
+			t.Errorf("got %v and %d parts after %s, want silence and 1 part after %s", err, parts, took, want)
+		}
+	})
 }

@@ -8,6 +8,8 @@ import (
 var (
 	command = regexp.MustCompile(`\bg2g [a-z]`)
 	place   = regexp.MustCompile(`(^|\s)(on|--on|there|where)\s`)
+
+	otherwise = regexp.MustCompile(`^otherwise,? `)
 )
 
 // MentionsCommand reports whether a text may suggest a g2g command.
@@ -22,11 +24,12 @@ func AdviceOf(member, advice string) string {
 	}
 
 	label := member + " says: "
-	advice = strings.ReplaceAll(strings.TrimPrefix(advice, label), "on this node", "on "+member)
-	clauses := strings.Split(advice, "; ")
+	named := strings.NewReplacer("on this node", "on "+member, "this machine", member)
+	clauses := strings.Split(named.Replace(strings.TrimPrefix(advice, label)), "; ")
 	for i, clause := range clauses {
 		if MentionsCommand(clause) && !place.MatchString(clause) {
-			clauses[i] = "on " + member + ", " + clause
+			conjunction := otherwise.FindString(clause)
+			clauses[i] = conjunction + "on " + member + ", " + clause[len(conjunction):]
 		}
 	}
 	return label + strings.Join(clauses, "; ")

@@ -11,6 +11,8 @@ func TestAdviceOf(t *testing.T) {
 		"wait; g2g events shows why":   "w5 says: wait; on w5, g2g events shows why",
 		"on db, run g2g route allow x": "w5 says: on db, run g2g route allow x",
 		"g2g doctor there says why":    "w5 says: g2g doctor there says why",
+		"a; otherwise run g2g reload":  "w5 says: a; otherwise on w5, run g2g reload",
+		"put this machine online":      "w5 says: put w5 online",
 		doctorAdvice:                   "w5 says: on w5, run g2g doctor",
 	} {
 		got := AdviceOf("w5", advice)

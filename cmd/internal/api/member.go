@@ -58,18 +58,24 @@ func (m *Member) through(local *Client) *Client {
 	return &Client{Conn: local.Conn, RPC: adminpb.NewAdminClient(memberConn{local, m}), Dir: local.Dir, On: m}
 }
 
-// resolve sets the member's ID and name.
-func (m *Member) resolve(ctx context.Context, local *Client) error {
-	findCtx, cancel := context.WithTimeout(ctx, findTime)
+// findMember has the node identify a member that it can inspect, without calling that member.
+func (c *Client) findMember(ctx context.Context, peer string) (found *adminpb.InspectResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, findTime)
 	defer cancel()
-	err := each(findCtx, local.RPC.Inspect, &adminpb.InspectRequest{Peer: m.argument}, func(r *adminpb.InspectResponse) error {
-		m.ID = r.GetId()
-		m.Name = r.GetName()
+	err = each(ctx, c.RPC.Inspect, &adminpb.InspectRequest{Peer: peer}, func(r *adminpb.InspectResponse) error {
+		found = r
 		return nil
 	})
+	return found, err
+}
 
+// resolve sets the member's ID and name.
+func (m *Member) resolve(ctx context.Context, local *Client) error {
+	found, err := local.findMember(ctx, m.argument)
 	switch status.Code(err) {
 	case codes.OK:
+		m.ID = found.GetId()
+		m.Name = found.GetName()
 		return nil
 	case codes.Unimplemented:
 		return TooOld("--on")
@@ -116,12 +122,14 @@ func (m *Member) failure(code int, why error) *cli.Failure {
 	return &cli.Failure{Why: fmt.Errorf("cannot inspect %s: %w", m.Name, why), Code: code}
 }
 
-// refusal returns the error for a member that denies access. rolesCommand is empty if the local node believes that it holds
-// the role.
-func (m *Member) refusal(ctx context.Context, local *Client, rolesCommand, memberSays string) error {
+// refusal returns the error for a member that denies access. It asks the local node for the command that grants the role,
+// because that command replaces the roles that the node holds now.
+func (m *Member) refusal(ctx context.Context, local *Client, memberSays string) error {
+	found, _ := local.findMember(ctx, m.ID) // after an error, there is no command
+	rolesCommand := found.GetRolesCommand()
 	if rolesCommand == "" {
 		f := m.failure(cli.ExitRefused, errors.New(m.Says(memberSays)))
-		f.Hint = "this node holds " + InspectRole + " according to its own records; run g2g doctor" + m.atDir + " to check its membership"
+		f.Hint = "the local node may have just lost the role " + InspectRole + " or its membership; run g2g status" + m.atDir
 		return f
 	}
 

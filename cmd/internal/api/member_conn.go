@@ -72,10 +72,9 @@ type memberStream struct {
 	method     string
 	replyLimit int
 
-	parts        adminpb.Admin_InspectClient
-	rolesCommand string
-	follows      bool // the replies have no natural end
-	replies      int
+	parts   adminpb.Admin_InspectClient
+	follows bool // the replies have no natural end
+	replies int
 }
 
 // SendMsg starts the call, and waits until the local node has found the member.
@@ -87,12 +86,10 @@ func (s *memberStream) SendMsg(request any) error {
 	events, isEvents := request.(*adminpb.EventsRequest)
 	s.follows = !isEvents || events.GetFollow()
 
-	var first *adminpb.InspectResponse
 	s.parts, err = s.local.RPC.Inspect(s.ctx, &adminpb.InspectRequest{Peer: s.member.ID, Method: s.method, Request: encoded})
 	if err == nil {
-		first, err = s.parts.Recv()
+		_, err = s.parts.Recv()
 	}
-	s.rolesCommand = first.GetRolesCommand()
 
 	switch status.Code(err) {
 	case codes.OK:
@@ -150,7 +147,7 @@ func (s *memberStream) explain(err error) error {
 	case s.ctx.Err() != nil:
 		return s.unreachable("timed out")
 	case code == codes.PermissionDenied:
-		return s.member.refusal(s.ctx, s.local, s.rolesCommand, text)
+		return s.member.refusal(s.ctx, s.local, text)
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.ResourceExhausted:
 		if localErr := s.localFailure(); localErr != nil {
 			return localErr

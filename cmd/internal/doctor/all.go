@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -39,7 +40,7 @@ func checkAll(ctx context.Context, a *cli.App, format string) error {
 	}
 
 	r := newNetworkReport(survey, atDir)
-	if err := networkListing.Write(a.Out, format, r.rows); err != nil {
+	if err := writeNetworkFindings(a.Out, format, r.rows); err != nil {
 		return err
 	}
 
@@ -240,14 +241,17 @@ func (r *networkReport) verdict() error {
 	return nil
 }
 
-var networkListing = cli.Listing[Finding]{
-	Name: func(f Finding) string { return f.Check },
-	Columns: []cli.Column[Finding]{
-		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
-		{Title: "MEMBERS", Brief: someMembers, Cell: func(f Finding) string { return cli.List(f.Members) }},
-		{Title: "FINDING", Text: true, Cell: func(f Finding) string { return f.What }},
-	},
-	Notes: findingListing.Notes,
+// writeNetworkFindings is like WriteFindings, with the members in place of the check. A wide table names them all.
+func writeNetworkFindings(w io.Writer, format string, findings []Finding) error {
+	members := cli.Column[Finding]{Title: "MEMBERS", Cell: someMembers}
+	if format == cli.AsWide {
+		members.Cell = func(f Finding) string { return cli.List(f.Members) }
+		format = cli.AsTable
+	}
+
+	listing := findingListing
+	listing.Columns = []cli.Column[Finding]{levelColumn, members, findingColumn}
+	return listing.Write(w, format, findings)
 }
 
 // someMembers names the first members of a finding, and counts the others.

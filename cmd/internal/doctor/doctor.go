@@ -57,9 +57,9 @@ The command exits with status 7 if it finds a problem. Warnings do not affect th
 
 With --all, the command instead asks every server-mode member for the kinds of problems that it has
 detected, and prints one row per problem with the members that have it. It also finds full disks,
-wrong clocks, overdue certificates and dead members. It needs no role. It exits with status 7 if it
-finds a problem, and otherwise with status 3 if a server was not checked. Client-mode members cannot
-be checked. Members that have recently left and finished jobs do not count.
+wrong clocks, overdue certificates and dead members, but tests no route or forward. It needs no role.
+It exits with status 7 if it finds a problem, and otherwise with status 3 if a server was not checked.
+Client-mode members cannot be checked. Members that have recently left and finished jobs do not count.
 
 With --on, the command checks one other member from the state that it reports. It lists the checks
 that need that member's machine as not checked.`
@@ -180,12 +180,17 @@ func (d *doctor) verdict() error {
 	}
 }
 
+var (
+	levelColumn   = cli.Column[Finding]{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }}
+	findingColumn = cli.Column[Finding]{Title: "FINDING", Text: true, Cell: func(f Finding) string { return f.What }}
+)
+
 var findingListing = cli.Listing[Finding]{
 	Name: func(f Finding) string { return f.Check },
 	Columns: []cli.Column[Finding]{
-		{Title: "LEVEL", Cell: func(f Finding) string { return f.Level }},
+		levelColumn,
 		{Title: "CHECK", Cell: func(f Finding) string { return cli.SettingName(f.Check) }}, // the check "services" is shown as "seeds"
-		{Title: "FINDING", Text: true, Cell: func(f Finding) string { return f.What }},
+		findingColumn,
 	},
 	Notes: []cli.Column[Finding]{{Title: "hint", Cell: func(f Finding) string { return f.Hint }}},
 }

@@ -41,6 +41,8 @@ status; to test for them in a script, use "g2g doctor" or "g2g wait --for health
 		fields := StatusFields(p, node.WrongAddresses(ctx, p.Self.Status)...)
 		if node.On == nil {
 			fields = append(fields, cli.Field{Label: "directory", Value: node.Dir})
+		} else {
+			fields = slices.DeleteFunc(fields, func(f cli.Field) bool { return f.Label == "pid" })
 		}
 		return cli.WriteObject(a.Out, f.Value, p.Self.Status, p.Self.Name, fields)
 	})

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/libtext"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
@@ -101,5 +102,6 @@ func plainStatus(err error) error {
 	if code == codes.Canceled {
 		code = codes.Unavailable
 	}
-	return status.Error(code, fmt.Sprintf("%.512s", nodeerr.Plain(err)))
+	text := libtext.DialError(status.Error(code, nodeerr.Plain(err)))
+	return status.Error(code, fmt.Sprintf("%.512s", text))
 }
