@@ -50,7 +50,7 @@ var _ transport.Inspectable = (*Inspection)(nil)
 
 // Serve implements [transport.Inspectable].
 func (in *Inspection) Serve(ctx context.Context, caller pki.Member, method string, request []byte, send func(transport.ReplyPart) error) error {
-	if err := in.admit(ctx, caller); err != nil {
+	if err := in.authorize(ctx, caller, metadata.ValueFromIncomingContext(ctx, inflight.Grants)...); err != nil {
 		return err
 	}
 	if in.Answer == nil {
@@ -75,24 +75,16 @@ func (in *Inspection) Serve(ctx context.Context, caller pki.Member, method strin
 	})
 }
 
-// admit authorizes a new call. It first applies the grants that the caller presents, so that a role works as soon as its
-// holder knows of it.
-func (in *Inspection) admit(ctx context.Context, caller pki.Member) error {
-	if err := in.Self.AwaitRoles(ctx); err != nil {
-		return status.Error(codes.Unavailable, err.Error())
-	}
-	if presented := metadata.ValueFromIncomingContext(ctx, inflight.Grants); len(presented) > 0 {
-		in.Self.LearnGrants(ctx, caller.Chain, []byte(presented[len(presented)-1]))
-	}
-	return in.authorize(ctx, caller)
-}
-
-// authorize returns an error unless the caller is a member and holds Role. After a suspension, it first waits for the
-// records that the node has missed.
-func (in *Inspection) authorize(ctx context.Context, caller pki.Member) error {
+// authorize returns an error unless the caller is a member and holds Role. After a start or a suspension, it first waits for
+// the records that the node has missed. It then applies the grants that the caller presents, if any, so that a role works as
+// soon as its holder knows of it.
+func (in *Inspection) authorize(ctx context.Context, caller pki.Member, presented ...string) error {
 	var err error
 	if in.Self.CatchingUp() {
 		err = in.Self.AwaitRecordsFor(ctx, caller, true)
+	}
+	if err == nil && len(presented) > 0 {
+		in.Self.LearnGrants(ctx, caller.Chain, []byte(presented[len(presented)-1]))
 	}
 	if err == nil {
 		err = in.Self.Authorize(inspectors, caller.Chain)
