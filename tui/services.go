@@ -72,6 +72,7 @@ func servicesOf(s *snapshot) []*service {
 	for _, r := range self.GetRoutes() {
 		svc := findOrAdd(r.GetService(), r.GetProtocol())
 		svc.route = r
+		svc.denied = nil // of an earlier route with the same name, which only a faulty node reports
 		for _, id := range r.GetDenied() {
 			svc.denied = append(svc.denied, s.named(id))
 		}

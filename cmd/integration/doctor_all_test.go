@@ -81,6 +81,7 @@ func TestDoctorAllExitStatus(t *testing.T) {
 		"an older release":           {&adminpb.Diagnosis{Unchecked: "old"}, true, cli.ExitUnreachable},
 		"an absent member":           {&adminpb.Diagnosis{Unchecked: "absent"}, true, cli.ExitUnreachable},
 		"a reason of later releases": {&adminpb.Diagnosis{Unchecked: "asleep"}, true, cli.ExitUnreachable},
+		"a clone":                    {&adminpb.Diagnosis{SawClone: true}, true, cli.ExitUnhealthy},
 		"a stalled member":           {&adminpb.Diagnosis{Dead: "stalled"}, true, cli.ExitUnhealthy},
 		"a kind of later releases":   {&adminpb.Diagnosis{Findings: []string{"on_fire"}}, true, cli.ExitUnhealthy},
 	} {

@@ -117,7 +117,7 @@ func TestHostileRepliesAreHarmless(t *testing.T) {
 	})
 
 	lines := append([]string{"status -o json", "peers -o wide", "why node-b -o json", "top --once --size 200x60"}, inspectingCommands...)
-	for seed := range uint64(testenv.ByTier(15, 100, 3000)) {
+	for seed := range uint64(testenv.ByTier(10, 30, 200)) { // cobra never frees a command tree, so more would take gigabytes
 		replies.Store(new(fuzzedReplies(seed, trap.Addr())))
 		for _, line := range lines {
 			got := node.run(t, line)

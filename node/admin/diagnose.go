@@ -49,6 +49,7 @@ func diagnosisOf(m lookup.Surveyed) *adminpb.Diagnosis {
 	case m.Diagnosis != nil:
 		out.Findings = m.Diagnosis.Findings
 		out.CertificateOverdue = m.Diagnosis.CertificateOverdue
+		out.SawClone = m.Diagnosis.SawClone
 		out.ClockOffsetMs = m.ClockOffset.Milliseconds()
 	}
 	return out

@@ -3,6 +3,7 @@ package gossip
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/trust/admissions"
@@ -15,7 +16,9 @@ import (
 func (am *absentMembers) forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool, error) {
 	e, absence := am.view.Get(id), am.table.Absence(id)
 	inView := e != nil && e.State != view.Unheard
-	missing := absence.Silent || len(am.table.Expected(func(other pki.ID) bool { return other == id })) > 0
+	expected := len(am.table.Expected(func(other pki.ID) bool { return other == id })) > 0
+	unstarted := slices.ContainsFunc(am.unstarted(now), func(r admissions.Record) bool { return r.Chain.Subject().ID() == id })
+	missing := absence.Silent || expected || unstarted
 	switch {
 	case id == am.id:
 		return false, fmt.Errorf("%s is running", am.cfg.Name)

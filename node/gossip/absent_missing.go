@@ -81,6 +81,16 @@ func (am *absentMembers) expected(now time.Time) []admissions.Record {
 	return lists.Filter(unlisted, func(r admissions.Record) bool { return checkChain(now, am.rulings, r.Chain) == nil })
 }
 
+// unstarted returns the members that have joined but never run. See [Machine.Unstarted].
+func (am *absentMembers) unstarted(now time.Time) []admissions.Record {
+	if am.mode() != pki.Server || !am.host.Whole(now) { // as for expected, only such a node can tell
+		return nil
+	}
+	return lists.Filter(am.table.Unstarted(), func(r admissions.Record) bool {
+		return r.Chain.Subject().ID() != am.id && checkChain(now, am.rulings, r.Chain) == nil
+	})
+}
+
 // expect records a running member for [Machine.Expected]. A client-mode node records none and relies on the servers,
 // because g2g forget skips clients.
 func (am *absentMembers) expect(now time.Time, c *view.Contact) {

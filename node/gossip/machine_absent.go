@@ -57,6 +57,10 @@ func (m *Machine) Forget(now time.Time, id, sender pki.ID, mode pki.Mode) (bool,
 // does not list, because of a restart or their age. A member can occur more than once.
 func (m *Machine) Lost(now time.Time) []Missing { return m.absent.lost(now) }
 
+// Unstarted returns the permanent servers that have joined through this node or with it as a first peer, and that it has
+// never seen run. Forget removes one. A member can occur more than once.
+func (m *Machine) Unstarted(now time.Time) []admissions.Record { return m.absent.unstarted(now) }
+
 // Finished returns the members that do not respond and are presumed to be finished jobs, whether or not the view lists
 // them.
 func (m *Machine) Finished(now time.Time) map[pki.ID]bool {

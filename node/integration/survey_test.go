@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
@@ -114,6 +115,53 @@ func TestSurveyIgnoresFinishedJobs(t *testing.T) {
 			nw.advance(20 * time.Second)
 		}
 		nodes[0].expectSurvey("n0[], n1[]; 0 clients, 0 left, exhaustive true")
+	})
+}
+
+// A server that has joined but never started is not checked, also after a restart of its acceptor, until it starts or is
+// forgotten.
+func TestSurveyHasServersThatNeverStarted(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		var joined []*testNode
+		for i := 2; i < 4; i++ {
+			tn := nw.joinServer(i, nodes[0], func(tn *testNode) { tn.editOptions = func(o *openOptions) { o.JoinOnly = true } })
+			joined = append(joined, tn)
+		}
+		forgotten := joined[1].ID()
+		stopAll(joined)
+
+		nodes[0].stop()
+		nodes[0].start()
+		nw.advance(time.Minute)
+		nodes[1].expectSurvey("n0[], n1[], n2 absent, n3 absent; 0 clients, 0 left, exhaustive true")
+
+		testutil.Must(nodes[1].parts.Queries.Forget(context.Background(), []pki.ID{forgotten}))
+		joined[0].editOptions = nil
+		joined[0].start()
+		nw.advance(time.Minute)
+		nodes[1].expectSurvey("n0[], n1[], n2[]; 0 clients, 0 left, exhaustive true")
+	})
+}
+
+// A clone is a problem for g2g doctor during an hour, although it is an event and no finding.
+func TestSurveyReportsAClone(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		sawClone := func() bool {
+			return testutil.Must(nodes[0].parts.Queries.Survey(context.Background())).Members[1].Diagnosis.SawClone
+		}
+		for _, step := range []struct {
+			severity gossip.Severity
+			wait     time.Duration
+			want     bool
+		}{{gossip.Warning, time.Minute, false}, {gossip.Error, time.Minute, true}, {gossip.Warning, time.Hour, false}} {
+			nodes[1].parts.Events.Emit(gossip.Notice{Kind: gossip.KindClone, Severity: step.severity})
+			nw.advance(step.wait)
+			if got := sawClone(); got != step.want {
+				nw.t.Errorf("%s after an event of severity %s: got %t", step.wait, step.severity, got)
+			}
+		}
 	})
 }
 

@@ -18,6 +18,7 @@ const (
 type Diagnosis struct {
 	Findings           []string // their kinds, which may include those of later releases
 	CertificateOverdue bool     // less than a quarter of its lifetime remains
+	SawClone           bool     // it has seen two nodes with one identity in the last hour
 	Clock              time.Time
 }
 
@@ -26,7 +27,7 @@ func encodeDiagnosis(d *Diagnosis) *gossippb.Diagnosis {
 	if d == nil {
 		return nil
 	}
-	return &gossippb.Diagnosis{Findings: d.Findings, CertificateOverdue: d.CertificateOverdue, TimeMs: d.Clock.UnixMilli()}
+	return &gossippb.Diagnosis{Findings: d.Findings, CertificateOverdue: d.CertificateOverdue, SawClone: d.SawClone, TimeMs: d.Clock.UnixMilli()}
 }
 
 // parseDiagnosis validates a diagnosis. It returns nil if there is none.
@@ -42,5 +43,8 @@ func parseDiagnosis(pb *gossippb.Diagnosis) (*Diagnosis, error) {
 			return nil, fmt.Errorf("invalid kind of finding %.40q", kind)
 		}
 	}
-	return &Diagnosis{Findings: pb.GetFindings(), CertificateOverdue: pb.GetCertificateOverdue(), Clock: time.UnixMilli(pb.GetTimeMs())}, nil
+	return &Diagnosis{
+		Findings: pb.GetFindings(), CertificateOverdue: pb.GetCertificateOverdue(), SawClone: pb.GetSawClone(),
+		Clock: time.UnixMilli(pb.GetTimeMs()),
+	}, nil
 }

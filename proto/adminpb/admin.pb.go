@@ -9490,6 +9490,7 @@ type Diagnosis struct {
 	CertificateOverdue bool     `protobuf:"varint,8,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"` // Less than a quarter of its certificate's lifetime remains.
 	// By how much its clock is at least ahead of this node's or, if negative, behind.
 	ClockOffsetMs int64 `protobuf:"varint,9,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"`
+	SawClone      bool  `protobuf:"varint,10,opt,name=saw_clone,json=sawClone,proto3" json:"saw_clone,omitempty"` // It has seen two nodes with one identity in the last hour.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9585,6 +9586,13 @@ func (x *Diagnosis) GetClockOffsetMs() int64 {
 		return x.ClockOffsetMs
 	}
 	return 0
+}
+
+func (x *Diagnosis) GetSawClone() bool {
+	if x != nil {
+		return x.SawClone
+	}
+	return false
 }
 
 type InspectRequest struct {
@@ -10854,7 +10862,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"exhaustive\x12!\n" +
 	"\fpartial_view\x18\x03 \x01(\bR\vpartialView\x12\x18\n" +
 	"\aclients\x18\x04 \x01(\rR\aclients\x12\x12\n" +
-	"\x04left\x18\x05 \x01(\rR\x04left\"\xfe\x01\n" +
+	"\x04left\x18\x05 \x01(\rR\x04left\"\x9b\x02\n" +
 	"\tDiagnosis\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10864,7 +10872,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tunchecked\x18\x06 \x01(\tR\tunchecked\x12\x1a\n" +
 	"\bfindings\x18\a \x03(\tR\bfindings\x12/\n" +
 	"\x13certificate_overdue\x18\b \x01(\bR\x12certificateOverdue\x12&\n" +
-	"\x0fclock_offset_ms\x18\t \x01(\x03R\rclockOffsetMs\"V\n" +
+	"\x0fclock_offset_ms\x18\t \x01(\x03R\rclockOffsetMs\x12\x1b\n" +
+	"\tsaw_clone\x18\n" +
+	" \x01(\bR\bsawClone\"V\n" +
 	"\x0eInspectRequest\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x18\n" +

@@ -4252,8 +4252,8 @@ type LookupRequest struct {
 	Role string `protobuf:"bytes,10,opt,name=role,proto3" json:"role,omitempty"`
 	// Asks an unsigned `g2g.list` also for members that the node no longer lists. A node may ignore it.
 	Lost bool `protobuf:"varint,11,opt,name=lost,proto3" json:"lost,omitempty"`
-	// With `lost`, asks each node to add a `Diagnosis` to its record of itself, and to report finished jobs
-	// as evicted. A node may ignore it.
+	// With `lost`, asks each node to add a `Diagnosis` to its record of itself, to report finished jobs as
+	// evicted, and to report the servers that it saw join but never run as lost. A node may ignore it.
 	Diagnose      bool `protobuf:"varint,12,opt,name=diagnose,proto3" json:"diagnose,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4685,7 +4685,9 @@ type Diagnosis struct {
 	// Set if less than a quarter of its certificate's lifetime remains.
 	CertificateOverdue bool `protobuf:"varint,2,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"`
 	// Its clock when it answered, in Unix milliseconds.
-	TimeMs        int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Set if it has seen two nodes with one identity in the last hour.
+	SawClone      bool `protobuf:"varint,4,opt,name=saw_clone,json=sawClone,proto3" json:"saw_clone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4739,6 +4741,13 @@ func (x *Diagnosis) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *Diagnosis) GetSawClone() bool {
+	if x != nil {
+		return x.SawClone
+	}
+	return false
 }
 
 type QueryAnswer struct {
@@ -5201,11 +5210,12 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x06age_ms\x18\x05 \x01(\x04R\x05ageMs\x12\x10\n" +
 	"\x03own\x18\x06 \x01(\bR\x03own\x12\x14\n" +
 	"\x05depth\x18\a \x01(\rR\x05depth\x126\n" +
-	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\"q\n" +
+	"\tdiagnosis\x18\b \x01(\v2\x18.g2g.gossip.v1.DiagnosisR\tdiagnosis\"\x8e\x01\n" +
 	"\tDiagnosis\x12\x1a\n" +
 	"\bfindings\x18\x01 \x03(\tR\bfindings\x12/\n" +
 	"\x13certificate_overdue\x18\x02 \x01(\bR\x12certificateOverdue\x12\x17\n" +
-	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\"\xc2\x01\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12\x1b\n" +
+	"\tsaw_clone\x18\x04 \x01(\bR\bsawClone\"\xc2\x01\n" +
 	"\vQueryAnswer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +

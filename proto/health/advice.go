@@ -6,10 +6,9 @@ import (
 )
 
 var (
-	command = regexp.MustCompile(`\bg2g [a-z]`)
-	place   = regexp.MustCompile(`(^|\s)(on|--on|there|where)\s`)
-
-	otherwise = regexp.MustCompile(`^otherwise,? `)
+	command    = regexp.MustCompile(`\bg2g [a-z]`)
+	place      = regexp.MustCompile(`(^|[\s(])(on|--on|there|where)\s`)
+	runCommand = regexp.MustCompile(`\brun g2g `)
 )
 
 // MentionsCommand reports whether a text may suggest a g2g command.
@@ -27,9 +26,12 @@ func AdviceOf(member, advice string) string {
 	named := strings.NewReplacer("on this node", "on "+member, "this machine", member)
 	clauses := strings.Split(named.Replace(strings.TrimPrefix(advice, label)), "; ")
 	for i, clause := range clauses {
-		if MentionsCommand(clause) && !place.MatchString(clause) {
-			conjunction := otherwise.FindString(clause)
-			clauses[i] = conjunction + "on " + member + ", " + clause[len(conjunction):]
+		switch {
+		case !MentionsCommand(clause), place.MatchString(clause):
+		case runCommand.MatchString(clause): // anything after the command would be copied with it
+			clauses[i] = runCommand.ReplaceAllLiteralString(clause, "run on "+member+": g2g ")
+		default:
+			clauses[i] = clause + " (on " + member + ")"
 		}
 	}
 	return label + strings.Join(clauses, "; ")

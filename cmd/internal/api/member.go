@@ -97,6 +97,9 @@ func (m *Member) notFound(ctx context.Context, local *Client) error {
 	if peer, err := Resolve(members.Peers, m.argument); err == nil {
 		return &cli.Failure{Why: fmt.Errorf("cannot inspect %s: its state is %s", m.argument, Describe(peer)), Code: cli.ExitUnreachable}
 	}
+	if len(local.absent(ctx, m.argument)) > 0 {
+		return &cli.Failure{Why: fmt.Errorf("cannot inspect %s: it is absent", m.argument), Code: cli.ExitUnreachable}
+	}
 	if !members.Exhaustive {
 		return &cli.Failure{
 			Why:  fmt.Errorf("no peer matches %q, but part of the network could not be searched", m.argument),
@@ -136,7 +139,10 @@ func (m *Member) refusal(ctx context.Context, local *Client, memberSays string) 
 	f := m.failure(cli.ExitRefused, errors.New("the local node lacks the role "+InspectRole))
 	p, _ := local.Picture(ctx) // after an error, the hint only names another place
 	needsFounderKey := strings.Contains(rolesCommand, " --founder-key ")
-	const purpose = "to let it read the state of every member, "
+	purpose := "to let it read the state of every member, "
+	if p.Self.Status.StandingToken != "" { // the token has the roles
+		purpose = "to let it, and all present and future members of its standing token, read the state of every member, "
+	}
 	switch {
 	case p.Self.Status.Depth == 1, needsFounderKey && p.Self.Mode == ModeServer:
 		f.Hint = purpose + "run on this machine: " + rolesCommand + m.atDir

@@ -169,7 +169,7 @@ var stringRules = func() map[string]stringRule {
 		"Peer.serves", "Offer.service", "ProxyRule.service", "ServiceStats.service", "Balancer.service", "WaitingSessions.service",
 	)
 	add(asText,
-		"Self.version", "Self.gossip_address", "Self.register_address", "Self.admin_address", "Self.advertised", "Self.observed",
+		"Self.version", "Self.gossip_address", "Self.register_address", "Self.advertised", "Self.observed",
 		"Self.disk_error", "Self.evicted", "Peer.addresses", "Peer.services", "Peer.via_reason", "Place.address", "Tag.key", "Tag.value",
 		"Relay.addresses", "Relay.register_address", "RelayStatus.error", "DialFailure.address", "DialFailure.error", "MethodCalls.method",
 		"ProxyRule.address", "ProxyRule.error", "ProxyRule.sources", "ProxyRule.fallback", "PathCheck.message",
@@ -177,5 +177,6 @@ var stringRules = func() map[string]stringRule {
 		"Service.address", "Service.error",
 	)
 	add(dropped, "PathCheck.roles_command") // the user would run it with the right to grant roles
+	add(dropped, "Self.admin_address")      // a script would look for the socket on this machine
 	return rules
 }()

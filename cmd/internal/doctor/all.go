@@ -71,7 +71,8 @@ func newNetworkReport(survey api.Survey, atDir string) *networkReport {
 
 	for _, m := range survey.Members {
 		label := m.GetName()
-		if holders[label] > 1 {
+		nameless := label == "unknown" // what a node calls a member of which it has only the admission
+		if holders[label] > 1 || nameless {
 			label = m.GetId()
 		}
 		r.count(m)
@@ -128,8 +129,9 @@ func (r *networkReport) findingsOf(m *adminpb.Diagnosis, label string) (found []
 	}
 
 	switch {
-	case m.GetDead() == stale.Stalled.String(): // it still responds
-		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: details}}
+	case m.GetDead() == stale.Stalled.String(): // it still responds, but may not have noticed
+		hint := "for the evidence, run g2g why " + label + r.atDir + "; " + details
+		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: hint}}
 	case m.GetDead() != "":
 		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: r.absenceHint(label)}}
 	case m.GetUnchecked() != "":
@@ -138,6 +140,9 @@ func (r *networkReport) findingsOf(m *adminpb.Diagnosis, label string) (found []
 
 	for _, kind := range m.GetFindings() {
 		found = append(found, findingOfKind(health.Kind(kind), details))
+	}
+	if m.GetSawClone() {
+		found = append(found, Finding{Level: LevelProblem, Check: "events", What: "it saw two nodes with one identity in the last hour", Hint: details})
 	}
 	if m.GetCertificateOverdue() {
 		found = append(found, Finding{Level: LevelWarning, Check: "leaf", What: "its certificate is overdue for rotation", Hint: details})

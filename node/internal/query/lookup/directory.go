@@ -135,7 +135,7 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 	// If the examination fails, the node still answers, and the asker reports it as not checked.
 	var exam Examination
 	var diagnosis *wire.Diagnosis
-	if l.Diagnose {
+	if l.Diagnose && l.Lost && !l.Signed {
 		if exam, err = d.Examine(ctx); err == nil {
 			diagnosis = exam.diagnosisAt(time.Now())
 		}
@@ -155,6 +155,9 @@ func (d *Directory) List(ctx context.Context, question []byte) (fanout.Records, 
 			r.State = view.Evicted // as in listed, no answer is due from it
 		}
 		records.Answers = append(records.Answers, answer(r, l.Signed))
+	}
+	for _, a := range exam.Unstarted {
+		records.Answers = append(records.Answers, answer(wire.LostRecord(a.Chain.Subject().ID(), cmp.Or(a.Name, "unknown")), false))
 	}
 	return records, nil
 }

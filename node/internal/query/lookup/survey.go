@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -24,12 +25,15 @@ const (
 type Examination struct {
 	Findings           []string // their kinds
 	CertificateOverdue bool
-	Finished           map[pki.ID]bool // the members that it presumes to be finished jobs
+	SawClone           bool
+
+	Finished  map[pki.ID]bool     // the members that it presumes to be finished jobs
+	Unstarted []admissions.Record // the servers that it saw join, but never run
 }
 
 // diagnosisAt returns the answer to a lookup. An examination may be cached, so the time is a separate argument.
 func (e Examination) diagnosisAt(now time.Time) *wire.Diagnosis {
-	return &wire.Diagnosis{Findings: e.Findings, CertificateOverdue: e.CertificateOverdue, Clock: now}
+	return &wire.Diagnosis{Findings: e.Findings, CertificateOverdue: e.CertificateOverdue, SawClone: e.SawClone, Clock: now}
 }
 
 // A Survey is the state of the whole network.

@@ -100,7 +100,7 @@ func plainStatus(err error) error {
 	}
 	code := status.Code(err)
 	if code == codes.Canceled {
-		code = codes.Unavailable
+		return status.Error(codes.Unavailable, "the connection was closed")
 	}
 	text := libtext.DialError(status.Error(code, nodeerr.Plain(err)))
 	return status.Error(code, fmt.Sprintf("%.512s", text))

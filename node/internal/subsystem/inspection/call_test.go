@@ -33,7 +33,11 @@ func TestCheckTarget(t *testing.T) {
 
 // A member's status must not pass for a statement of the local node, or for the user's interrupt.
 func TestPlainStatus(t *testing.T) {
-	sent := testutil.Must(status.New(codes.Canceled, string(make([]byte, 8000))).WithDetails(&errdetails.ErrorInfo{Reason: "stopped"}))
+	if got := plainStatus(status.Error(codes.Canceled, "")); status.Code(got) != codes.Unavailable {
+		t.Errorf("got %v, want the member unavailable", got)
+	}
+
+	sent := testutil.Must(status.New(codes.Unavailable, string(make([]byte, 8000))).WithDetails(&errdetails.ErrorInfo{Reason: "stopped"}))
 	got := status.Convert(plainStatus(sent.Err()))
 	if got.Code() != codes.Unavailable || len(got.Details()) > 0 || len(got.Message()) != 512 {
 		t.Errorf("got %s with %d details and %d bytes of text", got.Code(), len(got.Details()), len(got.Message()))

@@ -2,10 +2,12 @@ package inspection
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
 )
@@ -47,8 +49,12 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 	}
 	lifetime := p.Leaf.NotAfter.Sub(p.Leaf.NotBefore)
 	exam := lookup.Examination{Findings: in.FindingKinds(p), CertificateOverdue: p.Leaf.NotAfter.Sub(p.Now) < lifetime/4}
+	exam.SawClone = in.sawClone(p.Now)
 
-	err = in.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) { exam.Finished = m.Finished(now) })
+	err = in.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
+		exam.Finished = m.Finished(now)
+		exam.Unstarted = m.Unstarted(now)
+	})
 	if err != nil {
 		return lookup.Examination{}, err
 	}
@@ -56,6 +62,17 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 	in.examination = exam
 	in.examinedAt = time.Now()
 	return exam, nil
+}
+
+// sawClone reports whether the node has recently seen two nodes with one identity. That is no finding, but g2g doctor counts
+// the event as a problem for as long.
+func (in *Inspection) sawClone(now time.Time) bool {
+	if in.Events.Count(gossip.KindClone) == 0 { // spares copying the events
+		return false
+	}
+	return slices.ContainsFunc(in.Events.Ring.Since(time.Hour, now), func(e eventlog.Event) bool {
+		return e.Kind == gossip.KindClone && e.Severity == gossip.Error
+	})
 }
 
 // A diskProbe runs one test of the disk at a time, and remembers the outcome of the last.

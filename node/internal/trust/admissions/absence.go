@@ -112,6 +112,22 @@ func (t *Table) Expected(selected func(pki.ID) bool) (list []Record) {
 	return list
 }
 
+// Unstarted returns a record of each permanent server that this node saw join, but has never seen run, leave or be forgotten.
+func (t *Table) Unstarted() (list []Record) {
+	accounted := map[pki.ID]bool{}
+	for _, e := range t.entries {
+		if e.Expected || e.Absence != (Absence{}) || e.Standing() || e.Chain.Mode() != pki.Server {
+			accounted[e.id] = true
+		}
+	}
+	for _, e := range t.entries {
+		if e.Witnessed && !accounted[e.id] {
+			list = append(list, e.Record)
+		}
+	}
+	return list
+}
+
 // Watch records which members are running, so that the node still expects them after a crash.
 func (t *Table) Watch(running func(pki.ID) bool) {
 	for _, e := range t.entries {
