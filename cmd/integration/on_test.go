@@ -214,6 +214,19 @@ func TestOnReportsWhatItCannotDo(t *testing.T) {
 	}
 }
 
+// A member that is lost after its first reply has not passed the checks.
+func TestDoctorOnAMemberThatIsLostHalfway(t *testing.T) {
+	f := serveInspecting(t, func(r *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
+		if r.GetMethod() == "Events" {
+			return status.Error(codes.Unavailable, "the connection was closed")
+		}
+		return answerWith(clitest.FakePicture())(r, stream)
+	})
+	if got := f.run(t, "doctor"); got.code != cli.ExitUnreachable {
+		t.Errorf("got %+v, want exit status %d", got, cli.ExitUnreachable)
+	}
+}
+
 // A failed call never yields output or status 0. The command that grants the role comes from the local node.
 func TestOnFailures(t *testing.T) {
 	send := func(parts ...*adminpb.InspectResponse) func(*adminpb.InspectRequest, adminpb.Admin_InspectServer) error {

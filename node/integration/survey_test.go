@@ -70,12 +70,12 @@ func TestSurveyFollowsTheMembers(t *testing.T) {
 
 		var full atomic.Bool
 		for _, tn := range nodes[:2] {
-			defer store.InjectFaults(tn.dir, func(_, step string) error {
+			nw.t.Cleanup(store.InjectFaults(tn.dir, func(_, step string) error {
 				if full.Load() && step == "make probe" {
 					return syscall.ENOSPC
 				}
 				return nil
-			})()
+			}))
 		}
 		full.Store(true)
 		nw.settle()

@@ -4,6 +4,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -113,6 +114,8 @@ type doctor struct {
 	now   time.Time
 	found []Finding
 
+	callErr error // of the first check whose call to the node has failed
+
 	keyUnusable bool // the identity key is unusable, so checks that need it are skipped
 	tested      bool // the node has just tested its routes and forwards
 }
@@ -133,6 +136,12 @@ func (d *doctor) ok(check, format string, args ...any) {
 // warn records a warning, with a hint on how to fix it.
 func (d *doctor) warn(check, hint, format string, args ...any) {
 	d.found = append(d.found, Finding{Level: LevelWarning, Check: check, What: fmt.Sprintf(format, args...), Hint: hint})
+}
+
+// failedCall warns of a check that could not run.
+func (d *doctor) failedCall(check string, err error) {
+	d.warn(check, "", "%s", cli.Reason(err))
+	d.callErr = cmp.Or(d.callErr, err)
 }
 
 // problem records a problem, with a hint on how to fix it.

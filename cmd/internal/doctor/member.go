@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -46,7 +47,7 @@ func checkMember(ctx context.Context, a *cli.App, node *api.Client, format strin
 	if err := WriteFindings(a.Out, format, d.found); err != nil {
 		return err
 	}
-	return d.verdict()
+	return cmp.Or(d.verdict(), d.callErr) // the member may have been lost halfway
 }
 
 // recordedRules reports the routes and forwards whose last check or call has failed. The node's findings describe only the

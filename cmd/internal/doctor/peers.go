@@ -88,9 +88,9 @@ func kindOf(address string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ip, err := netip.ParseAddr(host)
-	switch isName := err != nil; {
-	case isName:
+	ip, _ := netip.ParseAddr(host) // a name gives the zero value
+	switch {
+	case !ip.IsValid():
 		return "name", nil
 	case ip.IsLoopback():
 		return "loopback", nil
@@ -337,7 +337,7 @@ func (d *doctor) clocks(p api.Picture) {
 func (d *doctor) services(ctx context.Context, node *api.Client) {
 	services, err := node.Services(ctx)
 	if err != nil {
-		d.warn("services", "", "%s", cli.Reason(err))
+		d.failedCall("services", err)
 	}
 	for _, s := range services {
 		if s.Error != "" {
@@ -368,7 +368,7 @@ func (d *doctor) events(ctx context.Context, node *api.Client, member bool) {
 		return nil
 	})
 	if err != nil {
-		d.warn("events", "", "%s", cli.Reason(err))
+		d.failedCall("events", err)
 		return
 	}
 

@@ -103,30 +103,14 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 	cli.MustComplete(c, "sort", cobra.FixedCompletions(cli.KeysOf(comparers), cobra.ShellCompDirectiveNoFileComp))
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if *all && (*evicted || *watch) {
-			return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+		mode := peersMode{on: a.On != "", all: *all, admitted: *admitted, evicted: *evicted, watch: *watch}
+		if err := mode.check(c); err != nil {
+			return err
 		}
-
-		if a.On != "" && (*all || *admitted || *evicted) {
-			return cli.WrongUsage("--on cannot be used with --all, --admitted or --evicted", "those list the whole network from any member")
-		}
-
 		if *admitted {
-			for _, flag := range []string{"all", "evicted", "filter", "sort", "watch"} {
-				if c.Flags().Changed(flag) {
-					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --admitted", flag), "")
-				}
-			}
 			return printAdmitted(c.Context(), a, f.Value)
 		}
-
 		if *evicted {
-			for _, flag := range []string{"filter", "sort", "watch"} {
-				if c.Flags().Changed(flag) {
-					return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --evicted", flag),
-						"to filter, sort or watch evicted peers, use g2g peers --filter state:evicted")
-				}
-			}
 			return printEvicted(c.Context(), a, f.Value)
 		}
 
@@ -150,6 +134,34 @@ func NewPeersCommand(a *cli.App) *cobra.Command {
 		return printPeers(a, p, f.Value, choice)
 	}
 	return c
+}
+
+// A peersMode holds the flags that choose what g2g peers lists.
+type peersMode struct{ on, all, admitted, evicted, watch bool }
+
+// check rejects the flags that cannot be combined.
+func (m peersMode) check(c *cobra.Command) error {
+	firstSet := func(flags ...string) string {
+		if i := slices.IndexFunc(flags, c.Flags().Changed); i >= 0 {
+			return flags[i]
+		}
+		return ""
+	}
+
+	if m.all && (m.evicted || m.watch) {
+		return cli.WrongUsage("--all cannot be used with --evicted or --watch", "")
+	}
+	if m.on && (m.all || m.admitted || m.evicted) {
+		return cli.WrongUsage("--on cannot be used with --all, --admitted or --evicted", "those list the whole network from any member")
+	}
+	if flag := firstSet("all", "evicted", "filter", "sort", "watch"); m.admitted && flag != "" {
+		return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --admitted", flag), "")
+	}
+	if flag := firstSet("filter", "sort", "watch"); m.evicted && flag != "" {
+		return cli.WrongUsage(fmt.Sprintf("--%s cannot be used with --evicted", flag),
+			"to filter, sort or watch evicted peers, use g2g peers --filter state:evicted")
+	}
+	return nil
 }
 
 // A peerChoice selects and orders the peers to print.
