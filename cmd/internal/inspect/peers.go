@@ -40,8 +40,7 @@ in +N has N more items. With -o wide, the table has all columns in full. They in
   VIA         for a peer that has relays: the relay that carries this node's connection to it,
               "direct", or in parentheses the peer's relays if the path is not known
   VIA-REASON  why that connection is not direct
-  RELEASE     the peer's version of g2g, or - if it is too old to say; shown if one differs from this
-              node's
+  RELEASE     the peer's version of g2g, or - if unknown; shown if one differs from this node's
   ROLES       the peer's verified roles (see "g2g roles"); shown only if a listed peer holds one
   SEEDS       the peer's seed addresses (see "g2g seeds"; called "services" in JSON)
   DEPTH       length of the peer's admission chain, the admissions that lead from the founder key
