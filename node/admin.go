@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,8 +28,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// serveAdmin opens the admin socket and starts its server. It returns a nil server if Options.NoAdmin is set.
-func (n *Node) serveAdmin() (*grpc.Server, error) {
+// openAdmin opens the admin socket. It returns a nil listener if Options.NoAdmin is set.
+func (n *Node) openAdmin() (net.Listener, error) {
 	if n.opt.NoAdmin {
 		return nil, nil
 	}
@@ -37,9 +38,18 @@ func (n *Node) serveAdmin() (*grpc.Server, error) {
 		return nil, err
 	}
 	n.adminPath.Store(&path)
+	return listener, nil
+}
+
+// serveAdmin starts the server of the admin socket, if there is one. Until then, commands wait in the socket's backlog,
+// because a node that has not loaded its membership would tell them that it has none.
+func (n *Node) serveAdmin(listener net.Listener) *grpc.Server {
+	if listener == nil {
+		return nil
+	}
 	s := admin.NewServer(adminBackend{n}, n.events.Ring, n.history, n.log)
 	n.ports.Serve("admin", s, listener)
-	return s, nil
+	return s
 }
 
 // adminBackend implements [admin.Node]. It adds the operations that commands need to the public API.

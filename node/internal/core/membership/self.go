@@ -115,7 +115,7 @@ func (s *Self) Require() (*Member, error) {
 	if m := s.Member(); m != nil {
 		return m, nil
 	}
-	if !s.Life.Begun() {
+	if !s.Life.Ready.Reached() {
 		return nil, nodeerr.ErrNotRunning
 	}
 	return nil, nodeerr.ErrNoNetwork
