@@ -21,12 +21,22 @@ func TestCommandsWaitForAStartingNode(t *testing.T) {
 
 	lines := [][]string{{"status", "--on", cfg.Name}, {"peers", "--all"}, {"tags", "set", "a=b"}, {"nominate", "-q"}}
 	results := make([]call, len(lines))
-	var commands sync.WaitGroup
+	ended := make(chan struct{})
 	runCommands := sync.OnceFunc(func() {
+		var commands sync.WaitGroup
 		for i, line := range lines {
 			commands.Go(func() { results[i] = runUntil(t.Context(), "", nil, append(line, "--dir", dir)...) })
 		}
-		time.Sleep(200 * time.Millisecond) // a node that answers too early does so in this time
+		go func() {
+			commands.Wait()
+			close(ended)
+		}()
+
+		select {
+		case <-ended:
+			t.Error("the commands ended before the node had started")
+		case <-time.After(200 * time.Millisecond):
+		}
 	})
 
 	// The node opens its ports after the admin socket, and before it becomes a member.
@@ -37,7 +47,7 @@ func TestCommandsWaitForAStartingNode(t *testing.T) {
 	n := must(node.Start(t.Context(), dir, cfg, node.Options{Listen: listen}))
 	defer n.Close()
 
-	commands.Wait()
+	<-ended
 	for i, got := range results {
 		if got.code != cli.ExitDone || strings.Contains(got.err, "not joined") {
 			t.Errorf("%v: %+v", lines[i], got)
