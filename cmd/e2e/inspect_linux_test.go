@@ -257,7 +257,7 @@ func TestDoctorAllFindsFaults(t *testing.T) {
 	ops, small, sleeper := newSite(t, "ops"), newSite(t, "small"), newSite(t, "sleeper")
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m,mode=700"); err != nil {
-		t.Skip("cannot mount a file system: ", err)
+		testenv.Missing(t, "cannot mount a file system: %v", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	small.dir = filepath.Join(disk, "node")

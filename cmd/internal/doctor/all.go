@@ -186,7 +186,7 @@ func (r *networkReport) notChecked(reason, label string) Finding {
 
 // absenceHint returns what to do about a member that does not run, or cannot be reached.
 func (r *networkReport) absenceHint(label string) string {
-	return "start " + label + " or check its network; if it is gone for good, run g2g forget " + label + r.atDir
+	return "start " + label + " or check its network; if it will not return, run g2g forget " + label + r.atDir
 }
 
 // skewText describes the offset of a clock, or returns "" if it is small. It rounds down to a single unit, so that

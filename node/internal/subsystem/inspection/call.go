@@ -68,7 +68,7 @@ func checkTarget(e *view.Entry) error {
 // Call calls a read-only admin method of a member that Target has just returned, and passes the parts of its replies to
 // take. A failure of the call is a gRPC status, whose text that member may have chosen.
 func (in *Inspection) Call(ctx context.Context, id pki.ID, method string, request []byte, take func(transport.ReplyPart) error) error {
-	if id == in.Self.ID() { // whoever can ask this node has full access to it already
+	if id == in.Self.ID() { // a user of the admin socket already has full access to this node
 		return in.stream(ctx, method, request, take)
 	}
 
