@@ -144,3 +144,10 @@ func TestReleasesAppearIfTheyDiffer(t *testing.T) {
 		}
 	}
 }
+
+// The hint names a dead member whose replacement has its name, and its command can match only the dead one.
+func TestDoctorAllNamesAReplacedMember(t *testing.T) {
+	got := runDoctorAll(t, &adminpb.DiagnoseResponse{Exhaustive: true, Members: []*adminpb.Diagnosis{{Name: "db", Dead: "silent"}, {Name: "db"}}})
+	dead := clitest.FakeID(1)
+	clitest.WantContains(t, got.out, "start "+cli.ShortID(dead)+" (db) or", "run g2g forget "+dead+"\n")
+}

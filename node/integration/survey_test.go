@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // survey returns the result of the node's survey in one line.
@@ -182,6 +184,26 @@ func TestSurveysShareAnExamination(t *testing.T) {
 		}
 		if got := probes.Load(); got != 1 {
 			nw.t.Errorf("50 surveys tested the disk %d times, want once", got)
+		}
+	})
+}
+
+// A restart is no problem for a survey, but a node that stays without peers is.
+func TestSurveyAllowsForAStart(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		founder := nw.startFounder()
+		n1 := nw.joinServer(1, founder)
+		nw.settle()
+		n1.stop()
+		founder.stop()
+		n1.start()
+
+		for _, want := range []health.Kind{health.Connecting, health.Isolated} {
+			exam := testutil.Must(n1.parts.Inspection.Examine(context.Background()))
+			if !slices.Equal(exam.Findings, []string{string(want)}) {
+				nw.t.Errorf("got %v, want %s", exam.Findings, want)
+			}
+			nw.advance(10 * time.Second)
 		}
 	})
 }

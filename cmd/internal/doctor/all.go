@@ -24,6 +24,9 @@ const (
 
 	// namedMembers is how many members a row of the default table names.
 	namedMembers = 3
+
+	// nameless is what a node calls a member of which it has only the admission.
+	nameless = "unknown"
 )
 
 // checkAll implements g2g doctor --all.
@@ -71,8 +74,7 @@ func newNetworkReport(survey api.Survey, atDir string) *networkReport {
 
 	for _, m := range survey.Members {
 		label := m.GetName()
-		nameless := label == "unknown" // what a node calls a member of which it has only the admission
-		if holders[label] > 1 || nameless {
+		if holders[label] > 1 || label == nameless {
 			label = m.GetId()
 		}
 		r.count(m)
@@ -133,9 +135,9 @@ func (r *networkReport) findingsOf(m *adminpb.Diagnosis, label string) (found []
 		hint := "for the evidence, run g2g why " + label + r.atDir + "; " + details
 		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: hint}}
 	case m.GetDead() != "":
-		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: r.absenceHint(label)}}
+		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: r.absenceHint(m, label)}}
 	case m.GetUnchecked() != "":
-		return []Finding{r.notChecked(m.GetUnchecked(), label)}
+		return []Finding{r.notChecked(m, label)}
 	}
 
 	for _, kind := range m.GetFindings() {
@@ -171,7 +173,8 @@ func findingOfKind(kind health.Kind, hint string) Finding {
 }
 
 // notChecked returns the finding for a member that gave no diagnosis. See Diagnosis in admin.proto for the reasons.
-func (r *networkReport) notChecked(reason, label string) Finding {
+func (r *networkReport) notChecked(m *adminpb.Diagnosis, label string) Finding {
+	reason := m.GetUnchecked()
 	f := Finding{Level: LevelWarning, Check: "unchecked", What: "not checked: " + reason, Hint: "try again, or run g2g why " + label + r.atDir}
 	switch reason {
 	case "old":
@@ -179,14 +182,18 @@ func (r *networkReport) notChecked(reason, label string) Finding {
 		f.Hint = "upgrade g2g on " + label + ", or run g2g doctor there"
 	case "absent":
 		f.What = "not checked: absent, and known only from its admission"
-		f.Hint = r.absenceHint(label)
+		f.Hint = r.absenceHint(m, label)
 	}
 	return f
 }
 
 // absenceHint returns what to do about a member that does not run, or cannot be reached.
-func (r *networkReport) absenceHint(label string) string {
-	return "start " + label + " or check its network; if it will not return, run g2g forget " + label + r.atDir
+func (r *networkReport) absenceHint(m *adminpb.Diagnosis, label string) string {
+	member := label
+	if label != m.GetName() && m.GetName() != nameless { // its replacement has taken the name, and an ID alone says little
+		member = cli.Named(cli.ShortID(m.GetId()), m.GetName())
+	}
+	return "start " + member + " or check its network; if it will not return, run g2g forget " + label + r.atDir
 }
 
 // skewText describes the offset of a clock, or returns "" if it is small. It rounds down to a single unit, so that

@@ -10,6 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 const (
@@ -48,8 +49,11 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 		return lookup.Examination{}, err
 	}
 	lifetime := p.Leaf.NotAfter.Sub(p.Leaf.NotBefore)
-	exam := lookup.Examination{Findings: in.FindingKinds(p), CertificateOverdue: p.Leaf.NotAfter.Sub(p.Now) < lifetime/4}
-	exam.SawClone = in.sawClone(p.Now)
+	exam := lookup.Examination{
+		Findings:           in.findings(p),
+		CertificateOverdue: p.Leaf.NotAfter.Sub(p.Now) < lifetime/4,
+		SawClone:           in.sawClone(p.Now),
+	}
 
 	err = in.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
 		exam.Finished = m.Finished(now)
@@ -62,6 +66,19 @@ func (in *Inspection) Examine(ctx context.Context) (lookup.Examination, error) {
 	in.examination = exam
 	in.examinedAt = time.Now()
 	return exam, nil
+}
+
+// findings returns the kinds of the node's findings. Every node is isolated from its start until it has heard from a peer, so
+// a node that has just started reports that it is connecting instead. Otherwise, any restart could fail a survey.
+func (in *Inspection) findings(p report.Picture) []string {
+	const isolated, connecting = string(health.Isolated), string(health.Connecting)
+
+	kinds := in.FindingKinds(p)
+	if in.Life.Settled.Reached() || !slices.Contains(kinds, isolated) {
+		return kinds
+	}
+	others := slices.DeleteFunc(kinds, func(kind string) bool { return kind == isolated || kind == connecting })
+	return append(others, connecting)
 }
 
 // sawClone reports whether the node has recently seen two nodes with one identity. That is no finding, but g2g doctor counts
