@@ -21,6 +21,7 @@ const (
 	pollBackoff    = time.Minute      // limit for a peer that publishes no content hash
 	sameBackoff    = 10 * time.Minute // for a peer with the same data signature and content hash
 	busyBackoff    = 8 * time.Second  // limit for a peer that was busy
+	slowPeriod     = 30 * time.Second // how long a peer counts as slow after a slow transfer
 	maxParts       = 200              // partial transfers after which an empty one starts a backoff
 	maxStreak      = 4                // consecutive transfers from the leader while another peer is due
 	maxTurn        = time.Second      // after which such a streak ends early
@@ -50,8 +51,9 @@ func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon }
 // for concurrent use.
 //
 // If nodes always chose the most divergent peer, they would all pull from the same one, and a false data signature
-// could attract every pull. The choice is therefore random, although its weighting is not faster than a uniform
-// choice. Backing off from a peer that had nothing new also limits what a forged data signature can attract.
+// could attract every pull. The choice is therefore random. Where regions hold different data, its weighting reduces
+// divergence sooner than a uniform choice, but does not complete the copy sooner.
+// Backing off from a peer that had nothing new also limits what a forged data signature can attract.
 // Polling never stops, because equal data signatures do not prove equal data.
 type Chooser struct {
 	random *rand.Rand
@@ -73,6 +75,8 @@ type backoff struct {
 	seen   Candidate // at the last transfer
 	banned bool      // the peer misbehaved, so no change ends the backoff
 
+	slowUntil time.Time // until when other peers come first
+
 	parts, bytes, fresh int // totals of the partial transfers since the last backoff
 }
 
@@ -81,18 +85,16 @@ func NewChooser(random *rand.Rand) *Chooser {
 	return &Chooser{random: random, peers: map[pki.ID]*backoff{}}
 }
 
-// Next picks a peer that is due, at random and weighted by divergence. It prefers peers without
-// relays, and avoids the previous peer if another is due. Only the leader gets several turns in a row.
+// Next picks a peer that is due, at random and weighted by divergence. It prefers peers that are neither
+// relayed nor slow, and avoids the previous peer if another is due. Only the leader gets several turns in a row.
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
-	due := make([]Candidate, 0, len(candidates))
-	for _, p := range candidates {
-		b := c.peers[p.ID]
-		if b == nil || b.over(now, p) {
-			due = append(due, p)
-		}
-	}
-	if slices.ContainsFunc(due, func(p Candidate) bool { return !p.Relayed }) {
-		due = slices.DeleteFunc(due, func(p Candidate) bool { return p.Relayed })
+	due := c.due(now, candidates)
+
+	// Scarce bandwidth is used only when no other peer is due, because the others may have the same data.
+	slow := func(p Candidate) bool { return c.isSlow(now, p.ID) }
+	scarce := func(p Candidate) bool { return p.Relayed || slow(p) }
+	if slices.ContainsFunc(due, func(p Candidate) bool { return !scarce(p) }) {
+		due = slices.DeleteFunc(due, scarce)
 	}
 
 	// The leader goes next while it is due, until its streak is too long. The streak is timed from its
@@ -126,6 +128,24 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	return Candidate{}, false
 }
 
+// due returns the candidates whose backoff is over.
+func (c *Chooser) due(now time.Time, candidates []Candidate) []Candidate {
+	due := make([]Candidate, 0, len(candidates))
+	for _, p := range candidates {
+		b := c.peers[p.ID]
+		if b == nil || b.over(now, p) {
+			due = append(due, p)
+		}
+	}
+	return due
+}
+
+// isSlow reports whether the peer has a mark from Paused that has not expired.
+func (c *Chooser) isSlow(now time.Time, id pki.ID) bool {
+	b := c.peers[id]
+	return b != nil && now.Before(b.slowUntil)
+}
+
 // over reports whether the peer is due. A change in its data shortens or ends the backoff.
 func (b *backoff) over(now time.Time, p Candidate) bool {
 	remaining := b.until.Sub(now)
@@ -153,16 +173,22 @@ func (c *Chooser) record(peer Candidate) *backoff {
 	if c.leader == peer.ID {
 		c.lead = 0 // unless Part renews it
 	}
-	b := c.peers[peer.ID]
-	if b == nil {
-		b = &backoff{}
-		c.peers[peer.ID] = b
-	}
+	b := c.backoffOf(peer.ID)
 	if b.seen.inSync() && !peer.inSync() { // the peer has new data, so its backoff starts over
 		b.length = 0
 	}
 	b.seen = peer
 	b.banned = false
+	return b
+}
+
+// backoffOf returns a peer's backoff, and creates it if necessary.
+func (c *Chooser) backoffOf(id pki.ID) *backoff {
+	b := c.peers[id]
+	if b == nil {
+		b = &backoff{}
+		c.peers[id] = b
+	}
 	return b
 }
 
@@ -225,6 +251,19 @@ func (c *Chooser) Busy(now time.Time, peer Candidate) {
 	// A longer backoff from earlier transfers is kept for later, but this wait is at most busyBackoff.
 	b.length = max(b.length, min(max(minBackoff, 2*b.length), busyBackoff))
 	b.until = now.Add(min(b.length, busyBackoff))
+}
+
+// Paused records that a transfer over link timed out, or made [Link.Received] ask for a pause. The caller still
+// reports the transfer's result. Unless the link carries bulk batches, the peer is marked as slow for slowPeriod.
+//
+// The mark expires because a busy CPU causes pauses too, and because the peer may hold the only copy of some data
+// while faster peers stay due. Only another transfer can renew it.
+func (c *Chooser) Paused(now time.Time, peer Candidate, link *Link) {
+	// A bulk batch grows until it takes too long, so it causes pauses on a fast link too.
+	if link.Batch() > MaxBatch {
+		return
+	}
+	c.backoffOf(peer.ID).slowUntil = now.Add(slowPeriod)
 }
 
 // Misbehaved backs off from a peer for the maximum time.

@@ -168,3 +168,84 @@ func TestLeaderDoesNotStarveOthers(t *testing.T) {
 		}
 	}
 }
+
+// A slow peer is chosen only when no fast peer is due, even if it diverges much more. It ranks with relayed peers.
+func TestFastPeersComeFirst(t *testing.T) {
+	c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
+	fast, slow := Candidate{ID: pki.ID{1}, Distance: 0.01}, Candidate{ID: pki.ID{2}, Distance: 1, Bulk: true}
+	c.Part(now, slow, MaxBatch, MaxBatch) // not even the leader is exempt
+	c.Paused(now, slow, &Link{})
+	for range 10 {
+		if next, _ := c.Next(now, []Candidate{fast, slow}); next != fast {
+			t.Fatal("the slow peer was chosen while the fast one was due")
+		}
+		c.Part(now, fast, 100, 0)
+	}
+
+	c.Ended(now, fast, 100, 0)
+	relayed := Candidate{ID: pki.ID{3}, Distance: 1, Relayed: true}
+	turns := map[Candidate]int{}
+	for range 10 {
+		next, _ := c.Next(now, []Candidate{fast, slow, relayed})
+		turns[next]++
+		c.Ended(now, next, 100, 100)
+	}
+	if turns[slow] != 5 || turns[relayed] != 5 {
+		t.Errorf("with no fast peer due, the slow one got %d of 10 turns and the relayed one %d, want 5 each", turns[slow], turns[relayed])
+	}
+}
+
+// While a fast peer never runs out of new data, a slow peer gets a turn whenever its mark expires. If that transfer
+// is not slow, the peer gets its usual share again.
+func TestSlowMarkExpires(t *testing.T) {
+	const period = int(slowPeriod / time.Second)
+	for _, test := range []struct {
+		staysSlow bool
+		want      int // turns in four periods, at one transfer per second
+	}{{true, 3}, {false, 3 * period / 2}} {
+		c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
+		fast, slow := Candidate{ID: pki.ID{1}, Distance: 1}, Candidate{ID: pki.ID{2}}
+		c.Paused(now, slow, &Link{})
+		turns := 0
+		for range 4 * period {
+			next, _ := c.Next(now, []Candidate{fast, slow})
+			c.Ended(now, next, MaxBatch, MaxBatch)
+			if next == slow {
+				turns++
+			}
+			if next == slow && test.staysSlow {
+				c.Paused(now, slow, &Link{})
+			}
+			now = now.Add(time.Second)
+		}
+		if turns != test.want {
+			t.Errorf("stays slow: %t: the peer got %d turns, want %d", test.staysSlow, turns, test.want)
+		}
+	}
+}
+
+// Latency alone does not mark a peer as slow, and neither does a bulk batch that has outgrown a fast link.
+func TestDistantPeerIsNotSlow(t *testing.T) {
+	const bandwidth = 10 << 20
+	peer, now := Candidate{ID: pki.ID{1}}, time.Unix(0, 0)
+	for _, rtt := range []time.Duration{100 * time.Millisecond, 400 * time.Millisecond, 1200 * time.Millisecond} {
+		for _, limit := range []int{0, MaxBulk} {
+			c, link := NewChooser(rand.New(rand.NewPCG(1, 1))), &Link{Limit: limit}
+			for i := range 100 {
+				jitter := time.Duration(i%4) * 10 * time.Millisecond
+				if link.Received(link.Batch(), 300, rtt+jitter+time.Duration(link.Batch())*time.Second/bandwidth) > 0 {
+					c.Paused(now, peer, link)
+				}
+			}
+			if c.isSlow(now, peer.ID) {
+				t.Errorf("RTT %s, limit %d: the peer was marked as slow", rtt, limit)
+			}
+
+			link.TimedOut()
+			c.Paused(now, peer, link)
+			if !c.isSlow(now, peer.ID) {
+				t.Errorf("RTT %s, limit %d: the peer was not marked as slow after a timeout", rtt, limit)
+			}
+		}
+	}
+}
