@@ -22,6 +22,7 @@ const (
 	sameBackoff    = 10 * time.Minute // for a peer with the same data signature and content hash
 	busyBackoff    = 8 * time.Second  // limit for a peer that was busy
 	slowPeriod     = 30 * time.Second // how long a peer counts as slow after a slow transfer
+	slowestLink    = 8 << 10          // bytes per second, as in package transport
 	maxParts       = 200              // partial transfers after which an empty one starts a backoff
 	maxStreak      = 4                // consecutive transfers from the leader while another peer is due
 	maxTurn        = time.Second      // after which such a streak ends early
@@ -52,7 +53,7 @@ func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon }
 //
 // If nodes always chose the most divergent peer, they would all pull from the same one, and a false data signature
 // could attract every pull. The choice is therefore random. Where regions hold different data, its weighting reduces
-// divergence sooner than a uniform choice, but does not complete the copy sooner.
+// divergence sooner than a uniform choice, but does not complete the copy sooner (see TestTwoRegions).
 // Backing off from a peer that had nothing new also limits what a forged data signature can attract.
 // Polling never stops, because equal data signatures do not prove equal data.
 type Chooser struct {
@@ -75,7 +76,8 @@ type backoff struct {
 	seen   Candidate // at the last transfer
 	banned bool      // the peer misbehaved, so no change ends the backoff
 
-	slowUntil time.Time // until when other peers come first
+	slowUntil   time.Time // until when other peers come first
+	supplyUntil time.Time // until when slow peers wait for more new data from this one
 
 	parts, bytes, fresh int // totals of the partial transfers since the last backoff
 }
@@ -87,6 +89,7 @@ func NewChooser(random *rand.Rand) *Chooser {
 
 // Next picks a peer that is due, at random and weighted by divergence. It prefers peers that are neither
 // relayed nor slow, and avoids the previous peer if another is due. Only the leader gets several turns in a row.
+// Slow peers also wait while a fast one has recently sent new data, so Next may pick none although they are due.
 func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, ok bool) {
 	due := c.due(now, candidates)
 
@@ -95,6 +98,12 @@ func (c *Chooser) Next(now time.Time, candidates []Candidate) (next Candidate, o
 	scarce := func(p Candidate) bool { return p.Relayed || slow(p) }
 	if slices.ContainsFunc(due, func(p Candidate) bool { return !scarce(p) }) {
 		due = slices.DeleteFunc(due, scarce)
+	}
+
+	// A fast peer that supplies new data may be fetching it over the same slow link. All nodes scan keys in the
+	// same order, so this node would fetch the same data again whenever that peer is backed off.
+	if slices.ContainsFunc(candidates, func(p Candidate) bool { return !scarce(p) && c.isSupplying(now, p.ID) }) {
+		due = slices.DeleteFunc(due, slow)
 	}
 
 	// The leader goes next while it is due, until its streak is too long. The streak is timed from its
@@ -144,6 +153,20 @@ func (c *Chooser) due(now time.Time, candidates []Candidate) []Candidate {
 func (c *Chooser) isSlow(now time.Time, id pki.ID) bool {
 	b := c.peers[id]
 	return b != nil && now.Before(b.slowUntil)
+}
+
+// isSupplying reports whether the peer has recently sent new data.
+func (c *Chooser) isSupplying(now time.Time, id pki.ID) bool {
+	b := c.peers[id]
+	return b != nil && now.Before(b.supplyUntil)
+}
+
+// supplied records new bytes from the peer. They count as recent for as long as the slowest link would need for them,
+// so a trickle barely delays slow peers. The limit is hashBackoff, after which a peer with more data is due again.
+func (b *backoff) supplied(now time.Time, fresh int) {
+	remaining := max(0, b.supplyUntil.Sub(now))
+	earned := time.Duration(fresh) * time.Second / slowestLink
+	b.supplyUntil = now.Add(min(remaining+earned, hashBackoff))
 }
 
 // over reports whether the peer is due. A change in its data shortens or ends the backoff.
@@ -196,6 +219,7 @@ func (c *Chooser) backoffOf(id pki.ID) *backoff {
 // the peer's data. The peer stays due for the remaining parts, and Ended evaluates their totals.
 func (c *Chooser) Part(now time.Time, peer Candidate, bytes, fresh int) {
 	b := c.record(peer)
+	b.supplied(now, fresh)
 	b.parts++
 	if fresh == 0 && b.parts > maxParts { // the peer never reaches the end
 		c.Ended(now, peer, bytes, 0)
@@ -217,6 +241,7 @@ func (c *Chooser) Part(now time.Time, peer Candidate, bytes, fresh int) {
 // and doubles after each empty transfer, up to maxBackoff.
 func (c *Chooser) Ended(now time.Time, peer Candidate, bytes, fresh int) {
 	b := c.record(peer)
+	b.supplied(now, fresh)
 	bytes += b.bytes
 	fresh += b.fresh
 	b.parts = 0

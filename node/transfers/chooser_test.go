@@ -249,3 +249,37 @@ func TestDistantPeerIsNotSlow(t *testing.T) {
 		}
 	}
 }
+
+// After a fast peer has sent new data, a slow peer waits in proportion to the amount, even though no other is due.
+func TestSlowPeerWaitsForSupplier(t *testing.T) {
+	slow := Candidate{ID: pki.ID{1}, Distance: 1}
+	fast, relayed := Candidate{ID: pki.ID{2}}, Candidate{ID: pki.ID{3}, Relayed: true}
+	for _, test := range []struct {
+		what     string
+		supplier Candidate
+		fresh    int
+		want     time.Duration
+	}{
+		{"nothing from a fast peer", fast, 0, 0},
+		{"a little from a fast peer", fast, 2 * slowestLink, 2 * time.Second},
+		{"much from a fast peer", fast, MaxBulk, hashBackoff},
+		{"much from a relayed peer", relayed, MaxBulk, 0},
+		{"much from the peer itself, before it became slow", slow, MaxBulk, 0},
+	} {
+		c, now := NewChooser(rand.New(rand.NewPCG(1, 1))), time.Unix(0, 0)
+		c.Part(now, test.supplier, test.fresh, test.fresh)
+		c.Paused(now, slow, &Link{})
+		c.Misbehaved(now, fast) // neither of the others is due for an hour
+		c.Misbehaved(now, relayed)
+
+		var waited time.Duration
+		for ; waited < slowPeriod; waited += time.Second {
+			if _, ok := c.Next(now.Add(waited), []Candidate{slow, fast, relayed}); ok {
+				break
+			}
+		}
+		if waited != test.want {
+			t.Errorf("%s: the slow peer waited %s, want %s", test.what, waited, test.want)
+		}
+	}
+}

@@ -16,7 +16,7 @@ import (
 // A simNode is a simulated node. It holds samples as indexes into a table of values that all nodes share.
 type simNode struct {
 	id                  pki.ID
-	held                map[int]bool
+	held                []bool
 	sum                 signature.Sum
 	published           signature.Signature // as its peers know it
 	hash, publishedHash uint64
@@ -31,6 +31,8 @@ type simNode struct {
 // These parameters match a real node that replicates samples of 100 values.
 const (
 	sampleBytes    = 43 + 4*100
+	headerBytes    = 39   // of a request
+	maxNames       = 1000 // samples that a request lists
 	bytesPerSecond = 256 << 10
 	roundTrip      = 50 * time.Millisecond
 	publishEvery   = 2 * time.Second // how often peers learn a node's data signature
@@ -49,21 +51,34 @@ func newNetwork(random *rand.Rand, nodes, liars int) (all []*simNode, values [][
 	}
 	slices.SortFunc(values, func(a, b []float32) int { return int(math.Copysign(1, float64(a[0]-b[0]))) })
 	for i := range nodes {
-		n := &simNode{id: pki.ID{byte(i >> 8), byte(i)}, held: map[int]bool{}, links: map[pki.ID]*Link{}, chooser: NewChooser(random), liar: i < liars}
+		n := newSimNode(random, i, totalSamples)
+		n.liar = i < liars
 		for k := i * totalSamples / nodes; k < (i+1)*totalSamples/nodes; k++ {
 			n.take(k, values)
 		}
 		all = append(all, n)
 	}
+	connect(random, all)
+	return all, values
+}
+
+// newSimNode returns an empty node in a network with the given number of samples.
+func newSimNode(random *rand.Rand, index, samples int) *simNode {
+	return &simNode{
+		id: pki.ID{byte(index >> 8), byte(index)}, held: make([]bool, samples), links: map[pki.ID]*Link{}, chooser: NewChooser(random),
+	}
+}
+
+// connect gives each node up to 12 active peers, chosen at random.
+func connect(random *rand.Rand, all []*simNode) {
 	for _, n := range all {
-		for _, i := range random.Perm(nodes) {
+		for _, i := range random.Perm(len(all)) {
 			if p := all[i]; p != n && len(n.peers) < 12 {
 				n.peers = append(n.peers, p)
 				n.links[p.id] = &Link{}
 			}
 		}
 	}
-	return all, values
 }
 
 // take adds sample k to the node's data.
@@ -85,25 +100,29 @@ func (n *simNode) publish() {
 	}
 }
 
-// step chooses a peer and runs one transfer, as a real node does.
-func (n *simNode) step(now time.Duration, values [][]float32) {
-	var candidates []Candidate
+// candidates returns the node's peers, as their published data signatures describe them.
+func (n *simNode) candidates() (candidates []Candidate) {
 	for _, p := range n.peers {
 		distance, _ := signature.Distance(n.published, p.published)
 		candidates = append(candidates, Candidate{ID: p.id, Distance: distance, Same: n.publishedHash == p.publishedHash, Hash: p.publishedHash})
 	}
+	return candidates
+}
+
+// step chooses a peer and runs one transfer, as a real node does.
+func (n *simNode) step(now time.Duration, values [][]float32) {
 	at := time.Unix(0, 0).Add(now)
-	with, ok := n.chooser.Next(at, candidates)
+	with, ok := n.chooser.Next(at, n.candidates())
 	if !ok {
 		n.next = now + time.Second
 		return
 	}
 	i := slices.IndexFunc(n.peers, func(p *simNode) bool { return p.id == with.ID })
 	link := n.links[with.ID]
-	bytes := 39 + 4*min(len(n.held), 1000) // the request: a header, and 4 bytes per listed sample
+	bytes := headerBytes + 4*min(int(n.sum.Count()), maxNames) // the request: a header, and 4 bytes per listed sample
 	fresh := 0
 	if n.hash == n.peers[i].hash && !n.peers[i].liar { // only the manifests are compared
-		bytes = 39 + 4*len(n.peers)
+		bytes = headerBytes + 4*len(n.peers)
 	}
 	// An honest peer sends the samples that this node lacks, up to the batch size. A liar sends none.
 	for k := range totalSamples {
