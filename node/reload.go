@@ -117,7 +117,7 @@ func (n *Node) settings(m *membership.Member, cfg config.Config) gossip.Settings
 		Name: cfg.Name, Services: cfg.Services, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
-		Gives:    n.replicator.Offers(cfg), Tags: pki.TagList(n.tags.With(cfg.Tags)),
+		Gives:    n.replicator.Offers(cfg), Shares: n.replicator.Shares(cfg), Tags: pki.TagList(n.tags.With(cfg.Tags)),
 		Relay: relaying.Settings(cfg.Relay),
 	}
 	if m.Listening() {

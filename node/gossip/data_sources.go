@@ -24,6 +24,54 @@ func (m *Machine) Givers() (out []transfers.Candidate) {
 	return out
 }
 
+// A SampleHolder is a server-mode member of the view, which may hold samples.
+type SampleHolder struct {
+	transfers.Candidate // for a transfer while it is not an active peer
+
+	State     view.State
+	Active    bool
+	Reachable bool // it is alive, and not known to be unreachable from this node
+}
+
+// SampleHolders returns the server-mode members of the view, including those that have recently stopped.
+func (m *Machine) SampleHolders() (holders []SampleHolder) {
+	if m.mode() != pki.Server {
+		return nil
+	}
+	for _, e := range m.view.Entries() {
+		if !e.Server() {
+			continue
+		}
+		h := SampleHolder{Candidate: m.candidate(e), State: e.State, Active: e.Active, Reachable: e.State == view.Alive && !e.Unreachable}
+		h.Distant = true
+		holders = append(holders, h)
+	}
+	return holders
+}
+
+// candidate describes what a peer supports in a transfer. Its divergence is unknown.
+func (m *Machine) candidate(e *view.Entry) transfers.Candidate {
+	c := transfers.Candidate{
+		ID: e.ID, Distance: 1, Relayed: len(e.Relays) > 0,
+		Manifests: e.Features&view.FeatureManifests != 0, Buckets: e.Features&view.FeatureBuckets != 0,
+	}
+	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
+
+	own := m.ownSummary.Full()
+	bothHaveData := own != nil && own.Count > 0 && e.Summary != nil && e.Summary.Count > 0
+	otherDimension := bothHaveData && own.Dimension != e.Summary.Dimension
+	c.Shares = e.Features&view.FeatureShares != 0 && !otherDimension
+	return c
+}
+
+// KeepShare sets whether this node keeps a share of the samples. The next round publishes a change.
+func (m *Machine) KeepShare(shares bool) {
+	if shares != m.cfg.Shares {
+		m.cfg.Shares = shares
+		m.wake(m.lastChange())
+	}
+}
+
 // Give sets whether peers may replicate this node's data, and informs the active peers.
 func (m *Machine) Give(gives bool) {
 	if gives != m.cfg.Gives {
@@ -65,11 +113,8 @@ func (m *Machine) dataSource(e *view.Entry) (c transfers.Candidate, ok bool) {
 	}
 
 	peerHash := m.peerState(e.ID).data.hash
-	c = transfers.Candidate{
-		ID: e.ID, Distance: 1, Hash: peerHash,
-		Manifests: e.Features&view.FeatureManifests != 0, Buckets: e.Features&view.FeatureBuckets != 0, Relayed: len(e.Relays) > 0,
-	}
-	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
+	c = m.candidate(e)
+	c.Hash = peerHash
 	if own.Count == 0 || own.Dimension == e.Summary.Dimension {
 		c.Count = e.Summary.Count
 	}

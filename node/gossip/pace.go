@@ -152,10 +152,14 @@ func (m *Machine) checkPace(now time.Time) {
 func (m *Machine) features(now time.Time) uint32 {
 	clientCannotIdle := func(e *view.Entry) bool { return !e.Server() && e.Listed() && e.Features&view.FeatureIdle == 0 }
 	clientNeedsAges := m.Whole(now) && slices.ContainsFunc(m.view.Entries(), clientCannotIdle)
+	features := uint32(view.Features)
 	if m.cfg.Strict || clientNeedsAges {
-		return view.Features &^ view.FeatureIdle
+		features &^= view.FeatureIdle
 	}
-	return view.Features
+	if m.cfg.Shares && m.mode() == pki.Server {
+		features |= view.FeatureShares
+	}
+	return features
 }
 
 // isRenewal reports whether a member record only renews a running member's hash chain or certificate. In a large

@@ -17,6 +17,7 @@ type Settings struct {
 	Offers    []view.Offer  // see view.Contact
 	Tags      []string      // as in view.Contact
 	Gives     bool          // whether peers may replicate data from this node
+	Shares    bool          // whether this node keeps a share of the samples; see view.FeatureShares
 	Observe   bool          // advertise the addresses at which peers see and can reach this node
 	Interval  time.Duration // between this node's exchanges; see exchangeInterval
 	ViewSize  int           // server-mode peers in the view; at least view.MaxServers

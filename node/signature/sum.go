@@ -102,6 +102,28 @@ func (s Sum) Clone() Sum {
 	return s
 }
 
+// Scaled returns a sum of count samples with the mean of s, and its histogram as far as whole numbers allow. It returns
+// an empty sum if s is empty or count is 0.
+func (s Sum) Scaled(count uint64) Sum {
+	if s.count == 0 || count == 0 {
+		return Sum{}
+	}
+	factor := float64(count) / float64(s.count)
+	scaled := Sum{count: count, total: make([]float64, len(s.total))}
+	for i, x := range s.total {
+		scaled.total[i] = x * factor
+	}
+
+	// Rounding the running total keeps the sum of the bins equal to the number of values.
+	var values, assigned uint64
+	for i, n := range s.bins {
+		values += n
+		scaled.bins[i] = uint64(math.Round(float64(values)*factor)) - assigned
+		assigned += scaled.bins[i]
+	}
+	return scaled
+}
+
 // Count returns the number of samples.
 func (s Sum) Count() uint64 { return s.count }
 

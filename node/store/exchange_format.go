@@ -21,6 +21,7 @@ const (
 	requestManifests = 3
 	requestCompare   = 4 // the hashes of the ranges in the groups that differ
 	requestRanges    = 5 // like requestSamples, but only for some ranges
+	requestConfirm   = 6 // which of the named samples in some ranges the peer holds
 )
 
 // The kinds of items.
@@ -33,6 +34,7 @@ const (
 	itemLabel     = 6 // label, hash
 	itemEnd       = 7 // cursor, hash of the manifests, hash of all data
 	itemGroup     = 8 // number of the group, names of the hashes of its ranges
+	itemHeld      = 9 // key prefix of a sample
 )
 
 const (
@@ -53,16 +55,19 @@ type request struct {
 	kind      byte
 	salt      uint32    // differs in each request, so that a collision of names does not persist
 	from, to  uint64    // key prefixes; to is exclusive, and 0 for no limit
-	ranks     uint64    // the salt of the ranks if the store is full, and otherwise 0
-	highest   uint64    // the highest rank that a full store accepts
+	ranks     uint64    // the salt of the ranks from a full store of a release before 0.8, and otherwise 0
+	highest   uint64    // the highest rank that such a store accepts
 	dimension uint16    // 0 for any
-	only      *rangeSet // the ranges of a requestRanges; nil for all
+	only      *rangeSet // the ranges of a requestRanges or requestConfirm; nil for all
 	names     []uint32  // of entries, or in a requestCompare, of the hash of each group
 }
 
+// hasRanges reports whether the request is of a kind that selects ranges.
+func (r *request) hasRanges() bool { return r.kind == requestRanges || r.kind == requestConfirm }
+
 // headSize returns the size of the encoded request without its names.
 func (r *request) headSize() int {
-	if r.kind == requestRanges {
+	if r.hasRanges() {
 		return requestHead + rangeSetSize
 	}
 	return requestHead
@@ -111,7 +116,7 @@ func parseRequest(b []byte) (*request, error) {
 		kind: b[0], salt: binary.BigEndian.Uint32(b[1:]), from: uint64Field(0), to: uint64Field(1), ranks: uint64Field(2), highest: uint64Field(3),
 		dimension: binary.BigEndian.Uint16(b[requestHead-2:]),
 	}
-	if r.kind == requestRanges {
+	if r.hasRanges() {
 		r.only = (*rangeSet)(b[requestHead:])
 	}
 	r.names = parseNames(b[r.headSize():])
@@ -123,7 +128,7 @@ func parseRequest(b []byte) (*request, error) {
 
 // isRequest reports whether b has a known kind of request, and a size that this kind allows.
 func isRequest(b []byte) bool {
-	if len(b) == 0 || b[0] < requestLegacy || b[0] > requestRanges {
+	if len(b) == 0 || b[0] < requestLegacy || b[0] > requestConfirm {
 		return false
 	}
 	r := request{kind: b[0]}
@@ -161,9 +166,10 @@ func (g group) encode() []byte {
 // An entry is a sample, a tombstone, or just the label of a sample.
 type entry struct {
 	key     []byte
-	version uint16 // 0 for a label alone
-	day     uint32 // of a tombstone
-	values  []byte // of a sample
+	version uint16    // 0 for a label alone
+	day     uint32    // of a tombstone
+	values  []byte    // of a sample
+	sample  []float32 // the decoded values, in an answer
 	label   label
 	labeled bool
 }
@@ -206,8 +212,9 @@ func (e ending) encode(requestKind byte) []byte {
 type answer struct {
 	manifests []manifest.Manifest
 	entries   []entry
-	groups    []group // in ascending order, which limits their number
-	dimension int     // of the samples among the entries
+	groups    []group  // in ascending order, which limits their number
+	held      []uint64 // the key prefixes of the samples that the peer confirms
+	dimension int      // of the samples among the entries
 	ending
 }
 
@@ -239,6 +246,8 @@ func (a *answer) parse(item []byte) error {
 		a.ending = ending{uint64Field(0), uint64Field(1), uint64Field(2)}
 	case kind == itemGroup && len(item) == groupSize:
 		return a.addGroup(group{number: item[1], names: parseNames(item[2:])})
+	case kind == itemHeld && len(item) == 1+8:
+		a.held = append(a.held, uint64Field(0))
 	case kind == itemManifest:
 		m, err := manifest.Parse(item[1:])
 		a.manifests = append(a.manifests, m)
@@ -289,6 +298,7 @@ func (a *answer) parseSample(e entry, values []byte) error {
 	key := sha256.Sum256(values)
 	e.key = key[:]
 	e.values = values
+	e.sample = sample
 	a.dimension = len(sample)
 	a.entries = append(a.entries, e)
 	return nil

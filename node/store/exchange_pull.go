@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"math/rand/v2"
 	"time"
 
@@ -14,6 +13,9 @@ const (
 
 	// maxUncompared is the number of samples up to which naming them all is cheaper than comparing ranges.
 	maxUncompared = numGroups + rangeSetSize/4
+	// partialComparison is the factor by which that number is higher for a round that covers only some ranges. Most
+	// groups differ then, so the answers name nearly every range.
+	partialComparison = numRanges / maxUncompared
 	// maxDiffering is the number of differing ranges above which skipping the others saves too little. Most ranges
 	// differ during a first copy, and between two full stores.
 	maxDiffering = numRanges * 3 / 4
@@ -24,6 +26,7 @@ type phase int
 
 const (
 	phaseManifests phase = iota
+	phaseConfirm         // asks which samples the store may drop; only a full store has it
 	phaseCompare         // finds the ranges that differ; a round may skip it
 	phaseSamples
 )
@@ -39,9 +42,23 @@ type Pull struct {
 	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
 	EvictedAt func(pki.ID) (time.Time, error)
 
+	// Shares allows the requests for a peer that keeps a share of the ranges.
+	Shares bool
+	// OverCapacity says that the network holds more samples than this store or a peer. A round then skips the ranges
+	// that an earlier one has covered, as it always does for a full store.
+	OverCapacity bool
+	// Distant says that the peer does not report its hash to this node. PeerHash is the hash of any other peer.
+	Distant  bool
+	PeerHash uint64
+
+	coverage coverage
+	skipped  rangeSet // the ranges that this round leaves out
+	offers   rangeSet // the ranges of phaseConfirm
+
 	last         request // without its names
 	phase        phase
 	manifests    uint64    // cursor
+	confirmed    uint64    // cursor
 	groups       uint64    // cursor
 	samples      uint64    // cursor
 	differing    *rangeSet // the ranges to scan for samples; nil for all
@@ -54,8 +71,8 @@ type Pull struct {
 // it returns ErrLoading, because Accept would refuse the answer.
 func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 	r := p.nextRequest()
-	limit := max(minNamed, min(r.maxNames()>>p.unused, (size-r.headSize())/4))
 	addName := func(prefix uint64, variant uint16) (more bool) {
+		limit := max(minNamed, min(r.maxNames()>>p.unused, (size-r.headSize())/4))
 		if len(r.names) >= limit {
 			return false
 		}
@@ -71,7 +88,10 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return addName(h.Hash(), 0) })
 		case r.kind == requestCompare:
 			t.nameGroups(r)
+		case r.kind == requestConfirm:
+			r.to = t.walk(r.from, r.only, func(e entry) bool { return !t.isReceived(e.key) || t.isSpare(e.key) || addName(e.prefix(), 0) })
 		default:
+			p.narrow(r, t.toRequest())
 			t.nameSamples(r, addName)
 		}
 		return err
@@ -92,12 +112,17 @@ func (p *Pull) nextRequest() *request {
 	if p.differing != nil && !p.Buckets {
 		p.scanAll()
 	}
+	if p.phase == phaseConfirm && !p.Shares {
+		p.reset()
+	}
 	r := &request{salt: rand.Uint32(), from: p.samples}
 	switch {
 	case p.Legacy:
 		r.kind = requestLegacy
 	case p.phase == phaseManifests:
 		r.kind, r.from = requestManifests, p.manifests
+	case p.phase == phaseConfirm:
+		r.kind, r.from, r.only = requestConfirm, p.confirmed, &p.offers
 	case p.phase == phaseCompare:
 		r.kind, r.from = requestCompare, p.groups
 	case p.differing != nil:
@@ -106,6 +131,26 @@ func (p *Pull) nextRequest() *request {
 		r.kind = requestSamples
 	}
 	return r
+}
+
+// narrow limits a request for samples to the ranges that the round covers and the store still wants. It leaves the
+// request for an older peer alone, and the store then declines what it does not want.
+func (p *Pull) narrow(r *request, wanted rangeSet) {
+	if p.Legacy || !p.Buckets {
+		return
+	}
+	abandoned := allRanges().minus(p.skipped).minus(wanted)
+	p.coverage.fetched = p.coverage.fetched.minus(abandoned)
+	p.skipped = p.skipped.union(abandoned)
+	if p.skipped == (rangeSet{}) {
+		return
+	}
+
+	only := allRanges()
+	if r.only != nil {
+		only = *r.only
+	}
+	r.kind, r.only = requestRanges, new(only.minus(p.skipped))
 }
 
 // nameGroups adds the name of each group's hash to a request.
@@ -119,10 +164,6 @@ func (t *sampleTx) nameGroups(r *request) {
 // nameSamples describes the stored samples in a request, as far as addName accepts their names.
 func (t *sampleTx) nameSamples(r *request, addName func(prefix uint64, variant uint16) (more bool)) {
 	r.dimension = uint16(t.stat.Dimension) //nolint:gosec // at most signature.MaxDimension
-	// A full store sends its ranking, so that the peer omits the samples that would be discarded.
-	if t.stat.Count >= t.s.limits.samples {
-		r.ranks, r.highest = t.salt, t.highestRank()
-	}
 	r.to = t.walk(r.from, r.only, func(e entry) bool {
 		switch {
 		case r.kind == requestLegacy:
@@ -135,14 +176,6 @@ func (t *sampleTx) nameSamples(r *request, addName func(prefix uint64, variant u
 	})
 }
 
-// highestRank returns the rank of the received sample that is discarded first, or 0 if there is none.
-func (t *sampleTx) highestRank() uint64 {
-	if k, _ := t.bucket(bucketReceived).Cursor().Last(); k != nil {
-		return binary.BigEndian.Uint64(k)
-	}
-	return 0
-}
-
 // markDiffering records the ranges of the groups in which the peer may have samples that this node lacks.
 func (p *Pull) markDiffering(t *sampleTx, groups []group) {
 	if p.differing == nil || len(groups) == 0 {
@@ -153,7 +186,7 @@ func (p *Pull) markDiffering(t *sampleTx, groups []group) {
 	for _, g := range groups {
 		keyRange := uint64(g.number) * groupWidth
 		for _, name := range g.names {
-			if name != empty && name != p.last.hashName(own.ranges[keyRange]) {
+			if !p.skipped.has(keyRange) && name != empty && name != p.last.hashName(own.ranges[keyRange]) {
 				p.differing.add(keyRange)
 			}
 			keyRange++
@@ -161,15 +194,34 @@ func (p *Pull) markDiffering(t *sampleTx, groups []group) {
 	}
 }
 
-// holdings is what a pull needs to know about this node's store. The zero value describes an empty one.
+// holdings is what a pull needs to know about this node's store.
 type holdings struct {
 	index
-	worthComparing bool // comparing ranges finds all that the node needs, and is cheaper than naming its samples
+	count      int
+	full       bool
+	uncompared int      // see sampleLimits
+	wanted     rangeSet // see [sampleTx.toRequest]
+	offers     rangeSet // see [sampleTx.toOffer]
 }
 
-func (t *sampleTx) holdings() holdings {
-	// The hash of a range covers neither labels nor tombstones, which only a sample without a label needs.
-	return holdings{index: t.index, worthComparing: t.index.Unlabeled == 0 && t.stat.Count > t.s.limits.uncompared}
+func (t *sampleTx) holdings(p *Pull) holdings {
+	return holdings{
+		index: t.index, count: t.stat.Count, full: t.full(), uncompared: t.s.limits.uncompared,
+		wanted: t.toRequest(), offers: t.toOffer(p),
+	}
+}
+
+// worthComparing reports whether comparing hashes finds all that the node needs in some ranges, and is cheaper than
+// naming its samples there.
+func (h holdings) worthComparing(ranges rangeSet) bool {
+	switch {
+	case h.Unlabeled > 0: // the hash of a range covers neither labels nor tombstones, which such a sample needs
+		return false
+	case ranges.len() == numRanges:
+		return h.count > h.uncompared
+	}
+	inRanges := int64(h.count) * int64(ranges.len()) / int64(h.wanted.len())
+	return inRanges > int64(h.uncompared*partialComparison)
 }
 
 // sameSamples reports whether the peer that sent an ending holds the same samples, whatever its manifests.
@@ -178,15 +230,18 @@ func (h holdings) sameSamples(end ending) bool {
 }
 
 // advance moves the pull to its next request, and reports whether that continues the same round.
-func (p *Pull) advance(end ending, own holdings) (more bool) {
+func (p *Pull) advance(now time.Time, end ending, own holdings) (more bool) {
 	switch {
 	case p.last.kind == requestLegacy: // its answer has no hashes
 		return p.advanceSamples(end)
-	case end.Hash == own.hash():
-		p.reset()
-		return false
 	case p.last.kind == requestManifests:
-		return p.advanceManifests(end, own)
+		return p.advanceManifests(now, end, own)
+	case p.last.kind == requestConfirm:
+		p.confirmed = end.Cursor
+		return p.confirmed != 0 || p.beginScan(end, own)
+	case end.Hash == own.hash():
+		p.coverage.observe(now, end, p.Distant)
+		return p.beginScan(end, own)
 	}
 	peerChanged := end.ManifestHash != p.manifestHash
 	if peerChanged && p.differing != nil {
@@ -204,7 +259,7 @@ func (p *Pull) advance(end ending, own holdings) (more bool) {
 	return more
 }
 
-func (p *Pull) advanceManifests(end ending, own holdings) (more bool) {
+func (p *Pull) advanceManifests(now time.Time, end ending, own holdings) (more bool) {
 	if p.last.from == 0 {
 		p.manifestHash = end.ManifestHash
 	}
@@ -213,14 +268,43 @@ func (p *Pull) advanceManifests(end ending, own holdings) (more bool) {
 	if end.ManifestHash == own.ManifestHash {
 		p.manifests = 0
 	}
-	switch {
-	case p.manifests != 0: // more manifests follow
-	case own.sameSamples(end): // only the peer lacks something
-		p.reset()
-		return false
-	case p.samples != 0: // new manifests have interrupted a scan
+	if p.manifests != 0 { // more manifests follow
+		return true
+	}
+	if p.samples != 0 && !own.sameSamples(end) { // new manifests have interrupted a scan
 		p.phase = phaseSamples
-	case p.Buckets && own.worthComparing:
+		return true
+	}
+
+	p.coverage.observe(now, end, p.Distant)
+	p.offers = own.offers.minus(p.coverage.offered)
+	if p.offers == (rangeSet{}) {
+		return p.beginScan(end, own)
+	}
+	p.coverage.offered = p.coverage.offered.union(p.offers)
+	p.phase = phaseConfirm
+	return true
+}
+
+// beginScan decides which ranges the round covers, and reports whether there are any.
+func (p *Pull) beginScan(end ending, own holdings) (more bool) {
+	p.reset()
+	if own.sameSamples(end) { // at most the peer lacks something
+		p.coverage.fetched = allRanges()
+		return false
+	}
+
+	ranges := own.wanted
+	if own.full || p.OverCapacity {
+		ranges = ranges.minus(p.coverage.fetched)
+	}
+	p.coverage.fetched = p.coverage.fetched.union(ranges)
+	p.skipped = allRanges().minus(ranges)
+
+	switch {
+	case ranges == rangeSet{}:
+		return false
+	case p.Buckets && own.worthComparing(ranges):
 		p.phase, p.differing = phaseCompare, &rangeSet{}
 	default:
 		p.scanAll()
@@ -270,10 +354,14 @@ func (p *Pull) endScan() (more bool) {
 	return more
 }
 
+// inRound reports whether the next request continues a round.
+func (p *Pull) inRound() bool { return p.phase != phaseManifests || p.manifests != 0 || p.samples != 0 }
+
 // reset makes the next request the first of a round.
 func (p *Pull) reset() {
 	p.phase = phaseManifests
 	p.manifests = 0
+	p.confirmed = 0
 	p.groups = 0
 	p.samples = 0
 	p.differing = nil

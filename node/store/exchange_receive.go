@@ -34,6 +34,9 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	if len(a.groups) > 0 && p.last.kind != requestCompare {
 		return Accepted{}, fmt.Errorf("bucket hashes were not requested: %w", ErrItems)
 	}
+	if len(a.held) > 0 && p.last.kind != requestConfirm {
+		return Accepted{}, fmt.Errorf("confirmations were not requested: %w", ErrItems)
+	}
 
 	const what = "store received data"
 	// apply runs f in a transaction, and then sweeps the samples that new manifests delete. The changes that f makes
@@ -66,10 +69,12 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		}
 	}
 
-	var own holdings
+	own := holdings{wanted: allRanges()} // unless there is a database
 	if err == nil {
 		err = s.inspect(what, now, func(t *sampleTx) error {
-			own = t.holdings()
+			t.acceptConfirmations(p.Peer, a.held)
+			t.updateCoverage(p)
+			own = t.holdings(p)
 			p.markDiffering(t, a.groups)
 			return nil
 		})
@@ -84,7 +89,7 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		took.SameManifests = a.ManifestHash == own.ManifestHash
 		took.SameSamples = own.sameSamples(a.ending)
 	}
-	took.More = p.advance(a.ending, own)
+	took.More = p.advance(now, a.ending, own)
 	return took, nil
 }
 
@@ -134,7 +139,7 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 	changed = e.values != nil && (!t.holds(e.key) || !e.labeled)
 	if changed {
 		if !t.holds(e.key) {
-			if added, err := t.add(e.key, e.values); err != nil || !added {
+			if added, err := t.add(e); err != nil || !added {
 				return false, err
 			}
 		}
@@ -149,5 +154,6 @@ func (t *sampleTx) acceptSample(e entry) (changed bool, err error) {
 		return changed, nil
 	}
 	t.index.Unlabeled--
+	t.s.share.reconsider(e.key) // its origin is known now
 	return true, t.setLabel(e.key, e.label)
 }

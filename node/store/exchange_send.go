@@ -147,6 +147,8 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 			})
 		case requestCompare:
 			end.Cursor = t.walkGroups(r, func(prefix uint64, g group) bool { return add(prefix, g.encode()) })
+		case requestConfirm:
+			end.Cursor = t.walk(r.from, r.only, func(e entry) bool { return add(e.prefix(), r.confirmation(e)) })
 		default:
 			end.Cursor = t.walk(r.from, r.only, func(e entry) bool { return add(e.prefix(), r.missing(e)) })
 		}
@@ -167,6 +169,14 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 		return nil, err
 	}
 	return append(items, end.encode(r.kind)), nil
+}
+
+// confirmation returns the item that confirms an entry, or nil unless it is a sample that the request names.
+func (r *request) confirmation(e entry) []byte {
+	if e.values == nil || !r.has(e.prefix(), 0) {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64([]byte{itemHeld}, e.prefix())
 }
 
 // missing returns the item that the requester needs for an entry, or nil if it needs none.

@@ -273,7 +273,8 @@ func TestFullSetIsUniform(t *testing.T) {
 		responder := openDir(t, t.TempDir()).Samples()
 		_, _, err = loadSamples(responder, series(1, offered, 1))
 		testutil.NoError(t, err)
-		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Legacy: true}, 4096)), 1<<20)
+		pullWith(t, &Pull{Buckets: true}, s, responder) // fetches the labels
+		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Buckets: true, phase: phaseSamples}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sent %d samples that the full store would not keep (error %v), want 0", len(items)-1, err)
 		}
@@ -428,8 +429,8 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 		append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), // too many names
 		good[:10],          // a truncated header
 		good[:len(good)-1], // a truncated name
-		append(append([]byte{}, good...), 1, 2, 3, 4), // one name added to a full request
-		append([]byte{6}, good[1:]...),                // an unknown kind
+		append(append([]byte{}, good...), 1, 2, 3, 4),   // one name added to a full request
+		append([]byte{requestConfirm + 1}, good[1:]...), // an unknown kind
 	} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)

@@ -25,6 +25,9 @@ const (
 // rangeOf returns the range that holds a key prefix.
 func rangeOf(prefix uint64) uint64 { return prefix >> (64 - keyRangeBits) }
 
+// rangeStart returns the first key prefix of a range.
+func rangeStart(keyRange uint64) uint64 { return keyRange << (64 - keyRangeBits) }
+
 // groupOf returns the group that holds a key prefix.
 func groupOf(prefix uint64) uint64 { return prefix >> (64 - keyGroupBits) }
 
@@ -87,7 +90,30 @@ func (s *Samples) toggleRanges(prefixes []uint64) {
 // A rangeSet is a bitmap of ranges. The highest bit of the first byte is range 0. A nil set has all ranges.
 type rangeSet [rangeSetSize]byte
 
+func allRanges() (s rangeSet) {
+	for i := range s {
+		s[i] = 0xff
+	}
+	return s
+}
+
+func (s rangeSet) minus(other rangeSet) rangeSet {
+	for i := range s {
+		s[i] &^= other[i]
+	}
+	return s
+}
+
+func (s rangeSet) union(other rangeSet) rangeSet {
+	for i := range s {
+		s[i] |= other[i]
+	}
+	return s
+}
+
 func (s *rangeSet) add(keyRange uint64) { s[keyRange/8] |= 0x80 >> (keyRange % 8) }
+
+func (s *rangeSet) remove(keyRange uint64) { s[keyRange/8] &^= 0x80 >> (keyRange % 8) }
 
 func (s *rangeSet) has(keyRange uint64) bool { return s[keyRange/8]&(0x80>>(keyRange%8)) != 0 }
 
@@ -108,7 +134,7 @@ func (s *rangeSet) next(from uint64) (prefix uint64, ok bool) {
 	}
 	for keyRange := rangeOf(from); keyRange < numRanges; keyRange++ {
 		if s.has(keyRange) {
-			return max(from, keyRange<<(64-keyRangeBits)), true
+			return max(from, rangeStart(keyRange)), true
 		}
 	}
 	return 0, false

@@ -15,7 +15,15 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-var modelSeeds = flag.Uint64("model-seeds", 9, "number of random histories in TestSampleModel")
+var modelSeeds = flag.Uint64("model-seeds", 9, "number of random histories in each model test")
+
+// modelHistories returns how many random histories a model runs.
+func modelHistories() uint64 {
+	if testenv.Race || testenv.Quick() {
+		return 1
+	}
+	return *modelSeeds
+}
 
 // A modelNode is a store and the samples that the model says were loaded there.
 type modelNode struct {
@@ -40,11 +48,7 @@ const modelValues = 300 // few enough that nodes load the same samples, and load
 // crashes nodes at random writes. Once the nodes have settled, each must hold exactly the samples
 // that the remaining nodes loaded, or as many of them as fit.
 func TestSampleModel(t *testing.T) {
-	seeds := *modelSeeds
-	if testenv.Race || testenv.Quick() {
-		seeds = 1
-	}
-	for seed := range seeds {
+	for seed := range modelHistories() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: sampleTime}

@@ -23,6 +23,7 @@ type passResult struct {
 // stored summary and verifies the hashes of the next passSamples samples. At the end of a full
 // scan, it compares the recomputed summary with the stored one. It therefore fails at once if the
 // data is unreadable, and within one scan if it is corrupt. It also corrects a wrong mean.
+// If the store holds only a part of the network's samples, the mean and the histogram are those of its share.
 //
 // While a change holds the samples, Pass returns the previous sum without waiting, provided that
 // the change is making progress or has waited for the disk for less than maxSyncTime.
@@ -46,7 +47,9 @@ func (s *Samples) Pass() (sum signature.Sum, err error) {
 		return s.read(func(t *sampleTx) (err error) {
 			s.received.Store(int64(t.stat.Received))
 			s.hash.Store(t.index.hash())
-			sum, err = t.verifyNext()
+			if sum, err = t.verifyNext(); err == nil {
+				sum, err = t.published(sum)
+			}
 			return err
 		})
 	})

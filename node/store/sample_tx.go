@@ -29,6 +29,8 @@ type sampleTx struct {
 	indexed   bool     // whether index describes the samples
 	toggled   []uint64 // the key prefixes of the samples that were added or removed one by one
 
+	overflowed bool // see keyOverflowed
+
 	manifests  map[pki.ID]manifest.Manifest // a cache
 	cachedRuns int
 }
@@ -71,6 +73,7 @@ func (s *Samples) write(what string, now time.Time, f func(*sampleTx) error) err
 	})
 	if !committed {
 		s.scan = scanBefore
+		s.share.preference = nil // its frontiers may have passed samples that are still stored
 	}
 	return err
 }
@@ -90,6 +93,11 @@ func (t *sampleTx) begin() (err error) {
 	if t.salt, err = number(t.Tx, keyRanks); err != nil {
 		return err
 	}
+	overflowed, err := number(t.Tx, keyOverflowed)
+	if err != nil {
+		return err
+	}
+	t.overflowed = overflowed != 0 && t.full()
 	t.index, t.indexed, err = readIndex(t.Tx)
 	return err
 }
@@ -113,6 +121,9 @@ func (t *sampleTx) createBuckets() error {
 // end trims the tombstones to their limit, and stores the totals and, if it is valid, the index.
 func (t *sampleTx) end() error {
 	if err := t.trimTombstones(); err != nil {
+		return err
+	}
+	if err := t.saveShare(); err != nil {
 		return err
 	}
 	if err := t.setNumber(keyDeletions, t.deletions); err != nil {
@@ -159,14 +170,11 @@ func (t *sampleTx) bucket(name string) *bbolt.Bucket { return t.Bucket([]byte(na
 // holds reports whether a sample is stored and belongs to a committed load.
 func (t *sampleTx) holds(key []byte) bool { return committed(t.bucket(bucketSamples).Get(key), t.load) }
 
-// rank orders the received samples of a full store: the highest rank is discarded first. It depends
-// only on the sample, so the samples that remain are a uniform selection of all that were offered.
+// rank returns the value by which releases before 0.8 order the received samples of a full store. They discard the
+// highest rank first, and ask their peers to omit the samples that they would discard.
 func rank(salt uint64, key []byte) uint64 { return signature.Mix(salt ^ binary.BigEndian.Uint64(key)) }
 
 // rankedKey returns a sample's key in bucketReceived.
-//
-// A full store keeps samples by their rank, which depends on their hash. A sample received from many peers is thus
-// no more likely to be kept than one received once.
 func (t *sampleTx) rankedKey(key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, rank(t.salt, key)), key...)
 }
@@ -191,24 +199,18 @@ func (t *sampleTx) unmarkReceived(key []byte) error {
 	return t.bucket(bucketReceived).Delete(t.rankedKey(key))
 }
 
-// add stores a received sample without a label. A full store accepts it only by evicting a sample
-// of higher rank.
-func (t *sampleTx) add(key []byte, values []byte) (added bool, err error) {
-	b := append(binary.BigEndian.AppendUint64(nil, t.load), values...)
-	sample, err := sampleOf(key, b)
-	if err != nil {
-		return false, err
-	}
-	if t.stat.Count >= t.s.limits.samples {
-		worst, _ := t.bucket(bucketReceived).Cursor().Last()
-		if worst == nil || bytes.Compare(worst, t.rankedKey(key)) <= 0 {
-			return false, nil
-		}
-		if err := t.remove(bytes.Clone(worst[8:])); err != nil {
+// add stores a received sample without a label. A full store accepts it only in place of a less wanted one.
+func (t *sampleTx) add(e entry) (added bool, err error) {
+	key := e.key
+	if t.full() {
+		if ok, err := t.makeRoomFor(key); err != nil || !ok {
 			return false, err
 		}
 	}
-	if err := t.count(key, sample, (*signature.Sum).Add); err != nil {
+
+	t.s.share.reconsider(key)
+	t.s.share.changes.gain(key)
+	if err := t.count(key, e.sample, (*signature.Sum).Add); err != nil {
 		return false, err
 	}
 	t.stat.Received++
@@ -216,7 +218,7 @@ func (t *sampleTx) add(key []byte, values []byte) (added bool, err error) {
 	if err := t.bucket(bucketReceived).Put(t.rankedKey(key), nil); err != nil {
 		return false, err
 	}
-	return true, t.bucket(bucketSamples).Put(key, b)
+	return true, t.bucket(bucketSamples).Put(key, append(binary.BigEndian.AppendUint64(nil, t.load), e.values...))
 }
 
 // remove drops a sample without leaving a tombstone, so the node accepts it again.
@@ -237,6 +239,8 @@ func (t *sampleTx) remove(key []byte) error {
 	if err := t.count(key, sample, (*signature.Sum).Remove); err != nil {
 		return err
 	}
+	t.s.share.changes.lose(key)
+	t.s.share.confirmations.forget(key)
 
 	if _, labeled := t.label(key); !labeled {
 		t.index.Unlabeled--

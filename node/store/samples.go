@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -61,6 +59,9 @@ const (
 	keyDeletions = "deletions" // the number of tombstones
 	keyIndex     = "index"
 	keyRecent    = "recent" // recentChanges
+
+	keyMembers    = "members"    // the IDs of the other members that keep a share
+	keyOverflowed = "overflowed" // 1 if the store has dropped or declined a sample since it became full
 )
 
 // sampleLimits are the limits of a store. Tests lower them.
@@ -107,6 +108,7 @@ type Samples struct {
 	identity *pki.Identity // signs the node's manifest; nil until it is needed
 	scan     scan
 	ranges   *rangeHashes // nil until a comparison needs them
+	share    share
 
 	// corrected replaces the stored summary, whose mean a scan has found wrong, until the next write stores it.
 	corrected *signature.Sum
@@ -129,6 +131,7 @@ type Stat struct {
 	Bytes     int64 // of values
 	Sum       signature.Sum
 	Hash      uint64 // see [Samples.Hash]; only [Samples.Stat] sets it
+	Partial   bool   // the store has dropped or declined samples for lack of capacity; only [Samples.Stat] sets it
 }
 
 // Samples returns the directory's samples.
@@ -346,6 +349,7 @@ func (s *Samples) Stat() (stat Stat, err error) {
 		return s.read(func(t *sampleTx) error {
 			stat = t.stat
 			stat.Hash = s.trusted(t.index.hash())
+			stat.Partial = t.partial()
 			return nil
 		})
 	})
@@ -384,43 +388,6 @@ func number(tx *bbolt.Tx, key string) (uint64, error) {
 		return 0, err
 	}
 	return binary.BigEndian.Uint64(b), nil
-}
-
-// Draw returns n distinct random samples, or all if there are fewer, in the order of their hashes.
-func (s *Samples) Draw(random *rand.Rand, n int) (drawn [][]float32, err error) {
-	err = s.use("select random samples", func(d *Dir) error {
-		return d.view(func(tx *bbolt.Tx) error {
-			stat, load, err := readState(tx)
-			if err != nil {
-				return err
-			}
-			positions := random.Perm(stat.Count)[:min(max(0, n), stat.Count)]
-			slices.Sort(positions)
-			drawn, err = samplesAt(tx, load, positions)
-			return err
-		})
-	})
-	return drawn, err
-}
-
-// samplesAt returns the samples at the given positions, which must be sorted. A position is an index into the committed
-// samples in key order.
-func samplesAt(tx *bbolt.Tx, load uint64, positions []int) (samples [][]float32, err error) {
-	c, position := tx.Bucket([]byte(bucketSamples)).Cursor(), 0
-	for k, v := c.First(); k != nil && len(samples) < len(positions); k, v = c.Next() {
-		if !committed(v, load) {
-			continue
-		}
-		if position == positions[len(samples)] {
-			sample, err := sampleOf(k, v)
-			if err != nil {
-				return nil, err
-			}
-			samples = append(samples, sample)
-		}
-		position++
-	}
-	return samples, nil
 }
 
 // committed reports whether the stored sample v belongs to a committed load. lastLoad is the number of the latest one.

@@ -180,8 +180,11 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
 		excess = t.stat.Count
+		if excess > t.stat.Received {
+			return false, fmt.Errorf("%w: samples of another dimension are in the way of the pending load", ErrDamaged)
+		}
 	}
-	if excess > 0 {
+	if excess = min(excess, t.stat.Received); excess > 0 {
 		return false, t.evict(min(excess, t.s.batchSize(t.stat.Dimension)))
 	}
 
@@ -197,24 +200,6 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 		return false, err
 	}
 	return true, t.endLoad()
-}
-
-// evict drops the n received samples with the highest ranks.
-func (t *sampleTx) evict(n int) error {
-	var keys [][]byte
-	c := t.bucket(bucketReceived).Cursor()
-	for k, _ := c.Last(); k != nil && len(keys) < n; k, _ = c.Prev() {
-		keys = append(keys, bytes.Clone(k[8:]))
-	}
-	if len(keys) == 0 {
-		return fmt.Errorf("%w: no received sample can make room for the pending load", ErrDamaged)
-	}
-	for _, key := range keys {
-		if err := t.remove(key); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // endLoad deletes the records of a load that has begun or was decided.

@@ -30,7 +30,7 @@ const (
 	growthFactor   = 2                // growth in divergence, as a factor, that ends a backoff
 )
 
-// A Candidate is an active peer that serves data. Distance is its divergence from this node, or 1
+// A Candidate is a peer that serves data. Distance is its divergence from this node, or 1
 // if either has no data.
 type Candidate struct {
 	ID       pki.ID
@@ -43,10 +43,16 @@ type Candidate struct {
 	Buckets   bool // whether the peer compares bucket hashes
 	Bulk      bool // whether the peer may be asked for more than MaxBatch
 	Relayed   bool // whether the peer has relays, whose bandwidth is scarce
+	Shares    bool // whether the peer keeps a share of the samples, and confirms those that it holds
+	Distant   bool // whether the peer is not active, so that its Distance, Hash and Count are unknown
+
+	// Unfinished says that the caller offers this peer only while it knows of something to ask for. A round without
+	// new data then says nothing about the next one.
+	Unfinished bool
 }
 
 // inSync reports whether the peer seems to have the same data as this node.
-func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon }
+func (c Candidate) inSync() bool { return c.Same && c.Distance < epsilon && !c.Unfinished }
 
 // A Chooser picks the peer to pull from, based on the results of earlier transfers. It is not safe
 // for concurrent use.
@@ -179,7 +185,7 @@ func (b *backoff) over(now time.Time, p Candidate) bool {
 		remaining -= max(0, b.length-changedBackoff)
 	case b.seen.inSync(), p.Distance > growthFactor*b.seen.Distance: // it has fallen out of sync, or diverged much further
 		return true
-	case p.Hash != b.seen.Hash:
+	case p.Hash != b.seen.Hash, p.Unfinished && !b.seen.Unfinished:
 		remaining -= max(0, b.length-hashBackoff)
 	case p.Distance != b.seen.Distance:
 		remaining -= max(0, b.length-changedBackoff)
@@ -258,6 +264,9 @@ func (c *Chooser) Ended(now time.Time, peer Candidate, bytes, fresh int) {
 		b.length = sameBackoff
 	default:
 		b.length = min(max(minBackoff, 2*b.length), maxBackoff)
+	}
+	if peer.Unfinished {
+		b.length = min(b.length, hashBackoff)
 	}
 	b.until = now.Add(b.length)
 }

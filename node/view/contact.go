@@ -52,7 +52,11 @@ const (
 
 	FeatureInspection = 1048576 // the Inspect call
 
-	// Features is the set of all flags that this version supports.
+	// FeatureShares says that the member keeps a share of the samples, and confirms those that it holds. Unlike the
+	// other flags, it is set only while the member replicates samples and has space for them.
+	FeatureShares = 2097152
+
+	// Features is the set of the flags that depend only on the version.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
 		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices |

@@ -46,6 +46,10 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contac
 		c.LeaveProof = view.Link{}
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}
+	if err != nil && c.Features&view.FeatureShares != 0 { // the flag takes a byte, and peers manage without it
+		c.Features &^= view.FeatureShares
+		b, err = encodeContact(network, c, c.Chain.Bytes())
+	}
 	if err != nil {
 		return nil, err
 	}

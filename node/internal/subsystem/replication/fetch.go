@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -29,7 +28,8 @@ type peerState struct {
 	id      pki.ID
 	link    transfers.Link
 	samples store.Pull
-	blind   bool // the last request did not describe any data
+	blind   bool      // the last request did not describe any data
+	endedAt time.Time // of the last round
 
 	// otherSamples is set if the peer had other samples when it last had the same manifests as this node.
 	otherSamples bool
@@ -43,6 +43,7 @@ type fetcher struct {
 	reported map[gossip.Kind]time.Time // when each kind of event was last emitted
 
 	progress
+	placement
 
 	fullSince time.Time // since when this node and a peer have been full with different samples; zero if they are not
 }
@@ -74,6 +75,7 @@ func (r *Replicator) Fetch() {
 // step performs one transfer, if one is due, and returns how long to wait for the next.
 func (f *fetcher) step(ctx context.Context) time.Duration {
 	f.checkQuiet(time.Now())
+	f.reviewShare(ctx, time.Now())
 	source := f.currentSource()
 	if source == nil {
 		f.flowing = false
@@ -94,14 +96,20 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 
 	defer f.expect(source, candidates)
 	f.checkCapacity(time.Now(), source, candidates)
+	f.forgetPeers(candidates)
+
+	worthAsking := candidates
+	if _, isSamples := source.(sampleSource); isSamples {
+		worthAsking = f.worthAsking(time.Now(), candidates)
+	}
 
 	for range 2 { // try a second peer if the first is busy
-		next, ok := f.chooser.Next(time.Now(), candidates)
+		next, ok := f.chooser.Next(time.Now(), worthAsking)
 		if !ok {
 			return pollEvery
 		}
 
-		p := f.stateOf(next, candidates)
+		p := f.stateOf(next)
 		p.link.Limit = source.maxBatch(&f.in)
 		next.Bulk = next.Bulk && p.link.Limit > transport.MaxRoom
 		if !next.Bulk {
@@ -109,6 +117,11 @@ func (f *fetcher) step(ctx context.Context) time.Duration {
 		}
 
 		fresh, pause, err := f.transfer(ctx, source, next, p)
+		f.recordStored(fresh, err)
+		if pause > 0 {
+			f.chooser.Paused(time.Now(), next, &p.link)
+		}
+
 		switch {
 		case err == nil:
 			f.recordProgress(time.Now(), fresh, candidates)
@@ -135,14 +148,26 @@ func (f *fetcher) sources(m *gossip.Machine) []transfers.Candidate {
 	return candidates
 }
 
-// stateOf returns the state for a peer, and creates it if necessary. If there is state for too many peers, it
-// first forgets those that are no longer candidates.
-func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candidate) *peerState {
-	if len(f.peers) > 2*gossip.MaxActive {
-		maps.DeleteFunc(f.peers, func(id pki.ID, _ *peerState) bool {
-			return !slices.ContainsFunc(candidates, func(c transfers.Candidate) bool { return c.ID == id })
-		})
+// forgetPeers limits the state for peers. If there is too much, it keeps only that of the candidates, and over capacity
+// that of the members in the view.
+func (f *fetcher) forgetPeers(candidates []transfers.Candidate) {
+	if len(f.peers) <= 2*gossip.MaxActive {
+		return
 	}
+	keep := map[pki.ID]bool{}
+	for _, c := range candidates {
+		keep[c.ID] = true
+	}
+	for _, h := range f.holders {
+		if p := f.peers[h.ID]; p != nil && p.samples.OverCapacity {
+			keep[h.ID] = true
+		}
+	}
+	maps.DeleteFunc(f.peers, func(id pki.ID, _ *peerState) bool { return !keep[id] })
+}
+
+// stateOf returns the state for a peer, and creates it if necessary.
+func (f *fetcher) stateOf(peer transfers.Candidate) *peerState {
 	p := f.peers[peer.ID]
 	if p == nil {
 		p = &peerState{id: peer.ID, samples: store.Pull{Peer: peer.ID}}
@@ -150,6 +175,9 @@ func (f *fetcher) stateOf(peer transfers.Candidate, candidates []transfers.Candi
 	}
 	p.samples.Legacy = !peer.Manifests
 	p.samples.Buckets = peer.Buckets
+	p.samples.Shares = peer.Shares
+	p.samples.Distant = peer.Distant
+	p.samples.PeerHash = peer.Hash
 	return p
 }
 
@@ -219,6 +247,7 @@ func (f *fetcher) transfer(
 	if result.more || enlarged {
 		f.chooser.Part(time.Now(), from, len(have)+size, freshBytes)
 	} else {
+		p.endedAt = time.Now()
 		f.chooser.Ended(time.Now(), from, len(have)+size, freshBytes)
 	}
 	return result.fresh, pause, nil
@@ -264,6 +293,9 @@ func (f *fetcher) failed(from transfers.Candidate, p *peerState, err error, answ
 		f.report(now, gossip.Notice{Kind: gossip.KindMisbehaved, Severity: gossip.Warning, Peer: from.ID,
 			Detail: fmt.Sprintf("rejected data from this peer: %v", err)})
 		return 0
+	}
+	if from.Distant && !from.Shares { // it may have turned replication off, which only its active peers hear of
+		p.endedAt = now
 	}
 	if errors.Is(err, transport.ErrBusy) || errors.Is(err, nodeerr.ErrBusy) {
 		f.chooser.Busy(now, from)

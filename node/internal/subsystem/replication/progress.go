@@ -33,7 +33,7 @@ func (f *fetcher) recordProgress(now time.Time, fresh int, candidates []transfer
 			sum += c.Distance
 		}
 		f.announced = f.report(now, gossip.Notice{Kind: gossip.KindDiffering, Severity: gossip.Info, Detail: fmt.Sprintf(
-			"fetching missing data from peers (mean divergence %.3f)", sum/float64(len(candidates)))})
+			"fetching missing data from peers (mean divergence %.3f)", sum/float64(max(1, len(candidates))))})
 	}
 	f.items, f.latest = f.items+fresh, now
 	f.flowing = true

@@ -65,6 +65,7 @@ type Replicator struct {
 	dimensions dimensionWatch
 
 	overCapacity atomic.Bool // see checkCapacity
+	noSpace      atomic.Bool // the node cannot store a share of the network's samples
 
 	mu      sync.Mutex
 	source  dataSource // nil for none

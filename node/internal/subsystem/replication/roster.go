@@ -1,0 +1,96 @@
+package replication
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+const (
+	// absenceGrace is how long a member that has stopped keeps its share, so that a restart moves no samples.
+	absenceGrace = 10 * time.Minute
+
+	// arrivalDelay is how long a full store ignores a new member. The newcomer fetches its share before the others drop
+	// any of it, and the death of a member that it replaces is detected first. A starting node that has no saved members
+	// meanwhile learns of all of them.
+	arrivalDelay = 30 * time.Second
+)
+
+// A roster derives the members among which a store chooses its share from a changing view. It does not read a clock.
+// The zero value is empty.
+type roster struct{ members map[pki.ID]*rosterEntry }
+
+type rosterEntry struct {
+	seen       time.Time // when the view last listed the member as neither dead nor left
+	countsFrom time.Time
+	shares     bool
+	sharesFrom time.Time
+}
+
+// restore adds the members that a store has saved, as if they had just been seen.
+func (r *roster) restore(now time.Time, saved []pki.ID) {
+	r.members = map[pki.ID]*rosterEntry{}
+	for _, id := range saved {
+		r.members[id] = &rosterEntry{seen: now, shares: true}
+	}
+}
+
+// update applies the current view, and returns the members for a store that is full or not.
+func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool) (members store.Members) {
+	arrival := now
+	if full {
+		arrival = now.Add(arrivalDelay)
+	}
+
+	for _, h := range holders {
+		if h.State == view.Evicted {
+			delete(r.members, h.ID)
+		}
+		if h.State.Fallen() {
+			continue
+		}
+
+		e := r.members[h.ID]
+		if e == nil {
+			e = &rosterEntry{countsFrom: arrival}
+			r.members[h.ID] = e
+		}
+		if h.Shares && !e.shares {
+			e.sharesFrom = arrival
+		}
+		e.shares = h.Shares
+		e.seen = now
+		if h.Reachable && !now.Before(e.countsFrom) {
+			members.Running = append(members.Running, h.ID)
+		}
+	}
+
+	r.expire(now)
+	for id, e := range r.members {
+		if e.shares && !now.Before(e.sharesFrom) {
+			members.Sharing = append(members.Sharing, id)
+		}
+	}
+	return members
+}
+
+// expire forgets the members whose grace has ended, and the longest absent ones beyond view.MaxFallen.
+func (r *roster) expire(now time.Time) {
+	var absent []pki.ID
+	maps.DeleteFunc(r.members, func(_ pki.ID, e *rosterEntry) bool { return now.Sub(e.seen) > absenceGrace })
+	for id, e := range r.members {
+		if e.seen.Before(now) {
+			absent = append(absent, id)
+		}
+	}
+
+	slices.SortFunc(absent, func(a, b pki.ID) int { return r.members[b].seen.Compare(r.members[a].seen) })
+	for _, id := range absent[min(len(absent), view.MaxFallen):] {
+		delete(r.members, id)
+	}
+}

@@ -1,0 +1,132 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/transfers"
+	"github.com/g2g-net/g2g/node/view"
+)
+
+// minSpace is the fraction of its capacity that a node's own samples must leave free for it to keep a share. Other
+// members would otherwise rely on it for replicas that it cannot store.
+const minSpace = 0.1
+
+// distantRest is how long a node rests from a distant peer after a round, for each member in its view. However often
+// the members change, it thus starts at most about one such round per distantRest.
+const distantRest = time.Second
+
+// placement is what the fetcher knows about where samples belong.
+type placement struct {
+	roster     roster
+	holders    []gossip.SampleHolder // as of the last review
+	nextReview time.Time
+	diskFull   bool // the last attempt to store samples failed for lack of disk space
+}
+
+// Shares reports whether a node with the given settings keeps a share of the network's samples.
+func (r *Replicator) Shares(cfg config.Config) bool {
+	return cfg.Data.Rate > 0 && cfg.Signature.Source == config.SourceData && !r.noSpace.Load()
+}
+
+// reviewShare tells the store about the members, and the members whether this node has space. It does so at most once
+// per pollEvery.
+func (f *fetcher) reviewShare(ctx context.Context, now time.Time) {
+	if f.Settings().Signature.Source != config.SourceData || now.Before(f.nextReview) {
+		return
+	}
+	samples := f.Dir.Samples()
+	stat, err := samples.Stat()
+	if err != nil || (stat.Count == 0 && stat.Hash == 0) { // the heartbeat reports an error
+		return
+	}
+	if f.roster.members == nil {
+		saved, err := samples.SavedMembers()
+		if err != nil {
+			return
+		}
+		f.roster.restore(now, saved)
+	}
+
+	free := store.MaxSamples - (stat.Count - stat.Received)
+	f.noSpace.Store(f.diskFull || float64(free) < minSpace*store.MaxSamples)
+	err = f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
+		m.KeepShare(f.Shares(*f.Settings()))
+		f.holders = m.SampleHolders()
+	})
+	if err != nil {
+		return
+	}
+
+	f.nextReview = now.Add(pollEvery)
+	members := f.roster.update(now, f.holders, stat.Count >= store.MaxSamples)
+	if err := samples.SetMembers(now, members); err != nil {
+		f.warn("failed to save the members that share the samples", "error", err)
+	}
+}
+
+// recordStored notes whether the disk has accepted the samples of a transfer.
+func (f *fetcher) recordStored(fresh int, err error) {
+	if errors.Is(err, store.ErrNoRoom) {
+		f.diskFull = true
+	} else if fresh > 0 {
+		f.diskFull = false
+	}
+}
+
+// worthAsking returns the peers from which a transfer of samples could achieve anything. While the network's samples
+// fit, those are the active peers.
+//
+// Over capacity, a sample passes only through the peers that keep it, so the node also fetches from the distant
+// members of its view. Hashes never match then, so it leaves out the peers whose samples it has already examined.
+func (f *fetcher) worthAsking(now time.Time, active []transfers.Candidate) []transfers.Candidate {
+	stat, err := f.Dir.Samples().Stat()
+	overCapacity := stat.Partial || !f.fullSince.IsZero()
+	if err != nil || !overCapacity {
+		for _, p := range f.peers {
+			p.samples.OverCapacity = false
+		}
+		return active
+	}
+
+	candidates := slices.Concat(active, f.distantPeers(now, active))
+	pulls := make([]*store.Pull, len(candidates))
+	for i, c := range candidates {
+		pulls[i] = &f.stateOf(c).samples
+		pulls[i].OverCapacity = true
+	}
+	unfinished, err := f.Dir.Samples().Unfinished(now, pulls)
+	if err != nil {
+		return active // the transfer reports the error
+	}
+
+	var worth []transfers.Candidate
+	for i, c := range candidates {
+		onlyPolling := !c.Manifests || (c.Hash == 0 && !c.Distant) // nothing else shows whether such a peer has changed
+		if unfinished[i] || onlyPolling {
+			c.Unfinished = !onlyPolling
+			worth = append(worth, c)
+		}
+	}
+	return worth
+}
+
+// distantPeers returns the members other than the active peers that are not resting.
+func (f *fetcher) distantPeers(now time.Time, active []transfers.Candidate) (peers []transfers.Candidate) {
+	rest := time.Duration(len(f.holders)) * distantRest
+	for _, h := range f.holders {
+		isActive := h.Active || slices.ContainsFunc(active, func(c transfers.Candidate) bool { return c.ID == h.ID })
+		if isActive || h.State != view.Alive || !h.Reachable || !h.Buckets {
+			continue
+		}
+		if p := f.peers[h.ID]; p == nil || now.Sub(p.endedAt) >= rest {
+			peers = append(peers, h.Candidate)
+		}
+	}
+	return peers
+}
