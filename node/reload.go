@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/sockfile"
 	"github.com/g2g-net/g2g/node/internal/subsystem/relaying"
+	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
 	"github.com/g2g-net/g2g/node/internal/subsystem/services"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
@@ -69,6 +70,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 
 	n.services.WarnOpened(n.cfg.Load(), &next)
 	n.replicator.SetRate(next.Data.Rate)
+	n.dir.Samples().SetCapacity(next.Data.Capacity)
 	old := n.cfg.Swap(&next)
 	directEnabled := next.Relay.Direct && !old.Relay.Direct
 	if old.Outbound != next.Outbound || directEnabled {
@@ -117,7 +119,8 @@ func (n *Node) settings(m *membership.Member, cfg config.Config) gossip.Settings
 		Name: cfg.Name, Services: cfg.Services, Observe: len(cfg.Gossip.Advertise) == 0, Interval: cfg.Gossip.Interval,
 		DeadKeep: max(cfg.Dead.Keep, time.Nanosecond), // zero would select the default
 		ViewSize: cfg.View.Size,
-		Gives:    n.replicator.Offers(cfg), Shares: n.replicator.Shares(cfg), Tags: pki.TagList(n.tags.With(cfg.Tags)),
+		Gives:    n.replicator.Offers(cfg), Tags: pki.TagList(n.tags.With(cfg.Tags)),
+		Shares: n.replicator.Shares(cfg), Capacity: replication.DeclaredCapacity(cfg),
 		Relay: relaying.Settings(cfg.Relay),
 	}
 	if m.Listening() {

@@ -129,7 +129,8 @@ const (
 
 // Data configures data replication.
 type Data struct {
-	Rate Bytes // bandwidth limit per second in each direction; 0 disables replication
+	Rate     Bytes // bandwidth limit per second in each direction; 0 disables replication
+	Capacity int   // the most samples that the node stores; 0 selects the default
 }
 
 // Stale configures failure detection.
@@ -187,7 +188,7 @@ func Default() Config {
 		Gossip:    Gossip{Listen: ":7401", Interval: time.Second},
 		Register:  Register{Listen: ":7402"},
 		Signature: Signature{Period: time.Second, Source: SourceData},
-		Data:      Data{Rate: 256 << 10},
+		Data:      Data{Rate: 256 << 10, Capacity: 100_000},
 		Dead:      Dead{Keep: 10 * time.Minute},
 		View:      View{Size: 256},
 		Order:     Order{Rebuild: 30 * time.Second},

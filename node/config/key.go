@@ -157,6 +157,13 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Data.Rate }, check: bytesWithin(0, 64<<20),
 	},
 	{
+		Path: "data.capacity", Type: Number, Live: true, Rule: "1 to 1000000 (0 selects the default)",
+		Doc: "The maximum number of samples that this node stores, including those that it has loaded. If the " +
+			"network holds more, the node keeps a share of its peers' samples. Use the same value on every node. " +
+			"Lowering it drops replicas, but never a sample that was loaded on this node.",
+		field: func(c *Config) any { return &c.Data.Capacity }, check: numberWithin(0, 1_000_000),
+	},
+	{
 		Path: "stale.strict", Type: Switch, Rule: "true or false",
 		Doc: "If true, the node uses only the basic failure detection rule: a peer is late when the age of its " +
 			"latest heartbeat is more than two standard deviations above the mean age. This rule misses " +

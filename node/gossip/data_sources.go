@@ -52,7 +52,7 @@ func (m *Machine) SampleHolders() (holders []SampleHolder) {
 // candidate describes what a peer supports in a transfer. Its divergence is unknown.
 func (m *Machine) candidate(e *view.Entry) transfers.Candidate {
 	c := transfers.Candidate{
-		ID: e.ID, Distance: 1, Relayed: len(e.Relays) > 0,
+		ID: e.ID, Distance: 1, Relayed: len(e.Relays) > 0, Capacity: uint64(e.Capacity),
 		Manifests: e.Features&view.FeatureManifests != 0, Buckets: e.Features&view.FeatureBuckets != 0,
 	}
 	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed

@@ -47,7 +47,7 @@ func (m *Machine) publish(now time.Time) error {
 		Addresses: m.cfg.Addresses, Services: m.services.addresses(), Serves: m.cfg.Serves, Chain: m.cfg.Chain, Left: m.announcesLeave(), Tags: m.cfg.Tags,
 		Offers: m.cfg.Offers, Features: m.features(now), Interval: view.DeclaredInterval(m.cfg.Interval),
 		LeafEnds: certExpiry, Relays: m.reach.relays.announced, OffersRelay: m.reach.relays.offered, LeaveProof: m.leaveProof(),
-		Release: m.cfg.Release,
+		Release: m.cfg.Release, Capacity: m.cfg.Capacity,
 	})
 	if err != nil {
 		return fmt.Errorf("publish member record: %w", err)

@@ -18,6 +18,7 @@ type Settings struct {
 	Tags      []string      // as in view.Contact
 	Gives     bool          // whether peers may replicate data from this node
 	Shares    bool          // whether this node keeps a share of the samples; see view.FeatureShares
+	Capacity  uint32        // as in view.Contact
 	Observe   bool          // advertise the addresses at which peers see and can reach this node
 	Interval  time.Duration // between this node's exchanges; see exchangeInterval
 	ViewSize  int           // server-mode peers in the view; at least view.MaxServers
@@ -67,7 +68,7 @@ func (m *Machine) Configure(now time.Time, s Settings) error {
 func (m *Machine) recordOutdated(c *view.Contact) bool {
 	return c.Name != m.cfg.Name || !slices.Equal(c.Serves, m.cfg.Serves) || !slices.Equal(c.Tags, m.cfg.Tags) ||
 		!slices.Equal(c.Addresses, m.cfg.Addresses) || !slices.Equal(c.Services, m.services.addresses()) ||
-		!slices.Equal(c.Offers, m.cfg.Offers) || c.Interval != view.DeclaredInterval(m.cfg.Interval)
+		!slices.Equal(c.Offers, m.cfg.Offers) || c.Interval != view.DeclaredInterval(m.cfg.Interval) || c.Capacity != m.cfg.Capacity
 }
 
 // configured returns a copy with new configured addresses. Those that an operator added remain.

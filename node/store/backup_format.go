@@ -34,7 +34,7 @@ var backupLimits = withTableLimits(map[string]int64{
 	FounderFile:    maxKeyFile,
 	ConfigFile:     1 << 20,
 	StateFile:      1 << 30,
-	SamplesFile:    8 * MaxSampleBytes,
+	SamplesFile:    8 * MaxSampleBytes * (MaxCapacity / MaxSamples),
 	SeedsFile:      maxSeedsFile,
 	HeardFile:      32 << 20,
 	QueriesFile:    queriesFormat.maxBytes,

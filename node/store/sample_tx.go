@@ -29,6 +29,7 @@ type sampleTx struct {
 	indexed   bool     // whether index describes the samples
 	toggled   []uint64 // the key prefixes of the samples that were added or removed one by one
 
+	capacity   int
 	overflowed bool // see keyOverflowed
 
 	manifests  map[pki.ID]manifest.Manifest // a cache
@@ -97,7 +98,8 @@ func (t *sampleTx) begin() (err error) {
 	if err != nil {
 		return err
 	}
-	t.overflowed = overflowed != 0 && t.full()
+	t.capacity = t.s.Capacity()
+	t.overflowed = (overflowed != 0 && t.full()) || t.stat.Count > t.capacity
 	t.index, t.indexed, err = readIndex(t.Tx)
 	return err
 }
@@ -123,13 +125,13 @@ func (t *sampleTx) end() error {
 	if err := t.trimTombstones(); err != nil {
 		return err
 	}
-	if err := t.saveShare(); err != nil {
+	if err := errors.Join(t.saveShare(), t.saveSchema()); err != nil {
 		return err
 	}
 	if err := t.setNumber(keyDeletions, t.deletions); err != nil {
 		return err
 	}
-	if err := t.setNumber(keyReceived, uint64(t.stat.Received)); err != nil { //nolint:gosec // at most MaxSamples
+	if err := t.setNumber(keyReceived, uint64(t.stat.Received)); err != nil { //nolint:gosec // at most MaxCapacity
 		return err
 	}
 	if err := put(t.Tx, bucketMeta, keySum, t.stat.Sum.AppendBinary(nil)); err != nil || !t.indexed {
@@ -266,6 +268,6 @@ func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum
 		}
 	}
 	err := apply(&t.stat.Sum, sample)
-	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxSamples
+	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
 	return err
 }

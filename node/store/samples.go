@@ -22,23 +22,21 @@ import (
 )
 
 // Limits on a node's samples.
-//
-// Neither memory nor the size of a transfer prevents a higher MaxSamples, but three other things do:
-//
-//   - Released nodes consider a larger store damaged, so a safe rollback would need a second store.
-//   - They limit the size of a manifest, so scattered deletions from a larger set would renumber and resend the
-//     surviving rows.
-//   - A load keeps every key in memory, and renumbering takes one transaction.
 const (
-	MaxSamples     = 100_000
-	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize // of values; the file is larger, with free and partly full pages
+	// MaxSamples is the default capacity of a store, and the only one of releases before 0.8.
+	MaxSamples = 100_000
+	// MaxCapacity is the highest capacity. Beyond it, a load's index of keys would not fit a small heap, and the limit
+	// on a manifest would make most scattered deletions renumber and resend the surviving samples.
+	MaxCapacity = 1_000_000
+	// MaxSampleBytes is the most bytes of values at the default capacity. The file is larger, with free and partly
+	// full pages.
+	MaxSampleBytes = MaxSamples * signature.MaxDimension * valueSize
 	MaxTombstones  = 100_000
 
-	batchBytes    = 4 << 20 // of values that one transaction adds or removes
-	valueSize     = 4
-	samplesSchema = 1
-	passSamples   = 1000      // that one Pass reads
-	passBytes     = 256 << 10 // of values that one Pass reads
+	batchBytes  = 4 << 20 // of values that one transaction adds or removes
+	valueSize   = 4
+	passSamples = 1000      // that one Pass reads
+	passBytes   = 256 << 10 // of values that one Pass reads
 )
 
 // The buckets and keys of samples.db. Earlier g2g versions ignore those that they do not know.
@@ -61,12 +59,13 @@ const (
 	keyRecent    = "recent" // recentChanges
 
 	keyMembers    = "members"    // the IDs of the other members that keep a share
+	keyRoom       = "room"       // beside keyCommit, the number of samples that the load leaves at most
 	keyOverflowed = "overflowed" // 1 if the store has dropped or declined a sample since it became full
 )
 
 // sampleLimits are the limits of a store. Tests lower them.
 type sampleLimits struct {
-	samples       int
+	samples       int // unless SetCapacity overrides it
 	tombstones    int
 	batch         int // samples per transaction
 	scanned       int // samples that one Pass reads
@@ -83,7 +82,7 @@ var defaultLimits = sampleLimits{
 // ErrLoading means that another load is in progress. Nothing was changed.
 var ErrLoading = errors.New("another data load is in progress")
 
-// ErrFull means that a load would exceed MaxSamples.
+// ErrFull means that a load would exceed the store's capacity.
 var ErrFull = fmt.Errorf("too many samples (maximum %d)", MaxSamples)
 
 // Samples is a node's data set. It has its own database, which the first load creates, so that its
@@ -114,6 +113,8 @@ type Samples struct {
 	corrected *signature.Sum
 
 	wroteRecent bool // this process has written keyRecent
+
+	configured atomic.Int64 // see SetCapacity
 
 	received atomic.Int64  // as of the last Pass
 	hash     atomic.Uint64 // as of the last Pass or commit
@@ -260,9 +261,9 @@ func checkSamples(tx *bbolt.Tx) error {
 		return err
 	case len(b) != 4:
 		return damaged(bucketMeta, keySchema, "value is %d bytes long, expected 4", len(b))
-	case binary.BigEndian.Uint32(b) != samplesSchema:
-		return fmt.Errorf("unsupported schema version %d (expected %d); "+
-			"use the g2g version that wrote the file, or a newer one", binary.BigEndian.Uint32(b), samplesSchema)
+	case binary.BigEndian.Uint32(b) != samplesSchema && binary.BigEndian.Uint32(b) != largeSchema:
+		return fmt.Errorf("unsupported schema version %d (expected at most %d); "+
+			"use the g2g version that wrote the file, or a newer one", binary.BigEndian.Uint32(b), largeSchema)
 	case tx.Bucket([]byte(bucketSamples)) == nil:
 		return fmt.Errorf("%w: bucket %s is missing", ErrDamaged, bucketSamples)
 	}
@@ -368,15 +369,15 @@ func readState(tx *bbolt.Tx) (stat Stat, load uint64, err error) {
 	if stat.Sum, err = signature.ParseSum(b); err != nil {
 		return Stat{}, 0, damaged(bucketMeta, keySum, "%w", err)
 	}
-	if stat.Sum.Count() > MaxSamples {
+	if stat.Sum.Count() > MaxCapacity {
 		return Stat{}, 0, damaged(bucketMeta, keySum, "sample count %d exceeds the maximum", stat.Sum.Count())
 	}
 	received, err := number(tx, keyReceived)
 	if err != nil {
 		return Stat{}, 0, err
 	}
-	stat.Received = int(min(received, stat.Sum.Count()))                     //nolint:gosec // at most MaxSamples
-	stat.Count, stat.Dimension = int(stat.Sum.Count()), stat.Sum.Dimension() //nolint:gosec // at most MaxSamples
+	stat.Received = int(min(received, stat.Sum.Count()))                     //nolint:gosec // at most MaxCapacity
+	stat.Count, stat.Dimension = int(stat.Sum.Count()), stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
 	stat.Bytes = int64(stat.Count) * int64(stat.Dimension) * valueSize
 	return stat, load, nil
 }

@@ -177,7 +177,7 @@ func (t *sampleTx) saveShare() error {
 }
 
 // full reports whether the store accepts a sample only in place of another.
-func (t *sampleTx) full() bool { return t.stat.Count >= t.s.limits.samples }
+func (t *sampleTx) full() bool { return t.stat.Count >= t.capacity }
 
 // partial reports whether the store is known to hold only a part of the network's samples. A store can also be full
 // because they fit exactly.

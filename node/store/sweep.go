@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -176,7 +177,12 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 		return false, damaged(bucketMeta, keyCommit, "%w", err)
 	}
 
-	excess := t.stat.Count + int(staged.Count()) - t.s.limits.samples //nolint:gosec // at most MaxSamples
+	// After a crash, the process that finishes the load may not know the capacity.
+	room, err := number(t.Tx, keyRoom)
+	if err != nil {
+		return false, err
+	}
+	excess := t.stat.Count + int(staged.Count()) - int(cmp.Or(room, MaxSamples)) //nolint:gosec // at most MaxCapacity
 	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
 		excess = t.stat.Count
@@ -205,5 +211,5 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 // endLoad deletes the records of a load that has begun or was decided.
 func (t *sampleTx) endLoad() error {
 	t.s.scan.staged = signature.Sum{}
-	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyLoading))
+	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyRoom), []byte(keyLoading))
 }

@@ -38,6 +38,7 @@ type Candidate struct {
 	Same     bool   // sample counts and distributions match, and content hashes do not differ
 	Hash     uint64 // the peer's content hash, or 0 for none
 	Count    uint64 // the peer's samples, or 0 if they have another dimension
+	Capacity uint64 // the most samples that the peer stores, or 0 for the default
 
 	Manifests bool // whether the peer supports sample manifests
 	Buckets   bool // whether the peer compares bucket hashes

@@ -94,6 +94,7 @@ type Contact struct {
 	LeafEnds    int64        // self-reported expiry of certificate Epoch in Unix seconds; 0 if unknown
 	Features    uint32       // the owner's feature flags
 	Release     string       // the owner's version of g2g; empty before 0.8
+	Capacity    uint32       // the most samples that the owner stores; 0 for the default
 	Sealed      pki.Envelope // the signed record as received, for forwarding
 
 	Relays      []Relay // where callers that cannot reach Addresses connect instead

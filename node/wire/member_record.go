@@ -150,6 +150,7 @@ func parseMemberRecord(pb *gossippb.Contact) (*view.Contact, error) {
 		Tags:        pb.GetTags(),
 		Features:    pb.GetFeatures(),
 		Release:     validRelease(pb.GetRelease()),
+		Capacity:    pb.GetSampleCapacity(),
 		Relays:      parseRelays(pb),
 		OffersRelay: pb.GetOffersRelay(),
 		Interval:    min(time.Duration(pb.GetIntervalS())*time.Second, view.MaxPeriod),

@@ -46,8 +46,9 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contac
 		c.LeaveProof = view.Link{}
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}
-	if err != nil && c.Features&view.FeatureShares != 0 { // the flag takes a byte, and peers manage without it
+	if err != nil && (c.Features&view.FeatureShares != 0 || c.Capacity != 0) { // peers replicate without them too
 		c.Features &^= view.FeatureShares
+		c.Capacity = 0
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}
 	if err != nil {
@@ -104,30 +105,31 @@ func checkOwn(c *view.Contact) error {
 func memberRecordPayload(network pki.NetworkID, c *view.Contact) *gossippb.Contact {
 	relays, throttled := encodeRelays(c.Relays)
 	return withOffers(&gossippb.Contact{
-		Network:      network[:],
-		Key:          c.Key[:],
-		Name:         c.Name,
-		Mode:         mode(c.Mode),
-		Sequence:     c.Sequence,
-		NotAfter:     c.NotAfter,
-		Epoch:        c.Epoch,
-		MinEpoch:     c.MinEpoch,
-		Incarnation:  c.Incarnation,
-		Anchor:       c.Anchor[:],
-		PeriodMs:     uint32(c.Period / time.Millisecond), //nolint:gosec // at most view.MaxPeriod
-		IntervalS:    uint32(c.Interval / time.Second),    //nolint:gosec // at most view.MaxPeriod
-		Addresses:    c.Addresses,
-		Services:     c.Services,
-		Serves:       c.Serves,
-		Chain:        c.Chain.Bytes(),
-		Left:         c.Left,
-		ProtocolMin:  ProtocolVersion,
-		ProtocolMax:  ProtocolVersion,
-		Tags:         c.Tags,
-		Features:     c.Features,
-		Release:      c.Release,
-		LeafNotAfter: c.LeafEnds,
-		LeaveProof:   leaveProofBytes(c.LeaveProof),
+		Network:        network[:],
+		Key:            c.Key[:],
+		Name:           c.Name,
+		Mode:           mode(c.Mode),
+		Sequence:       c.Sequence,
+		NotAfter:       c.NotAfter,
+		Epoch:          c.Epoch,
+		MinEpoch:       c.MinEpoch,
+		Incarnation:    c.Incarnation,
+		Anchor:         c.Anchor[:],
+		PeriodMs:       uint32(c.Period / time.Millisecond), //nolint:gosec // at most view.MaxPeriod
+		IntervalS:      uint32(c.Interval / time.Second),    //nolint:gosec // at most view.MaxPeriod
+		Addresses:      c.Addresses,
+		Services:       c.Services,
+		Serves:         c.Serves,
+		Chain:          c.Chain.Bytes(),
+		Left:           c.Left,
+		ProtocolMin:    ProtocolVersion,
+		ProtocolMax:    ProtocolVersion,
+		Tags:           c.Tags,
+		Features:       c.Features,
+		Release:        c.Release,
+		SampleCapacity: c.Capacity,
+		LeafNotAfter:   c.LeafEnds,
+		LeaveProof:     leaveProofBytes(c.LeaveProof),
 
 		Relays: relays, ThrottledRelays: throttled, OffersRelay: c.OffersRelay,
 	}, c.Offers)

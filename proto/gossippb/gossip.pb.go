@@ -265,9 +265,11 @@ type Contact struct {
 	LeaveProof []byte `protobuf:"bytes,28,opt,name=leave_proof,json=leaveProof,proto3" json:"leave_proof,omitempty"`
 	// The node's release of g2g, such as `v0.8.0`: at most 32 bytes, starting with `v` and a digit, and
 	// consisting of letters, digits, dots and hyphens. Any other value counts as empty.
-	Release       string `protobuf:"bytes,29,opt,name=release,proto3" json:"release,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Release string `protobuf:"bytes,29,opt,name=release,proto3" json:"release,omitempty"`
+	// The most samples that the node stores, or 0 for 100,000.
+	SampleCapacity uint32 `protobuf:"varint,30,opt,name=sample_capacity,json=sampleCapacity,proto3" json:"sample_capacity,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Contact) Reset() {
@@ -501,6 +503,13 @@ func (x *Contact) GetRelease() string {
 		return x.Release
 	}
 	return ""
+}
+
+func (x *Contact) GetSampleCapacity() uint32 {
+	if x != nil {
+		return x.SampleCapacity
+	}
+	return 0
 }
 
 type RegisterRequest struct {
@@ -4869,7 +4878,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\bEnvelope\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
-	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xd0\x06\n" +
+	"\x04seal\x18\x03 \x01(\fR\x04seal\"\xf9\x06\n" +
 	"\aContact\x12\x18\n" +
 	"\anetwork\x18\x01 \x01(\fR\anetwork\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x12\n" +
@@ -4902,7 +4911,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"interval_s\x18\x1b \x01(\rR\tintervalS\x12\x1f\n" +
 	"\vleave_proof\x18\x1c \x01(\fR\n" +
 	"leaveProof\x12\x18\n" +
-	"\arelease\x18\x1d \x01(\tR\arelease\"\xbb\x01\n" +
+	"\arelease\x18\x1d \x01(\tR\arelease\x12'\n" +
+	"\x0fsample_capacity\x18\x1e \x01(\rR\x0esampleCapacity\"\xbb\x01\n" +
 	"\x0fRegisterRequest\x124\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.g2g.gossip.v1.RegisterHelloH\x00R\x05hello\x124\n" +
 	"\x05claim\x18\x02 \x01(\v2\x1c.g2g.gossip.v1.RegisterClaimH\x00R\x05claim\x124\n" +

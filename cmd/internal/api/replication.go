@@ -18,7 +18,7 @@ const (
 const (
 	capacityWarning = "the network holds more samples than a node can store, so some may have no replica"
 	// CapacityAdvice is the remedy for samples that may have no replica.
-	CapacityAdvice = "back up the nodes that load data, or load fewer samples"
+	CapacityAdvice = "raise data.capacity, back up the nodes that load data, or load fewer samples"
 )
 
 // CapacityFields returns the row that warns of samples without a replica, if the node is over capacity.

@@ -50,7 +50,7 @@ type Picture struct {
 
 	Waiting []WaitingSessions // the longest wait first
 
-	DataOverCapacity bool // whether this node and a peer are both full and hold different samples
+	DataOverCapacity bool // whether capacity keeps this node and a peer from holding the same samples
 
 	DataAdvice      string // what to do about DataError, if that is known
 	IsolationError  string // why the node reaches no peer, once it has warned of that

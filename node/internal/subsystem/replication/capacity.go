@@ -1,26 +1,30 @@
 package replication
 
 import (
+	"cmp"
+	"errors"
+	"slices"
 	"time"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
-// capacityPatience is how long two full stores must differ before the node reports a shortfall. Until then, the
+// capacityPatience is how long a full store must differ from a peer's before the node reports a shortfall. Until then, the
 // peer's count may be from before a deletion.
 const capacityPatience = 10 * time.Second
 
 // capacityHint is the remedy for a network that holds more samples than a node can store.
-const capacityHint = "back up the nodes that load data, or load fewer samples"
+const capacityHint = "raise data.capacity, back up the nodes that load data, or load fewer samples"
 
 // checkCapacity records whether the network holds more samples than fit on a node. That is evident once this node and
-// a peer are both full and still hold different samples.
+// a peer hold different samples, although the one that has fewer is full.
 //
-// The shortfall is not a finding, because keeping a random subset is the documented behavior, and g2g wait --for
+// The shortfall is not a finding, because keeping a share is the documented behavior, and g2g wait --for
 // healthy must keep passing.
 func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []transfers.Candidate) {
-	if _, isSamples := source.(sampleSource); !isSamples || !f.fullAndDifferent(candidates) {
+	if _, isSamples := source.(sampleSource); !isSamples || !f.lacksCapacity(candidates) {
 		f.fullSince = time.Time{}
 		f.overCapacity.Store(false)
 		return
@@ -33,23 +37,37 @@ func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []t
 	}
 	f.overCapacity.Store(true)
 	f.warn("the network holds more samples than a node can store, so some may have no replica",
-		"limit", store.MaxSamples, "hint", capacityHint)
+		"capacity", f.Dir.Samples().Capacity(), "hint", capacityHint)
 }
 
-// fullAndDifferent reports whether this node and one of the candidates are full, and hold different samples.
-func (f *fetcher) fullAndDifferent(candidates []transfers.Candidate) bool {
+// lacksCapacity reports whether capacity keeps this node and one of the candidates from holding the same samples.
+func (f *fetcher) lacksCapacity(candidates []transfers.Candidate) bool {
 	samples := f.Dir.Samples()
-	if !f.fullPeerDiffers(samples.Hash(), candidates) {
+	differing := f.differingPeers(samples.Hash(), candidates)
+	if len(differing) == 0 {
 		return false
 	}
 	stat, err := samples.Stat()
-	return err == nil && stat.Count == store.MaxSamples // the heartbeat reports an error
+	if err != nil { // the heartbeat reports it
+		return false
+	}
+
+	f.full = stat.Count >= samples.Capacity()
+	count := uint64(stat.Count) //nolint:gosec // not negative
+	return slices.ContainsFunc(differing, func(c transfers.Candidate) bool { return smallerIsFull(count, f.full, c) })
 }
 
-// fullPeerDiffers reports whether a candidate is full and holds other samples than those with the hash own. Differing
-// hashes are not enough, because they also differ until every node has heard of a change and has reported that. A
-// transfer must have shown other samples under the same manifests. A candidate of another dimension has a count of 0.
-func (f *fetcher) fullPeerDiffers(own uint64, candidates []transfers.Candidate) (differs bool) {
+// smallerIsFull reports whether, of this node and a peer, one that has no more samples than the other is full. If only
+// the larger one is, the smaller may still be fetching. A peer of another dimension has a count of 0.
+func smallerIsFull(count uint64, full bool, peer transfers.Candidate) bool {
+	peerFull := peer.Count >= cmp.Or(peer.Capacity, store.MaxSamples)
+	return (full && count <= peer.Count) || (peerFull && peer.Count <= count)
+}
+
+// differingPeers returns the candidates that hold other samples than those with the hash own. Differing hashes are not
+// enough, because they also differ until every node has heard of a change and has reported that. A transfer must have
+// shown other samples under the same manifests.
+func (f *fetcher) differingPeers(own uint64, candidates []transfers.Candidate) (differing []transfers.Candidate) {
 	for _, c := range candidates {
 		p := f.peers[c.ID]
 		if p == nil {
@@ -58,9 +76,29 @@ func (f *fetcher) fullPeerDiffers(own uint64, candidates []transfers.Candidate) 
 		if c.Hash == own {
 			p.otherSamples = false // the nodes have converged since that transfer
 		}
-		if p.otherSamples && c.Count == store.MaxSamples {
-			differs = true
+		if p.otherSamples {
+			differing = append(differing, c)
 		}
 	}
-	return differs
+	return differing
+}
+
+// DeclaredCapacity returns data.capacity as a member record states it, which is 0 for the default.
+func DeclaredCapacity(cfg config.Config) uint32 {
+	if cfg.Data.Capacity == store.MaxSamples {
+		return 0
+	}
+	return uint32(cfg.Data.Capacity) //nolint:gosec // at most store.MaxCapacity
+}
+
+// trim drops the replicas that exceed a lowered capacity.
+func (f *fetcher) trim(now time.Time) {
+	samples := f.Dir.Samples()
+	dropped, err := samples.Trim(f.Life.Context(), now)
+	if dropped > 0 {
+		f.Log.Info("dropped replicas that exceed data.capacity", "samples", dropped, "capacity", samples.Capacity())
+	}
+	if err != nil && !errors.Is(err, store.ErrLoading) && f.Life.Context().Err() == nil {
+		f.warn("failed to drop the replicas that exceed data.capacity", "error", err)
+	}
 }

@@ -45,7 +45,8 @@ type fetcher struct {
 	progress
 	placement
 
-	fullSince time.Time // since when this node and a peer have been full with different samples; zero if they are not
+	full      bool      // the store was at its capacity when it last differed from a peer's
+	fullSince time.Time // since when capacity has kept this node and a peer from holding the same samples; else zero
 }
 
 // Fetch pulls missing data from peers until the node stops.

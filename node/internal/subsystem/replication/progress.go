@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/transfers"
 )
 
@@ -48,8 +47,8 @@ func (f *fetcher) checkQuiet(now time.Time) {
 	if f.announced {
 		detail := fmt.Sprintf("fetched %d items in %s; peers have no new data",
 			f.items, max(f.latest.Sub(f.began), time.Second).Round(time.Second))
-		if !f.fullSince.IsZero() {
-			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples, so some may have no replica", store.MaxSamples)
+		if f.full && !f.fullSince.IsZero() {
+			detail += fmt.Sprintf(" that fits: this node is at its capacity of %d samples, so some may have no replica", f.Dir.Samples().Capacity())
 		}
 		f.Events.Emit(gossip.Notice{Kind: gossip.KindAlike, Severity: gossip.Info, Detail: detail})
 	}
@@ -63,7 +62,7 @@ func (f *fetcher) expect(source dataSource, candidates []transfers.Candidate) {
 	if _, isSamples := source.(sampleSource); isSamples && !f.began.IsZero() {
 		most = f.highestCount(candidates)
 	}
-	f.expected.Store(min(most, store.MaxSamples))
+	f.expected.Store(min(most, uint64(f.Dir.Samples().Capacity()))) //nolint:gosec // positive
 }
 
 // highestCount returns the most samples that a candidate has, without the counts that may be from before a deletion.

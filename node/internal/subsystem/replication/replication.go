@@ -85,6 +85,7 @@ func New(cfg Config) *Replicator {
 		r.source = newProgramSource(cfg.Items)
 	}
 	r.SetRate(settings.Data.Rate)
+	r.Dir.Samples().SetCapacity(settings.Data.Capacity)
 	return r
 }
 

@@ -53,8 +53,9 @@ func (f *fetcher) reviewShare(ctx context.Context, now time.Time) {
 		f.roster.restore(now, saved)
 	}
 
-	free := store.MaxSamples - (stat.Count - stat.Received)
-	f.noSpace.Store(f.diskFull || float64(free) < minSpace*store.MaxSamples)
+	capacity := samples.Capacity()
+	free := capacity - (stat.Count - stat.Received)
+	f.noSpace.Store(f.diskFull || float64(free) < minSpace*float64(capacity))
 	err = f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
 		m.KeepShare(f.Shares(*f.Settings()))
 		f.holders = m.SampleHolders()
@@ -64,9 +65,12 @@ func (f *fetcher) reviewShare(ctx context.Context, now time.Time) {
 	}
 
 	f.nextReview = now.Add(pollEvery)
-	members := f.roster.update(now, f.holders, stat.Count >= store.MaxSamples)
+	members := f.roster.update(now, f.holders, stat.Count >= capacity)
 	if err := samples.SetMembers(now, members); err != nil {
 		f.warn("failed to save the members that share the samples", "error", err)
+	}
+	if stat.Count > capacity && stat.Received > 0 {
+		f.trim(now)
 	}
 }
 

@@ -1,0 +1,79 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"time"
+)
+
+// The schema versions of samples.db. Their layout is the same. Releases before 0.8 would call a file with more than
+// MaxSamples samples damaged, and advise discarding it. They refuse largeSchema as unsupported instead.
+const (
+	samplesSchema = 1
+	largeSchema   = 2
+)
+
+// SetCapacity sets how many samples the store holds at most, up to MaxCapacity. Zero selects MaxSamples. It does not
+// block, and deletes nothing: see [Samples.Trim].
+func (s *Samples) SetCapacity(samples int) {
+	s.configured.Store(int64(min(max(samples, 0), MaxCapacity)))
+}
+
+// Capacity returns how many samples the store holds at most.
+func (s *Samples) Capacity() int { return cmp.Or(int(s.configured.Load()), s.limits.samples) }
+
+// Trim drops received samples until the store is within its capacity, and returns how many it dropped. It keeps the
+// node's own samples, and those that may be the last copy, so the store can remain larger.
+func (s *Samples) Trim(ctx context.Context, now time.Time) (dropped int, err error) {
+	// Each batch takes the lock anew, so that peers are answered in between.
+	for ctx.Err() == nil {
+		var n int
+		err := s.change("trim data", now, func() (err error) {
+			n, err = s.trimBatch(now)
+			return err
+		})
+		if err != nil || n == 0 {
+			return dropped, err
+		}
+		dropped += n
+	}
+	return dropped, ctx.Err()
+}
+
+// trimBatch drops one batch of samples. It writes only if there is any to drop. The caller holds s.mu.
+func (s *Samples) trimBatch(now time.Time) (dropped int, err error) {
+	canDrop := func(t *sampleTx) bool { return t.stat.Count > t.capacity && t.lastSpare() != nil }
+	var needed bool
+	err = s.read(func(t *sampleTx) error {
+		needed = canDrop(t)
+		return nil
+	})
+	if err != nil || !needed {
+		return 0, err
+	}
+
+	err = s.write("trim data", now, func(t *sampleTx) error {
+		for batch := s.batchSize(t.stat.Dimension); dropped < batch && canDrop(t); dropped++ {
+			if err := t.remove(t.lastSpare()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return dropped, err
+}
+
+// saveSchema marks the file as large only while it is, or while a decided load can make it so. A rollback to an
+// earlier release thus works again once the store has shrunk.
+func (t *sampleTx) saveSchema() error {
+	room, err := number(t.Tx, keyRoom)
+	if err != nil {
+		return err
+	}
+	version := uint32(samplesSchema)
+	if t.stat.Count > MaxSamples || room > MaxSamples {
+		version = largeSchema
+	}
+	return put(t.Tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, version))
+}
