@@ -118,8 +118,12 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 	kept := live.Shrink(t.s.limits.setBytes)
 	if len(kept) < len(live) {
 		first := version
-		for _, key := range t.ownSamples(live.Minus(kept)) {
-			if err := t.setLabel(key, label{t.index.Owner, version}); err != nil {
+		// Keep the order of the input, so that a contiguous part of it can still be deleted as a few runs.
+		renumbered := t.ownSamples(live.Minus(kept))
+		slices.SortFunc(renumbered, func(a, b ownSample) int { return cmp.Compare(a.serial, b.serial) })
+		for _, sample := range renumbered {
+			t.s.steps.Add(1)
+			if err := t.setLabel(sample.key, label{t.index.Owner, version}); err != nil {
 				return err
 			}
 			version++
@@ -133,15 +137,22 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 	return t.setManifest(m)
 }
 
-// ownSamples returns the keys of the samples to which this node gave one of the serial numbers.
-func (t *sampleTx) ownSamples(serials manifest.Set) (keys [][]byte) {
+// An ownSample is a sample that was loaded here.
+type ownSample struct {
+	key    []byte
+	serial uint64
+}
+
+// ownSamples returns the samples to which this node gave one of the serial numbers.
+func (t *sampleTx) ownSamples(serials manifest.Set) (samples []ownSample) {
 	c := t.bucket(bucketLabels).Cursor()
 	for k, v := c.First(); k != nil; k, v = c.Next() {
+		t.s.steps.Add(1)
 		if l, _ := parseLabel(v); l.origin == t.index.Owner && serials.Has(l.serial) {
-			keys = append(keys, bytes.Clone(k))
+			samples = append(samples, ownSample{key: bytes.Clone(k), serial: l.serial})
 		}
 	}
-	return keys
+	return samples
 }
 
 // acceptManifest stores a peer's manifest if it is newer than the stored one. It leaves those that
