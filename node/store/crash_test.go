@@ -104,6 +104,11 @@ var operations = map[string]func(*Dir) error{
 		}
 		return err
 	},
+	"load": func(d *Dir) error { // more than one batch, so it needs a temporary file
+		d.samples.limits.batch = 3
+		_, _, err := loadSamples(d.Samples(), series(96, 7, 1))
+		return err
+	},
 	"clear": func(d *Dir) error {
 		_, err := d.Samples().Clear(sampleTime, ownSamples)
 		return err

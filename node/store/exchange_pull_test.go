@@ -184,7 +184,7 @@ func TestRangeHashesAreRebuilt(t *testing.T) {
 	want := current()
 	load := testutil.Must(s.Begin(sampleTime, LoadOptions{}))
 	testutil.NoError(t, load.Add([]float32{99}))
-	testutil.NoError(t, load.flush())
+	testutil.NoError(t, load.stage(t.Context()))
 	s.ranges.toggle(1)
 	if current() != want {
 		t.Error("the hashes differ from those of the committed samples")

@@ -302,7 +302,7 @@ func TestLoadDisplacesReceivedSamples(t *testing.T) {
 	for _, sample := range append(series(20_000, 45, 1), series(1, 6, 1)...) { // 45 new samples and 6 of the 50 received ones
 		testutil.NoError(t, l.Add(sample))
 	}
-	if err := l.flush(); !errors.Is(err, ErrFull) {
+	if err := l.stage(t.Context()); !errors.Is(err, ErrFull) {
 		t.Errorf("51 samples for 50 slots: got %v, want ErrFull", err)
 	}
 	testutil.NoError(t, l.Abort())
@@ -334,12 +334,12 @@ func TestScanDuringLoad(t *testing.T) {
 	l, err := s.Begin(sampleTime, LoadOptions{})
 	testutil.NoError(t, err)
 	testutil.NoError(t, l.Add([]float32{1, 2})) // another dimension, so all received samples are dropped
-	testutil.NoError(t, l.flush())
+	testutil.NoError(t, l.stage(t.Context()))
 	testutil.NoError(t, scanSamples(s))
 	if _, err := s.Accept(sampleTime, &Pull{}, [][]byte{itemFor(1, 5)}); !errors.Is(err, ErrLoading) {
 		t.Errorf("Accept during a load: got %v, want ErrLoading", err)
 	}
-	st, err := l.Commit()
+	st, err := l.finish()
 	testutil.NoError(t, err)
 	testutil.NoError(t, scanSamples(s))
 	if st.Count != 1 || st.Dimension != 2 || st.Received != 0 {

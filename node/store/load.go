@@ -1,13 +1,12 @@
 package store
 
 import (
-	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
@@ -20,9 +19,10 @@ type LoadOptions struct {
 	DryRun  bool // count the changes without making them
 }
 
-type sampleHash = [sha256.Size]byte
-
 // A Load adds samples atomically. It is not safe for concurrent use. End it with Commit or Abort.
+//
+// Until then, it keeps the keys of its samples in memory and their values in a temporary file. A dry run, or a load that
+// fits in one transaction, needs no file. The counts are valid after Commit.
 type Load struct {
 	Added     int // samples that are new
 	Duplicate int // samples that were already stored, or repeated in the load
@@ -33,30 +33,37 @@ type Load struct {
 	opt       LoadOptions
 	now       time.Time
 	before    Stat
+	limit     int // of the store's samples when the load began
 	dimension int
 	number    uint64 // marks the stored samples of this load, which do not count yet
 	first     uint64 // the load's first serial number
-	next      uint64
+	err       error
+	ended     bool
 
-	batch      []stagedSample
-	seen       map[sampleHash]struct{}
+	// Add collects the input.
+	keys    loadKeys
+	spool   spool
+	encoded []byte // a buffer for the values of one sample
+
+	// stage compares it with the store.
+	kept       []uint64      // the serial numbers of samples that an earlier load added too
+	claimed    []keyRef      // received samples that become this node's own, in key order
+	offsets    []uint32      // by position: the serial number of a new or claimed sample, minus first
+	next       uint64        // the number after the load's last serial number
 	staged     signature.Sum // of the new samples
 	stagedHash uint64
-	prefixes   []uint64     // of the keys of the new samples
-	kept       []uint64     // the serial numbers of samples that an earlier load added too
-	claimed    []sampleHash // received samples that become this node's own
-	err        error
-	ended      bool
+	prefixes   []uint64 // of the keys of the new samples
 }
 
-type stagedSample struct {
-	key   sampleHash
-	value []byte
-}
+// A fullError is ErrFull for a store with a given limit.
+type fullError struct{ limit int }
+
+func (e fullError) Error() string { return fmt.Sprintf("too many samples (maximum %d)", e.limit) }
+func (e fullError) Unwrap() error { return ErrFull }
 
 // Begin starts a load. It returns ErrLoading if another one is in progress.
 func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
-	l = &Load{s: s, opt: opt, now: now, seen: map[sampleHash]struct{}{}}
+	l = &Load{s: s, opt: opt, now: now, spool: spool{dir: s.dir}}
 	if opt.DryRun {
 		l.before, err = s.Stat()
 	} else {
@@ -69,8 +76,13 @@ func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
 	if err != nil {
 		return nil, err
 	}
+
+	s.mu.Lock()
+	l.limit = s.limits.samples
+	s.mu.Unlock()
+
 	// Own samples that stay fix the dimension. Received samples do not, because a load can displace them.
-	if !opt.Replace && l.before.Count > l.before.Received {
+	if !opt.Replace && l.ownBefore() > 0 {
 		l.dimension = l.before.Dimension
 	}
 	return l, nil
@@ -84,7 +96,6 @@ func (l *Load) begin(t *sampleTx) error {
 	}
 	l.before, l.number = t.stat, t.load+1
 	l.first = nextVersion(own.Version, l.now)
-	l.next = l.first
 	if err := t.endLoad(); err != nil { // an earlier g2g version may have left a pending commit
 		return err
 	}
@@ -94,7 +105,8 @@ func (l *Load) begin(t *sampleTx) error {
 // Dimension returns the dimension that the next sample must have, or 0 if it may have any.
 func (l *Load) Dimension() int { return l.dimension }
 
-// Add adds one sample. After an error, the load can only be aborted.
+// Add adds one sample. It returns ErrFull once the input alone has too many distinct samples, and ErrNoRoom if the disk
+// is full. After an error, the load can only be aborted.
 func (l *Load) Add(sample []float32) error {
 	if l.err == nil {
 		l.err = signature.CheckSample(sample, l.dimension)
@@ -104,131 +116,70 @@ func (l *Load) Add(sample []float32) error {
 	}
 	l.dimension = len(sample)
 
-	// A stored sample consists of the load's number (8 bytes) and the values. Its key is the hash of the values.
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+valueSize*len(sample)), l.number)
+	// A sample's key is the hash of its encoded values.
+	l.encoded = l.encoded[:0]
 	for _, x := range sample {
 		if x == 0 {
 			x = 0 // negative zero is the same value
 		}
-		b = binary.BigEndian.AppendUint32(b, math.Float32bits(x))
+		l.encoded = binary.BigEndian.AppendUint32(l.encoded, math.Float32bits(x))
 	}
-
-	key := sha256.Sum256(b[8:])
-	if _, repeated := l.seen[key]; repeated {
+	if !l.keys.add(sha256.Sum256(l.encoded)) {
 		l.Duplicate++
 		return nil
 	}
 
-	l.seen[key] = struct{}{}
-	l.batch = append(l.batch, stagedSample{key, b})
-	if len(l.batch) >= l.s.batchSize(l.dimension) {
-		l.err = l.flush()
+	l.err = l.checkLimit(l.keys.count)
+	if l.err == nil && !l.opt.DryRun {
+		l.err = l.spool.add(l.encoded, l.s.batchSize(l.dimension))
 	}
 	return l.err
 }
 
-// flush stores the batch as samples that do not count yet.
-func (l *Load) flush() (err error) {
-	slices.SortFunc(l.batch, func(a, b stagedSample) int { return bytes.Compare(a.key[:], b.key[:]) })
-	stage := func(t *sampleTx) error {
-		for _, sample := range l.batch {
-			if err := l.stage(t, sample); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-
-	l.s.mu.Lock()
-	defer l.s.mu.Unlock()
-
-	switch {
-	case l.s.inner == nil: // a dry run without a database
-		l.Added += len(l.batch)
-	case l.opt.DryRun:
-		err = l.s.read(stage)
-	default:
-		err = l.s.write("load", l.now, stage)
-	}
-	l.batch = nil
-	if err != nil {
-		return inFile(err)
-	}
-
-	if l.own() > l.s.limits.samples {
-		return ErrFull
+// checkLimit returns ErrFull unless the load may leave the node with that many own samples. A node that has more than
+// its limit, because the limit was lowered, may keep as many.
+func (l *Load) checkLimit(own int) error {
+	if own > max(l.limit, l.ownBefore()) {
+		return fullError{l.limit}
 	}
 	return nil
 }
 
-// own returns how many loaded samples the node has if the load is committed now.
+// ownBefore returns how many loaded samples the node had when the load began.
+func (l *Load) ownBefore() int { return l.before.Count - l.before.Received }
+
+// own returns how many loaded samples the node has once the staged load is committed.
 func (l *Load) own() int {
 	if l.opt.Replace {
 		return len(l.kept) + len(l.claimed) + l.Added
 	}
-	return l.before.Count - l.before.Received + len(l.claimed) + l.Added
-}
-
-// stage counts one sample of the load as a duplicate or as new. Except in a dry run, it labels and stores a new one.
-func (l *Load) stage(t *sampleTx, s stagedSample) error {
-	l.s.steps.Add(1)
-	key := s.key[:]
-	if t.holds(key) {
-		l.Duplicate++
-		if t.isReceived(key) {
-			l.claimed = append(l.claimed, s.key)
-			return nil
-		}
-		own, _ := t.label(key) // a sample that was loaded here has a label
-		l.kept = append(l.kept, own.serial)
-		return nil
-	}
-
-	l.Added++
-	if l.opt.DryRun {
-		return nil
-	}
-
-	sample, err := sampleOf(key, s.value)
-	if err != nil {
-		return err
-	}
-	if err := l.staged.Add(sample); err != nil {
-		return err
-	}
-	if err := l.s.scan.stage(key, sample); err != nil {
-		return err
-	}
-
-	l.stagedHash ^= hashOf(key)
-	l.prefixes = append(l.prefixes, binary.BigEndian.Uint64(key))
-	if err := l.label(t, key); err != nil {
-		return err
-	}
-	return t.bucket(bucketSamples).Put(key, s.value)
-}
-
-// label gives a sample the load's next serial number.
-func (l *Load) label(t *sampleTx, key []byte) error {
-	l.next++
-	return t.setLabel(key, label{t.index.Owner, l.next - 1})
+	return l.ownBefore() + len(l.claimed) + l.Added
 }
 
 // Commit makes all samples of the load count. After an error nothing has changed, unless the error
 // says that the change is recorded. A dry run returns what the statistics would be, without the sum.
-func (l *Load) Commit() (Stat, error) {
+func (l *Load) Commit() (Stat, error) { return l.CommitContext(context.Background()) }
+
+// CommitContext is like [Load.Commit], but aborts the load if ctx ends while the samples are being stored.
+func (l *Load) CommitContext(ctx context.Context) (Stat, error) {
 	if l.err == nil {
-		l.err = l.flush()
+		l.err = l.stage(ctx)
+	}
+	if l.err == nil {
+		l.err = ctx.Err()
 	}
 	if l.err != nil {
 		return Stat{}, errors.Join(fmt.Errorf("load data: %w", l.err), l.Abort())
 	}
+	return l.finish()
+}
 
+// finish commits a staged load.
+func (l *Load) finish() (Stat, error) {
 	l.ended = true
 	l.err = errors.New("the data load has already finished")
-	l.seen = nil
 	if l.opt.Replace {
-		l.Removed = max(0, l.before.Count-l.before.Received-len(l.kept))
+		l.Removed = max(0, l.ownBefore()-len(l.kept))
 	}
 
 	predicted, displaced := l.predict()
@@ -259,20 +210,22 @@ func (l *Load) Commit() (Stat, error) {
 
 // decide is the transaction after which the load is certain to take effect.
 func (l *Load) decide(t *sampleTx) error {
-	slices.SortFunc(l.claimed, func(a, b sampleHash) int { return bytes.Compare(a[:], b[:]) })
 	// Received samples that the load also contains become this node's own.
-	for _, key := range l.claimed {
+	for _, ref := range l.claimed {
 		l.s.steps.Add(1)
-		if _, labeled := t.label(key[:]); !labeled {
+		key := l.keys.at(ref.position)[:]
+		if _, labeled := t.label(key); !labeled {
 			t.index.Unlabeled--
 		}
-		if err := t.unmarkReceived(key[:]); err != nil {
+		if err := t.unmarkReceived(key); err != nil {
 			return err
 		}
-		if err := l.label(t, key[:]); err != nil {
+		if err := l.label(t, ref); err != nil {
 			return err
 		}
 	}
+	// Signing may renumber many samples, so free the memory that is no longer needed.
+	l.keys, l.offsets = loadKeys{}, nil
 
 	own, err := t.manifest(t.index.Owner)
 	if err != nil {
@@ -298,12 +251,12 @@ func (l *Load) decide(t *sampleTx) error {
 // predict returns the statistics that the store has after the load, and how many received samples no longer fit.
 func (l *Load) predict() (stat Stat, displaced int) {
 	// Received samples keep only the capacity that own samples leave, and are all dropped if the dimension changes.
-	received := l.before.Received - len(l.claimed)
+	received := max(0, l.before.Received-len(l.claimed)) // samples can arrive during a dry run
 	dimension := l.before.Dimension
 	if l.dimension != 0 && l.dimension != dimension {
 		received, dimension = 0, l.dimension
 	}
-	displaced = max(0, l.own()+received-l.s.limits.samples)
+	displaced = min(received, max(0, l.own()+received-l.limit))
 	received -= displaced
 	count := l.own() + received
 	if count == 0 {
@@ -318,6 +271,7 @@ func (l *Load) Abort() error {
 		return nil
 	}
 	l.ended, l.err = true, errors.New("the data load was aborted")
+	l.spool.close()
 	if l.opt.DryRun {
 		return nil
 	}

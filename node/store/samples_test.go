@@ -124,9 +124,9 @@ func TestLoadsAreAllOrNothing(t *testing.T) {
 	if _, err := s.Begin(sampleTime, LoadOptions{}); !errors.Is(err, ErrLoading) {
 		t.Errorf("concurrent load: got %v, want ErrLoading", err)
 	}
-	// flush writes the sample to the file, but it must not count before Commit.
+	// stage writes the sample to the file, but it must not count before Commit.
 	testutil.NoError(t, l.Add(series(99, 1, 4)[0]))
-	testutil.NoError(t, l.flush())
+	testutil.NoError(t, l.stage(t.Context()))
 	drawn, err := s.Draw(rand.New(rand.NewPCG(1, 2)), 100)
 	testutil.NoError(t, err)
 	if stat, err := s.Stat(); err != nil || !reflect.DeepEqual(stat, before) || len(drawn) != 5 {
@@ -163,7 +163,7 @@ func TestReplace(t *testing.T) {
 			for _, sample := range all {
 				testutil.NoError(t, l.Add(sample))
 			}
-			testutil.NoError(t, l.flush())
+			testutil.NoError(t, l.stage(t.Context()))
 			testutil.NoError(t, scanSamples(s))
 			if !commit {
 				testutil.NoError(t, l.Abort())
@@ -172,7 +172,7 @@ func TestReplace(t *testing.T) {
 				}
 				continue
 			}
-			stat, err := l.Commit()
+			stat, err := l.finish()
 			testutil.NoError(t, err)
 			want := sumOf(t, all[:min(len(all), 200)]) // without the repetition in the first replacement
 			if !stat.Sum.SameSamples(want) || l.Removed != before.Count+l.Added-stat.Count {
@@ -198,9 +198,14 @@ func TestLoadIsBounded(t *testing.T) {
 	s.limits.samples = 8
 	_, _, err := loadSamples(s, series(0, 3, 1))
 	testutil.NoError(t, err)
-	// The message names MaxSamples, not the lowered limit.
-	if _, _, err := loadSamples(s, series(0, 9, 1)); !errors.Is(err, ErrFull) || err.Error() != "load data: too many samples (maximum 100000)" {
-		t.Errorf("one sample too many: got %v, want ErrFull", err)
+	// Add notices if the input alone is too large, and Commit if it is too large together with the stored samples.
+	for want, all := range map[string][][]float32{
+		"too many samples (maximum 8)":            series(0, 9, 1),
+		"load data: too many samples (maximum 8)": series(3, 6, 1),
+	} {
+		if _, _, err := loadSamples(s, all); !errors.Is(err, ErrFull) || err.Error() != want {
+			t.Errorf("one sample too many: got %v, want ErrFull with the text %q", err, want)
+		}
 	}
 	expectSampleCount(t, 3, s)
 	_, _, err = loadSamples(s, series(0, 8, 1))
@@ -210,9 +215,15 @@ func TestLoadIsBounded(t *testing.T) {
 
 // Whichever step of a load fails, the next Open finds either the old samples or the complete load.
 func TestLoadFailsAtEveryStep(t *testing.T) {
+	t.Run("in memory", func(t *testing.T) { failLoadAtEveryStep(t, defaultLimits.batch) })
+	t.Run("with a temporary file", func(t *testing.T) { failLoadAtEveryStep(t, 3) })
+}
+
+func failLoadAtEveryStep(t *testing.T, batch int) {
 	for n := 1; ; n++ {
 		path := t.TempDir()
 		d := openDir(t, path)
+		d.samples.limits.batch = batch
 		// Each step fails twice: for odd n in an empty store, and for even n in one with samples 0 to 4.
 		if n%2 == 0 {
 			_, _, err := loadSamples(d.Samples(), series(0, 5, 2))

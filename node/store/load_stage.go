@@ -1,0 +1,176 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+)
+
+// A transaction rewrites every page that it inserts into. A load therefore inserts in key order, which writes each page
+// about once. In input order, every batch would rewrite much of the file.
+
+const (
+	// bulkFill is how full a load that at least doubles the store leaves its pages. Random inserts settle at the same
+	// value. With bbolt's default, sorted inserts would leave every page half empty.
+	bulkFill = 0.7
+
+	// A load is sparse if the store has over sparseRatio times as many samples as it adds. Each insert may then hold
+	// pages of its own in memory, so a transaction takes at most sparseBatch samples.
+	sparseRatio = 4
+	sparseBatch = 2000
+)
+
+// stage compares the input with the store and, except in a dry run, stores the new samples so that they do not count
+// yet. It locks the samples for one batch at a time. No sample may be added afterward.
+func (l *Load) stage(ctx context.Context) error {
+	defer l.spool.close()
+
+	fresh, err := l.classify(ctx, l.keys.sorted())
+	if err != nil {
+		return err
+	}
+	if err := l.checkLimit(l.own()); err != nil || l.opt.DryRun {
+		return err
+	}
+
+	l.assignSerials(fresh)
+	return l.insert(ctx, fresh)
+}
+
+// classify counts each key as new, kept or claimed. It returns the new ones, in the memory of sorted.
+func (l *Load) classify(ctx context.Context, sorted []keyRef) (fresh []keyRef, err error) {
+	fresh = sorted[:0]
+	for batch := range slices.Chunk(sorted, l.s.limits.batch) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		if fresh, err = l.classifyBatch(fresh, batch); err != nil {
+			return nil, inFile(err)
+		}
+	}
+	l.Added = len(fresh)
+	l.Duplicate += len(l.kept) + len(l.claimed)
+	return fresh, nil
+}
+
+// classifyBatch appends the new keys of a batch to fresh, and records the others.
+func (l *Load) classifyBatch(fresh, batch []keyRef) ([]keyRef, error) {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	if l.s.inner == nil { // a dry run without a database
+		return append(fresh, batch...), nil
+	}
+
+	err := l.s.read(func(t *sampleTx) error {
+		for _, ref := range batch {
+			l.s.steps.Add(1)
+			switch key := l.keys.at(ref.position)[:]; {
+			case !t.holds(key):
+				fresh = append(fresh, ref)
+			case t.isReceived(key):
+				l.claimed = append(l.claimed, ref)
+			default:
+				own, _ := t.label(key) // a sample that was loaded here has a label
+				l.kept = append(l.kept, own.serial)
+			}
+		}
+		return nil
+	})
+	return fresh, err
+}
+
+// assignSerials numbers the new and the claimed samples in input order, without gaps. A later load that omits a
+// contiguous part of the input then deletes one run of serial numbers, which keeps the manifest small.
+func (l *Load) assignSerials(fresh []keyRef) {
+	needsSerial := make([]bool, l.keys.count)
+	for _, refs := range [][]keyRef{fresh, l.claimed} {
+		for _, ref := range refs {
+			needsSerial[ref.position] = true
+		}
+	}
+
+	l.offsets = make([]uint32, l.keys.count)
+	var assigned uint32
+	for position, needs := range needsSerial {
+		if needs {
+			l.offsets[position] = assigned
+			assigned++
+		}
+	}
+	l.next = l.first + uint64(assigned)
+}
+
+// label stores the label of a new or claimed sample.
+func (l *Load) label(t *sampleTx, ref keyRef) error {
+	return t.setLabel(l.keys.at(ref.position)[:], label{t.index.Owner, l.first + uint64(l.offsets[ref.position])})
+}
+
+// insert stores the new samples, which must be in key order.
+func (l *Load) insert(ctx context.Context, fresh []keyRef) error {
+	batchSize := l.s.batchSize(l.dimension)
+	if l.before.Count > sparseRatio*len(fresh) {
+		batchSize = min(batchSize, sparseBatch)
+	}
+
+	// A stored sample consists of the load's number (8 bytes) and the values.
+	records := make([][]byte, min(batchSize, len(fresh)))
+	for i := range records {
+		records[i] = make([]byte, 8+l.dimension*valueSize)
+		binary.BigEndian.PutUint64(records[i], l.number)
+	}
+
+	l.prefixes = make([]uint64, 0, len(fresh))
+	for batch := range slices.Chunk(fresh, batchSize) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// Read before locking, so that other users of the samples get their turn.
+		for i, ref := range batch {
+			if err := l.spool.read(ref.position, records[i][8:]); err != nil {
+				return err
+			}
+		}
+		if err := l.insertBatch(batch, records); err != nil {
+			return inFile(err)
+		}
+	}
+	return nil
+}
+
+// insertBatch stores each key of a batch with the record at the same index, in one transaction.
+func (l *Load) insertBatch(batch []keyRef, records [][]byte) error {
+	l.s.mu.Lock()
+	defer l.s.mu.Unlock()
+	return l.s.write("load", l.now, func(t *sampleTx) error {
+		if l.Added >= l.before.Count {
+			t.bucket(bucketSamples).FillPercent = bulkFill
+			t.bucket(bucketLabels).FillPercent = bulkFill
+		}
+		for i, ref := range batch {
+			if err := l.insertSample(t, ref, records[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// insertSample labels and stores a new sample, and adds it to the totals that count once the load is committed.
+func (l *Load) insertSample(t *sampleTx, ref keyRef, record []byte) error {
+	l.s.steps.Add(1)
+	key := l.keys.at(ref.position)[:]
+	sample := decodeValues(record[8:])
+	if err := l.staged.Add(sample); err != nil {
+		return err
+	}
+	if err := l.s.scan.stage(key, sample); err != nil {
+		return err
+	}
+
+	l.stagedHash ^= hashOf(key)
+	l.prefixes = append(l.prefixes, binary.BigEndian.Uint64(key))
+	if err := l.label(t, ref); err != nil {
+		return err
+	}
+	return t.bucket(bucketSamples).Put(key, record)
+}
