@@ -28,6 +28,10 @@ func (r *Replicator) Load(
 		return loaded, nodeerr.ErrStopped
 	}
 
+	// Storing many samples takes long, and must not continue while the node stops.
+	commitCtx, cancel := r.Life.Bind(ctx)
+	defer cancel()
+
 	load, err := r.Dir.Samples().Begin(time.Now(), opt)
 	if err != nil {
 		return loaded, orBusy(err)
@@ -44,7 +48,10 @@ func (r *Replicator) Load(
 		}
 	}
 
-	stat, err := load.Commit()
+	stat, err := load.CommitContext(commitCtx)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return loaded, nodeerr.ErrStopped
+	}
 	if load.Displaced > 0 && !opt.DryRun {
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
 			"samples", load.Displaced, "limit", store.MaxSamples, "hint", capacityHint)
