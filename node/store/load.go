@@ -63,7 +63,7 @@ func (e fullError) Unwrap() error { return ErrFull }
 
 // Begin starts a load. It returns ErrLoading if another one is in progress.
 func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
-	l = &Load{s: s, opt: opt, now: now, spool: spool{dir: s.dir}}
+	l = &Load{s: s, opt: opt, now: now, limit: s.Capacity(), spool: spool{dir: s.dir}}
 	if opt.DryRun {
 		l.before, err = s.Stat()
 	} else {
@@ -76,10 +76,6 @@ func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
 	if err != nil {
 		return nil, err
 	}
-
-	s.mu.Lock()
-	l.limit = s.limits.samples
-	s.mu.Unlock()
 
 	// Own samples that stay fix the dimension. Received samples do not, because a load can displace them.
 	if !opt.Replace && l.ownBefore() > 0 {
@@ -193,7 +189,7 @@ func (l *Load) finish() (Stat, error) {
 	l.s.loading = false
 
 	var stat Stat
-	err := l.s.write("load", l.now, l.decide)
+	err := l.s.write("load", l.now, func(t *sampleTx) error { return l.decide(t, predicted.Count) })
 	if err != nil {
 		err = errors.Join(err, l.s.settle(l.now))
 	} else if err = l.s.settleDecided(l.now); err == nil {
@@ -208,8 +204,8 @@ func (l *Load) finish() (Stat, error) {
 	return stat, nil
 }
 
-// decide is the transaction after which the load is certain to take effect.
-func (l *Load) decide(t *sampleTx) error {
+// decide is the transaction after which the load is certain to take effect, and to leave count samples.
+func (l *Load) decide(t *sampleTx, count int) error {
 	// Received samples that the load also contains become this node's own.
 	for _, ref := range l.claimed {
 		l.s.steps.Add(1)
@@ -245,6 +241,9 @@ func (l *Load) decide(t *sampleTx) error {
 		}
 	}
 
+	if err := t.setNumber(keyRoom, uint64(count)); err != nil { //nolint:gosec // not negative
+		return err
+	}
 	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
 }
 
@@ -256,7 +255,9 @@ func (l *Load) predict() (stat Stat, displaced int) {
 	if l.dimension != 0 && l.dimension != dimension {
 		received, dimension = 0, l.dimension
 	}
-	displaced = min(received, max(0, l.own()+received-l.limit))
+	// What a store holds beyond a lowered capacity is left to Trim, which spares the last copies.
+	room := max(l.limit, l.before.Count)
+	displaced = min(received, max(0, l.own()+received-room))
 	received -= displaced
 	count := l.own() + received
 	if count == 0 {

@@ -99,7 +99,7 @@ func (t *sampleTx) begin() (err error) {
 		return err
 	}
 	t.capacity = t.s.Capacity()
-	t.overflowed = (overflowed != 0 && t.full()) || t.stat.Count > t.capacity
+	t.overflowed = (overflowed != 0 && t.staysFull()) || t.stat.Count > t.capacity
 	t.index, t.indexed, err = readIndex(t.Tx)
 	return err
 }
@@ -268,6 +268,11 @@ func (t *sampleTx) count(key []byte, sample []float32, apply func(*signature.Sum
 		}
 	}
 	err := apply(&t.stat.Sum, sample)
-	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
+	t.recount()
 	return err
+}
+
+// recount updates the statistics after a change of their sum.
+func (t *sampleTx) recount() {
+	t.stat.Count, t.stat.Dimension = int(t.stat.Sum.Count()), t.stat.Sum.Dimension() //nolint:gosec // at most MaxCapacity
 }

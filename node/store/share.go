@@ -161,7 +161,7 @@ func (t *sampleTx) savedMembers() []pki.ID {
 // saveShare stores whether samples are missing for lack of capacity, and the members if they have changed.
 func (t *sampleTx) saveShare() error {
 	var overflowed uint64
-	if t.overflowed && t.full() {
+	if t.overflowed && t.staysFull() {
 		overflowed = 1
 	}
 	if err := t.setNumber(keyOverflowed, overflowed); err != nil || !t.s.share.unsaved {
@@ -178,6 +178,11 @@ func (t *sampleTx) saveShare() error {
 
 // full reports whether the store accepts a sample only in place of another.
 func (t *sampleTx) full() bool { return t.stat.Count >= t.capacity }
+
+// staysFull reports whether the store is full, or is making room for a load that may fill it again.
+func (t *sampleTx) staysFull() bool {
+	return t.full() || t.bucket(bucketMeta).Get([]byte(keyCommit)) != nil
+}
 
 // partial reports whether the store is known to hold only a part of the network's samples. A store can also be full
 // because they fit exactly.

@@ -177,7 +177,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 		return false, damaged(bucketMeta, keyCommit, "%w", err)
 	}
 
-	// After a crash, the process that finishes the load may not know the capacity.
+	// After a crash, the process that finishes the load may not know the capacity. Earlier releases record no room.
 	room, err := number(t.Tx, keyRoom)
 	if err != nil {
 		return false, err
@@ -191,6 +191,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 		}
 	}
 	if excess = min(excess, t.stat.Received); excess > 0 {
+		t.overflowed = true
 		return false, t.evict(min(excess, t.s.batchSize(t.stat.Dimension)))
 	}
 
@@ -198,6 +199,7 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 	if err := t.stat.Sum.Merge(staged); err != nil {
 		return false, err
 	}
+	t.recount()
 	if err := t.s.scan.sum.Merge(t.s.scan.staged); err != nil {
 		return false, err
 	}

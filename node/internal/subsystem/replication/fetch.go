@@ -45,7 +45,7 @@ type fetcher struct {
 	progress
 	placement
 
-	full      bool      // the store was at its capacity when it last differed from a peer's
+	full      bool      // the store was at its capacity at the last check
 	fullSince time.Time // since when capacity has kept this node and a peer from holding the same samples; else zero
 }
 

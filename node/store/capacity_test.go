@@ -1,0 +1,116 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"testing"
+
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/testenv"
+)
+
+func schemaOf(t *testing.T, s *Samples) (version uint32) {
+	t.Helper()
+	testutil.NoError(t, s.inspect("read schema", sampleTime, func(tx *sampleTx) error {
+		version = binary.BigEndian.Uint32(testutil.Must(get(tx.Tx, bucketMeta, keySchema)))
+		return nil
+	}))
+	return version
+}
+
+// A file has the schema that earlier releases refuse only while it holds more samples than they accept.
+func TestSchemaFollowsTheCount(t *testing.T) {
+	testenv.Medium(t)
+	path := t.TempDir()
+	dir := openDir(t, path)
+	s := dir.Samples()
+	s.SetCapacity(MaxCapacity)
+	expect := func(count int, schema uint32) {
+		t.Helper()
+		if got := schemaOf(t, s); got != schema || stat(t, s).Count != count {
+			t.Errorf("got schema %d with %d samples, want %d with %d", got, stat(t, s).Count, schema, count)
+		}
+	}
+
+	addSeries(t, s, 0, MaxSamples)
+	expect(MaxSamples, samplesSchema)
+	addSeries(t, s, MaxSamples, 1)
+	expect(MaxSamples+1, largeSchema)
+
+	testutil.NoError(t, dir.Close())
+	s = openDir(t, path).Samples() // with the default capacity
+	expect(MaxSamples+1, largeSchema)
+	testutil.Must(s.Clear(sampleTime, ownSamples))
+	expect(0, samplesSchema)
+}
+
+// A lower capacity drops replicas, but neither the node's own samples nor the last copies of an absent origin's.
+func TestTrim(t *testing.T) {
+	const loads = 30
+	nw := newShareNetwork(t, 7, 3*loads)
+	n, absent := nw.join(loads), nw.join(loads)
+	nw.join(loads)
+	nw.settle()
+	nw.kill(absent)
+
+	for _, step := range []struct{ capacity, dropped, count int }{
+		{3 * loads, 0, 3 * loads}, {3*loads - 1, 1, 3*loads - 1}, {1, loads - 1, 2 * loads},
+	} {
+		n.SetCapacity(step.capacity)
+		if dropped := testutil.Must(n.Trim(t.Context(), sampleTime)); dropped != step.dropped {
+			t.Errorf("capacity %d dropped %d samples, want %d", step.capacity, dropped, step.dropped)
+		}
+		expectSampleCount(t, step.count, n.Samples)
+	}
+	held := firstValues(t, n.Samples)
+	for i := range loads {
+		if !held[i] || !held[originSpacing+i] {
+			t.Fatalf("sample %d of the node itself or of the absent origin was dropped", i)
+		}
+	}
+
+	// A load that adds nothing drops nothing either.
+	addSeries(t, n.Samples, 0, loads)
+	expectSampleCount(t, 2*loads, n.Samples)
+	if _, _, err := loadSamples(n.Samples, series(loads, 1, 1)); !errors.Is(err, ErrFull) {
+		t.Errorf("a load beyond the capacity: got %v, want ErrFull", err)
+	}
+}
+
+// A process that does not know the capacity finishes an interrupted load without dropping replicas.
+func TestInterruptedLoadKeepsItsCapacity(t *testing.T) {
+	path := t.TempDir()
+	dir := openDir(t, path)
+	offer(t, dir.Samples(), series(100, 20, 1))
+
+	undo := InjectFaults(path, func(_, step string) error {
+		if step == "begin commit load" {
+			return errFault
+		}
+		return nil
+	})
+	_, _, err := loadSamples(dir.Samples(), series(0, 20, 1))
+	undo()
+	if !errors.Is(err, errFault) {
+		t.Fatalf("got %v, want the injected fault", err)
+	}
+	testutil.NoError(t, dir.Close())
+
+	s := openDir(t, path).Samples()
+	s.SetCapacity(25)
+	expectSampleCount(t, 40, s)
+}
+
+// A load that displaces replicas leaves a store that draws from its share.
+func TestDisplacingLoadMakesAShare(t *testing.T) {
+	s := emptyStore(t)
+	s.SetCapacity(100)
+	offer(t, s, series(1000, 100, 1))
+	if stat(t, s).Partial {
+		t.Error("a store that has dropped nothing is partial")
+	}
+	addSeries(t, s, 0, 50)
+	if !stat(t, s).Partial {
+		t.Error("a store whose load has displaced replicas is not partial")
+	}
+}
