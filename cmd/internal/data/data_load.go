@@ -8,20 +8,14 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
-	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/local"
-	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/dataset"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/pki"
 )
 
 const dataLoadLong = `The input can be a table, JSON, a NumPy .npy array or an .fvecs file. Table columns can be separated
@@ -54,31 +48,6 @@ type loadOptions struct {
 	output       string
 	whyLocal     []string // reasons why the node does not replicate
 	rate         uint64   // data.rate, or 0 if it is unknown
-}
-
-// A loadResultView is the JSON output of g2g data load.
-type loadResultView struct {
-	loadedView
-	DryRun      bool         `json:"dry_run"`
-	Format      string       `json:"format"`
-	Columns     []columnView `json:"columns"`
-	FirstSample []float32    `json:"first_sample"`
-	Warnings    []string     `json:"warnings"`
-	Incomplete  int          `json:"incomplete"` // rows that --skip-incomplete has skipped
-}
-
-// describeInput adds what the node cannot know about the input of a load.
-func (v *loadResultView) describeInput(report dataset.Report) {
-	v.Header = report.Header
-	v.Labels = report.Labels
-	v.Incomplete = report.Incomplete
-	v.Faults = []string{}
-	v.LeftOut = cli.NonNil(report.LeftOut)
-}
-
-type columnView struct {
-	Number int    `json:"number"`
-	Name   string `json:"name"`
 }
 
 func dataLoadCommand(a *cli.App) *cobra.Command {
@@ -147,102 +116,81 @@ func loadFile(ctx context.Context, a *cli.App, o loadOptions) error {
 	return withData(ctx, a, func(d sampleStore) error { return loadData(ctx, a, d, input, o) })
 }
 
-// whyDataStaysLocal returns the reasons why the node does not replicate its samples, its data.rate, and whether it
-// is a member that is not running. It ignores a membership or configuration that it cannot read, because that need
-// not prevent a load.
-func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, rate uint64, stopped bool) {
-	dir, err := a.Dir()
-	if err != nil {
-		return nil, 0, false
-	}
-	if m, running, err := local.CurrentMembership(ctx, dir); err == nil {
-		stopped = !running && m.ID != ""
-		if m.Mode == pki.Client.String() {
-			reasons = append(reasons, "the node is in client mode")
-		}
-		if m.Evicted() {
-			reasons = append(reasons, "the node is no longer a member")
-		}
-	}
-	source, rate := dataSettings(ctx, a, dir)
-	if source == config.SourceApplication {
-		reasons = append(reasons, `signature.source is "application"`)
-	}
-	if source != "" && rate == 0 {
-		reasons = append(reasons, `data.rate is "0"`)
-	}
-	return reasons, rate, stopped
+// A loadPlan is the options of a load, adjusted to the samples that the node already has.
+type loadPlan struct {
+	loadOptions
+	dir     string
+	before  dataView
+	appends bool // the node keeps samples that it loaded earlier
 }
 
-// dataSettings returns signature.source and data.rate of the running node, or else of the
-// configuration. The source is empty if neither can be read.
-func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, rate uint64) {
-	if node, err := api.Dial(ctx, dir); err == nil {
-		defer node.Close()
-		if stat, err := (nodeData{node}).stat(ctx); err == nil && stat.GetSource() != "" {
-			return stat.GetSource(), stat.GetRate()
-		}
+// planLoad finds the dimension and the column order that the input has to match.
+func planLoad(ctx context.Context, a *cli.App, d sampleStore, o loadOptions) (plan loadPlan, err error) {
+	plan.loadOptions = o
+	if plan.before, err = d.Stat(ctx); err != nil {
+		return plan, err
 	}
-	loaded, err := config.Load(dir, a.Getenv, nil)
-	if err != nil {
-		return "", 0
+	if plan.dir, err = a.Dir(); err != nil {
+		return plan, err
 	}
-	return loaded.Config.Signature.Source, uint64(max(0, loaded.Config.Data.Rate))
+
+	plan.appends = !o.replace && plan.before.Received < plan.before.Count
+	if plan.appends {
+		plan.Dimension = plan.before.Dimension // otherwise the load replaces the stored samples
+	}
+	if plan.appends || plan.before.Received > 0 {
+		plan.Order = storedColumns(ctx, d, plan.dir, plan.before)
+	}
+	return plan, nil
+}
+
+// changesDimension reports whether the node has samples of another dimension than the input.
+func (p loadPlan) changesDimension(input dataset.Report) bool {
+	return p.before.Count > 0 && p.before.Dimension != input.Dimension
+}
+
+// warnings returns what the user should know before the input is committed.
+func (p loadPlan) warnings(input dataset.Report) []string {
+	warnings := slices.Clone(input.Warnings)
+	if p.changesDimension(input) {
+		warnings = append(warnings, dimensionWarning(p.before, input.Dimension))
+	}
+
+	joinsPeerSamples := p.before.Received > 0 && !p.changesDimension(input) && store.ReadColumns(p.dir) != nil
+	orderIsOpen := p.Order == nil && p.Columns == "" // neither stored names nor --columns decide it
+	if (p.appends || joinsPeerSamples) && orderIsOpen && columnNames(input.Columns) != nil {
+		warnings = append(warnings,
+			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
+	}
+
+	if len(p.whyLocal) > 0 {
+		warnings = append(warnings, "the samples stay on this node and do not replicate, because "+strings.Join(p.whyLocal, " and "))
+	}
+	return warnings
 }
 
 // loadData reads the samples in input, loads them into d, and prints the result. It loads nothing if any sample is
 // invalid, or if the user declines a change of dimension.
 func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o loadOptions) error {
-	before, err := d.Stat(ctx)
+	plan, err := planLoad(ctx, a, d, o)
 	if err != nil {
 		return err
-	}
-	dir, err := a.Dir()
-	if err != nil {
-		return err
-	}
-
-	appends := !o.replace && before.Received < before.Count // the node keeps samples that it loaded earlier
-	if appends {
-		o.Dimension = before.Dimension // otherwise the load replaces the stored samples
-	}
-	if appends || before.Received > 0 {
-		o.Order = storedColumns(ctx, d, dir, before)
 	}
 
 	load, err := d.Begin(ctx, store.LoadOptions{Replace: o.replace, DryRun: o.dryRun})
 	if err != nil {
 		return err
 	}
-	report, first, varied, err := readSamples(ctx, a, input, o.Options, load)
+	report, first, varied, err := readSamples(ctx, a, input, plan.Options, load)
 	if err != nil || report.Bad > 0 {
-		return errors.Join(readFailure(err, report, o.Options), load.Abort())
+		return errors.Join(readFailure(err, report, plan.Options), load.Abort())
 	}
 
-	result := loadResultView{DryRun: o.dryRun, Format: report.Format, FirstSample: first, Warnings: cli.NonNil(report.Warnings)}
-	result.Columns = cli.Map(report.Columns, func(c dataset.Column) columnView { return columnView(c) })
-	changesDimension := before.Count > 0 && before.Dimension != report.Dimension
-	if changesDimension {
-		result.Warnings = append(result.Warnings, dimensionWarning(before, report.Dimension))
-	}
-
-	names := columnNames(report.Columns)
-	joinsPeerSamples := before.Received > 0 && !changesDimension && store.ReadColumns(dir) != nil
-	// Warn if named columns join stored samples, and neither stored names nor --columns decide their order.
-	if (appends || joinsPeerSamples) && o.Order == nil && names != nil && o.Columns == "" {
-		result.Warnings = append(result.Warnings,
-			"the columns are loaded in the order of the input, because the column names of the earlier samples are unknown; to choose the order, use --columns")
-	}
-
-	if len(o.whyLocal) > 0 {
-		result.Warnings = append(result.Warnings,
-			"the samples stay on this node and do not replicate, because "+strings.Join(o.whyLocal, " and "))
-	}
+	result := loadResultView{DryRun: o.dryRun, FirstSample: first, Warnings: cli.NonNil(plan.warnings(report))}
 	for _, warning := range result.Warnings {
 		a.Warn("%s", warning)
 	}
-
-	if changesDimension && o.replace && !o.yes && !o.dryRun {
+	if plan.changesDimension(report) && o.replace && !o.yes && !o.dryRun {
 		if err := confirmReplace(ctx, a, o.fromStdin); err != nil {
 			return errors.Join(err, load.Abort())
 		}
@@ -251,7 +199,6 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if result.loadedView, err = load.Commit(); err != nil {
 		return err
 	}
-
 	warnIfDisplacing(a, &result)
 	result.describeInput(report)
 
@@ -261,87 +208,11 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	}
 
 	// Keep the stored column names only if the load appended to their samples under other names.
-	if !appends || o.Order == nil || slices.Equal(names, o.Order) {
-		saveColumnNames(a, dir, store.Header{Names: names, Sample: varied})
+	names := columnNames(report.Columns)
+	if !plan.appends || plan.Order == nil || slices.Equal(names, plan.Order) {
+		saveColumnNames(a, plan.dir, store.Header{Names: names, Sample: varied})
 	}
 	return printLoad(a, result, o)
-}
-
-// warnIfDisplacing prints a warning, and adds it to the result, if the load drops replicas for lack of capacity.
-func warnIfDisplacing(a *cli.App, r *loadResultView) {
-	if !r.displaces {
-		return
-	}
-	verb := "displaced"
-	if r.DryRun {
-		verb = "would displace"
-	}
-	warning := fmt.Sprintf("this load %s samples of other nodes, which may then have no replica, because a node stores at most %d; %s",
-		verb, store.MaxSamples, api.CapacityAdvice)
-	r.Warnings = append(r.Warnings, warning)
-	a.Warn("%s", warning)
-}
-
-// noteDuration prints how long the added samples take to replicate at data.rate, if that exceeds a minute.
-func noteDuration(a *cli.App, loaded loadedView, o loadOptions) {
-	const overhead = 43 // bytes of a sample's kind, version and label in a transfer
-	if len(o.whyLocal) > 0 || o.rate == 0 {
-		return
-	}
-	bytesPerSample := 4*loaded.Dimension + overhead
-	seconds := float64(loaded.Added) * float64(bytesPerSample) / float64(o.rate)
-	if seconds > 60 {
-		a.Note("at this node's data.rate of %s per second, each peer needs at least %s to fetch these samples",
-			config.Bytes(o.rate), cli.Span(time.Duration(min(seconds, 1e9))*time.Second)) //nolint:gosec // at most 64 MiB
-		a.Note(`to speed that up, raise the rate on every node, as in "g2g config set data.rate 64MiB"`)
-	}
-}
-
-// columnNames returns the names of the columns that have one. It returns nil for a single column, whose order
-// cannot be wrong.
-func columnNames(columns []dataset.Column) (names []string) {
-	for _, c := range columns {
-		if c.Name != "" && len(columns) > 1 {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
-// storedColumns returns the column names of the stored samples, or nil if they are unknown or
-// describe samples that have been replaced.
-func storedColumns(ctx context.Context, d sampleStore, dir string, stored dataView) []string {
-	h := store.ReadHeader(dir)
-	if len(h.Names) != stored.Dimension {
-		return nil
-	}
-	if h.Sample == nil || stored.Received == stored.Count { // after g2g data clear, the names describe the peers' samples
-		return h.Names
-	}
-	// The names are valid only while the sample that was saved with them is still stored. A dry run counts that
-	// sample as a duplicate if it is.
-	probe, err := d.Begin(ctx, store.LoadOptions{DryRun: true})
-	if err != nil {
-		return nil
-	}
-	_ = probe.Add(h.Sample) // Commit returns the error too
-	if found, err := probe.Commit(); err != nil || found.Duplicates == 0 {
-		return nil
-	}
-	return h.Names
-}
-
-// saveColumnNames saves the order of the columns for later loads. A failure does not undo the load.
-func saveColumnNames(a *cli.App, dir string, h store.Header) {
-	if h.Names == nil {
-		h.Sample = nil
-		if store.ReadColumns(dir) == nil { // there are no names to save, and none to erase
-			return
-		}
-	}
-	if err := h.Save(dir); err != nil {
-		a.Warn("later loads will not be matched to these columns by name: %v", err)
-	}
 }
 
 // readSamples adds the samples of the input to load, and returns the first of them. It also returns, as varied,
@@ -378,19 +249,6 @@ func readSamples(
 	return report, first, varied, err
 }
 
-// dimensionWarning describes what a load of another dimension does to the stored samples.
-func dimensionWarning(before dataView, dimension int) string {
-	var effects []string
-	if own := before.Count - before.Received; own > 0 {
-		effects = append(effects, fmt.Sprintf("deletes the %s loaded on this node, including any replicas", cli.Count(own, "sample")))
-	}
-	if before.Received > 0 {
-		effects = append(effects, fmt.Sprintf("drops the %s received from peers", cli.Count(before.Received, "sample")))
-	}
-	return fmt.Sprintf("this load changes the dimension from %d to %d, which %s",
-		before.Dimension, dimension, strings.Join(effects, " and "))
-}
-
 // confirmReplace asks for confirmation if there is a terminal to ask on. If standard input carried
 // the data, the answer is read from the controlling terminal instead.
 func confirmReplace(ctx context.Context, a *cli.App, fromStdin bool) error {
@@ -410,54 +268,3 @@ func confirmReplace(ctx context.Context, a *cli.App, fromStdin bool) error {
 	return a.Confirm(ctx, "Replace the stored samples?")
 }
 
-// printLoad prints the result of a load that was committed.
-func printLoad(a *cli.App, r loadResultView, o loadOptions) error {
-	removed := ""
-	if o.replace {
-		removed = fmt.Sprintf(", %d removed", r.Removed)
-	}
-	a.Note("%s added, %d already present%s; the node now has %s of dimension %d",
-		cli.Count(r.Added, "sample"), r.Duplicates, removed, cli.Count(r.Count, "sample"), r.Dimension)
-	if len(o.whyLocal) == 0 {
-		a.Note("loaded data replicates between server-mode members unless data.rate = \"0\" is set in g2g.toml")
-	}
-	if len(r.LeftOut) > 0 {
-		a.Note("skipped: %s", strings.Join(r.LeftOut, ", "))
-	}
-	return cli.WriteObject(a.Out, o.output, r, "", nil)
-}
-
-// printDryRun prints how the input was parsed, and what loading it would change.
-func printDryRun(a *cli.App, r loadResultView, report dataset.Report, output string) error {
-	var names []string
-	for _, c := range r.Columns {
-		if c.Name != "" {
-			names = append(names, c.Name)
-		}
-	}
-	columns := report.ColumnRanges()
-	if len(names) > 0 {
-		columns += " (" + abbreviate(names) + ")"
-	}
-	a.Note("dry run, so nothing was changed")
-	return cli.WriteObject(a.Out, output, r, "", []cli.Field{
-		{Label: "format", Value: r.Format},
-		{Label: "columns", Value: columns},
-		{Label: "skipped", Value: strings.Join(r.LeftOut, ", ")},
-		{Label: "dimension", Value: strconv.Itoa(r.Dimension)},
-		{Label: "first sample", Value: abbreviate(formatValues(r.FirstSample, -1))},
-		{Label: "would add", Value: strconv.Itoa(r.Added)},
-		{Label: "already present", Value: strconv.Itoa(r.Duplicates)},
-		{Label: "would remove", Value: strconv.Itoa(r.Removed)},
-		{Label: "would store", Value: strconv.Itoa(r.Count)},
-	})
-}
-
-// abbreviate joins items with commas. It omits the middle of a long list.
-func abbreviate(items []string) string {
-	const head, tail = 5, 2
-	if len(items) > head+tail+1 {
-		items = slices.Concat(items[:head], []string{"..."}, items[len(items)-tail:])
-	}
-	return strings.Join(items, ", ")
-}
