@@ -181,22 +181,26 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 	if err != nil {
 		return err
 	}
-	report, first, varied, err := readSamples(ctx, a, input, plan.Options, load)
+	p := newProgress(a)
+	defer p.clear()
+	report, first, varied, err := readSamples(ctx, p, input, plan.Options, load)
 	if err != nil || report.Bad > 0 {
 		return errors.Join(readFailure(err, report, plan.Options), load.Abort())
 	}
 
 	result := loadResultView{DryRun: o.dryRun, FirstSample: first, Warnings: cli.NonNil(plan.warnings(report))}
 	for _, warning := range result.Warnings {
+		p.clear()
 		a.Warn("%s", warning)
 	}
 	if plan.changesDimension(report) && o.replace && !o.yes && !o.dryRun {
+		p.clear()
 		if err := confirmReplace(ctx, a, o.fromStdin); err != nil {
 			return errors.Join(err, load.Abort())
 		}
 	}
 
-	if result.loadedView, err = load.Commit(); err != nil {
+	if result.loadedView, err = commitLoad(ctx, p, load, report.Samples, o.dryRun); err != nil {
 		return err
 	}
 	warnIfDisplacing(a, &result)
@@ -219,10 +223,13 @@ func loadData(ctx context.Context, a *cli.App, d sampleStore, input io.Reader, o
 // the one of the first 100 samples that has the most distinct values. storedColumns later searches for that
 // sample, which is the least likely to recur in another column order.
 func readSamples(
-	ctx context.Context, a *cli.App, input io.Reader, o dataset.Options, load dataLoad,
+	ctx context.Context, p *progress, input io.Reader, o dataset.Options, load dataLoad,
 ) (report dataset.Report, first, varied []float32, err error) {
-	p := a.Progress("loading")
-	defer p.End()
+	input, percentRead, err := meter(input)
+	if err != nil {
+		return report, nil, nil, err
+	}
+	p.step("reading the input")
 
 	n := 0
 	mostDistinct := 0
@@ -230,8 +237,9 @@ func readSamples(
 		n++
 		if n == 1 {
 			first = slices.Clone(sample)
-		} else if n%10_000 == 0 {
-			p.Step("loading: %d samples", n)
+		}
+		if p.due() {
+			p.step("reading the input: %s%s", cli.Count(n, "sample"), percentRead())
 		}
 
 		if n <= 100 {
@@ -247,6 +255,26 @@ func readSamples(
 		return load.Add(sample)
 	})
 	return report, first, varied, err
+}
+
+// commitLoad commits a load of the given number of samples. That can take longer than reading them, so it has no
+// time limit.
+func commitLoad(ctx context.Context, p *progress, load dataLoad, samples int, dryRun bool) (loadedView, error) {
+	defer p.clear()
+	if dryRun {
+		p.step("checking %s", cli.Count(samples, "sample"))
+		return load.Commit()
+	}
+
+	p.step("storing %s", cli.Count(samples, "sample"))
+	loaded, err := load.Commit()
+	if err != nil && cli.CodeOf(err) == cli.ExitInterrupted {
+		// A node that has received the request to commit does not stop for its client.
+		return loaded, &cli.Failure{
+			Why: cli.PreferCause(ctx, err), Hint: `the node may still store all of the samples; check with "g2g data stat"`,
+		}
+	}
+	return loaded, err
 }
 
 // confirmReplace asks for confirmation if there is a terminal to ask on. If standard input carried
@@ -267,4 +295,3 @@ func confirmReplace(ctx context.Context, a *cli.App, fromStdin bool) error {
 	}
 	return a.Confirm(ctx, "Replace the stored samples?")
 }
-
