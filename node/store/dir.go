@@ -102,7 +102,7 @@ type Dir struct {
 	broken error // set by the first access that finds corrupt pages; db is not used afterward
 
 	samples   Samples
-	snapshots []*snapshot // those that still read samples.db itself; guarded by samples.mu
+	snapshots []*snapshot // those that are open; guarded by samples.mu
 	notes     []string    // see Notes
 
 	restoredAt time.Time // set by Open

@@ -12,32 +12,49 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A snapshot reads samples.db as it was at one moment, however slow its reader is.
+// A snapshot reads samples.db, or the samples in it, as of one moment, however slow its reader is.
 //
 // It holds no transaction, because an open one would block every writer that has to grow the
-// memory map. Instead, it reads the file itself for as long as nothing changes it. The first write
+// memory map. Instead, it reads the database itself for as long as nothing changes it. The first write
 // moves the unread part to a temporary file, and so waits for the disk but never for the reader.
 type snapshot struct {
 	samples *Samples
-	size    int64
+	purpose snapshotPurpose
+	size    int64 // of the file; set only for a backup
 
 	mu        sync.Mutex
-	unread    io.Reader
-	temporary *os.File // nil until the snapshot is detached
-	name      string   // of the temporary file
+	unread    io.Reader // must not lock samples.mu, which detach holds
+	temporary *os.File  // nil until the snapshot is detached
+	name      string    // of the temporary file; empty once it is unlinked
 	err       error
 }
 
-// snapshot starts a snapshot, which the caller must close. It returns nil if there is no database.
+// A snapshotPurpose names the operation that reads a snapshot.
+type snapshotPurpose string
+
+const (
+	forBackup snapshotPurpose = "backup"
+	forExport snapshotPurpose = "export"
+)
+
+// snapshot starts a snapshot of the file, which the caller must close. It returns nil if there is no database.
 func (s *Samples) snapshot() (snap *snapshot, err error) {
 	err = s.use("copy samples", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
-			snap = &snapshot{samples: s, size: tx.Size(), unread: io.NewSectionReader(d.file, 0, tx.Size())}
-			s.dir.snapshots = append(s.dir.snapshots, snap)
+			snap = s.startSnapshot(forBackup, io.NewSectionReader(d.file, 0, tx.Size()))
+			snap.size = tx.Size()
 			return nil
 		})
 	})
 	return snap, err
+}
+
+// startSnapshot returns a snapshot of what contents reads from the database. The caller holds s.mu, and must close the
+// snapshot after releasing it.
+func (s *Samples) startSnapshot(purpose snapshotPurpose, contents io.Reader) *snapshot {
+	snap := &snapshot{samples: s, purpose: purpose, unread: contents}
+	s.dir.snapshots = append(s.dir.snapshots, snap)
+	return snap
 }
 
 // detachSnapshots must be called before each write to the database. The caller holds s.mu. If the
@@ -45,22 +62,17 @@ func (s *Samples) snapshot() (snap *snapshot, err error) {
 func (s *Samples) detachSnapshots() {
 	for _, snap := range s.dir.snapshots {
 		snap.mu.Lock()
-		if snap.err == nil {
+		if snap.err == nil && snap.temporary == nil {
 			snap.err = snap.detach()
 		}
 		snap.mu.Unlock()
 	}
-	s.dir.snapshots = nil
 }
 
 // detach copies the unread part of the snapshot to a temporary file, and reads from that file from then on. The caller
 // holds s.mu.
-func (s *snapshot) detach() (err error) {
-	d := s.samples.dir
-	s.name = temporaryName(SamplesFile)
-	if err = d.step("copy %s", SamplesFile); err == nil {
-		s.temporary, err = d.create(s.name)
-	}
+func (s *snapshot) detach() error {
+	err := s.createTemporary()
 	var size int64
 	// Copy in batches until one is short.
 	for n := int64(batchBytes); n == batchBytes && err == nil; size += n {
@@ -69,9 +81,27 @@ func (s *snapshot) detach() (err error) {
 	}
 	if err != nil {
 		s.discard()
-		return fmt.Errorf("%s changed during the backup, and a temporary copy of it failed: %w", SamplesFile, wrapDiskError(err))
+		return fmt.Errorf("%s changed during the %s, and a temporary copy of it failed: %w", SamplesFile, s.purpose, wrapDiskError(err))
 	}
 	s.unread = io.NewSectionReader(s.temporary, 0, size)
+	return nil
+}
+
+// createTemporary creates the temporary file. It unlinks the file at once if the system allows that, so that nothing
+// remains if the node is killed, or closes its directory before the reader is done.
+func (s *snapshot) createTemporary() (err error) {
+	d := s.samples.dir
+	if err := d.step("copy %s", SamplesFile); err != nil {
+		return err
+	}
+
+	name := temporaryName(SamplesFile)
+	if s.temporary, err = d.create(name); err != nil {
+		return err
+	}
+	if d.root.Remove(name) != nil {
+		s.name = name
+	}
 	return nil
 }
 
@@ -100,8 +130,11 @@ func (s *snapshot) close() {
 func (s *snapshot) discard() {
 	if s.temporary != nil {
 		_ = s.temporary.Close()
-		_ = s.samples.dir.root.Remove(s.name) // if this fails, the next Open removes it
 		s.temporary = nil
+	}
+	if s.name != "" {
+		_ = s.samples.dir.root.Remove(s.name) // if this fails, the next Open removes it
+		s.name = ""
 	}
 }
 
