@@ -178,6 +178,13 @@ func (n adminBackend) SampleState() (hash uint64, overCapacity bool, err error) 
 	return n.replicator.State()
 }
 
+// ExportData describes the stored samples to begin, and then passes all of them to send.
+func (n adminBackend) ExportData(
+	ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error,
+) error {
+	return n.replicator.Export(ctx, begin, send)
+}
+
 // ChangeTags removes and sets tags in one change, and returns the resulting tags.
 func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]report.Tag, error) {
 	if len(set)+len(remove) > 0 {

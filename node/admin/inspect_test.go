@@ -25,7 +25,7 @@ var (
 	localMethods  = strings.Fields(`Nominate Tokens RevokeToken Evict Vouch Preview SetRoles Admissions Rulings Join JoinStatus Found
 		Rotate Ping Query StreamQuery Find Members Diagnose Inspect AddService RemoveService Counters ShowSignature PublishSignature
 		LoadData ClearData PreviewData PurgeData DataOrigins DataStat DrawData Broadcast SetTags Items CheckService Connect Backup
-		Config Reload Forget Leave WatchStop Restart AwaitRestart`)
+		ExportData Config Reload Forget Leave WatchStop Restart AwaitRestart`)
 )
 
 func adminMethods() protoreflect.MethodDescriptors {

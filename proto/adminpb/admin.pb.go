@@ -6925,6 +6925,111 @@ func (x *DrawDataRequest) GetCount() uint32 {
 	return 0
 }
 
+type ExportDataRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportDataRequest) Reset() {
+	*x = ExportDataRequest{}
+	mi := &file_adminpb_admin_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportDataRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportDataRequest) ProtoMessage() {}
+
+func (x *ExportDataRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportDataRequest.ProtoReflect.Descriptor instead.
+func (*ExportDataRequest) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+}
+
+// The first message of an export describes the samples and holds none. All others hold only samples.
+type ExportDataResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"` // Number of samples that follow.
+	Dimension     uint32                 `protobuf:"varint,2,opt,name=dimension,proto3" json:"dimension,omitempty"`
+	Columns       []string               `protobuf:"bytes,3,rep,name=columns,proto3" json:"columns,omitempty"` // One name per dimension, or none if the node does not know them.
+	Samples       []*Sample              `protobuf:"bytes,4,rep,name=samples,proto3" json:"samples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportDataResponse) Reset() {
+	*x = ExportDataResponse{}
+	mi := &file_adminpb_admin_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportDataResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportDataResponse) ProtoMessage() {}
+
+func (x *ExportDataResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_adminpb_admin_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportDataResponse.ProtoReflect.Descriptor instead.
+func (*ExportDataResponse) Descriptor() ([]byte, []int) {
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ExportDataResponse) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *ExportDataResponse) GetDimension() uint32 {
+	if x != nil {
+		return x.Dimension
+	}
+	return 0
+}
+
+func (x *ExportDataResponse) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *ExportDataResponse) GetSamples() []*Sample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
 // ItemsTask asks the application to perform one step of a data transfer. The steps correspond to
 // the methods of the Go interface node.Items.
 type ItemsTask struct {
@@ -6944,7 +7049,7 @@ type ItemsTask struct {
 
 func (x *ItemsTask) Reset() {
 	*x = ItemsTask{}
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7061,7 @@ func (x *ItemsTask) String() string {
 func (*ItemsTask) ProtoMessage() {}
 
 func (x *ItemsTask) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[79]
+	mi := &file_adminpb_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7074,7 @@ func (x *ItemsTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsTask.ProtoReflect.Descriptor instead.
 func (*ItemsTask) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{79}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ItemsTask) GetNumber() uint64 {
@@ -7031,7 +7136,7 @@ type ItemsAnswer struct {
 
 func (x *ItemsAnswer) Reset() {
 	*x = ItemsAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7043,7 +7148,7 @@ func (x *ItemsAnswer) String() string {
 func (*ItemsAnswer) ProtoMessage() {}
 
 func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[80]
+	mi := &file_adminpb_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7056,7 +7161,7 @@ func (x *ItemsAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemsAnswer.ProtoReflect.Descriptor instead.
 func (*ItemsAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{80}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ItemsAnswer) GetNumber() uint64 {
@@ -7111,7 +7216,7 @@ type BroadcastRequest struct {
 
 func (x *BroadcastRequest) Reset() {
 	*x = BroadcastRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7228,7 @@ func (x *BroadcastRequest) String() string {
 func (*BroadcastRequest) ProtoMessage() {}
 
 func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[81]
+	mi := &file_adminpb_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7241,7 @@ func (x *BroadcastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastRequest.ProtoReflect.Descriptor instead.
 func (*BroadcastRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{81}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BroadcastRequest) GetName() string {
@@ -7161,7 +7266,7 @@ type BroadcastResponse struct {
 
 func (x *BroadcastResponse) Reset() {
 	*x = BroadcastResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7173,7 +7278,7 @@ func (x *BroadcastResponse) String() string {
 func (*BroadcastResponse) ProtoMessage() {}
 
 func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[82]
+	mi := &file_adminpb_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7186,7 +7291,7 @@ func (x *BroadcastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResponse.ProtoReflect.Descriptor instead.
 func (*BroadcastResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{82}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
 }
 
 type SetTagsRequest struct {
@@ -7199,7 +7304,7 @@ type SetTagsRequest struct {
 
 func (x *SetTagsRequest) Reset() {
 	*x = SetTagsRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7211,7 +7316,7 @@ func (x *SetTagsRequest) String() string {
 func (*SetTagsRequest) ProtoMessage() {}
 
 func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[83]
+	mi := &file_adminpb_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7224,7 +7329,7 @@ func (x *SetTagsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsRequest.ProtoReflect.Descriptor instead.
 func (*SetTagsRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{83}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetTagsRequest) GetSet() map[string]string {
@@ -7250,7 +7355,7 @@ type SetTagsResponse struct {
 
 func (x *SetTagsResponse) Reset() {
 	*x = SetTagsResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7262,7 +7367,7 @@ func (x *SetTagsResponse) String() string {
 func (*SetTagsResponse) ProtoMessage() {}
 
 func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[84]
+	mi := &file_adminpb_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7275,7 +7380,7 @@ func (x *SetTagsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTagsResponse.ProtoReflect.Descriptor instead.
 func (*SetTagsResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{84}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetTagsResponse) GetTags() []*Tag {
@@ -7296,7 +7401,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7413,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[85]
+	mi := &file_adminpb_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7426,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{85}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Tag) GetKey() string {
@@ -7354,7 +7459,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7471,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[86]
+	mi := &file_adminpb_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7484,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{86}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WhyRequest) GetPeer() string {
@@ -7401,7 +7506,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7413,7 +7518,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[87]
+	mi := &file_adminpb_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7426,7 +7531,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{87}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WhyResponse) GetRoundTrips() []*RoundTrip {
@@ -7473,7 +7578,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +7590,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[88]
+	mi := &file_adminpb_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +7603,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{88}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Verdict) GetTimeMs() int64 {
@@ -7560,7 +7665,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7572,7 +7677,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[89]
+	mi := &file_adminpb_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7585,7 +7690,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{89}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RoundTrip) GetAgeMs() int64 {
@@ -7613,7 +7718,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7730,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[90]
+	mi := &file_adminpb_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7743,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{90}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *BackupRequest) GetSkipSamples() bool {
@@ -7665,7 +7770,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7782,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[91]
+	mi := &file_adminpb_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7795,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{91}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -7708,7 +7813,7 @@ type JoinStatusRequest struct {
 
 func (x *JoinStatusRequest) Reset() {
 	*x = JoinStatusRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7720,7 +7825,7 @@ func (x *JoinStatusRequest) String() string {
 func (*JoinStatusRequest) ProtoMessage() {}
 
 func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[92]
+	mi := &file_adminpb_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7733,7 +7838,7 @@ func (x *JoinStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusRequest.ProtoReflect.Descriptor instead.
 func (*JoinStatusRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{92}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
 }
 
 type JoinStatusResponse struct {
@@ -7745,7 +7850,7 @@ type JoinStatusResponse struct {
 
 func (x *JoinStatusResponse) Reset() {
 	*x = JoinStatusResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7757,7 +7862,7 @@ func (x *JoinStatusResponse) String() string {
 func (*JoinStatusResponse) ProtoMessage() {}
 
 func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[93]
+	mi := &file_adminpb_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7770,7 +7875,7 @@ func (x *JoinStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinStatusResponse.ProtoReflect.Descriptor instead.
 func (*JoinStatusResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{93}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *JoinStatusResponse) GetRetrying() string {
@@ -7788,7 +7893,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7800,7 +7905,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[94]
+	mi := &file_adminpb_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7813,7 +7918,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{94}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
 }
 
 type ConfigResponse struct {
@@ -7827,7 +7932,7 @@ type ConfigResponse struct {
 
 func (x *ConfigResponse) Reset() {
 	*x = ConfigResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7839,7 +7944,7 @@ func (x *ConfigResponse) String() string {
 func (*ConfigResponse) ProtoMessage() {}
 
 func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[95]
+	mi := &file_adminpb_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7852,7 +7957,7 @@ func (x *ConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigResponse.ProtoReflect.Descriptor instead.
 func (*ConfigResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{95}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ConfigResponse) GetSettings() []*Setting {
@@ -7893,7 +7998,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8010,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[96]
+	mi := &file_adminpb_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8023,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{96}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Setting) GetKey() string {
@@ -7978,7 +8083,7 @@ type ReloadRequest struct {
 
 func (x *ReloadRequest) Reset() {
 	*x = ReloadRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7990,7 +8095,7 @@ func (x *ReloadRequest) String() string {
 func (*ReloadRequest) ProtoMessage() {}
 
 func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[97]
+	mi := &file_adminpb_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8003,7 +8108,7 @@ func (x *ReloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadRequest.ProtoReflect.Descriptor instead.
 func (*ReloadRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{97}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
 }
 
 // ReloadResponse describes settings as they were before the reload.
@@ -8018,7 +8123,7 @@ type ReloadResponse struct {
 
 func (x *ReloadResponse) Reset() {
 	*x = ReloadResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8030,7 +8135,7 @@ func (x *ReloadResponse) String() string {
 func (*ReloadResponse) ProtoMessage() {}
 
 func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[98]
+	mi := &file_adminpb_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8043,7 +8148,7 @@ func (x *ReloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReloadResponse.ProtoReflect.Descriptor instead.
 func (*ReloadResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{98}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReloadResponse) GetChanged() []*Setting {
@@ -8076,7 +8181,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8088,7 +8193,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[99]
+	mi := &file_adminpb_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8101,7 +8206,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{99}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ForgetRequest) GetPeers() []string {
@@ -8127,7 +8232,7 @@ type ForgetResponse struct {
 
 func (x *ForgetResponse) Reset() {
 	*x = ForgetResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8139,7 +8244,7 @@ func (x *ForgetResponse) String() string {
 func (*ForgetResponse) ProtoMessage() {}
 
 func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[100]
+	mi := &file_adminpb_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8152,7 +8257,7 @@ func (x *ForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetResponse.ProtoReflect.Descriptor instead.
 func (*ForgetResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{100}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ForgetResponse) GetForgot() uint32 {
@@ -8205,7 +8310,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8217,7 +8322,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[101]
+	mi := &file_adminpb_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8230,7 +8335,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{101}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
 }
 
 type LeaveResponse struct {
@@ -8241,7 +8346,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8253,7 +8358,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[102]
+	mi := &file_adminpb_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8266,7 +8371,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{102}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
 }
 
 type WatchStopRequest struct {
@@ -8277,7 +8382,7 @@ type WatchStopRequest struct {
 
 func (x *WatchStopRequest) Reset() {
 	*x = WatchStopRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8289,7 +8394,7 @@ func (x *WatchStopRequest) String() string {
 func (*WatchStopRequest) ProtoMessage() {}
 
 func (x *WatchStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[103]
+	mi := &file_adminpb_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8302,7 +8407,7 @@ func (x *WatchStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStopRequest.ProtoReflect.Descriptor instead.
 func (*WatchStopRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{103}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
 }
 
 // StopReport counts what a node has cut off by stopping.
@@ -8320,7 +8425,7 @@ type StopReport struct {
 
 func (x *StopReport) Reset() {
 	*x = StopReport{}
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8332,7 +8437,7 @@ func (x *StopReport) String() string {
 func (*StopReport) ProtoMessage() {}
 
 func (x *StopReport) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[104]
+	mi := &file_adminpb_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8345,7 +8450,7 @@ func (x *StopReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopReport.ProtoReflect.Descriptor instead.
 func (*StopReport) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{104}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *StopReport) GetTimeoutMs() int64 {
@@ -8398,7 +8503,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8410,7 +8515,7 @@ func (x *RestartRequest) String() string {
 func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[105]
+	mi := &file_adminpb_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8423,7 +8528,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{105}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
 }
 
 type RestartResponse struct {
@@ -8439,7 +8544,7 @@ type RestartResponse struct {
 
 func (x *RestartResponse) Reset() {
 	*x = RestartResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8451,7 +8556,7 @@ func (x *RestartResponse) String() string {
 func (*RestartResponse) ProtoMessage() {}
 
 func (x *RestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[106]
+	mi := &file_adminpb_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8464,7 +8569,7 @@ func (x *RestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
 func (*RestartResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{106}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RestartResponse) GetId() string {
@@ -8511,7 +8616,7 @@ type AwaitRestartRequest struct {
 
 func (x *AwaitRestartRequest) Reset() {
 	*x = AwaitRestartRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8523,7 +8628,7 @@ func (x *AwaitRestartRequest) String() string {
 func (*AwaitRestartRequest) ProtoMessage() {}
 
 func (x *AwaitRestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[107]
+	mi := &file_adminpb_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8536,7 +8641,7 @@ func (x *AwaitRestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitRestartRequest.ProtoReflect.Descriptor instead.
 func (*AwaitRestartRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{107}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AwaitRestartRequest) GetId() string {
@@ -8557,7 +8662,7 @@ type AwaitRestartResponse struct {
 
 func (x *AwaitRestartResponse) Reset() {
 	*x = AwaitRestartResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8569,7 +8674,7 @@ func (x *AwaitRestartResponse) String() string {
 func (*AwaitRestartResponse) ProtoMessage() {}
 
 func (x *AwaitRestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[108]
+	mi := &file_adminpb_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8582,7 +8687,7 @@ func (x *AwaitRestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitRestartResponse.ProtoReflect.Descriptor instead.
 func (*AwaitRestartResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{108}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AwaitRestartResponse) GetDropped() uint32 {
@@ -8607,7 +8712,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8619,7 +8724,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[109]
+	mi := &file_adminpb_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8632,7 +8737,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{109}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
 }
 
 type CountersResponse struct {
@@ -8645,7 +8750,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8762,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[110]
+	mi := &file_adminpb_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8775,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{110}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CountersResponse) GetUptimeUs() int64 {
@@ -8699,7 +8804,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8711,7 +8816,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[111]
+	mi := &file_adminpb_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8724,7 +8829,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{111}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Counter) GetName() string {
@@ -8769,7 +8874,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +8886,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[112]
+	mi := &file_adminpb_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +8899,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{112}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *QueryRequest) GetName() string {
@@ -8882,7 +8987,7 @@ type QueryResponse struct {
 
 func (x *QueryResponse) Reset() {
 	*x = QueryResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8894,7 +8999,7 @@ func (x *QueryResponse) String() string {
 func (*QueryResponse) ProtoMessage() {}
 
 func (x *QueryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[113]
+	mi := &file_adminpb_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8907,7 +9012,7 @@ func (x *QueryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryResponse.ProtoReflect.Descriptor instead.
 func (*QueryResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{113}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *QueryResponse) GetAnswers() []*QueryAnswer {
@@ -9021,7 +9126,7 @@ type QueryMatching struct {
 
 func (x *QueryMatching) Reset() {
 	*x = QueryMatching{}
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9033,7 +9138,7 @@ func (x *QueryMatching) String() string {
 func (*QueryMatching) ProtoMessage() {}
 
 func (x *QueryMatching) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[114]
+	mi := &file_adminpb_admin_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9046,7 +9151,7 @@ func (x *QueryMatching) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMatching.ProtoReflect.Descriptor instead.
 func (*QueryMatching) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{114}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *QueryMatching) GetUnanswered() []*QueryMember {
@@ -9082,7 +9187,7 @@ type QueryMember struct {
 
 func (x *QueryMember) Reset() {
 	*x = QueryMember{}
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9199,7 @@ func (x *QueryMember) String() string {
 func (*QueryMember) ProtoMessage() {}
 
 func (x *QueryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[115]
+	mi := &file_adminpb_admin_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9212,7 @@ func (x *QueryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryMember.ProtoReflect.Descriptor instead.
 func (*QueryMember) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{115}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *QueryMember) GetId() string {
@@ -9141,7 +9246,7 @@ type FindRequest struct {
 
 func (x *FindRequest) Reset() {
 	*x = FindRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[116]
+	mi := &file_adminpb_admin_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9153,7 +9258,7 @@ func (x *FindRequest) String() string {
 func (*FindRequest) ProtoMessage() {}
 
 func (x *FindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[116]
+	mi := &file_adminpb_admin_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9166,7 +9271,7 @@ func (x *FindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRequest.ProtoReflect.Descriptor instead.
 func (*FindRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{116}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *FindRequest) GetPeer() string {
@@ -9193,7 +9298,7 @@ type FindResponse struct {
 
 func (x *FindResponse) Reset() {
 	*x = FindResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[117]
+	mi := &file_adminpb_admin_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9205,7 +9310,7 @@ func (x *FindResponse) String() string {
 func (*FindResponse) ProtoMessage() {}
 
 func (x *FindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[117]
+	mi := &file_adminpb_admin_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9218,7 +9323,7 @@ func (x *FindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindResponse.ProtoReflect.Descriptor instead.
 func (*FindResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{117}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *FindResponse) GetIncomplete() string {
@@ -9238,7 +9343,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[118]
+	mi := &file_adminpb_admin_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9250,7 +9355,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[118]
+	mi := &file_adminpb_admin_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9263,7 +9368,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{118}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MembersRequest) GetPeer() string {
@@ -9298,7 +9403,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[119]
+	mi := &file_adminpb_admin_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9310,7 +9415,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[119]
+	mi := &file_adminpb_admin_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9323,7 +9428,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{119}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *MembersResponse) GetPeers() []*Peer {
@@ -9369,7 +9474,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[120]
+	mi := &file_adminpb_admin_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9381,7 +9486,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[120]
+	mi := &file_adminpb_admin_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9394,7 +9499,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{120}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{122}
 }
 
 // DiagnoseResponse is part of a list. Only the last message has the fields after members.
@@ -9412,7 +9517,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[121]
+	mi := &file_adminpb_admin_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9424,7 +9529,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[121]
+	mi := &file_adminpb_admin_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9437,7 +9542,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{121}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *DiagnoseResponse) GetMembers() []*Diagnosis {
@@ -9497,7 +9602,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_adminpb_admin_proto_msgTypes[122]
+	mi := &file_adminpb_admin_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9614,7 @@ func (x *Diagnosis) String() string {
 func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[122]
+	mi := &file_adminpb_admin_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9627,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{122}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Diagnosis) GetId() string {
@@ -9606,7 +9711,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_adminpb_admin_proto_msgTypes[123]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9618,7 +9723,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[123]
+	mi := &file_adminpb_admin_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9631,7 +9736,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{123}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *InspectRequest) GetPeer() string {
@@ -9669,7 +9774,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_adminpb_admin_proto_msgTypes[124]
+	mi := &file_adminpb_admin_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9681,7 +9786,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[124]
+	mi := &file_adminpb_admin_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9694,7 +9799,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{124}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *InspectResponse) GetId() string {
@@ -9748,7 +9853,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_adminpb_admin_proto_msgTypes[125]
+	mi := &file_adminpb_admin_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9760,7 +9865,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[125]
+	mi := &file_adminpb_admin_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9773,7 +9878,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{125}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *QueryAnswer) GetId() string {
@@ -9843,7 +9948,7 @@ type QueryLink struct {
 
 func (x *QueryLink) Reset() {
 	*x = QueryLink{}
-	mi := &file_adminpb_admin_proto_msgTypes[126]
+	mi := &file_adminpb_admin_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9855,7 +9960,7 @@ func (x *QueryLink) String() string {
 func (*QueryLink) ProtoMessage() {}
 
 func (x *QueryLink) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[126]
+	mi := &file_adminpb_admin_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9868,7 +9973,7 @@ func (x *QueryLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryLink.ProtoReflect.Descriptor instead.
 func (*QueryLink) Descriptor() ([]byte, []int) {
-	return file_adminpb_admin_proto_rawDescGZIP(), []int{126}
+	return file_adminpb_admin_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *QueryLink) GetIdBegins() []byte {
@@ -9908,7 +10013,7 @@ type Balancer_Provider struct {
 
 func (x *Balancer_Provider) Reset() {
 	*x = Balancer_Provider{}
-	mi := &file_adminpb_admin_proto_msgTypes[127]
+	mi := &file_adminpb_admin_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9920,7 +10025,7 @@ func (x *Balancer_Provider) String() string {
 func (*Balancer_Provider) ProtoMessage() {}
 
 func (x *Balancer_Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_adminpb_admin_proto_msgTypes[127]
+	mi := &file_adminpb_admin_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10663,7 +10768,13 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x04hash\x18\a \x01(\tR\x04hash\x12#\n" +
 	"\rover_capacity\x18\b \x01(\bR\foverCapacity\"'\n" +
 	"\x0fDrawDataRequest\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"\x89\x01\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\x13\n" +
+	"\x11ExportDataRequest\"\x92\x01\n" +
+	"\x12ExportDataResponse\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\x12\x1c\n" +
+	"\tdimension\x18\x02 \x01(\rR\tdimension\x12\x18\n" +
+	"\acolumns\x18\x03 \x03(\tR\acolumns\x12.\n" +
+	"\asamples\x18\x04 \x03(\v2\x14.g2g.admin.v1.SampleR\asamples\"\x89\x01\n" +
 	"\tItemsTask\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04call\x18\x02 \x01(\tR\x04call\x12\x12\n" +
@@ -10898,7 +11009,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tQueryLink\x12\x1b\n" +
 	"\tid_begins\x18\x01 \x01(\fR\bidBegins\x12\x1d\n" +
 	"\n" +
-	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\xc1\x1c\n" +
+	"latency_ms\x18\x02 \x01(\x01R\tlatencyMs2\x94\x1d\n" +
 	"\x05Admin\x129\n" +
 	"\x04Show\x12\x19.g2g.admin.v1.ShowRequest\x1a\x16.g2g.admin.v1.Snapshot\x12=\n" +
 	"\x05Watch\x12\x1a.g2g.admin.v1.WatchRequest\x1a\x16.g2g.admin.v1.Snapshot0\x01\x12<\n" +
@@ -10938,7 +11049,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tPurgeData\x12\x1e.g2g.admin.v1.PurgeDataRequest\x1a\x1f.g2g.admin.v1.PurgeDataResponse\x12K\n" +
 	"\vDataOrigins\x12 .g2g.admin.v1.DataOriginsRequest\x1a\x18.g2g.admin.v1.DataOrigin0\x01\x12I\n" +
 	"\bDataStat\x12\x1d.g2g.admin.v1.DataStatRequest\x1a\x1e.g2g.admin.v1.DataStatResponse\x12A\n" +
-	"\bDrawData\x12\x1d.g2g.admin.v1.DrawDataRequest\x1a\x14.g2g.admin.v1.Sample0\x01\x12L\n" +
+	"\bDrawData\x12\x1d.g2g.admin.v1.DrawDataRequest\x1a\x14.g2g.admin.v1.Sample0\x01\x12Q\n" +
+	"\n" +
+	"ExportData\x12\x1f.g2g.admin.v1.ExportDataRequest\x1a .g2g.admin.v1.ExportDataResponse0\x01\x12L\n" +
 	"\tBroadcast\x12\x1e.g2g.admin.v1.BroadcastRequest\x1a\x1f.g2g.admin.v1.BroadcastResponse\x12F\n" +
 	"\aSetTags\x12\x1c.g2g.admin.v1.SetTagsRequest\x1a\x1d.g2g.admin.v1.SetTagsResponse\x12?\n" +
 	"\x05Items\x12\x19.g2g.admin.v1.ItemsAnswer\x1a\x17.g2g.admin.v1.ItemsTask(\x010\x01\x12:\n" +
@@ -10966,7 +11079,7 @@ func file_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_adminpb_admin_proto_rawDescData
 }
 
-var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
+var file_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
 var file_adminpb_admin_proto_goTypes = []any{
 	(*ShowRequest)(nil),              // 0: g2g.admin.v1.ShowRequest
 	(*WatchRequest)(nil),             // 1: g2g.admin.v1.WatchRequest
@@ -11047,59 +11160,61 @@ var file_adminpb_admin_proto_goTypes = []any{
 	(*DataStatRequest)(nil),          // 76: g2g.admin.v1.DataStatRequest
 	(*DataStatResponse)(nil),         // 77: g2g.admin.v1.DataStatResponse
 	(*DrawDataRequest)(nil),          // 78: g2g.admin.v1.DrawDataRequest
-	(*ItemsTask)(nil),                // 79: g2g.admin.v1.ItemsTask
-	(*ItemsAnswer)(nil),              // 80: g2g.admin.v1.ItemsAnswer
-	(*BroadcastRequest)(nil),         // 81: g2g.admin.v1.BroadcastRequest
-	(*BroadcastResponse)(nil),        // 82: g2g.admin.v1.BroadcastResponse
-	(*SetTagsRequest)(nil),           // 83: g2g.admin.v1.SetTagsRequest
-	(*SetTagsResponse)(nil),          // 84: g2g.admin.v1.SetTagsResponse
-	(*Tag)(nil),                      // 85: g2g.admin.v1.Tag
-	(*WhyRequest)(nil),               // 86: g2g.admin.v1.WhyRequest
-	(*WhyResponse)(nil),              // 87: g2g.admin.v1.WhyResponse
-	(*Verdict)(nil),                  // 88: g2g.admin.v1.Verdict
-	(*RoundTrip)(nil),                // 89: g2g.admin.v1.RoundTrip
-	(*BackupRequest)(nil),            // 90: g2g.admin.v1.BackupRequest
-	(*BackupResponse)(nil),           // 91: g2g.admin.v1.BackupResponse
-	(*JoinStatusRequest)(nil),        // 92: g2g.admin.v1.JoinStatusRequest
-	(*JoinStatusResponse)(nil),       // 93: g2g.admin.v1.JoinStatusResponse
-	(*ConfigRequest)(nil),            // 94: g2g.admin.v1.ConfigRequest
-	(*ConfigResponse)(nil),           // 95: g2g.admin.v1.ConfigResponse
-	(*Setting)(nil),                  // 96: g2g.admin.v1.Setting
-	(*ReloadRequest)(nil),            // 97: g2g.admin.v1.ReloadRequest
-	(*ReloadResponse)(nil),           // 98: g2g.admin.v1.ReloadResponse
-	(*ForgetRequest)(nil),            // 99: g2g.admin.v1.ForgetRequest
-	(*ForgetResponse)(nil),           // 100: g2g.admin.v1.ForgetResponse
-	(*LeaveRequest)(nil),             // 101: g2g.admin.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 102: g2g.admin.v1.LeaveResponse
-	(*WatchStopRequest)(nil),         // 103: g2g.admin.v1.WatchStopRequest
-	(*StopReport)(nil),               // 104: g2g.admin.v1.StopReport
-	(*RestartRequest)(nil),           // 105: g2g.admin.v1.RestartRequest
-	(*RestartResponse)(nil),          // 106: g2g.admin.v1.RestartResponse
-	(*AwaitRestartRequest)(nil),      // 107: g2g.admin.v1.AwaitRestartRequest
-	(*AwaitRestartResponse)(nil),     // 108: g2g.admin.v1.AwaitRestartResponse
-	(*CountersRequest)(nil),          // 109: g2g.admin.v1.CountersRequest
-	(*CountersResponse)(nil),         // 110: g2g.admin.v1.CountersResponse
-	(*Counter)(nil),                  // 111: g2g.admin.v1.Counter
-	(*QueryRequest)(nil),             // 112: g2g.admin.v1.QueryRequest
-	(*QueryResponse)(nil),            // 113: g2g.admin.v1.QueryResponse
-	(*QueryMatching)(nil),            // 114: g2g.admin.v1.QueryMatching
-	(*QueryMember)(nil),              // 115: g2g.admin.v1.QueryMember
-	(*FindRequest)(nil),              // 116: g2g.admin.v1.FindRequest
-	(*FindResponse)(nil),             // 117: g2g.admin.v1.FindResponse
-	(*MembersRequest)(nil),           // 118: g2g.admin.v1.MembersRequest
-	(*MembersResponse)(nil),          // 119: g2g.admin.v1.MembersResponse
-	(*DiagnoseRequest)(nil),          // 120: g2g.admin.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),         // 121: g2g.admin.v1.DiagnoseResponse
-	(*Diagnosis)(nil),                // 122: g2g.admin.v1.Diagnosis
-	(*InspectRequest)(nil),           // 123: g2g.admin.v1.InspectRequest
-	(*InspectResponse)(nil),          // 124: g2g.admin.v1.InspectResponse
-	(*QueryAnswer)(nil),              // 125: g2g.admin.v1.QueryAnswer
-	(*QueryLink)(nil),                // 126: g2g.admin.v1.QueryLink
-	(*Balancer_Provider)(nil),        // 127: g2g.admin.v1.Balancer.Provider
-	nil,                              // 128: g2g.admin.v1.Peer.TagsEntry
-	nil,                              // 129: g2g.admin.v1.SetTagsRequest.SetEntry
-	nil,                              // 130: g2g.admin.v1.QueryRequest.TagsEntry
-	nil,                              // 131: g2g.admin.v1.MembersRequest.TagsEntry
+	(*ExportDataRequest)(nil),        // 79: g2g.admin.v1.ExportDataRequest
+	(*ExportDataResponse)(nil),       // 80: g2g.admin.v1.ExportDataResponse
+	(*ItemsTask)(nil),                // 81: g2g.admin.v1.ItemsTask
+	(*ItemsAnswer)(nil),              // 82: g2g.admin.v1.ItemsAnswer
+	(*BroadcastRequest)(nil),         // 83: g2g.admin.v1.BroadcastRequest
+	(*BroadcastResponse)(nil),        // 84: g2g.admin.v1.BroadcastResponse
+	(*SetTagsRequest)(nil),           // 85: g2g.admin.v1.SetTagsRequest
+	(*SetTagsResponse)(nil),          // 86: g2g.admin.v1.SetTagsResponse
+	(*Tag)(nil),                      // 87: g2g.admin.v1.Tag
+	(*WhyRequest)(nil),               // 88: g2g.admin.v1.WhyRequest
+	(*WhyResponse)(nil),              // 89: g2g.admin.v1.WhyResponse
+	(*Verdict)(nil),                  // 90: g2g.admin.v1.Verdict
+	(*RoundTrip)(nil),                // 91: g2g.admin.v1.RoundTrip
+	(*BackupRequest)(nil),            // 92: g2g.admin.v1.BackupRequest
+	(*BackupResponse)(nil),           // 93: g2g.admin.v1.BackupResponse
+	(*JoinStatusRequest)(nil),        // 94: g2g.admin.v1.JoinStatusRequest
+	(*JoinStatusResponse)(nil),       // 95: g2g.admin.v1.JoinStatusResponse
+	(*ConfigRequest)(nil),            // 96: g2g.admin.v1.ConfigRequest
+	(*ConfigResponse)(nil),           // 97: g2g.admin.v1.ConfigResponse
+	(*Setting)(nil),                  // 98: g2g.admin.v1.Setting
+	(*ReloadRequest)(nil),            // 99: g2g.admin.v1.ReloadRequest
+	(*ReloadResponse)(nil),           // 100: g2g.admin.v1.ReloadResponse
+	(*ForgetRequest)(nil),            // 101: g2g.admin.v1.ForgetRequest
+	(*ForgetResponse)(nil),           // 102: g2g.admin.v1.ForgetResponse
+	(*LeaveRequest)(nil),             // 103: g2g.admin.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 104: g2g.admin.v1.LeaveResponse
+	(*WatchStopRequest)(nil),         // 105: g2g.admin.v1.WatchStopRequest
+	(*StopReport)(nil),               // 106: g2g.admin.v1.StopReport
+	(*RestartRequest)(nil),           // 107: g2g.admin.v1.RestartRequest
+	(*RestartResponse)(nil),          // 108: g2g.admin.v1.RestartResponse
+	(*AwaitRestartRequest)(nil),      // 109: g2g.admin.v1.AwaitRestartRequest
+	(*AwaitRestartResponse)(nil),     // 110: g2g.admin.v1.AwaitRestartResponse
+	(*CountersRequest)(nil),          // 111: g2g.admin.v1.CountersRequest
+	(*CountersResponse)(nil),         // 112: g2g.admin.v1.CountersResponse
+	(*Counter)(nil),                  // 113: g2g.admin.v1.Counter
+	(*QueryRequest)(nil),             // 114: g2g.admin.v1.QueryRequest
+	(*QueryResponse)(nil),            // 115: g2g.admin.v1.QueryResponse
+	(*QueryMatching)(nil),            // 116: g2g.admin.v1.QueryMatching
+	(*QueryMember)(nil),              // 117: g2g.admin.v1.QueryMember
+	(*FindRequest)(nil),              // 118: g2g.admin.v1.FindRequest
+	(*FindResponse)(nil),             // 119: g2g.admin.v1.FindResponse
+	(*MembersRequest)(nil),           // 120: g2g.admin.v1.MembersRequest
+	(*MembersResponse)(nil),          // 121: g2g.admin.v1.MembersResponse
+	(*DiagnoseRequest)(nil),          // 122: g2g.admin.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),         // 123: g2g.admin.v1.DiagnoseResponse
+	(*Diagnosis)(nil),                // 124: g2g.admin.v1.Diagnosis
+	(*InspectRequest)(nil),           // 125: g2g.admin.v1.InspectRequest
+	(*InspectResponse)(nil),          // 126: g2g.admin.v1.InspectResponse
+	(*QueryAnswer)(nil),              // 127: g2g.admin.v1.QueryAnswer
+	(*QueryLink)(nil),                // 128: g2g.admin.v1.QueryLink
+	(*Balancer_Provider)(nil),        // 129: g2g.admin.v1.Balancer.Provider
+	nil,                              // 130: g2g.admin.v1.Peer.TagsEntry
+	nil,                              // 131: g2g.admin.v1.SetTagsRequest.SetEntry
+	nil,                              // 132: g2g.admin.v1.QueryRequest.TagsEntry
+	nil,                              // 133: g2g.admin.v1.MembersRequest.TagsEntry
 }
 var file_adminpb_admin_proto_depIdxs = []int32{
 	5,   // 0: g2g.admin.v1.Snapshot.self:type_name -> g2g.admin.v1.Self
@@ -11111,7 +11226,7 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	25,  // 6: g2g.admin.v1.Self.chain:type_name -> g2g.admin.v1.ChainLink
 	20,  // 7: g2g.admin.v1.Self.groups:type_name -> g2g.admin.v1.Group
 	22,  // 8: g2g.admin.v1.Self.order:type_name -> g2g.admin.v1.Place
-	85,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
+	87,  // 9: g2g.admin.v1.Self.tags:type_name -> g2g.admin.v1.Tag
 	19,  // 10: g2g.admin.v1.Self.findings:type_name -> g2g.admin.v1.Finding
 	11,  // 11: g2g.admin.v1.Self.routes:type_name -> g2g.admin.v1.ProxyRule
 	11,  // 12: g2g.admin.v1.Self.forwards:type_name -> g2g.admin.v1.ProxyRule
@@ -11124,13 +11239,13 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 19: g2g.admin.v1.RelayStatus.relays:type_name -> g2g.admin.v1.Relay
 	9,   // 20: g2g.admin.v1.RelayStatus.relaying:type_name -> g2g.admin.v1.Relaying
 	13,  // 21: g2g.admin.v1.ProxyRule.checks:type_name -> g2g.admin.v1.PathCheck
-	127, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
+	129, // 22: g2g.admin.v1.Balancer.providers:type_name -> g2g.admin.v1.Balancer.Provider
 	13,  // 23: g2g.admin.v1.ConnectResponse.path:type_name -> g2g.admin.v1.PathCheck
 	18,  // 24: g2g.admin.v1.ServiceStats.methods:type_name -> g2g.admin.v1.MethodCalls
 	21,  // 25: g2g.admin.v1.Group.members:type_name -> g2g.admin.v1.Member
 	23,  // 26: g2g.admin.v1.Peer.leaf:type_name -> g2g.admin.v1.Leaf
 	25,  // 27: g2g.admin.v1.Peer.chain:type_name -> g2g.admin.v1.ChainLink
-	128, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
+	130, // 28: g2g.admin.v1.Peer.tags:type_name -> g2g.admin.v1.Peer.TagsEntry
 	16,  // 29: g2g.admin.v1.Peer.offers:type_name -> g2g.admin.v1.Offer
 	8,   // 30: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	8,   // 31: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
@@ -11151,133 +11266,136 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	60,  // 46: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
 	67,  // 47: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
 	77,  // 48: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	129, // 49: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	85,  // 50: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	89,  // 51: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	88,  // 52: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	96,  // 53: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	96,  // 54: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	96,  // 55: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	96,  // 56: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	115, // 57: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	111, // 58: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	130, // 59: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	125, // 60: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	115, // 61: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	115, // 62: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	114, // 63: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	115, // 64: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	131, // 65: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	26,  // 66: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	115, // 67: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	122, // 68: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
-	126, // 69: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	18,  // 70: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
-	0,   // 71: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 72: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	27,  // 73: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	29,  // 74: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	31,  // 75: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	35,  // 76: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	37,  // 77: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	38,  // 78: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	40,  // 79: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	39,  // 80: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	41,  // 81: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	46,  // 82: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	50,  // 83: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	92,  // 84: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	52,  // 85: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	54,  // 86: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	56,  // 87: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	112, // 88: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	112, // 89: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
-	116, // 90: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	118, // 91: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	120, // 92: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
-	123, // 93: g2g.admin.v1.Admin.Inspect:input_type -> g2g.admin.v1.InspectRequest
-	58,  // 94: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	61,  // 95: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	62,  // 96: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	109, // 97: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	63,  // 98: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	65,  // 99: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	68,  // 100: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	70,  // 101: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	68,  // 102: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	72,  // 103: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	74,  // 104: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	76,  // 105: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	78,  // 106: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	81,  // 107: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	83,  // 108: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	80,  // 109: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	86,  // 110: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	116, // 111: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	14,  // 112: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	90,  // 113: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	94,  // 114: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	97,  // 115: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	99,  // 116: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	101, // 117: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	103, // 118: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
-	105, // 119: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
-	107, // 120: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
-	2,   // 121: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 122: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	28,  // 123: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	30,  // 124: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	32,  // 125: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	36,  // 126: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	45,  // 127: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 128: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 129: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 130: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 131: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	47,  // 132: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	51,  // 133: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	93,  // 134: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	53,  // 135: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	55,  // 136: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	57,  // 137: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	113, // 138: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	113, // 139: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	117, // 140: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	119, // 141: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	121, // 142: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
-	124, // 143: g2g.admin.v1.Admin.Inspect:output_type -> g2g.admin.v1.InspectResponse
-	59,  // 144: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 145: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 146: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	110, // 147: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	64,  // 148: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	66,  // 149: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	69,  // 150: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 151: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	69,  // 152: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	73,  // 153: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	75,  // 154: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	77,  // 155: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	67,  // 156: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	82,  // 157: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	84,  // 158: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	79,  // 159: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	87,  // 160: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 161: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	15,  // 162: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	91,  // 163: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	95,  // 164: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	98,  // 165: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	100, // 166: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	102, // 167: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	104, // 168: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
-	106, // 169: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
-	108, // 170: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
-	121, // [121:171] is the sub-list for method output_type
-	71,  // [71:121] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	67,  // 49: g2g.admin.v1.ExportDataResponse.samples:type_name -> g2g.admin.v1.Sample
+	131, // 50: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	87,  // 51: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	91,  // 52: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	90,  // 53: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	98,  // 54: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	98,  // 55: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	98,  // 56: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	98,  // 57: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	117, // 58: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	113, // 59: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	132, // 60: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	127, // 61: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	117, // 62: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	117, // 63: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	116, // 64: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	117, // 65: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	133, // 66: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	26,  // 67: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	117, // 68: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	124, // 69: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
+	128, // 70: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	18,  // 71: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
+	0,   // 72: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 73: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	27,  // 74: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	29,  // 75: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	31,  // 76: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	35,  // 77: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	37,  // 78: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	38,  // 79: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	40,  // 80: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	39,  // 81: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	41,  // 82: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	46,  // 83: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	50,  // 84: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	94,  // 85: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	52,  // 86: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	54,  // 87: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	56,  // 88: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	114, // 89: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	114, // 90: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	118, // 91: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	120, // 92: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	122, // 93: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
+	125, // 94: g2g.admin.v1.Admin.Inspect:input_type -> g2g.admin.v1.InspectRequest
+	58,  // 95: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	61,  // 96: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	62,  // 97: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	111, // 98: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	63,  // 99: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	65,  // 100: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	68,  // 101: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	70,  // 102: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	68,  // 103: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	72,  // 104: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	74,  // 105: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	76,  // 106: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	78,  // 107: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	79,  // 108: g2g.admin.v1.Admin.ExportData:input_type -> g2g.admin.v1.ExportDataRequest
+	83,  // 109: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	85,  // 110: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	82,  // 111: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	88,  // 112: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	118, // 113: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	14,  // 114: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	92,  // 115: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	96,  // 116: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	99,  // 117: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	101, // 118: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	103, // 119: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	105, // 120: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
+	107, // 121: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
+	109, // 122: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
+	2,   // 123: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 124: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	28,  // 125: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	30,  // 126: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	32,  // 127: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	36,  // 128: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	45,  // 129: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 130: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 131: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 132: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 133: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	47,  // 134: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	51,  // 135: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	95,  // 136: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	53,  // 137: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	55,  // 138: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	57,  // 139: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	115, // 140: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	115, // 141: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	119, // 142: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	121, // 143: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	123, // 144: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
+	126, // 145: g2g.admin.v1.Admin.Inspect:output_type -> g2g.admin.v1.InspectResponse
+	59,  // 146: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 147: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 148: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	112, // 149: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	64,  // 150: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	66,  // 151: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	69,  // 152: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 153: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	69,  // 154: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	73,  // 155: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	75,  // 156: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	77,  // 157: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	67,  // 158: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	80,  // 159: g2g.admin.v1.Admin.ExportData:output_type -> g2g.admin.v1.ExportDataResponse
+	84,  // 160: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	86,  // 161: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	81,  // 162: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	89,  // 163: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 164: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	15,  // 165: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	93,  // 166: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	97,  // 167: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	100, // 168: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	102, // 169: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	104, // 170: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	106, // 171: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	108, // 172: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
+	110, // 173: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
+	123, // [123:174] is the sub-list for method output_type
+	72,  // [72:123] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
@@ -11294,14 +11412,14 @@ func file_adminpb_admin_proto_init() {
 		(*PreviewRequest_Vouch)(nil),
 	}
 	file_adminpb_admin_proto_msgTypes[64].OneofWrappers = []any{}
-	file_adminpb_admin_proto_msgTypes[96].OneofWrappers = []any{}
+	file_adminpb_admin_proto_msgTypes[98].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_adminpb_admin_proto_rawDesc), len(file_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   132,
+			NumMessages:   134,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -58,6 +58,7 @@ const (
 	Admin_DataOrigins_FullMethodName      = "/g2g.admin.v1.Admin/DataOrigins"
 	Admin_DataStat_FullMethodName         = "/g2g.admin.v1.Admin/DataStat"
 	Admin_DrawData_FullMethodName         = "/g2g.admin.v1.Admin/DrawData"
+	Admin_ExportData_FullMethodName       = "/g2g.admin.v1.Admin/ExportData"
 	Admin_Broadcast_FullMethodName        = "/g2g.admin.v1.Admin/Broadcast"
 	Admin_SetTags_FullMethodName          = "/g2g.admin.v1.Admin/SetTags"
 	Admin_Items_FullMethodName            = "/g2g.admin.v1.Admin/Items"
@@ -165,6 +166,9 @@ type AdminClient interface {
 	DataStat(ctx context.Context, in *DataStatRequest, opts ...grpc.CallOption) (*DataStatResponse, error)
 	// DrawData streams a random selection of the stored samples.
 	DrawData(ctx context.Context, in *DrawDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Sample], error)
+	// ExportData streams all stored samples as they were at one moment. The export is complete only
+	// if the stream ends with OK. It fails with RESOURCE_EXHAUSTED if four exports are in progress.
+	ExportData(ctx context.Context, in *ExportDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportDataResponse], error)
 	// Broadcast sends a small named message to all members.
 	Broadcast(ctx context.Context, in *BroadcastRequest, opts ...grpc.CallOption) (*BroadcastResponse, error)
 	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
@@ -669,6 +673,25 @@ func (c *adminClient) DrawData(ctx context.Context, in *DrawDataRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_DrawDataClient = grpc.ServerStreamingClient[Sample]
 
+func (c *adminClient) ExportData(ctx context.Context, in *ExportDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportDataResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_ExportData_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ExportDataRequest, ExportDataResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_ExportDataClient = grpc.ServerStreamingClient[ExportDataResponse]
+
 func (c *adminClient) Broadcast(ctx context.Context, in *BroadcastRequest, opts ...grpc.CallOption) (*BroadcastResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BroadcastResponse)
@@ -691,7 +714,7 @@ func (c *adminClient) SetTags(ctx context.Context, in *SetTagsRequest, opts ...g
 
 func (c *adminClient) Items(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ItemsAnswer, ItemsTask], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[12], Admin_Items_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_Items_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -724,7 +747,7 @@ func (c *adminClient) CheckService(ctx context.Context, in *FindRequest, opts ..
 
 func (c *adminClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ConnectRequest, ConnectResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[13], Admin_Connect_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[14], Admin_Connect_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -737,7 +760,7 @@ type Admin_ConnectClient = grpc.BidiStreamingClient[ConnectRequest, ConnectRespo
 
 func (c *adminClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[14], Admin_Backup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[15], Admin_Backup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -796,7 +819,7 @@ func (c *adminClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 
 func (c *adminClient) WatchStop(ctx context.Context, in *WatchStopRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StopReport], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[15], Admin_WatchStop_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[16], Admin_WatchStop_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -924,6 +947,9 @@ type AdminServer interface {
 	DataStat(context.Context, *DataStatRequest) (*DataStatResponse, error)
 	// DrawData streams a random selection of the stored samples.
 	DrawData(*DrawDataRequest, grpc.ServerStreamingServer[Sample]) error
+	// ExportData streams all stored samples as they were at one moment. The export is complete only
+	// if the stream ends with OK. It fails with RESOURCE_EXHAUSTED if four exports are in progress.
+	ExportData(*ExportDataRequest, grpc.ServerStreamingServer[ExportDataResponse]) error
 	// Broadcast sends a small named message to all members.
 	Broadcast(context.Context, *BroadcastRequest) (*BroadcastResponse, error)
 	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
@@ -1079,6 +1105,9 @@ func (UnimplementedAdminServer) DataStat(context.Context, *DataStatRequest) (*Da
 }
 func (UnimplementedAdminServer) DrawData(*DrawDataRequest, grpc.ServerStreamingServer[Sample]) error {
 	return status.Error(codes.Unimplemented, "method DrawData not implemented")
+}
+func (UnimplementedAdminServer) ExportData(*ExportDataRequest, grpc.ServerStreamingServer[ExportDataResponse]) error {
+	return status.Error(codes.Unimplemented, "method ExportData not implemented")
 }
 func (UnimplementedAdminServer) Broadcast(context.Context, *BroadcastRequest) (*BroadcastResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Broadcast not implemented")
@@ -1699,6 +1728,17 @@ func _Admin_DrawData_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_DrawDataServer = grpc.ServerStreamingServer[Sample]
 
+func _Admin_ExportData_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ExportDataRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).ExportData(m, &grpc.GenericServerStream[ExportDataRequest, ExportDataResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_ExportDataServer = grpc.ServerStreamingServer[ExportDataResponse]
+
 func _Admin_Broadcast_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BroadcastRequest)
 	if err := dec(in); err != nil {
@@ -2118,6 +2158,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "DrawData",
 			Handler:       _Admin_DrawData_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ExportData",
+			Handler:       _Admin_ExportData_Handler,
 			ServerStreams: true,
 		},
 		{
