@@ -60,9 +60,9 @@ func NewDataCommand(a *cli.App) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "data",
 		Short:   "Load and inspect replicated data",
-		Long:    "Loads, inspects and deletes data. Only origins and purge need a running node.\n\n" + dataLong,
+		Long:    "Loads, inspects, exports and deletes data. Only origins and purge need a running node.\n\n" + dataLong,
 		Example: "  g2g data load vectors.csv\n  g2g wait --for replicated\n  g2g data stat",
-	}, dataLoadCommand(a), dataStatCommand(a), dataSampleCommand(a), dataClearCommand(a),
+	}, dataLoadCommand(a), dataStatCommand(a), dataSampleCommand(a), dataExportCommand(a), dataClearCommand(a),
 		dataOriginsCommand(a), dataPurgeCommand(a))
 }
 
@@ -70,6 +70,8 @@ func NewDataCommand(a *cli.App) *cobra.Command {
 type sampleStore interface {
 	Stat(ctx context.Context) (dataView, error)
 	Draw(ctx context.Context, n int) ([][]float32, error)
+	// Export describes all samples to begin, and then passes them to send in batches, which send may retain.
+	Export(ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error) error
 	// Begin starts a load, which must end with Commit or Abort. Its Add may retain the sample.
 	Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, error)
 	// Clear deletes the samples loaded on this node or, with received, those from peers.
@@ -217,7 +219,8 @@ func dataSampleCommand(a *cli.App) *cobra.Command {
 		Use:   "sample [-n N]",
 		Short: "Print randomly selected samples",
 		Long: `Selects stored samples at random, without repetition, and prints each as a line of CSV. Use
--o json for a single array of arrays, or -o jsonl for one array per line.`,
+-o json for a single array of arrays, or -o jsonl for one array per line. To print all samples, use
+"g2g data export".`,
 		Example: "  g2g data sample -n 10\n  g2g data sample -n 100 -o jsonl > some.jsonl",
 		Args:    cli.ExactArgs(0),
 	}

@@ -3,10 +3,15 @@ package data
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/g2g-net/g2g/cmd/internal/api"
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -16,6 +21,10 @@ const chunkBytes = 1 << 20
 
 // statTimeout is long because the node answers only after a large deletion has finished.
 const statTimeout = 2 * time.Minute
+
+// exportIdleTimeout limits the wait for the next message of an export. It is long because the first one waits for a
+// commit in progress.
+const exportIdleTimeout = 5 * time.Minute
 
 // nodeData is the sampleStore of a running node.
 type nodeData struct{ *api.Client }
@@ -54,6 +63,54 @@ func (c nodeData) Draw(ctx context.Context, n int) ([][]float32, error) {
 		}
 		samples = append(samples, sample.GetValues())
 	}
+}
+
+// Export receives an export. It fails if the node sends nothing for exportIdleTimeout.
+func (c nodeData) Export(
+	ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error,
+) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idle := time.AfterFunc(exportIdleTimeout, func() { cancel(api.TimeoutError(c.Dir)) })
+	defer idle.Stop()
+
+	stream, err := c.RPC.ExportData(ctx, &adminpb.ExportDataRequest{})
+	if err != nil {
+		return c.exportError(ctx, err)
+	}
+	first, err := stream.Recv()
+	if err != nil {
+		return c.exportError(ctx, err)
+	}
+	if err := begin(int(first.GetCount()), int(first.GetDimension()), first.GetColumns()); err != nil {
+		return err
+	}
+
+	for {
+		idle.Reset(exportIdleTimeout)
+		batch, err := stream.Recv()
+		idle.Stop() // the time that send takes does not count against the node
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return c.exportError(ctx, err)
+		}
+		if err := send(cli.Map(batch.GetSamples(), (*adminpb.Sample).GetValues)); err != nil {
+			return err
+		}
+	}
+}
+
+// exportError explains why the stream of an export has ended early.
+func (c nodeData) exportError(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, io.EOF), status.Code(err) == codes.Unavailable:
+		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
+	}
+	return api.OrTooOld(err, "exporting data")
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {

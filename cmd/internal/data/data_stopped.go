@@ -49,6 +49,12 @@ func (s stoppedData) Draw(_ context.Context, n int) ([][]float32, error) {
 	return s.samples.Draw(rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())), n)
 }
 
+func (s stoppedData) Export(
+	ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error,
+) error {
+	return s.samples.Export(ctx, begin, send)
+}
+
 func (s stoppedData) Clear(_ context.Context, received bool) (int, error) {
 	return s.samples.Clear(time.Now(), received)
 }
