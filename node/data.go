@@ -98,7 +98,9 @@ func (n *Node) PurgeData(ctx context.Context, origin ID) (removed int, err error
 // DataStat returns the number and size of the samples that the node stores.
 func (n *Node) DataStat(context.Context) (DataStat, error) { return n.replicator.Stat() }
 
-// DrawData returns up to count distinct samples, chosen at random from the node's data.
+// DrawData returns up to count distinct samples, chosen at random from the node's data. If the network
+// holds more samples than data.capacity, they represent all origins equally, unless count exceeds
+// the node's share. A count of at least DataStat.Count returns every stored sample.
 func (n *Node) DrawData(_ context.Context, count int) ([][]float32, error) {
 	return n.replicator.Draw(count)
 }

@@ -53,7 +53,7 @@ func TestWaitForReplicatedTimesOutOverCapacity(t *testing.T) {
 	s := snapshotWithVerdict("different")
 	s.Self.DataOverCapacity = true
 	wait := []string{"wait", "--dir", serveDataNode(t, s), "--for", "replicated", "--for", "joined"}
-	const hint = "g2g: hint: back up the nodes that load data, or load fewer samples"
+	const hint = "g2g: hint: raise data.capacity, back up the nodes that load data, or load fewer samples"
 
 	got, _ := runUntilTimeout(t, "node-b differs", wait...)
 	if got.code != cli.ExitTimeout {

@@ -91,7 +91,7 @@ g2g_certificate_expiry_timestamp_seconds 1.8e+09
 # HELP g2g_converged 1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.
 # TYPE g2g_converged gauge
 g2g_converged 1
-# HELP g2g_data_over_capacity 1 while this node and a peer are both full and hold different samples, so that samples may have no replica, otherwise 0.
+# HELP g2g_data_over_capacity 1 while this node or a peer is full and lacks samples of the other, so that samples may have no replica, otherwise 0.
 # TYPE g2g_data_over_capacity gauge
 g2g_data_over_capacity 1
 # HELP g2g_events_total Number of events emitted, by kind.

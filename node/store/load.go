@@ -58,7 +58,13 @@ type Load struct {
 // A fullError is ErrFull for a store with a given limit.
 type fullError struct{ limit int }
 
-func (e fullError) Error() string { return fmt.Sprintf("too many samples (maximum %d)", e.limit) }
+func (e fullError) Error() string {
+	if e.limit >= MaxCapacity {
+		return fmt.Sprintf("too many samples (maximum %d)", e.limit)
+	}
+	return fmt.Sprintf("too many samples (maximum %d); raise data.capacity, up to %d", e.limit, MaxCapacity)
+}
+
 func (e fullError) Unwrap() error { return ErrFull }
 
 // Begin starts a load. It returns ErrLoading if another one is in progress.

@@ -193,8 +193,8 @@ func TestLoadAboveLoweredLimit(t *testing.T) {
 				l := beginWith(t, s, LoadOptions{Replace: c.replace, DryRun: dryRun}, c.input)
 				got, err := l.Commit()
 				if c.want == 0 {
-					expectError(t, err, "load data: too many samples (maximum 20)")
-				} else if err != nil || got.Count != c.want || got.Received != 0 {
+					expectError(t, err, "load data: too many samples (maximum 20); raise data.capacity, up to 1000000")
+				} else if err != nil || got.Count-got.Received != c.want {
 					t.Errorf("dry run %t: got %d samples, %d received and %v; want %d own ones", dryRun, got.Count, got.Received, err, c.want)
 				}
 				displaced = append(displaced, l.Displaced)

@@ -200,8 +200,8 @@ func TestLoadIsBounded(t *testing.T) {
 	testutil.NoError(t, err)
 	// Add notices if the input alone is too large, and Commit if it is too large together with the stored samples.
 	for want, all := range map[string][][]float32{
-		"too many samples (maximum 8)":            series(0, 9, 1),
-		"load data: too many samples (maximum 8)": series(3, 6, 1),
+		"too many samples (maximum 8); raise data.capacity, up to 1000000":            series(0, 9, 1),
+		"load data: too many samples (maximum 8); raise data.capacity, up to 1000000": series(3, 6, 1),
 	} {
 		if _, _, err := loadSamples(s, all); !errors.Is(err, ErrFull) || err.Error() != want {
 			t.Errorf("one sample too many: got %v, want ErrFull with the text %q", err, want)

@@ -386,7 +386,7 @@ type Self struct {
 	// The hash of the data that this node publishes, as opaque text; empty if there is none. Nodes
 	// with the same hash hold the same data.
 	DataHash string `protobuf:"bytes,58,opt,name=data_hash,json=dataHash,proto3" json:"data_hash,omitempty"`
-	// True if this node and a peer are both full and hold different samples, so that some samples may
+	// True if this node or a peer is full and lacks samples of the other, so that some samples may
 	// have no replica.
 	DataOverCapacity bool `protobuf:"varint,59,opt,name=data_over_capacity,json=dataOverCapacity,proto3" json:"data_over_capacity,omitempty"`
 	// The verdict on all active peers. It is "off" if this node does not replicate. Otherwise, it is

@@ -19,8 +19,8 @@ import (
 )
 
 const dataLong = `A node's data is a set of samples. Each sample is a vector of 1 to 4,096 numbers, and all samples
-must have the same dimension. A node stores up to 100,000 unique samples in its data directory and
-publishes a statistical summary of them, called its data signature.
+must have the same dimension. A node stores unique samples in its data directory, up to data.capacity
+(100,000 by default), and publishes a statistical summary of them, called its data signature.
 
 Loaded data replicates to all members of the network, with two exceptions: client-mode nodes, and
 nodes that set signature.source = "application". To turn off replication on a node, set
@@ -99,7 +99,7 @@ func withData(ctx context.Context, a *cli.App, use func(sampleStore) error) erro
 	case !errors.Is(err, api.ErrNoNode):
 		return err
 	}
-	return withStoppedData(dir, err, use)
+	return withStoppedData(a, dir, err, use)
 }
 
 func dataStatCommand(a *cli.App) *cobra.Command {
@@ -117,8 +117,8 @@ has never held data has no hash.
 
 If the node is running, the command also shows the rates of replication over the last ten seconds,
 its progress, and whether this node's data.rate is the limit. A capacity line ("over_capacity" in
-JSON) appears once this node and a peer are both full and still hold different samples. The network
-then holds more samples than a node can store, so some may have no replica.`,
+JSON) appears once this node or a peer is full, and therefore lacks samples that the other has. The
+network then holds more samples than a node can store, so some may have no replica.`,
 		Example: "  g2g data stat\n  g2g data stat -o json | jq -r .hash",
 		Args:    cli.ExactArgs(0),
 	}

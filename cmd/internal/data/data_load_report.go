@@ -11,7 +11,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/dataset"
-	"github.com/g2g-net/g2g/node/store"
 )
 
 // A loadResultView is the JSON output of g2g data load.
@@ -63,8 +62,8 @@ func warnIfDisplacing(a *cli.App, r *loadResultView) {
 	if r.DryRun {
 		verb = "would displace"
 	}
-	warning := fmt.Sprintf("this load %s samples of other nodes, which may then have no replica, because a node stores at most %d; %s",
-		verb, store.MaxSamples, api.CapacityAdvice)
+	warning := fmt.Sprintf("this load %s samples of other nodes, which may then have no replica, because this node is full; %s",
+		verb, api.CapacityAdvice)
 	r.Warnings = append(r.Warnings, warning)
 	a.Warn("%s", warning)
 }

@@ -10,19 +10,25 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/store"
 )
 
 // withStoppedData calls use with the samples in the data directory of a stopped node. If dir holds
 // no node, it returns noNode and does not change dir.
-func withStoppedData(dir string, noNode error, use func(sampleStore) error) error {
+func withStoppedData(a *cli.App, dir string, noNode error, use func(sampleStore) error) error {
 	if _, err := os.Lstat(filepath.Join(dir, store.StateFile)); errors.Is(err, fs.ErrNotExist) {
 		return noNode
 	}
 	d, err := store.Open(dir)
 	if err != nil {
 		return local.BusyHint(err)
+	}
+	// An unreadable configuration need not keep the samples from being used. They then have the default capacity.
+	if loaded, err := config.Load(dir, a.Getenv, nil); err == nil {
+		d.Samples().SetCapacity(loaded.Config.Data.Capacity)
 	}
 	return errors.Join(use(stoppedData{d.Samples()}), d.Close())
 }
@@ -59,19 +65,22 @@ func (s stoppedData) Clear(_ context.Context, received bool) (int, error) {
 	return s.samples.Clear(time.Now(), received)
 }
 
-func (s stoppedData) Begin(_ context.Context, opt store.LoadOptions) (dataLoad, error) {
+func (s stoppedData) Begin(ctx context.Context, opt store.LoadOptions) (dataLoad, error) {
 	load, err := s.samples.Begin(time.Now(), opt)
 	if err != nil {
 		return nil, err
 	}
-	return stoppedLoad{load}, nil
+	return stoppedLoad{load, func() (store.Stat, error) { return load.CommitContext(ctx) }}, nil
 }
 
 // stoppedLoad is the dataLoad of a stoppedData.
-type stoppedLoad struct{ *store.Load }
+type stoppedLoad struct {
+	*store.Load
+	commit func() (store.Stat, error) // ends early if the command is interrupted
+}
 
 func (l stoppedLoad) Commit() (loadedView, error) {
-	stat, err := l.Load.Commit()
+	stat, err := l.commit()
 	return loadedView{
 		Added: l.Added, Duplicates: l.Duplicate, Removed: l.Removed, Count: stat.Count, Dimension: stat.Dimension, Bytes: stat.Bytes,
 		displaces: l.Displaced > 0,

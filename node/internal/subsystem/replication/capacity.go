@@ -37,7 +37,7 @@ func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []t
 	}
 	f.overCapacity.Store(true)
 	f.warn("the network holds more samples than a node can store, so some may have no replica",
-		"capacity", f.Dir.Samples().Capacity(), "hint", capacityHint)
+		"limit", f.Dir.Samples().Capacity(), "hint", capacityHint)
 }
 
 // lacksCapacity reports whether capacity keeps this node and one of the candidates from holding the same samples.

@@ -54,7 +54,7 @@ func (r *Replicator) Load(
 	}
 	if load.Displaced > 0 && !opt.DryRun {
 		r.Log.Warn("a load displaced samples of other nodes because the store is full, so some may have no replica",
-			"samples", load.Displaced, "limit", store.MaxSamples, "hint", capacityHint)
+			"samples", load.Displaced, "limit", r.Dir.Samples().Capacity(), "hint", capacityHint)
 	}
 	return report.Loaded{
 		Added: load.Added, Duplicates: load.Duplicate, Removed: load.Removed, Displaced: load.Displaced, Stat: statOf(stat),
