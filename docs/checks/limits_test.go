@@ -146,7 +146,8 @@ var userLimits = []limitGroup{
 		{"Burst of searches that a node relays for all targets", 200, ""},
 	}},
 	{"Data", []limit{
-		{"Samples per node", store.MaxSamples, ""},
+		{"Samples per node, by default", store.MaxSamples, ""},
+		{"Samples per node, with the highest `data.capacity`", store.MaxCapacity, ""},
 		{"Dimensions per sample", signature.MaxDimension, ""},
 		{"Size of a replication batch of samples", transfers.MaxBulk, "bytes"},
 		{"Size of one record in an input file, including labels", dataset.MaxRecord, "bytes"},

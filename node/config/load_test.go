@@ -36,6 +36,7 @@ func TestLoadPrecedence(t *testing.T) {
 		{"signature.period", "1s", "default"},
 		{"signature.source", "data", "default"},
 		{"data.rate", "256KiB", "default"},
+		{"data.capacity", "100000", "default"},
 		{"stale.strict", "false", "default"},
 		{"dead.keep", "10m", "default"},
 		{"view.size", "256", "default"},
