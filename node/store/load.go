@@ -21,7 +21,7 @@ type LoadOptions struct {
 
 // A Load adds samples atomically. It is not safe for concurrent use. End it with Commit or Abort.
 //
-// Until then, it keeps the keys of its samples in memory and their values in a temporary file. A dry run, or a load that
+// Until then, it keeps the keys of its samples in memory and their values in temporary files. A dry run, or a load that
 // fits in one transaction, needs no file. The counts are valid after Commit.
 type Load struct {
 	Added     int // samples that are new
@@ -46,9 +46,11 @@ type Load struct {
 	encoded []byte // a buffer for the values of one sample
 
 	// stage compares it with the store.
-	kept       []uint64      // the serial numbers of samples that an earlier load added too
+	kept       []keptSample
 	claimed    []keyRef      // received samples that become this node's own, in key order
-	offsets    []uint32      // by position: the serial number of a new or claimed sample, minus first
+	retained   manifest.Set  // in a replacing load, the serial numbers of kept samples that stay in use
+	relabeled  []keyRef      // the claimed samples, and the kept ones that are renumbered
+	offsets    []uint32      // by position: the serial number of a new or relabeled sample, minus first
 	next       uint64        // the number after the load's last serial number
 	staged     signature.Sum // of the new samples
 	stagedHash uint64
@@ -69,7 +71,7 @@ func (e fullError) Unwrap() error { return ErrFull }
 
 // Begin starts a load. It returns ErrLoading if another one is in progress.
 func (s *Samples) Begin(now time.Time, opt LoadOptions) (l *Load, err error) {
-	l = &Load{s: s, opt: opt, now: now, limit: s.Capacity(), spool: spool{dir: s.dir}}
+	l = &Load{s: s, opt: opt, now: now, limit: s.Capacity(), spool: newSpool(s.dir)}
 	if opt.DryRun {
 		l.before, err = s.Stat()
 	} else {
@@ -126,14 +128,15 @@ func (l *Load) Add(sample []float32) error {
 		}
 		l.encoded = binary.BigEndian.AppendUint32(l.encoded, math.Float32bits(x))
 	}
-	if !l.keys.add(sha256.Sum256(l.encoded)) {
+	key := sha256.Sum256(l.encoded)
+	if !l.keys.add(key) {
 		l.Duplicate++
 		return nil
 	}
 
 	l.err = l.checkLimit(l.keys.count)
 	if l.err == nil && !l.opt.DryRun {
-		l.err = l.spool.add(l.encoded, l.s.batchSize(l.dimension))
+		l.err = l.spool.add(&key, l.encoded, l.s.batchSize(l.dimension))
 	}
 	return l.err
 }
@@ -212,21 +215,10 @@ func (l *Load) finish() (Stat, error) {
 
 // decide is the transaction after which the load is certain to take effect, and to leave count samples.
 func (l *Load) decide(t *sampleTx, count int) error {
-	// Received samples that the load also contains become this node's own.
-	for _, ref := range l.claimed {
-		l.s.steps.Add(1)
-		key := l.keys.at(ref.position)[:]
-		if _, labeled := t.label(key); !labeled {
-			t.index.Unlabeled--
-		}
-		if err := t.unmarkReceived(key); err != nil {
-			return err
-		}
-		if err := l.label(t, ref); err != nil {
-			return err
-		}
+	if err := l.relabel(t); err != nil {
+		return err
 	}
-	// Signing may renumber many samples, so free the memory that is no longer needed.
+	// The rest of the load needs no keys, so free their memory.
 	l.keys, l.offsets = loadKeys{}, nil
 
 	own, err := t.manifest(t.index.Owner)
@@ -237,7 +229,7 @@ func (l *Load) decide(t *sampleTx, count int) error {
 	// version and this load. Only a replacing load deletes those.
 	live := own.Live.With(manifest.Run{From: own.Version, To: l.next})
 	if l.opt.Replace {
-		live = manifest.SetOf(l.kept).With(manifest.Run{From: l.first, To: l.next})
+		live = l.retained.With(manifest.Run{From: l.first, To: l.next})
 	}
 
 	// A load that adds nothing signs too, because peers may hold a deletion that the file has missed.

@@ -5,32 +5,93 @@ import (
 	"os"
 )
 
-// spoolFile is the stem of the name of a load's temporary file.
+// spoolFile is the stem of the name of a load's temporary files.
 const spoolFile = "load"
 
-// A spool holds the encoded values of a load's samples, in input order, until the load inserts them in key order. The
-// latest batch stays in memory, and earlier ones go to a temporary file. All samples have the same size.
+// spoolParts is the number of files of a spool.
+const spoolParts = 16
+
+// A spool holds the encoded values of a load's samples until the load inserts them in key order. The latest batch stays
+// in memory, and earlier ones go to temporary files. All samples have the same size.
+//
+// Each file holds one part of the keys, and is freed once that part is inserted. The spool thus shrinks while samples.db
+// grows, and a load needs hardly more disk space than its result.
 type spool struct {
+	parts    [spoolParts]spoolPart
+	indexes  []uint32 // by position: the index of the sample in its part
+	buffered int      // the number of samples in memory
+}
+
+// A spoolPart holds values in input order.
+type spoolPart struct {
 	dir     *Dir
 	file    *os.File // nil while all samples fit in one batch
 	name    string   // of the file, for as long as it is in the directory
 	written int64    // bytes in the file
 	tail    []byte   // the values that follow those in the file
+	count   uint32
 }
 
+func newSpool(dir *Dir) (s spool) {
+	for i := range s.parts {
+		s.parts[i].dir = dir
+	}
+	return s
+}
+
+// partOf returns the number of the part for a key. The parts are in key order.
+func partOf(key *sampleHash) int { return int(key[0]) * spoolParts / 256 }
+
 // add appends the values of one sample. The error is ErrNoRoom if the disk rejects writes.
-func (s *spool) add(values []byte, batchSize int) error {
-	if len(s.tail) >= batchSize*len(values) {
-		if err := s.writeTail(); err != nil {
+func (s *spool) add(key *sampleHash, values []byte, batchSize int) error {
+	if s.buffered >= batchSize {
+		if err := s.flush(); err != nil {
 			return fmt.Errorf("write samples to a temporary file: %w", wrapDiskError(err))
 		}
 	}
-	s.tail = append(s.tail, values...)
+
+	part := &s.parts[partOf(key)]
+	part.tail = append(part.tail, values...)
+	s.indexes = append(s.indexes, part.count)
+	part.count++
+	s.buffered++
 	return nil
 }
 
+// flush moves all values from memory to the files.
+func (s *spool) flush() error {
+	for i := range s.parts {
+		if len(s.parts[i].tail) == 0 {
+			continue
+		}
+		if err := s.parts[i].writeTail(); err != nil {
+			return err
+		}
+	}
+	s.buffered = 0
+	return nil
+}
+
+// take fills values with those of the sample with a key and a position. It frees the parts of all lower keys, so the
+// samples must be taken in key order.
+func (s *spool) take(key *sampleHash, position uint32, values []byte) error {
+	part := partOf(key)
+	for i := range part {
+		s.parts[i].close()
+	}
+	return s.parts[part].read(s.indexes[position], values)
+}
+
+// close frees the memory and the files. It can be called more than once.
+func (s *spool) close() {
+	for i := range s.parts {
+		s.parts[i].close()
+	}
+	s.indexes = nil
+}
+
 // writeTail moves the values from memory to the file. It does not sync, because a crash discards the load.
-func (s *spool) writeTail() error {
+func (s *spoolPart) writeTail() error {
 	if s.file == nil {
 		if err := s.create(); err != nil {
 			return err
@@ -49,7 +110,7 @@ func (s *spool) writeTail() error {
 }
 
 // create creates the file, and unlinks it if the system allows that, so that a killed process leaves nothing behind.
-func (s *spool) create() (err error) {
+func (s *spoolPart) create() (err error) {
 	if err := s.dir.step("make %s", spoolFile); err != nil {
 		return err
 	}
@@ -66,15 +127,15 @@ func (s *spool) create() (err error) {
 }
 
 // unlink removes the file from the directory. If it keeps failing, the next Open removes the file.
-func (s *spool) unlink() {
+func (s *spoolPart) unlink() {
 	if s.name != "" && s.dir.root.Remove(s.name) == nil {
 		s.name = ""
 	}
 }
 
-// read fills values with those of the sample at a position.
-func (s *spool) read(position uint32, values []byte) error {
-	offset := int64(position) * int64(len(values))
+// read fills values with those of the sample at an index.
+func (s *spoolPart) read(index uint32, values []byte) error {
+	offset := int64(index) * int64(len(values))
 	if offset >= s.written {
 		copy(values, s.tail[offset-s.written:])
 		return nil
@@ -86,10 +147,10 @@ func (s *spool) read(position uint32, values []byte) error {
 }
 
 // close frees the memory and the file. It can be called more than once.
-func (s *spool) close() {
+func (s *spoolPart) close() {
 	if s.file != nil {
 		_ = s.file.Close() // its contents are no longer needed
 	}
 	s.unlink()
-	*s = spool{}
+	*s = spoolPart{}
 }

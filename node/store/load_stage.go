@@ -33,7 +33,11 @@ func (l *Load) stage(ctx context.Context) error {
 		return err
 	}
 
+	l.planRelabels()
 	l.assignSerials(fresh)
+	if err := l.stageRelabels(ctx); err != nil {
+		return err
+	}
 	return l.insert(ctx, fresh)
 }
 
@@ -71,7 +75,7 @@ func (l *Load) classifyBatch(fresh, batch []keyRef) ([]keyRef, error) {
 				l.claimed = append(l.claimed, ref)
 			default:
 				own, _ := t.label(key) // a sample that was loaded here has a label
-				l.kept = append(l.kept, own.serial)
+				l.kept = append(l.kept, keptSample{ref, own.serial})
 			}
 		}
 		return nil
@@ -79,11 +83,11 @@ func (l *Load) classifyBatch(fresh, batch []keyRef) ([]keyRef, error) {
 	return fresh, err
 }
 
-// assignSerials numbers the new and the claimed samples in input order, without gaps. A later load that omits a
+// assignSerials numbers the new and the relabeled samples in input order, without gaps. A later load that omits a
 // contiguous part of the input then deletes one run of serial numbers, which keeps the manifest small.
 func (l *Load) assignSerials(fresh []keyRef) {
 	needsSerial := make([]bool, l.keys.count)
-	for _, refs := range [][]keyRef{fresh, l.claimed} {
+	for _, refs := range [][]keyRef{fresh, l.relabeled} {
 		for _, ref := range refs {
 			needsSerial[ref.position] = true
 		}
@@ -100,9 +104,9 @@ func (l *Load) assignSerials(fresh []keyRef) {
 	l.next = l.first + uint64(assigned)
 }
 
-// label stores the label of a new or claimed sample.
-func (l *Load) label(t *sampleTx, ref keyRef) error {
-	return t.setLabel(l.keys.at(ref.position)[:], label{t.index.Owner, l.first + uint64(l.offsets[ref.position])})
+// labelOf returns the label of a new or relabeled sample.
+func (l *Load) labelOf(t *sampleTx, ref keyRef) label {
+	return label{t.index.Owner, l.first + uint64(l.offsets[ref.position])}
 }
 
 // insert stores the new samples, which must be in key order.
@@ -126,7 +130,7 @@ func (l *Load) insert(ctx context.Context, fresh []keyRef) error {
 		}
 		// Read before locking, so that other users of the samples get their turn.
 		for i, ref := range batch {
-			if err := l.spool.read(ref.position, records[i][8:]); err != nil {
+			if err := l.spool.take(l.keys.at(ref.position), ref.position, records[i][8:]); err != nil {
 				return err
 			}
 		}
@@ -169,7 +173,7 @@ func (l *Load) insertSample(t *sampleTx, ref keyRef, record []byte) error {
 
 	l.stagedHash ^= hashOf(key)
 	l.prefixes = append(l.prefixes, binary.BigEndian.Uint64(key))
-	if err := l.label(t, ref); err != nil {
+	if err := t.setLabel(key, l.labelOf(t, ref)); err != nil {
 		return err
 	}
 	return t.bucket(bucketSamples).Put(key, record)

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -35,6 +36,27 @@ func beginWith(t *testing.T, s *Samples, opt LoadOptions, all [][]float32) *Load
 		testutil.NoError(t, l.Add(sample))
 	}
 	return l
+}
+
+func openFiles(s *spool) int {
+	return lists.Count(s.parts[:], func(part spoolPart) bool { return part.file != nil })
+}
+
+// A load frees its temporary files while it inserts their samples, so that it needs hardly more space than its result.
+func TestSpoolShrinksDuringTheInsertion(t *testing.T) {
+	s := batchingStore(t, 0)
+	l := beginWith(t, s, LoadOptions{}, series(0, 500, 1))
+	var open []int
+	defer InjectFaults(s.dir.path, func(_, step string) error {
+		if step == "commit load" && openFiles(&l.spool) > 0 {
+			open = append(open, openFiles(&l.spool))
+		}
+		return nil
+	})()
+	testutil.Must(l.Commit())
+	if len(open) == 0 || open[0] < spoolParts-1 || open[len(open)-1] != 1 {
+		t.Errorf("the batches left %v temporary files, want a decline from about %d to 1", open, spoolParts)
+	}
 }
 
 func ownManifestOf(t *testing.T, s *Samples) (own manifest.Manifest) {
@@ -70,7 +92,7 @@ func expectNoTrace(t *testing.T, s *Samples, l *Load, before Stat) {
 	if got := stat(t, s); !reflect.DeepEqual(got, before) {
 		t.Errorf("got %+v after the load, want %+v", got, before)
 	}
-	if files := listFiles(t, s.dir.path); slices.ContainsFunc(files, isTemporary) || l.spool.file != nil {
+	if files := listFiles(t, s.dir.path); slices.ContainsFunc(files, isTemporary) || openFiles(&l.spool) > 0 {
 		t.Errorf("the temporary file is open, or among %q", files)
 	}
 	testutil.NoError(t, editSamples(s, func(tx *sampleTx) error {
@@ -237,7 +259,7 @@ func TestTemporaryFileIsUnlinked(t *testing.T) {
 	}
 	s := batchingStore(t, 0)
 	l := beginWith(t, s, LoadOptions{}, series(0, 2*smallBatch, 1))
-	if files := listFiles(t, s.dir.path); l.spool.file == nil || slices.ContainsFunc(files, isTemporary) {
+	if files := listFiles(t, s.dir.path); openFiles(&l.spool) == 0 || slices.ContainsFunc(files, isTemporary) {
 		t.Errorf("got the files %q, want an open temporary file that is not among them", files)
 	}
 	testutil.NoError(t, l.Abort())

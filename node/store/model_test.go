@@ -53,7 +53,7 @@ func TestSampleModel(t *testing.T) {
 			t.Parallel()
 			m := &sampleModel{t: t, random: rand.New(rand.NewPCG(seed, 34)), now: sampleTime}
 			m.limits = sampleLimits{
-				samples: modelValues, tombstones: 5, batch: 16, setBytes: 24, manifestBytes: MaxManifestBytes, scanned: 20, uncompared: 10,
+				samples: modelValues, tombstones: 5, batch: 16, relabels: 8, setBytes: 24, manifestBytes: MaxManifestBytes, scanned: 20, uncompared: 10,
 			}
 			if seed%3 == 0 { // in every third history, the stores can become full
 				m.limits.samples = 70

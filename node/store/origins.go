@@ -123,7 +123,7 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 		slices.SortFunc(renumbered, func(a, b ownSample) int { return cmp.Compare(a.serial, b.serial) })
 		for _, sample := range renumbered {
 			t.s.steps.Add(1)
-			if err := t.setLabel(sample.key, label{t.index.Owner, version}); err != nil {
+			if err := t.bucket(sample.bucket).Put(sample.key, label{t.index.Owner, version}.append(nil)); err != nil {
 				return err
 			}
 			version++
@@ -141,15 +141,21 @@ func (t *sampleTx) sign(version uint64, live manifest.Set) error {
 type ownSample struct {
 	key    []byte
 	serial uint64
+	bucket string // that holds its label
 }
 
-// ownSamples returns the samples to which this node gave one of the serial numbers.
+// ownSamples returns the samples to which this node gave one of the serial numbers, in a label or a staged one.
 func (t *sampleTx) ownSamples(serials manifest.Set) (samples []ownSample) {
-	c := t.bucket(bucketLabels).Cursor()
-	for k, v := c.First(); k != nil; k, v = c.Next() {
-		t.s.steps.Add(1)
-		if l, _ := parseLabel(v); l.origin == t.index.Owner && serials.Has(l.serial) {
-			samples = append(samples, ownSample{key: bytes.Clone(k), serial: l.serial})
+	for _, bucket := range []string{bucketLabels, bucketRelabels} {
+		if t.bucket(bucket) == nil {
+			continue
+		}
+		c := t.bucket(bucket).Cursor()
+		for k, v := c.First(); k != nil; k, v = c.Next() {
+			t.s.steps.Add(1)
+			if l, _ := parseLabel(v); l.origin == t.index.Owner && serials.Has(l.serial) {
+				samples = append(samples, ownSample{key: bytes.Clone(k), serial: l.serial, bucket: bucket})
+			}
 		}
 	}
 	return samples

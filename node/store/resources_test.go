@@ -154,33 +154,39 @@ func measurableStore(t *testing.T) *Samples {
 	return s
 }
 
+// expectLoadOf fails the test if a load of n samples has used too much.
+func (used usage) expectLoadOf(t *testing.T, n int) {
+	t.Helper()
+	const writtenPerSample, heapPerSample, heapPerLoad = 1000, 200, 56e6
+	if limit := int64(n) * writtenPerSample; used.written >= limit {
+		t.Errorf("a load of %d samples wrote %d bytes, want under %d", n, used.written, limit)
+	}
+	if limit := heapPerLoad + uint64(n)*heapPerSample; used.heap > limit {
+		t.Errorf("a load of %d samples needed %d bytes of heap, want at most %d", n, used.heap, limit)
+	}
+}
+
 // A load writes and allocates in proportion to its size. At -load-samples 1000000, the limits are 1 GB written and
 // 256 MB of heap. With -v, the test also prints the CPU time, which depends too much on the machine to be checked.
 func TestLoadResources(t *testing.T) {
 	testenv.Long(t)
-	const writtenPerSample, heapPerSample, heapPerLoad = 1000, 200, 56e6
 	var cpu []time.Duration
 	for _, n := range []int{*loadedSamples / 10, *loadedSamples} {
 		s := measurableStore(t)
 		used := measure(t, "load "+strconv.Itoa(n), s, func() { loadRows(t, s, LoadOptions{}, 16, rowRange{to: n}) })
 		expectSampleCount(t, n, s)
-		if limit := int64(n) * writtenPerSample; used.written >= limit {
-			t.Errorf("a load of %d samples wrote %d bytes, want under %d", n, used.written, limit)
-		}
-		if limit := heapPerLoad + uint64(n)*heapPerSample; used.heap > limit {
-			t.Errorf("a load of %d samples needed %d bytes of heap, want at most %d", n, used.heap, limit)
-		}
+		used.expectLoadOf(t, n)
 		cpu = append(cpu, used.cpu)
 	}
 	t.Logf("10 times the samples take %.1f times the CPU time", cpu[1].Seconds()/cpu[0].Seconds())
 }
 
-// With -v, the test prints what the other changes of a large store cost.
+// Loads into a large store keep the same limits. With -v, the test prints what they and other changes cost.
 func TestChangeResources(t *testing.T) {
 	testenv.Long(t)
 	s, n := measurableStore(t), *loadedSamples
 	load := func(name string, opt LoadOptions, rows rowRange) {
-		measure(t, name, s, func() { loadRows(t, s, opt, 16, rows) })
+		measure(t, name, s, func() { loadRows(t, s, opt, 16, rows) }).expectLoadOf(t, n)
 	}
 	loadRows(t, s, LoadOptions{}, 16, rowRange{to: n * 99 / 100})
 	load("add 1%", LoadOptions{}, rowRange{from: n * 99 / 100, to: n})

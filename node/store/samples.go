@@ -47,6 +47,7 @@ const (
 	bucketQueue     = "queue"     // priority, position -> version, hash of a tombstone
 	bucketLabels    = "labels"    // hash -> label
 	bucketManifests = "manifests" // origin -> manifest
+	bucketRelabels  = "relabels"  // hash -> new label; exists only during a load that relabels many samples
 
 	keyLoad      = "load"      // the number of the last committed load
 	keySum       = "sum"       // the summary of all samples that count
@@ -68,6 +69,7 @@ type sampleLimits struct {
 	samples       int // unless SetCapacity overrides it
 	tombstones    int
 	batch         int // samples per transaction
+	relabels      int // stored samples that one transaction relabels
 	scanned       int // samples that one Pass reads
 	uncompared    int // samples up to which a pull does not compare ranges
 	setBytes      int // of the node's own manifest
@@ -76,7 +78,7 @@ type sampleLimits struct {
 
 var defaultLimits = sampleLimits{
 	samples: MaxSamples, tombstones: MaxTombstones, batch: 10_000, setBytes: manifest.MaxSet, manifestBytes: MaxManifestBytes,
-	scanned: passSamples, uncompared: maxUncompared,
+	relabels: MaxSamples, scanned: passSamples, uncompared: maxUncompared,
 }
 
 // ErrLoading means that another load is in progress. Nothing was changed.

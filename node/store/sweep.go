@@ -113,13 +113,17 @@ func (s *Samples) settleDecided(now time.Time) error {
 // settle finishes an interrupted sweep, and an interrupted load whose commit record was written. It rolls back
 // any other load. No load may be in progress.
 func (s *Samples) settle(now time.Time) error {
-	var sweepPending, loadBegun, loadDecided bool
+	var sweepPending, loadBegun, loadDecided, relabelsPending bool
 	err := s.read(func(t *sampleTx) error {
 		meta := t.bucket(bucketMeta)
 		sweepPending, loadBegun = t.index.Sweep, meta.Get([]byte(keyLoading)) != nil
 		loadDecided = t.indexed && loadBegun && meta.Get([]byte(keyCommit)) != nil
+		relabelsPending = loadDecided && t.bucket(bucketRelabels) != nil
 		return nil
 	})
+	if err == nil && relabelsPending {
+		err = s.applyRelabels(now)
+	}
 	if err == nil && sweepPending {
 		err = s.sweep(now)
 	}
@@ -213,5 +217,8 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 // endLoad deletes the records of a load that has begun or was decided.
 func (t *sampleTx) endLoad() error {
 	t.s.scan.staged = signature.Sum{}
+	if err := t.dropRelabels(); err != nil {
+		return err
+	}
 	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyRoom), []byte(keyLoading))
 }
