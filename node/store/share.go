@@ -101,6 +101,9 @@ func (s *Samples) SetMembers(now time.Time, members Members) error {
 		var mustSave bool
 		err := s.read(func(t *sampleTx) error {
 			mustSave = s.share.unsaved && t.full()
+			if t.partial() {
+				t.edge() // finding it can take seconds in a large store, for which a heartbeat must not wait
+			}
 			return nil
 		})
 		if err != nil || !mustSave {
