@@ -28,9 +28,10 @@ func (m *Machine) Givers() (out []transfers.Candidate) {
 type SampleHolder struct {
 	transfers.Candidate // for a transfer while it is not an active peer
 
-	State     view.State
-	Active    bool
-	Reachable bool // it is alive, and not known to be unreachable from this node
+	State       view.State
+	Incarnation uint64
+	Active      bool
+	Reachable   bool // it is alive, and not known to be unreachable from this node
 }
 
 // SampleHolders returns the server-mode members of the view, including those that have recently stopped.
@@ -42,7 +43,10 @@ func (m *Machine) SampleHolders() (holders []SampleHolder) {
 		if !e.Server() {
 			continue
 		}
-		h := SampleHolder{Candidate: m.candidate(e), State: e.State, Active: e.Active, Reachable: e.State == view.Alive && !e.Unreachable}
+		h := SampleHolder{
+			Candidate: m.candidate(e), State: e.State, Incarnation: e.Incarnation, Active: e.Active,
+			Reachable: e.State == view.Alive && !e.Unreachable,
+		}
 		h.Distant = true
 		holders = append(holders, h)
 	}
@@ -55,6 +59,7 @@ func (m *Machine) candidate(e *view.Entry) transfers.Candidate {
 		ID: e.ID, Distance: 1, Relayed: len(e.Relays) > 0, Capacity: uint64(e.Capacity),
 		Manifests: e.Features&view.FeatureManifests != 0, Buckets: e.Features&view.FeatureBuckets != 0,
 	}
+	c.Confirms = e.Features&view.FeatureConfirmations != 0
 	c.Bulk = e.Features&view.FeatureBulk != 0 && !c.Relayed
 
 	own := m.ownSummary.Full()

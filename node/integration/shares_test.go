@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -165,6 +167,21 @@ func TestSharesAfterADeath(t *testing.T) {
 			f.expectCopies("after the dead member has lost its share", 2)
 			f.killLast()
 			f.expectCopies("after the second death", 1)
+		},
+		"an origin that has lost its samples": func(f *fleet) {
+			origin := f.nodes[1]
+			origin.kill()
+			testutil.NoError(f.t, os.Remove(filepath.Join(origin.dir, store.SamplesFile)))
+			origin.start()
+			f.awaitSettled()
+
+			// The nodes now have space for little more than one copy of each sample.
+			for _, n := range f.nodes {
+				n.cfg.Data.Capacity = f.capacity * 4 / 10
+				n.reload(n.cfg)
+			}
+			f.awaitSettled()
+			f.expectCopies("after the capacity was lowered", 1)
 		},
 		"two joins": func(f *fleet) {
 			f.join()

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/binary"
 	"time"
+
+	"go.etcd.io/bbolt"
 )
 
 // The schema versions of samples.db. Their layout is the same. Releases before 0.8 would call a file with more than
@@ -17,7 +19,28 @@ const (
 // SetCapacity sets how many samples the store holds at most, up to MaxCapacity. Zero selects MaxSamples. It does not
 // block, and deletes nothing: see [Samples.Trim].
 func (s *Samples) SetCapacity(samples int) {
-	s.configured.Store(int64(min(max(samples, 0), MaxCapacity)))
+	s.configured.Store(int64(cmp.Or(min(max(samples, 0), MaxCapacity), MaxSamples)))
+}
+
+// SavedCapacity returns the capacity that was set when the samples last changed, or 0 if it is unknown. It is for a
+// process that cannot tell how the node is configured.
+func (s *Samples) SavedCapacity() (samples int, err error) {
+	err = s.use("read capacity", func(d *Dir) error {
+		return d.view(func(tx *bbolt.Tx) error {
+			saved, err := number(tx, keyCapacity)
+			samples = int(min(saved, MaxCapacity))
+			return err
+		})
+	})
+	return samples, err
+}
+
+// saveCapacity stores the capacity, if one was set.
+func (t *sampleTx) saveCapacity() error {
+	if t.s.configured.Load() == 0 {
+		return nil
+	}
+	return t.setNumber(keyCapacity, uint64(t.capacity)) //nolint:gosec // positive
 }
 
 // Capacity returns how many samples the store holds at most.

@@ -49,14 +49,17 @@ func TestTrim(t *testing.T) {
 	const loads = 30
 	nw := newShareNetwork(t, 7, 3*loads)
 	n, absent := nw.join(loads), nw.join(loads)
-	nw.join(loads)
+	other := nw.join(loads)
 	nw.settle()
 	nw.kill(absent)
+	testutil.Must(other.Clear(sampleTime, receivedSamples)) // n now has the last copies
 
 	for _, step := range []struct{ capacity, dropped, count int }{
 		{3 * loads, 0, 3 * loads}, {3*loads - 1, 1, 3*loads - 1}, {1, loads - 1, 2 * loads},
 	} {
 		n.SetCapacity(step.capacity)
+		for nw.transfer(n, other, 4096) {
+		}
 		if dropped := testutil.Must(n.Trim(t.Context(), sampleTime)); dropped != step.dropped {
 			t.Errorf("capacity %d dropped %d samples, want %d", step.capacity, dropped, step.dropped)
 		}

@@ -51,6 +51,9 @@ type coverage struct {
 	manifest  manifest.Header // the peer's
 }
 
+// peerIsOrigin reports whether the peer has loaded samples.
+func (c *coverage) peerIsOrigin() bool { return c.manifest.Version != 0 && !c.manifest.Purge }
+
 // forget makes the pull start from nothing.
 func (c *coverage) forget() {
 	c.fetched = rangeSet{}
@@ -119,7 +122,7 @@ func (t *sampleTx) toRequest() rangeSet {
 func (t *sampleTx) toOffer(p *Pull) rangeSet {
 	// If the network's samples fit exactly, there is no reason to drop one.
 	needsRoom := t.full() && (t.overflowed || p.OverCapacity)
-	if !needsRoom || !p.Shares {
+	if !needsRoom || !p.Shares || !p.Confirms {
 		return rangeSet{}
 	}
 	return t.unconfirmed(p.Peer)
@@ -133,7 +136,7 @@ func (s *Samples) Unfinished(now time.Time, pulls []*Pull) (unfinished []bool, e
 		wanted := t.toRequest()
 		for i, p := range pulls {
 			t.updateCoverage(p)
-			unfinished[i] = p.unfinished(now, wanted, t.toOffer(p))
+			unfinished[i] = t.needsInventory(p) || p.unfinished(now, wanted, t.toOffer(p))
 		}
 		return nil
 	})
@@ -143,9 +146,8 @@ func (s *Samples) Unfinished(now time.Time, pulls []*Pull) (unfinished []bool, e
 // unfinished reports whether the pull has work left, given the ranges that the store requests and offers.
 func (p *Pull) unfinished(now time.Time, wanted, offers rangeSet) bool {
 	c := &p.coverage
-	isOrigin := c.manifest.Version != 0 && !c.manifest.Purge
 	switch {
-	case p.Distant && !p.Shares && !isOrigin: // it may not replicate at all
+	case p.Distant && !p.Shares && !c.peerIsOrigin(): // it may not replicate at all
 		return false
 	case p.inRound():
 		return true

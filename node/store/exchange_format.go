@@ -22,19 +22,21 @@ const (
 	requestCompare   = 4 // the hashes of the ranges in the groups that differ
 	requestRanges    = 5 // like requestSamples, but only for some ranges
 	requestConfirm   = 6 // which of the named samples in some ranges the peer holds
+	requestInventory = 7 // which of its own samples the peer holds
 )
 
 // The kinds of items.
 const (
-	itemSample    = 1 // version, values
-	itemTombstone = 2 // version, day, hash
-	itemLegacyEnd = 3 // cursor
-	itemManifest  = 4 // manifest
-	itemLabeled   = 5 // version, label, values
-	itemLabel     = 6 // label, hash
-	itemEnd       = 7 // cursor, hash of the manifests, hash of all data
-	itemGroup     = 8 // number of the group, names of the hashes of its ranges
-	itemHeld      = 9 // key prefix of a sample
+	itemSample    = 1  // version, values
+	itemTombstone = 2  // version, day, hash
+	itemLegacyEnd = 3  // cursor
+	itemManifest  = 4  // manifest
+	itemLabeled   = 5  // version, label, values
+	itemLabel     = 6  // label, hash
+	itemEnd       = 7  // cursor, hash of the manifests, hash of all data
+	itemGroup     = 8  // number of the group, names of the hashes of its ranges
+	itemHeld      = 9  // key prefix of a sample
+	itemInventory = 10 // set of serial numbers
 )
 
 const (
@@ -128,7 +130,7 @@ func parseRequest(b []byte) (*request, error) {
 
 // isRequest reports whether b has a known kind of request, and a size that this kind allows.
 func isRequest(b []byte) bool {
-	if len(b) == 0 || b[0] < requestLegacy || b[0] > requestConfirm {
+	if len(b) == 0 || b[0] < requestLegacy || b[0] > requestInventory {
 		return false
 	}
 	r := request{kind: b[0]}
@@ -214,7 +216,8 @@ type answer struct {
 	entries   []entry
 	groups    []group  // in ascending order, which limits their number
 	held      []uint64 // the key prefixes of the samples that the peer confirms
-	dimension int      // of the samples among the entries
+	inventory manifest.Set
+	dimension int // of the samples among the entries
 	ending
 }
 
@@ -248,6 +251,10 @@ func (a *answer) parse(item []byte) error {
 		return a.addGroup(group{number: item[1], names: parseNames(item[2:])})
 	case kind == itemHeld && len(item) == 1+8:
 		a.held = append(a.held, uint64Field(0))
+	case kind == itemInventory && a.inventory == nil:
+		var err error
+		a.inventory, err = manifest.ParseSet(item[1:])
+		return err
 	case kind == itemManifest:
 		m, err := manifest.Parse(item[1:])
 		a.manifests = append(a.manifests, m)

@@ -26,7 +26,8 @@ type phase int
 
 const (
 	phaseManifests phase = iota
-	phaseConfirm         // asks which samples the store may drop; only a full store has it
+	phaseInventory       // asks which of its own samples the peer holds; only a full store has it
+	phaseConfirm         // asks which other samples it holds; only a full store has it
 	phaseCompare         // finds the ranges that differ; a round may skip it
 	phaseSamples
 )
@@ -42,7 +43,9 @@ type Pull struct {
 	// EvictedAt returns when an origin was evicted, or the zero time. It may block, and may be nil.
 	EvictedAt func(pki.ID) (time.Time, error)
 
-	// Shares allows the requests for a peer that keeps a share of the ranges.
+	// Confirms allows the requests for a peer that says which samples it holds.
+	Confirms bool
+	// Shares says that the peer keeps a share of the ranges.
 	Shares bool
 	// OverCapacity says that the network holds more samples than this store or a peer. A round then skips the ranges
 	// that an earlier one has covered, as it always does for a full store.
@@ -88,8 +91,12 @@ func (s *Samples) Request(now time.Time, p *Pull, size int) ([]byte, error) {
 			r.to, err = t.walkManifests(r.from, func(h manifest.Header, _ []byte) bool { return addName(h.Hash(), 0) })
 		case r.kind == requestCompare:
 			t.nameGroups(r)
+		case r.kind == requestInventory: // it names nothing
 		case r.kind == requestConfirm:
-			r.to = t.walk(r.from, r.only, func(e entry) bool { return !t.isReceived(e.key) || t.isSpare(e.key) || addName(e.prefix(), 0) })
+			r.to = t.walk(r.from, r.only, func(e entry) bool {
+				unconfirmed := t.isReceived(e.key) && !t.isSpare(e.key)
+				return !unconfirmed || addName(e.prefix(), 0)
+			})
 		default:
 			p.narrow(r, t.toRequest())
 			t.nameSamples(r, addName)
@@ -112,7 +119,7 @@ func (p *Pull) nextRequest() *request {
 	if p.differing != nil && !p.Buckets {
 		p.scanAll()
 	}
-	if p.phase == phaseConfirm && !p.Shares {
+	if (p.phase == phaseInventory || p.phase == phaseConfirm) && !p.Confirms {
 		p.reset()
 	}
 	r := &request{salt: rand.Uint32(), from: p.samples}
@@ -121,6 +128,8 @@ func (p *Pull) nextRequest() *request {
 		r.kind = requestLegacy
 	case p.phase == phaseManifests:
 		r.kind, r.from = requestManifests, p.manifests
+	case p.phase == phaseInventory:
+		r.kind, r.from = requestInventory, 1 // a cursor of 0 would not show that the inventory did not fit
 	case p.phase == phaseConfirm:
 		r.kind, r.from, r.only = requestConfirm, p.confirmed, &p.offers
 	case p.phase == phaseCompare:
@@ -202,12 +211,14 @@ type holdings struct {
 	uncompared int      // see sampleLimits
 	wanted     rangeSet // see [sampleTx.toRequest]
 	offers     rangeSet // see [sampleTx.toOffer]
+
+	needsInventory bool
 }
 
 func (t *sampleTx) holdings(p *Pull) holdings {
 	return holdings{
 		index: t.index, count: t.stat.Count, full: t.full(), uncompared: t.s.limits.uncompared,
-		wanted: t.toRequest(), offers: t.toOffer(p),
+		wanted: t.toRequest(), offers: t.toOffer(p), needsInventory: t.needsInventory(p),
 	}
 }
 
@@ -236,6 +247,8 @@ func (p *Pull) advance(now time.Time, end ending, own holdings) (more bool) {
 		return p.advanceSamples(end)
 	case p.last.kind == requestManifests:
 		return p.advanceManifests(now, end, own)
+	case p.last.kind == requestInventory:
+		return end.Cursor != 0 || p.beginConfirmations(end, own)
 	case p.last.kind == requestConfirm:
 		p.confirmed = end.Cursor
 		return p.confirmed != 0 || p.beginScan(end, own)
@@ -277,6 +290,15 @@ func (p *Pull) advanceManifests(now time.Time, end ending, own holdings) (more b
 	}
 
 	p.coverage.observe(now, end, p.Distant)
+	if own.needsInventory {
+		p.phase = phaseInventory
+		return true
+	}
+	return p.beginConfirmations(end, own)
+}
+
+// beginConfirmations continues the round with the confirmations, if the store needs any, and otherwise with the scan.
+func (p *Pull) beginConfirmations(end ending, own holdings) (more bool) {
 	p.offers = own.offers.minus(p.coverage.offered)
 	if p.offers == (rangeSet{}) {
 		return p.beginScan(end, own)

@@ -31,11 +31,8 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	if err != nil {
 		return Accepted{}, err
 	}
-	if len(a.groups) > 0 && p.last.kind != requestCompare {
-		return Accepted{}, fmt.Errorf("bucket hashes were not requested: %w", ErrItems)
-	}
-	if len(a.held) > 0 && p.last.kind != requestConfirm {
-		return Accepted{}, fmt.Errorf("confirmations were not requested: %w", ErrItems)
+	if err := a.checkKinds(p.last.kind); err != nil {
+		return Accepted{}, err
 	}
 
 	const what = "store received data"
@@ -74,6 +71,9 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 		err = s.inspect(what, now, func(t *sampleTx) error {
 			t.acceptConfirmations(p.Peer, a.held)
 			t.updateCoverage(p)
+			if p.last.kind == requestInventory && a.Cursor == 0 {
+				t.acceptInventory(p, a.inventory)
+			}
 			own = t.holdings(p)
 			p.markDiffering(t, a.groups)
 			return nil
@@ -91,6 +91,19 @@ func (s *Samples) Accept(now time.Time, p *Pull, items [][]byte) (took Accepted,
 	}
 	took.More = p.advance(now, a.ending, own)
 	return took, nil
+}
+
+// checkKinds returns ErrItems if the answer has items that belong to another kind of request.
+func (a *answer) checkKinds(requested byte) error {
+	switch {
+	case len(a.groups) > 0 && requested != requestCompare:
+		return fmt.Errorf("bucket hashes were not requested: %w", ErrItems)
+	case len(a.held) > 0 && requested != requestConfirm:
+		return fmt.Errorf("confirmations were not requested: %w", ErrItems)
+	case a.inventory != nil && requested != requestInventory:
+		return fmt.Errorf("an inventory was not requested: %w", ErrItems)
+	}
+	return nil
 }
 
 // accept stores the manifests and then the entries of an answer from a peer, and records the outcome in took.

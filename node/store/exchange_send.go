@@ -147,6 +147,12 @@ func (s *Samples) Answer(now time.Time, encoded []byte, limit int) (items [][]by
 			})
 		case requestCompare:
 			end.Cursor = t.walkGroups(r, func(prefix uint64, g group) bool { return add(prefix, g.encode()) })
+		case requestInventory:
+			item, err := t.ownInventory()
+			if err == nil && !add(0, item) {
+				end.Cursor = r.from // the requester tries again with a larger batch
+			}
+			return err
 		case requestConfirm:
 			end.Cursor = t.walk(r.from, r.only, func(e entry) bool { return add(e.prefix(), r.confirmation(e)) })
 		default:

@@ -429,8 +429,8 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 		append(good[:requestHead:requestHead], make([]byte, 4*(maxNamed+1))...), // too many names
 		good[:10],          // a truncated header
 		good[:len(good)-1], // a truncated name
-		append(append([]byte{}, good...), 1, 2, 3, 4),   // one name added to a full request
-		append([]byte{requestConfirm + 1}, good[1:]...), // an unknown kind
+		append(append([]byte{}, good...), 1, 2, 3, 4),     // one name added to a full request
+		append([]byte{requestInventory + 1}, good[1:]...), // an unknown kind
 	} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)

@@ -125,7 +125,7 @@ func (t *sampleTx) end() error {
 	if err := t.trimTombstones(); err != nil {
 		return err
 	}
-	if err := errors.Join(t.saveShare(), t.saveSchema()); err != nil {
+	if err := errors.Join(t.saveShare(), t.saveCapacity(), t.saveSchema()); err != nil {
 		return err
 	}
 	if err := t.setNumber(keyDeletions, t.deletions); err != nil {

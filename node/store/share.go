@@ -70,21 +70,27 @@ func (p *preference) before(end int) (ranges rangeSet) {
 type Members struct {
 	// Sharing lists the members that keep a share of the ranges, even if they are briefly absent.
 	Sharing []pki.ID
-	// Running lists the members that can be relied on to hold the samples that they have loaded or confirmed.
+	// Running lists the members whose word on the samples that they hold is valid. A member that restarts must be
+	// missing from it at least once.
 	Running []pki.ID
+	// Older lists the running members that cannot say which samples they hold. They are assumed to hold their own.
+	Older []pki.ID
 }
 
 // A share is what a store knows in memory about the ranges that it keeps.
 type share struct {
 	sharing []pki.ID        // sorted; until SetMembers is called, as saved in the file
 	running map[pki.ID]bool // nil until SetMembers is called
-	unsaved bool            // the file has other members than sharing
+	older   map[pki.ID]bool
+	unsaved bool // the file has other members than sharing
 
 	preference *preference // nil until it is needed
 	last       frontier    // of the received samples
 	edge       frontier    // of the received samples that are safe to drop
 
 	confirmations confirmations
+	inventories   inventories
+	ownInventory  inventory     // a cache
 	changes       *rangeChanges // nil until a pull needs them
 	summary       shareSummary
 }
@@ -94,7 +100,7 @@ type share struct {
 func (s *Samples) SetMembers(now time.Time, members Members) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.share.setRunning(members.Running)
+	s.share.setRunning(setOf(members.Running), setOf(members.Older))
 	s.share.setSharing(members.Sharing)
 
 	return s.locked("save members", func(*Dir) error {
@@ -123,16 +129,23 @@ func (sh *share) setSharing(members []pki.ID) {
 	sh.preference = nil
 }
 
-func (sh *share) setRunning(members []pki.ID) {
-	running := make(map[pki.ID]bool, len(members))
+func (sh *share) setRunning(running, older map[pki.ID]bool) {
+	if sh.running != nil && maps.Equal(running, sh.running) && maps.Equal(older, sh.older) {
+		return
+	}
+	sh.running = running
+	sh.older = older
+	sh.confirmations.keepThoseOf(running)
+	sh.inventories.keepThoseOf(running)
+	sh.edge = frontier{place: sh.last.place}
+}
+
+func setOf(members []pki.ID) map[pki.ID]bool {
+	set := make(map[pki.ID]bool, len(members))
 	for _, id := range members {
-		running[id] = true
+		set[id] = true
 	}
-	if sh.running == nil || !maps.Equal(running, sh.running) {
-		sh.running = running
-		sh.confirmations.keepThoseOf(running)
-		sh.edge = frontier{place: sh.last.place}
-	}
+	return set
 }
 
 // SavedMembers returns the members that shared the ranges when a full store last knew them. It returns none for a
@@ -220,7 +233,7 @@ func (t *sampleTx) representative() *rangeSet {
 		return nil
 	}
 	end := t.edge()
-	if end < 0 { // no origin is running
+	if end < 0 { // no sample is known to be safe to drop
 		end = t.lastPlace()
 	}
 	return new(t.share().preference.before(end + 1))

@@ -12,7 +12,7 @@ import (
 // A change of the members moves the shares, and nothing makes the new holder of a range fetch it before the old one
 // drops it. A store therefore drops a sample for another only if it is certain that a copy remains:
 //
-//   - The sample's origin is running, and an origin keeps all of its samples.
+//   - The sample's origin is running and has listed it in its inventory. An origin never drops such a sample.
 //   - Or a running member that outranks this node in the sample's range has confirmed that it holds the sample. That
 //     member follows the same rule, and scores do not depend on the members, so two nodes never rely on each other.
 //
@@ -100,7 +100,15 @@ func (t *sampleTx) isSpare(key []byte) bool {
 	if sh.running == nil { // the node is stopped, so the saved members are the best guess
 		return len(sh.sharing) == 0 || slices.Contains(sh.sharing, l.origin)
 	}
-	return sh.running[l.origin] || sh.confirmations.has(key)
+	return sh.inventories.byOrigin[l.origin].serials.Has(l.serial) || sh.older[l.origin] || sh.confirmations.has(key)
+}
+
+// isProbablySpare is like isSpare, but trusts a running origin whose inventory is unknown, as they all are to a store
+// that was not full.
+func (t *sampleTx) isProbablySpare(key []byte) bool {
+	l, _ := t.label(key)
+	_, known := t.s.share.inventories.byOrigin[l.origin]
+	return t.isSpare(key) || (t.s.share.running[l.origin] && !known && t.isReceived(key))
 }
 
 // makeRoomFor drops a less wanted sample from a full store, and reports whether there was one.
@@ -117,8 +125,9 @@ func (t *sampleTx) makeRoomFor(key []byte) (ok bool, err error) {
 
 // evict drops the n least wanted received samples, or all if there are fewer. Those that may be the last copy go last.
 func (t *sampleTx) evict(n int) error {
+	probablySpare := frontier{place: t.lastPlace()}
 	for range n {
-		victim := t.lastSpare()
+		victim := t.leastWanted(&probablySpare, t.isProbablySpare)
 		if victim == nil {
 			victim = t.lastReceived()
 		}

@@ -1,15 +1,20 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/g2g-net/g2g/node/internal/data/manifest"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -42,15 +47,23 @@ func newShareNetwork(t *testing.T, seed byte, capacity int) *shareNetwork {
 func (nw *shareNetwork) join(loads int) *sharer {
 	dir := openDir(nw.t, nw.t.TempDir())
 	n := &sharer{Samples: dir.Samples(), pulls: map[*sharer]*Pull{}}
-	n.limits.samples, n.limits.uncompared = nw.capacity, 5
 	n.id = testutil.Must(dir.EnsureIdentity(rand.NewChaCha8([32]byte{nw.seed, byte(nw.joined)}))).ID()
-	_, _, err := loadSamples(n.Samples, series(nw.joined*originSpacing, loads, 1))
-	testutil.NoError(nw.t, err)
+	nw.start(n, loads)
+	return n
+}
+
+// start loads new samples into a store, and adds it to the running ones.
+func (nw *shareNetwork) start(n *sharer, loads int) {
+	n.limits.samples, n.limits.uncompared = nw.capacity, 5
+	l := testutil.Must(n.Begin(sampleTime.Add(time.Duration(nw.joined)*time.Hour), LoadOptions{}))
+	for _, sample := range series(nw.joined*originSpacing, loads, 1) {
+		testutil.NoError(nw.t, l.Add(sample))
+	}
+	testutil.Must(l.Commit())
 
 	nw.joined++
 	nw.running = append(nw.running, n)
 	nw.announce()
-	return n
 }
 
 // kill stops a store permanently. It keeps its share until forgetAbsent is called.
@@ -58,6 +71,17 @@ func (nw *shareNetwork) kill(n *sharer) {
 	nw.running = slices.DeleteFunc(nw.running, func(other *sharer) bool { return other == n })
 	nw.absent = append(nw.absent, n.id)
 	nw.announce()
+}
+
+// loseDisk restarts a store without its samples.db, and loads some new samples before it has heard from a peer.
+func (nw *shareNetwork) loseDisk(n *sharer, loads int) {
+	nw.kill(n)
+	nw.absent = nw.absent[:len(nw.absent)-1]
+	testutil.NoError(nw.t, n.dir.Close())
+	testutil.NoError(nw.t, os.Remove(filepath.Join(n.dir.Path(), SamplesFile)))
+
+	restarted := &sharer{Samples: openDir(nw.t, n.dir.Path()).Samples(), id: n.id, pulls: map[*sharer]*Pull{}}
+	nw.start(restarted, loads)
 }
 
 func (nw *shareNetwork) forgetAbsent() {
@@ -85,7 +109,7 @@ func (nw *shareNetwork) membersFor(n *sharer) (members Members) {
 // transfer runs one request of n's pull from peer if that could achieve anything, and reports whether it did.
 func (nw *shareNetwork) transfer(n, peer *sharer, limit int) (asked bool) {
 	if n.pulls[peer] == nil {
-		n.pulls[peer] = &Pull{Peer: peer.id, Buckets: true, Shares: true, OverCapacity: true}
+		n.pulls[peer] = &Pull{Peer: peer.id, Buckets: true, Shares: true, Confirms: true, OverCapacity: true}
 	}
 	p := n.pulls[peer]
 	p.PeerHash = peer.Hash()
@@ -163,7 +187,7 @@ func TestReplicationNeverDropsTheLastCopy(t *testing.T) {
 
 func (nw *shareNetwork) pick() *sharer { return nw.running[nw.random.IntN(len(nw.running))] }
 
-// changeMembers kills and adds random members, and misleads one store about those that keep a share.
+// changeMembers kills, adds and wipes random members, and misleads one store about those that keep a share.
 func (nw *shareNetwork) changeMembers() {
 	for len(nw.running) > 2 && nw.random.IntN(2) == 0 {
 		nw.kill(nw.pick())
@@ -173,6 +197,9 @@ func (nw *shareNetwork) changeMembers() {
 	}
 	if nw.random.IntN(2) == 0 {
 		nw.forgetAbsent()
+	}
+	if nw.random.IntN(3) == 0 {
+		nw.loseDisk(nw.pick(), nw.random.IntN(2)*20)
 	}
 
 	misled := nw.pick()
@@ -320,6 +347,34 @@ func TestConfirmationsAreChecked(t *testing.T) {
 	nw.kill(peer)
 	if got := len(n.share.confirmations.by); got != 0 {
 		t.Errorf("%d confirmations outlived their member", got)
+	}
+}
+
+// An inventory must have been requested and be well-formed, waits for a batch that holds it, and takes limited memory.
+func TestInventoriesAreChecked(t *testing.T) {
+	s := storeWithSamples(t, 1, 10)
+	asked := request{kind: requestInventory, from: 1}
+	items := testutil.Must(s.Answer(sampleTime, asked.encode(), 4096))
+	if _, err := s.Accept(sampleTime, &Pull{}, items); !errors.Is(err, ErrItems) {
+		t.Errorf("an inventory that was not requested: got %v, want ErrItems", err)
+	}
+	for _, bad := range [][][]byte{{items[0], items[0]}, {items[0][:5]}, {append([]byte{itemInventory}, bytes.Repeat([]byte{0xff}, manifest.MaxSet+1)...)}} {
+		if _, err := s.Accept(sampleTime, &Pull{last: asked}, bad); !errors.Is(err, ErrItems) {
+			t.Errorf("%d items of %d bytes: got %v, want ErrItems", len(bad), len(bad[0]), err)
+		}
+	}
+
+	tooSmall := testutil.Must(s.Answer(sampleTime, asked.encode(), endingSize+ItemFrame))
+	if took := testutil.Must(s.Accept(sampleTime, &Pull{last: asked}, tooSmall)); !took.Stuck || !took.More {
+		t.Errorf("an inventory that does not fit: got %+v, want a stuck round that continues", took)
+	}
+
+	var all inventories
+	for i := range byte(3) {
+		all.set(pki.ID{i}, inventory{serials: make(manifest.Set, maxCachedRuns/2)})
+	}
+	if all.runs != maxCachedRuns || all.byOrigin[pki.ID{2}].serials != nil {
+		t.Errorf("the inventories hold %d runs, want the limit of %d", all.runs, maxCachedRuns)
 	}
 }
 

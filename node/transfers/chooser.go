@@ -44,7 +44,8 @@ type Candidate struct {
 	Buckets   bool // whether the peer compares bucket hashes
 	Bulk      bool // whether the peer may be asked for more than MaxBatch
 	Relayed   bool // whether the peer has relays, whose bandwidth is scarce
-	Shares    bool // whether the peer keeps a share of the samples, and confirms those that it holds
+	Shares    bool // whether the peer keeps a share of the samples
+	Confirms  bool // whether the peer says which samples it holds
 	Distant   bool // whether the peer is not active, so that its Distance, Hash and Count are unknown
 
 	// Unfinished says that the caller offers this peer only while it knows of something to ask for. A round without

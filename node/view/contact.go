@@ -52,15 +52,17 @@ const (
 
 	FeatureInspection = 1048576 // the Inspect call
 
-	// FeatureShares says that the member keeps a share of the samples, and confirms those that it holds. Unlike the
-	// other flags, it is set only while the member replicates samples and has space for them.
-	FeatureShares = 2097152
+	FeatureConfirmations = 2097152 // inventories and confirmations of samples in transfers
+
+	// FeatureShares says that the member keeps a share of the samples. It is set only while the member replicates
+	// samples and has space for them.
+	FeatureShares = 4194304
 
 	// Features is the set of the flags that depend only on the version.
 	Features = FeatureRulings | FeatureWideSignatures | FeatureLongQueries | FeatureBroadcasts | FeatureDigests | FeatureRelays |
 		FeatureCompleteQueries | FeatureRevocations | FeatureAdmissions | FeatureSignedQueries | FeatureManifests | FeatureAbsences | FeatureGrants |
 		FeatureBulk | FeatureRecordOffers | FeatureTLSPickup | FeatureIdle | FeatureBuckets | FeatureConfinedKeeps | FeatureLeaveNotices |
-		FeatureInspection
+		FeatureInspection | FeatureConfirmations
 )
 
 // A Contact is a member record: a node's signed description of itself. It is immutable and passed

@@ -46,8 +46,9 @@ func unsignedRecord(identity *pki.Identity, network pki.NetworkID, c view.Contac
 		c.LeaveProof = view.Link{}
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}
-	if err != nil && (c.Features&view.FeatureShares != 0 || c.Capacity != 0) { // peers replicate without them too
-		c.Features &^= view.FeatureShares
+	const sampleFeatures = view.FeatureConfirmations | view.FeatureShares
+	if err != nil && (c.Features&sampleFeatures != 0 || c.Capacity != 0) { // peers replicate without them too
+		c.Features &^= sampleFeatures
 		c.Capacity = 0
 		b, err = encodeContact(network, c, c.Chain.Bytes())
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -26,11 +27,26 @@ func withStoppedData(a *cli.App, dir string, noNode error, use func(sampleStore)
 	if err != nil {
 		return local.BusyHint(err)
 	}
-	// An unreadable configuration need not keep the samples from being used. They then have the default capacity.
-	if loaded, err := config.Load(dir, a.Getenv, nil); err == nil {
-		d.Samples().SetCapacity(loaded.Config.Data.Capacity)
-	}
+	d.Samples().SetCapacity(stoppedCapacity(a, dir, d.Samples()))
 	return errors.Join(use(stoppedData{d.Samples()}), d.Close())
+}
+
+// stoppedCapacity returns data.capacity for a stopped node. The node's own environment or program may set a value that
+// this command does not see, and assuming a lower one would make a load drop replicas. Unless a value is configured
+// here, the capacity is therefore at least the one that the node last had.
+func stoppedCapacity(a *cli.App, dir string, samples *store.Samples) int {
+	loaded, err := config.Load(dir, a.Getenv, nil)
+	isSet := func(e config.Entry) bool { return e.Key == "data.capacity" && e.Origin != "default" }
+	if err == nil && slices.ContainsFunc(loaded.Entries(), isSet) {
+		return loaded.Config.Data.Capacity
+	}
+
+	saved, _ := samples.SavedCapacity() // the command reports unreadable samples itself
+	capacity := max(saved, store.MaxSamples)
+	if err != nil {
+		a.Warn("assuming a data.capacity of %d, because the configuration is invalid; run g2g config check", capacity)
+	}
+	return capacity
 }
 
 // stoppedData is the sampleStore in the data directory of a stopped node.

@@ -77,7 +77,7 @@ type Manifest struct {
 
 // Sign returns the identity's manifest. All numbers in live must be below version.
 func Sign(identity *pki.Identity, version uint64, live Set) (Manifest, error) {
-	h, set := Header{Origin: identity.ID(), Version: version}, live.encode()
+	h, set := Header{Origin: identity.ID(), Version: version}, live.Encode()
 	signed, err := identity.Seal(pki.DomainManifest, pki.NetworkID{}, payload(h, set))
 	if err != nil {
 		return Manifest{}, fmt.Errorf("sign manifest: %w", err)

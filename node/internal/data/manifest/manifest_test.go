@@ -41,7 +41,7 @@ func TestSetsMatchMaps(t *testing.T) {
 				t.Fatalf("wrong result for %d in %v and %v", n, a, b)
 			}
 		}
-		if len(shrunk.encode()) > 16 {
+		if len(shrunk.Encode()) > 16 {
 			t.Fatalf("Shrink(16) returned %v, which takes more than 16 bytes", shrunk)
 		}
 	}
@@ -57,7 +57,7 @@ func TestHalfOfAFullStoreFits(t *testing.T) {
 			kept = append(kept, 1<<50+n)
 		}
 	}
-	if size := len(SetOf(kept).encode()); size > MaxSet/2 {
+	if size := len(SetOf(kept).Encode()); size > MaxSet/2 {
 		t.Errorf("the set takes %d bytes, want at most %d", size, MaxSet/2)
 	}
 }
@@ -94,10 +94,10 @@ func TestForgedManifestsAreRejected(t *testing.T) {
 
 // Every set has one encoding: whatever decodes without an error encodes to the same bytes.
 func FuzzSet(f *testing.F) {
-	f.Add(Set{{0, 1}, {5, 900}, {1 << 50, 1<<50 + 7}}.encode())
+	f.Add(Set{{0, 1}, {5, 900}, {1 << 50, 1<<50 + 7}}.Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := decodeSet(b, 1<<63-1); err == nil && !bytes.Equal(s.encode(), b) {
-			t.Errorf("%x decodes to %v, which encodes to %x", b, s, s.encode())
+		if s, err := decodeSet(b, 1<<63-1); err == nil && !bytes.Equal(s.Encode(), b) {
+			t.Errorf("%x decodes to %v, which encodes to %x", b, s, s.Encode())
 		}
 	})
 }

@@ -71,21 +71,21 @@ func (s Set) Union(other Set) Set {
 // Shrink returns s if its encoding fits in limit bytes. Otherwise it omits the shortest runs until a
 // quarter of the limit is free.
 func (s Set) Shrink(limit int) Set {
-	if len(s.encode()) <= limit {
+	if len(s.Encode()) <= limit {
 		return s
 	}
 	longest := slices.Clone(s)
 	slices.SortStableFunc(longest, func(a, b Run) int { return cmp.Compare(b.To-b.From, a.To-a.From) })
-	for len(s.encode()) > limit*3/4 {
+	for len(s.Encode()) > limit*3/4 {
 		longest = longest[:len(longest)*9/10]
 		s = slices.SortedFunc(slices.Values(longest), func(a, b Run) int { return cmp.Compare(a.From, b.From) })
 	}
 	return s
 }
 
-// encode returns the lengths of the gaps and runs, alternating, in the Elias gamma code. The first
+// Encode returns the lengths of the gaps and runs, alternating, in the Elias gamma code. The first
 // gap starts at -1, so that no length is 0.
-func (s Set) encode() (b []byte) {
+func (s Set) Encode() (b []byte) {
 	bitsUsed := 0
 	write := func(n uint64) {
 		width := bits.Len64(n)
@@ -109,7 +109,15 @@ func (s Set) encode() (b []byte) {
 
 var errSet = errors.New("malformed set of serial numbers")
 
-// decodeSet parses the result of encode. All numbers must be below limit.
+// ParseSet parses a set that is not part of a manifest.
+func ParseSet(b []byte) (Set, error) {
+	if len(b) > MaxSet {
+		return nil, errSet
+	}
+	return decodeSet(b, math.MaxInt64)
+}
+
+// decodeSet parses the result of Encode. All numbers must be below limit.
 func decodeSet(b []byte, limit uint64) (s Set, err error) {
 	var (
 		n            uint64 // the length that is being read

@@ -176,6 +176,7 @@ func (f *fetcher) stateOf(peer transfers.Candidate) *peerState {
 	}
 	p.samples.Legacy = !peer.Manifests
 	p.samples.Buckets = peer.Buckets
+	p.samples.Confirms = peer.Confirms
 	p.samples.Shares = peer.Shares
 	p.samples.Distant = peer.Distant
 	p.samples.PeerHash = peer.Hash
@@ -239,9 +240,9 @@ func (f *fetcher) transfer(
 
 	// Estimate the new bytes from the share of new items.
 	freshBytes := size * min(result.fresh, count) / max(1, count)
-	identical := from.Same && from.Hash != 0
+	nothingMissing := from.Same && from.Hash != 0 && !result.more
 	enlarged := false
-	if result.larger && !identical {
+	if result.larger && !nothingMissing {
 		enlarged = p.link.Enlarge(capacity)
 	}
 

@@ -26,10 +26,11 @@ const (
 type roster struct{ members map[pki.ID]*rosterEntry }
 
 type rosterEntry struct {
-	seen       time.Time // when the view last listed the member as neither dead nor left
-	countsFrom time.Time
-	shares     bool
-	sharesFrom time.Time
+	seen        time.Time // when the view last listed the member as neither dead nor left
+	incarnation uint64    // 0 until the member is seen
+	countsFrom  time.Time
+	shares      bool
+	sharesFrom  time.Time
 }
 
 // restore adds the members that a store has saved, as if they had just been seen.
@@ -65,8 +66,16 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool)
 		}
 		e.shares = h.Shares
 		e.seen = now
-		if h.Reachable && !now.Before(e.countsFrom) {
-			members.Running = append(members.Running, h.ID)
+
+		// A member can restart with other samples before the view notices that it has stopped.
+		mayHaveRestarted := e.incarnation != 0 && e.incarnation != h.Incarnation
+		e.incarnation = h.Incarnation
+		if !h.Reachable || mayHaveRestarted || now.Before(e.countsFrom) {
+			continue
+		}
+		members.Running = append(members.Running, h.ID)
+		if !h.Confirms {
+			members.Older = append(members.Older, h.ID)
 		}
 	}
 

@@ -12,7 +12,7 @@ import (
 )
 
 func holder(id pki.ID, state view.State, shares bool) gossip.SampleHolder {
-	return gossip.SampleHolder{Candidate: transfers.Candidate{ID: id, Shares: shares}, State: state, Reachable: state == view.Alive}
+	return gossip.SampleHolder{Candidate: transfers.Candidate{ID: id, Shares: shares}, State: state, Incarnation: 1, Reachable: state == view.Alive}
 }
 
 // Each step shows the roster of a full store one member, or none, and says whether it then shares and runs.
@@ -21,6 +21,8 @@ func TestRosterOfAFullStore(t *testing.T) {
 	listed := func(state view.State, shares bool) []gossip.SampleHolder {
 		return []gossip.SampleHolder{holder(id, state, shares)}
 	}
+	restarted := listed(view.Alive, true)
+	restarted[0].Incarnation++
 	steps := []struct {
 		what            string
 		after           time.Duration
@@ -29,6 +31,8 @@ func TestRosterOfAFullStore(t *testing.T) {
 	}{
 		{"a saved member counts before it is seen", time.Second, nil, true, false},
 		{"it runs as soon as it is seen", time.Second, listed(view.Alive, true), true, true},
+		{"a restart voids what it has said", time.Second, restarted, true, false},
+		{"then it runs again", time.Second, restarted, true, true},
 		{"a late member is not relied on", time.Second, listed(view.Late, true), true, false},
 		{"it keeps its share for a while after it has left", absenceGrace, listed(view.Left, true), true, false},
 		{"then it loses it", time.Second, listed(view.Left, true), false, false},

@@ -1,0 +1,99 @@
+package store
+
+import (
+	"maps"
+
+	"github.com/g2g-net/g2g/node/internal/data/manifest"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// An origin that was restored from a backup, or has lost its samples.db, still lists the lost samples in its manifest,
+// and cannot even know of them. That it runs is therefore no evidence that it holds a sample. A full store instead asks
+// it for its inventory, the serial numbers of the samples that it really holds as its own.
+
+// An inventory is a set of serial numbers, as of one manifest of their origin.
+type inventory struct {
+	of      manifest.Header
+	serials manifest.Set
+}
+
+// inventories holds those of the running origins. Together, they have at most maxCachedRuns runs.
+type inventories struct {
+	byOrigin map[pki.ID]inventory
+	runs     int
+}
+
+// set replaces an origin's inventory. One that does not fit is stored as empty, so its samples are not dropped.
+func (all *inventories) set(origin pki.ID, inv inventory) {
+	if all.byOrigin == nil {
+		all.byOrigin = map[pki.ID]inventory{}
+	}
+	all.runs -= len(all.byOrigin[origin].serials)
+	if all.runs+len(inv.serials) > maxCachedRuns {
+		inv.serials = nil
+	}
+	all.runs += len(inv.serials)
+	all.byOrigin[origin] = inv
+}
+
+// keepThoseOf drops the inventories of the members that are not running.
+func (all *inventories) keepThoseOf(running map[pki.ID]bool) {
+	maps.DeleteFunc(all.byOrigin, func(origin pki.ID, inv inventory) bool {
+		if !running[origin] {
+			all.runs -= len(inv.serials)
+		}
+		return !running[origin]
+	})
+}
+
+// needsInventory reports whether the store should ask a pull's peer for its inventory. The pull's coverage must be
+// current.
+func (t *sampleTx) needsInventory(p *Pull) bool {
+	sh, current := &t.s.share, p.coverage.manifest
+	if !t.full() || !p.Confirms || !sh.running[p.Peer] || !p.coverage.peerIsOrigin() {
+		return false
+	}
+	return sh.inventories.byOrigin[p.Peer].of != current
+}
+
+// acceptInventory records the inventory of a pull's peer. The pull's coverage must be current.
+func (t *sampleTx) acceptInventory(p *Pull, serials manifest.Set) {
+	sh := &t.s.share
+	if sh.running[p.Peer] {
+		sh.inventories.set(p.Peer, inventory{of: p.coverage.manifest, serials: serials})
+		sh.edge = frontier{place: sh.last.place}
+	}
+}
+
+// ownInventory returns the item that holds this node's inventory, or nil if it is empty. An inventory that is too
+// fragmented omits its shortest runs.
+func (t *sampleTx) ownInventory() ([]byte, error) {
+	own, err := t.manifest(t.index.Owner)
+	if err != nil {
+		return nil, err
+	}
+
+	// The node's own samples change only together with its manifest.
+	cached := &t.s.share.ownInventory
+	if cached.of != own.Header {
+		*cached = inventory{of: own.Header, serials: manifest.SetOf(t.ownSerials()).Shrink(manifest.MaxSet)}
+	}
+	if len(cached.serials) == 0 {
+		return nil, nil
+	}
+	return append([]byte{itemInventory}, cached.serials.Encode()...), nil
+}
+
+// ownSerials returns the serial numbers of the committed samples that were loaded here. Samples that a peer has sent
+// back to this node do not count, because it may drop them again.
+func (t *sampleTx) ownSerials() (serials []uint64) {
+	c := t.bucket(bucketLabels).Cursor()
+	for k, v := c.First(); k != nil; k, v = c.Next() {
+		t.s.steps.Add(1)
+		l, _ := parseLabel(v)
+		if l.origin == t.index.Owner && (!t.s.loading || t.holds(k)) && !t.isReceived(k) {
+			serials = append(serials, l.serial)
+		}
+	}
+	return serials
+}
