@@ -118,14 +118,14 @@ func (t *sampleTx) toRequest() rangeSet {
 	return t.wanted()
 }
 
-// toOffer returns the ranges for which the store would ask a pull's peer for confirmations.
+// toOffer returns the ranges for which the store would next ask a pull's peer for confirmations.
 func (t *sampleTx) toOffer(p *Pull) rangeSet {
 	// If the network's samples fit exactly, there is no reason to drop one.
 	needsRoom := t.full() && (t.overflowed || p.OverCapacity)
 	if !needsRoom || !p.Shares || !p.Confirms {
 		return rangeSet{}
 	}
-	return t.unconfirmed(p.Peer)
+	return t.unconfirmed(p.Peer, &p.coverage.offered)
 }
 
 // Unfinished reports for each pull whether another request could achieve anything. That is meaningful only over
@@ -156,5 +156,5 @@ func (p *Pull) unfinished(now time.Time, wanted, offers rangeSet) bool {
 	case !p.Distant && p.PeerHash != c.hash:
 		return true
 	}
-	return wanted.minus(c.fetched) != rangeSet{} || offers.minus(c.offered) != rangeSet{}
+	return wanted.minus(c.fetched) != rangeSet{} || offers != rangeSet{}
 }

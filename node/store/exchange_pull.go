@@ -251,7 +251,7 @@ func (p *Pull) advance(now time.Time, end ending, own holdings) (more bool) {
 		return end.Cursor != 0 || p.beginConfirmations(end, own)
 	case p.last.kind == requestConfirm:
 		p.confirmed = end.Cursor
-		return p.confirmed != 0 || p.beginScan(end, own)
+		return p.confirmed != 0 || p.beginConfirmations(end, own)
 	case end.Hash == own.hash():
 		p.coverage.observe(now, end, p.Distant)
 		return p.beginScan(end, own)
@@ -299,7 +299,7 @@ func (p *Pull) advanceManifests(now time.Time, end ending, own holdings) (more b
 
 // beginConfirmations continues the round with the confirmations, if the store needs any, and otherwise with the scan.
 func (p *Pull) beginConfirmations(end ending, own holdings) (more bool) {
-	p.offers = own.offers.minus(p.coverage.offered)
+	p.offers = own.offers
 	if p.offers == (rangeSet{}) {
 		return p.beginScan(end, own)
 	}

@@ -133,9 +133,13 @@ func (sh *share) setRunning(running, older map[pki.ID]bool) {
 	if sh.running != nil && maps.Equal(running, sh.running) && maps.Equal(older, sh.older) {
 		return
 	}
+	for id := range sh.running {
+		if !running[id] {
+			sh.confirmations.revoke()
+		}
+	}
 	sh.running = running
 	sh.older = older
-	sh.confirmations.keepThoseOf(running)
 	sh.inventories.keepThoseOf(running)
 	sh.edge = frontier{place: sh.last.place}
 }

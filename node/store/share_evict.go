@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
-	"maps"
 	"slices"
 
 	"github.com/g2g-net/g2g/pki"
@@ -150,50 +149,51 @@ func (sh *share) reconsider(key []byte) {
 	}
 }
 
-// confirmations records the samples that a member of a higher rank has said it holds. There is at most one entry for
-// each stored sample.
+// maxOffered is the number of ranges for which a pull asks for confirmations at a time. The least wanted ones suffice
+// until the store has dropped their samples.
+const maxOffered = 256
+
+// confirmations records the stored samples that a member of a higher rank has said it holds.
 type confirmations struct {
-	by      map[uint64]*pki.ID // by the prefix of the sample's key
-	members map[pki.ID]*pki.ID // the values of by, so that each ID is stored once
-	revoked uint64             // how often confirmations were dropped because their member stopped
+	prefixes map[uint64]struct{} // of their keys
+	revoked  uint64              // how often all were dropped
 }
 
-func (c *confirmations) has(key []byte) bool { return c.by[binary.BigEndian.Uint64(key)] != nil }
-
-func (c *confirmations) add(key []byte, member pki.ID) {
-	if c.by == nil {
-		c.by = map[uint64]*pki.ID{}
-		c.members = map[pki.ID]*pki.ID{}
-	}
-	if c.members[member] == nil {
-		c.members[member] = &member
-	}
-	c.by[binary.BigEndian.Uint64(key)] = c.members[member]
+func (c *confirmations) has(key []byte) bool {
+	_, ok := c.prefixes[binary.BigEndian.Uint64(key)]
+	return ok
 }
 
-func (c *confirmations) forget(key []byte) { delete(c.by, binary.BigEndian.Uint64(key)) }
+func (c *confirmations) add(key []byte) {
+	if c.prefixes == nil {
+		c.prefixes = map[uint64]struct{}{}
+	}
+	c.prefixes[binary.BigEndian.Uint64(key)] = struct{}{}
+}
 
-// keepThoseOf drops the confirmations of the members that are not running.
-func (c *confirmations) keepThoseOf(running map[pki.ID]bool) {
-	before := len(c.members)
-	maps.DeleteFunc(c.members, func(id pki.ID, _ *pki.ID) bool { return !running[id] })
-	if len(c.members) < before {
-		maps.DeleteFunc(c.by, func(_ uint64, id *pki.ID) bool { return !running[*id] })
-		c.revoked++
+func (c *confirmations) forget(key []byte) { delete(c.prefixes, binary.BigEndian.Uint64(key)) }
+
+// revoke drops all confirmations. It must be called when any member stops, because the member that confirmed a sample
+// may have dropped it since, relying on that one.
+func (c *confirmations) revoke() {
+	if c.prefixes != nil {
+		*c = confirmations{revoked: c.revoked + 1}
 	}
 }
 
-// unconfirmed returns the ranges in which a peer's confirmation would let the store drop less wanted samples than it
-// can now.
-func (t *sampleTx) unconfirmed(peer pki.ID) (ranges rangeSet) {
+// unconfirmed returns the next ranges in which a peer's confirmation would let the store drop less wanted samples than
+// it can now. It leaves out those that were offered already.
+func (t *sampleTx) unconfirmed(peer pki.ID, offered *rangeSet) (ranges rangeSet) {
 	sh := t.share()
 	if !sh.running[peer] {
 		return ranges
 	}
-	edge, last := t.edge(), t.lastPlace()
-	for _, keyRange := range sh.preference.order[edge+1 : last+1] {
-		if outranks(peer, t.index.Owner, uint64(keyRange)) {
-			ranges.add(uint64(keyRange))
+	edge, found := t.edge(), 0
+	for place := t.lastPlace(); place > edge && found < maxOffered; place-- {
+		keyRange := uint64(sh.preference.order[place])
+		if !offered.has(keyRange) && outranks(peer, t.index.Owner, keyRange) {
+			ranges.add(keyRange)
+			found++
 		}
 	}
 	return ranges
@@ -211,7 +211,7 @@ func (t *sampleTx) acceptConfirmations(peer pki.ID, prefixes []uint64) {
 		start := binary.BigEndian.AppendUint64(nil, prefix)
 		key, _ := c.Seek(start)
 		if bytes.HasPrefix(key, start) && t.isReceived(key) && outranks(peer, t.index.Owner, rangeOf(prefix)) {
-			sh.confirmations.add(key, peer)
+			sh.confirmations.add(key)
 			sh.reconsider(key)
 		}
 	}

@@ -340,13 +340,14 @@ func TestConfirmationsAreChecked(t *testing.T) {
 		t.Errorf("confirmations that were not requested: got %v, want ErrItems", err)
 	}
 	testutil.Must(n.Accept(sampleTime, &Pull{Peer: peer.id, last: request{kind: requestConfirm}}, items))
-	if got := len(n.share.confirmations.by); got != want || want == 0 {
+	if got := len(n.share.confirmations.prefixes); got != want || want == 0 {
 		t.Errorf("recorded %d confirmations, want %d", got, want)
 	}
 
-	nw.kill(peer)
-	if got := len(n.share.confirmations.by); got != 0 {
-		t.Errorf("%d confirmations outlived their member", got)
+	// The peer may have dropped its copies since, relying on the member that stops.
+	nw.kill(nw.join(0))
+	if got := len(n.share.confirmations.prefixes); got != 0 {
+		t.Errorf("%d confirmations outlived the death of another member", got)
 	}
 }
 
