@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -88,14 +89,20 @@ func DeclaredCapacity(cfg config.Config) uint32 {
 	return uint32(cfg.Data.Capacity) //nolint:gosec // at most store.MaxCapacity
 }
 
-// trim drops the replicas that exceed a lowered capacity.
-func (f *fetcher) trim(now time.Time) {
+// trim drops some of the replicas that exceed a lowered capacity. It stops after pollEvery, because what is safe to drop
+// depends on the members, which the next review updates.
+func (f *fetcher) trim(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, pollEvery)
+	defer cancel()
 	samples := f.Dir.Samples()
-	dropped, err := samples.Trim(f.Life.Context(), now)
-	if dropped > 0 {
-		f.Log.Info("dropped replicas that exceed data.capacity", "samples", dropped, "capacity", samples.Capacity())
-	}
-	if err != nil && !errors.Is(err, store.ErrLoading) && f.Life.Context().Err() == nil {
+	dropped, err := samples.Trim(ctx, now)
+	f.trimmed += dropped
+
+	switch {
+	case err == nil && f.trimmed > 0:
+		f.Log.Info("dropped replicas that exceed data.capacity", "samples", f.trimmed, "limit", samples.Capacity())
+		f.trimmed = 0
+	case err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrLoading):
 		f.warn("failed to drop the replicas that exceed data.capacity", "error", err)
 	}
 }

@@ -26,6 +26,7 @@ type placement struct {
 	roster     roster
 	holders    []gossip.SampleHolder // as of the last review
 	nextReview time.Time
+	trimmed    int  // replicas that were dropped for a lowered capacity, and are not logged yet
 	diskFull   bool // the last attempt to store samples failed for lack of disk space
 }
 
@@ -69,8 +70,8 @@ func (f *fetcher) reviewShare(ctx context.Context, now time.Time) {
 	if err := samples.SetMembers(now, members); err != nil {
 		f.warn("failed to save the members that share the samples", "error", err)
 	}
-	if stat.Count > capacity && stat.Received > 0 {
-		f.trim(now)
+	if (stat.Count > capacity && stat.Received > 0) || f.trimmed > 0 {
+		f.trim(ctx, now)
 	}
 }
 
