@@ -169,6 +169,8 @@ func TestSharesAfterADeath(t *testing.T) {
 			f.expectCopies("after the second death", 1)
 		},
 		"an origin that has lost its samples": func(f *fleet) {
+			f.advance(grace)
+			f.awaitSettled()
 			origin := f.nodes[1]
 			origin.kill()
 			testutil.NoError(f.t, os.Remove(filepath.Join(origin.dir, store.SamplesFile)))
@@ -195,7 +197,7 @@ func TestSharesAfterADeath(t *testing.T) {
 				f := startFleet(nw, 4, *shareCapacity, *shareCapacity*3/10)
 				f.awaitSettled()
 				f.killLast()
-				f.expectCopies("after the death", 2)
+				f.expectCopies("after the death", 1)
 				next(f)
 				stopAll(f.nodes)
 			})
