@@ -53,21 +53,22 @@ var reloads = map[string]struct {
 			return n.parts.Loop.Counts().Turns-began > 10*8
 		},
 	},
-	"tags":         {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *testNode) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
-	"view.size":    {}, // TestLargerViews in node/sim
-	"data.rate":    {}, // TestDataRate
-	"dead.keep":    {}, // TestDeadPeersAreListedForDeadKeep
-	"stop.timeout": {}, // TestStopDrainsProxiedCalls
-	"log.format":   {}, // TestReload, under cmd
-	"log.level":    {},
-	"proxy.memory": {}, // TestClientThatNeverReads in cmd/e2e
-	"route":        {}, // TestRulesAreAddedAndRemovedByReload
-	"forward":      {},
-	"on":           {}, // TestBroadcastsUnderRandomReloads in cmd/internal/serve
-	"relay.direct": {}, // TestDirectConnectionEnds
-	"relay.offer":  {}, // TestRelayFailureKillsNoEdge
-	"relay.rate":   {}, // TestSaturatedRelay
-	"relay.use":    {}, // TestNamedRelays
+	"tags":          {func(c *config.Config) { c.Tags = []string{"zone=eu"} }, func(f, n *testNode) bool { return slices.Equal(f.peer(n.ID()).Tags, []string{"zone=eu"}) }},
+	"view.size":     {}, // TestLargerViews in node/sim
+	"data.rate":     {}, // TestDataRate
+	"data.capacity": {}, // TestChangingTheCapacity
+	"dead.keep":     {}, // TestDeadPeersAreListedForDeadKeep
+	"stop.timeout":  {}, // TestStopDrainsProxiedCalls
+	"log.format":    {}, // TestReload, under cmd
+	"log.level":     {},
+	"proxy.memory":  {}, // TestClientThatNeverReads in cmd/e2e
+	"route":         {}, // TestRulesAreAddedAndRemovedByReload
+	"forward":       {},
+	"on":            {}, // TestBroadcastsUnderRandomReloads in cmd/internal/serve
+	"relay.direct":  {}, // TestDirectConnectionEnds
+	"relay.offer":   {}, // TestRelayFailureKillsNoEdge
+	"relay.rate":    {}, // TestSaturatedRelay
+	"relay.use":     {}, // TestNamedRelays
 }
 
 // Every setting that is marked as live takes effect after a reload, and the next reload undoes it.

@@ -28,7 +28,7 @@ func (s *Samples) SavedCapacity() (samples int, err error) {
 	err = s.use("read capacity", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			saved, err := number(tx, keyCapacity)
-			samples = int(min(saved, MaxCapacity))
+			samples = int(min(saved, MaxCapacity)) //nolint:gosec // just limited
 			return err
 		})
 	})
@@ -45,6 +45,25 @@ func (t *sampleTx) saveCapacity() error {
 
 // Capacity returns how many samples the store holds at most.
 func (s *Samples) Capacity() int { return cmp.Or(int(s.configured.Load()), s.limits.samples) }
+
+// Usage describes how a store uses its capacity.
+type Usage struct {
+	Count    int
+	Received int
+	Partial  bool // the store has dropped or declined samples for lack of capacity
+}
+
+// Usage returns the usage as of the last Pass or change. It does not block.
+func (s *Samples) Usage() Usage {
+	if usage := s.usage.Load(); usage != nil {
+		return *usage
+	}
+	return Usage{}
+}
+
+func (t *sampleTx) publishUsage() {
+	t.s.usage.Store(&Usage{Count: t.stat.Count, Received: t.stat.Received, Partial: t.partial()})
+}
 
 // Trim drops received samples until the store is within its capacity, and returns how many it dropped. It keeps the
 // node's own samples, and those that may be the last copy, so the store can remain larger.

@@ -109,11 +109,11 @@ func TestDisplacingLoadMakesAShare(t *testing.T) {
 	s := emptyStore(t)
 	s.SetCapacity(100)
 	offer(t, s, series(1000, 100, 1))
-	if stat(t, s).Partial {
+	if s.Usage().Partial {
 		t.Error("a store that has dropped nothing is partial")
 	}
 	addSeries(t, s, 0, 50)
-	if !stat(t, s).Partial {
+	if !s.Usage().Partial {
 		t.Error("a store whose load has displaced replicas is not partial")
 	}
 }

@@ -143,6 +143,7 @@ func (t *sampleTx) end() error {
 // publish updates what the store keeps in memory, once the transaction has committed.
 func (t *sampleTx) publish() {
 	t.s.corrected = nil
+	t.publishUsage()
 	t.s.toggleRanges(t.toggled)
 	if t.indexed {
 		t.s.hash.Store(t.index.hash())

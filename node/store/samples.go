@@ -119,10 +119,11 @@ type Samples struct {
 
 	configured atomic.Int64 // see SetCapacity
 
-	received atomic.Int64  // as of the last Pass
-	hash     atomic.Uint64 // as of the last Pass or commit
-	suspect  atomic.Bool   // a Pass has failed since the last scan, or that scan found the file gone
-	steps    atomic.Uint64 // progress of changes: samples written, removed or examined
+	received atomic.Int64          // as of the last Pass
+	hash     atomic.Uint64         // as of the last Pass or commit
+	suspect  atomic.Bool           // a Pass has failed since the last scan, or that scan found the file gone
+	steps    atomic.Uint64         // progress of changes: samples written, removed or examined
+	usage    atomic.Pointer[Usage] // as of the last Pass or commit
 	last     atomic.Pointer[passResult]
 	syncing  atomic.Pointer[time.Time] // when the holder of mu began to wait for a write; else nil
 }
@@ -135,7 +136,6 @@ type Stat struct {
 	Bytes     int64 // of values
 	Sum       signature.Sum
 	Hash      uint64 // see [Samples.Hash]; only [Samples.Stat] sets it
-	Partial   bool   // the store has dropped or declined samples for lack of capacity; only [Samples.Stat] sets it
 }
 
 // Samples returns the directory's samples.
@@ -353,7 +353,6 @@ func (s *Samples) Stat() (stat Stat, err error) {
 		return s.read(func(t *sampleTx) error {
 			stat = t.stat
 			stat.Hash = s.trusted(t.index.hash())
-			stat.Partial = t.partial()
 			return nil
 		})
 	})

@@ -44,14 +44,10 @@ func (f *fetcher) checkCapacity(now time.Time, source dataSource, candidates []t
 // lacksCapacity reports whether capacity keeps this node and one of the candidates from holding the same samples.
 func (f *fetcher) lacksCapacity(candidates []transfers.Candidate) bool {
 	samples := f.Dir.Samples()
-	stat, err := samples.Stat()
-	if err != nil { // the heartbeat reports it
-		return false
-	}
-
-	differing := f.differingPeers(stat, candidates)
-	f.full = stat.Count >= samples.Capacity()
-	count := uint64(stat.Count) //nolint:gosec // not negative
+	usage := samples.Usage()
+	f.full = usage.Count >= samples.Capacity()
+	count := uint64(usage.Count) //nolint:gosec // not negative
+	differing := f.differingPeers(samples.Hash(), usage.Partial, candidates)
 	return slices.ContainsFunc(differing, func(c transfers.Candidate) bool { return smallerIsFull(count, f.full, c) })
 }
 
@@ -62,19 +58,19 @@ func smallerIsFull(count uint64, full bool, peer transfers.Candidate) bool {
 	return (full && count <= peer.Count) || (peerFull && peer.Count <= count)
 }
 
-// differingPeers returns the candidates that hold other samples than this node's store. Differing hashes are not
+// differingPeers returns the candidates that hold other samples than those with the hash own. Differing hashes are not
 // enough, because they also differ until every node has heard of a change and has reported that. A transfer must have
-// shown other samples under the same manifests, or the store must have dropped some.
-func (f *fetcher) differingPeers(own store.Stat, candidates []transfers.Candidate) (differing []transfers.Candidate) {
+// shown other samples under the same manifests, or the store must be partial.
+func (f *fetcher) differingPeers(own uint64, partial bool, candidates []transfers.Candidate) (differing []transfers.Candidate) {
 	for _, c := range candidates {
 		p := f.peers[c.ID]
 		if p == nil {
 			continue
 		}
-		if c.Hash == own.Hash {
+		if c.Hash == own {
 			p.otherSamples = false // the nodes have converged since that transfer
 		}
-		if p.otherSamples || (own.Partial && c.Hash != own.Hash) {
+		if p.otherSamples || (partial && c.Hash != own) {
 			differing = append(differing, c)
 		}
 	}

@@ -85,6 +85,7 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool)
 			members.Sharing = append(members.Sharing, id)
 		}
 	}
+	slices.SortFunc(members.Sharing, pki.ID.Compare)
 	return members
 }
 

@@ -25,6 +25,7 @@ const distantRest = time.Second
 type placement struct {
 	roster     roster
 	holders    []gossip.SampleHolder // as of the last review
+	members    *store.Members        // as the store knows them; nil until then
 	nextReview time.Time
 	trimmed    int  // replicas that were dropped for a lowered capacity, and are not logged yet
 	diskFull   bool // the last attempt to store samples failed for lack of disk space
@@ -35,44 +36,63 @@ func (r *Replicator) Shares(cfg config.Config) bool {
 	return cfg.Data.Rate > 0 && cfg.Signature.Source == config.SourceData && !r.noSpace.Load()
 }
 
-// reviewShare tells the store about the members, and the members whether this node has space. It does so at most once
-// per pollEvery.
+// reviewShare tells the members whether this node has space, and the store about the members. It locks the store only
+// if something has changed, so that an idle node does not wait for a slow disk here.
 func (f *fetcher) reviewShare(ctx context.Context, now time.Time) {
-	if f.Settings().Signature.Source != config.SourceData || now.Before(f.nextReview) {
+	if f.Settings().Signature.Source != config.SourceData {
 		return
 	}
 	samples := f.Dir.Samples()
-	stat, err := samples.Stat()
-	if err != nil || (stat.Count == 0 && stat.Hash == 0) { // the heartbeat reports an error
+	usage, capacity := samples.Usage(), samples.Capacity()
+
+	free := capacity - (usage.Count - usage.Received)
+	noSpace := f.diskFull || float64(free) < minSpace*float64(capacity)
+	if f.noSpace.Swap(noSpace) != noSpace {
+		advertise := func(_ time.Time, m *gossip.Machine) { m.KeepShare(f.Shares(*f.Settings())) }
+		if f.Loop.Do(ctx, advertise) != nil {
+			f.noSpace.Store(!noSpace) // the next review tries again
+		}
+	}
+
+	// The members matter only to a store that holds or fetches replicas.
+	if (usage.Received == 0 && len(f.peers) == 0) || now.Before(f.nextReview) {
 		return
 	}
+	if err := f.updateMembers(ctx, now, usage.Count >= capacity); err != nil {
+		f.Log.Debug("failed to update the members that share the samples", "error", err) // the heartbeat reports damage
+		return
+	}
+	f.nextReview = now.Add(pollEvery)
+
+	if (usage.Count > capacity && usage.Received > 0) || f.trimmed > 0 {
+		f.trim(ctx, now)
+	}
+}
+
+// updateMembers applies the current view to the roster, and passes any change on to the store.
+func (f *fetcher) updateMembers(ctx context.Context, now time.Time, full bool) error {
+	samples := f.Dir.Samples()
 	if f.roster.members == nil {
 		saved, err := samples.SavedMembers()
 		if err != nil {
-			return
+			return err
 		}
 		f.roster.restore(now, saved)
 	}
-
-	capacity := samples.Capacity()
-	free := capacity - (stat.Count - stat.Received)
-	f.noSpace.Store(f.diskFull || float64(free) < minSpace*float64(capacity))
-	err = f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) {
-		m.KeepShare(f.Shares(*f.Settings()))
-		f.holders = m.SampleHolders()
-	})
-	if err != nil {
-		return
+	if err := f.Loop.Do(ctx, func(_ time.Time, m *gossip.Machine) { f.holders = m.SampleHolders() }); err != nil {
+		return err
 	}
 
-	f.nextReview = now.Add(pollEvery)
-	members := f.roster.update(now, f.holders, stat.Count >= capacity)
-	if err := samples.SetMembers(now, members); err != nil {
-		f.warn("failed to save the members that share the samples", "error", err)
+	members := f.roster.update(now, f.holders, full)
+	if f.members != nil && sameMembers(members, *f.members) {
+		return nil
 	}
-	if (stat.Count > capacity && stat.Received > 0) || f.trimmed > 0 {
-		f.trim(ctx, now)
-	}
+	f.members = &members
+	return samples.SetMembers(now, members) // they apply even if they cannot be saved
+}
+
+func sameMembers(a, b store.Members) bool {
+	return slices.Equal(a.Sharing, b.Sharing) && slices.Equal(a.Running, b.Running) && slices.Equal(a.Older, b.Older)
 }
 
 // recordStored notes whether the disk has accepted the samples of a transfer.
@@ -90,9 +110,8 @@ func (f *fetcher) recordStored(fresh int, err error) {
 // Over capacity, a sample passes only through the peers that keep it, so the node also fetches from the distant
 // members of its view. Hashes never match then, so it leaves out the peers whose samples it has already examined.
 func (f *fetcher) worthAsking(now time.Time, active []transfers.Candidate) []transfers.Candidate {
-	stat, err := f.Dir.Samples().Stat()
-	overCapacity := stat.Partial || !f.fullSince.IsZero()
-	if err != nil || !overCapacity {
+	overCapacity := f.Dir.Samples().Usage().Partial || !f.fullSince.IsZero()
+	if !overCapacity {
 		for _, p := range f.peers {
 			p.samples.OverCapacity = false
 		}
