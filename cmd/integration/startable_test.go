@@ -126,6 +126,7 @@ func (d configGenerator) generators() map[string]func() string {
 		"signature.period": oneOf("100ms", "101ms", "1s", "1s", "17s", "59m", "1h", "1h", "1.0005s"),
 		"signature.source": oneOf(config.SourceData, config.SourceApplication),
 		"data.rate":        oneOf("0", "1", "64MiB"),
+		"data.capacity":    oneOf("0", "1", "1000000"),
 		"dead.keep":        oneOf("0s", "1ns", "720h"),
 		"view.size":        oneOf("0", "1", "3500"),
 		"order.rebuild":    oneOf("1s", "1.0005s", "1h"),
