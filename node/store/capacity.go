@@ -68,7 +68,7 @@ func (t *sampleTx) publishUsage() {
 // Trim drops received samples until the store is within its capacity, and returns how many it dropped. It keeps the
 // node's own samples, and those that may be the last copy, so the store can remain larger.
 func (s *Samples) Trim(ctx context.Context, now time.Time) (dropped int, err error) {
-	// Each batch takes the lock anew, so that peers are answered in between.
+	// Each batch takes the lock again, so that peers are answered in between.
 	for ctx.Err() == nil {
 		var n int
 		err := s.change("trim data", now, func() (err error) {
@@ -109,12 +109,12 @@ func (s *Samples) trimBatch(now time.Time) (dropped int, err error) {
 // saveSchema marks the file as large only while it is, or while a decided load can make it so. A rollback to an
 // earlier release thus works again once the store has shrunk.
 func (t *sampleTx) saveSchema() error {
-	room, err := number(t.Tx, keyRoom)
+	finalCount, err := number(t.Tx, keyFinalCount)
 	if err != nil {
 		return err
 	}
 	version := uint32(samplesSchema)
-	if t.stat.Count > MaxSamples || room > MaxSamples {
+	if t.stat.Count > MaxSamples || finalCount > MaxSamples {
 		version = largeSchema
 	}
 	return put(t.Tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, version))

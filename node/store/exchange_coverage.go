@@ -121,8 +121,8 @@ func (t *sampleTx) toRequest() rangeSet {
 // toOffer returns the ranges for which the store would next ask a pull's peer for confirmations.
 func (t *sampleTx) toOffer(p *Pull) rangeSet {
 	// If the network's samples fit exactly, there is no reason to drop one.
-	needsRoom := t.full() && (t.overflowed || p.OverCapacity)
-	if !needsRoom || !p.Shares || !p.Confirms {
+	needsSpace := t.full() && (t.overflowed || p.OverCapacity)
+	if !needsSpace || !p.Shares || !p.Confirms {
 		return rangeSet{}
 	}
 	return t.unconfirmed(p.Peer, &p.coverage.offered)

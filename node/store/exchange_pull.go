@@ -131,7 +131,8 @@ func (p *Pull) nextRequest() *request {
 	case p.phase == phaseInventory:
 		r.kind, r.from = requestInventory, 1 // a cursor of 0 would not show that the inventory did not fit
 	case p.phase == phaseConfirm:
-		r.kind, r.from, r.only = requestConfirm, p.confirmed, &p.offers
+		r.kind, r.from = requestConfirm, p.confirmed
+		r.only = &p.offers
 	case p.phase == phaseCompare:
 		r.kind, r.from = requestCompare, p.groups
 	case p.differing != nil:

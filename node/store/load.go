@@ -239,7 +239,7 @@ func (l *Load) decide(t *sampleTx, count int) error {
 		}
 	}
 
-	if err := t.setNumber(keyRoom, uint64(count)); err != nil { //nolint:gosec // not negative
+	if err := t.setNumber(keyFinalCount, uint64(count)); err != nil { //nolint:gosec // not negative
 		return err
 	}
 	return put(t.Tx, bucketMeta, keyCommit, l.staged.AppendBinary(binary.BigEndian.AppendUint64(nil, l.stagedHash)))
@@ -254,8 +254,8 @@ func (l *Load) predict() (stat Stat, displaced int) {
 		received, dimension = 0, l.dimension
 	}
 	// What a store holds beyond a lowered capacity is left to Trim, which spares the last copies.
-	room := max(l.limit, l.before.Count)
-	displaced = min(received, max(0, l.own()+received-room))
+	limit := max(l.limit, l.before.Count)
+	displaced = min(received, max(0, l.own()+received-limit))
 	received -= displaced
 	count := l.own() + received
 	if count == 0 {

@@ -206,7 +206,7 @@ func (t *sampleTx) unmarkReceived(key []byte) error {
 func (t *sampleTx) add(e entry) (added bool, err error) {
 	key := e.key
 	if t.full() {
-		if ok, err := t.makeRoomFor(key); err != nil || !ok {
+		if ok, err := t.makeSpaceFor(key); err != nil || !ok {
 			return false, err
 		}
 	}

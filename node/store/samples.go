@@ -61,7 +61,7 @@ const (
 
 	keyMembers    = "members"    // the IDs of the other members that keep a share
 	keyCapacity   = "capacity"   // see SavedCapacity
-	keyRoom       = "room"       // beside keyCommit, the number of samples that the load leaves at most
+	keyFinalCount = "final"      // beside keyCommit, the number of samples that the load leaves at most
 	keyOverflowed = "overflowed" // 1 if the store has dropped or declined a sample since it became full
 )
 

@@ -199,7 +199,7 @@ func (t *sampleTx) saveShare() error {
 // full reports whether the store accepts a sample only in place of another.
 func (t *sampleTx) full() bool { return t.stat.Count >= t.capacity }
 
-// staysFull reports whether the store is full, or is making room for a load that may fill it again.
+// staysFull reports whether the store is full, or is freeing space for a load that may fill it again.
 func (t *sampleTx) staysFull() bool {
 	return t.full() || t.bucket(bucketMeta).Get([]byte(keyCommit)) != nil
 }

@@ -110,8 +110,8 @@ func (t *sampleTx) isProbablySpare(key []byte) bool {
 	return t.isSpare(key) || (t.s.share.running[l.origin] && !known && t.isReceived(key))
 }
 
-// makeRoomFor drops a less wanted sample from a full store, and reports whether there was one.
-func (t *sampleTx) makeRoomFor(key []byte) (ok bool, err error) {
+// makeSpaceFor drops a less wanted sample from a full store, and reports whether there was one.
+func (t *sampleTx) makeSpaceFor(key []byte) (ok bool, err error) {
 	t.overflowed = true
 	victim := t.lastSpare()
 	sh := t.share()

@@ -181,12 +181,12 @@ func (t *sampleTx) commitLoad() (done bool, err error) {
 		return false, damaged(bucketMeta, keyCommit, "%w", err)
 	}
 
-	// After a crash, the process that finishes the load may not know the capacity. Earlier releases record no room.
-	room, err := number(t.Tx, keyRoom)
+	// After a crash, the process that finishes the load may not know the capacity. Earlier releases record no count.
+	finalCount, err := number(t.Tx, keyFinalCount)
 	if err != nil {
 		return false, err
 	}
-	excess := t.stat.Count + int(staged.Count()) - int(cmp.Or(room, MaxSamples)) //nolint:gosec // at most MaxCapacity
+	excess := t.stat.Count + int(staged.Count()) - int(cmp.Or(finalCount, MaxSamples)) //nolint:gosec // at most MaxCapacity
 	// If the dimension changes, all stored samples are in the way.
 	if staged.Count() > 0 && staged.Dimension() != t.stat.Dimension {
 		excess = t.stat.Count
@@ -220,5 +220,5 @@ func (t *sampleTx) endLoad() error {
 	if err := t.dropRelabels(); err != nil {
 		return err
 	}
-	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyRoom), []byte(keyLoading))
+	return deleteKeys(t.bucket(bucketMeta), []byte(keyCommit), []byte(keyFinalCount), []byte(keyLoading))
 }
