@@ -30,6 +30,7 @@ type SampleHolder struct {
 
 	State       view.State
 	Incarnation uint64
+	DataHash    uint64 // 0 unless it is an active peer that has reported one
 	Active      bool
 	Reachable   bool // it is alive, and not known to be unreachable from this node
 }
@@ -48,6 +49,9 @@ func (m *Machine) SampleHolders() (holders []SampleHolder) {
 			Reachable: e.State == view.Alive && !e.Unreachable,
 		}
 		h.Distant = true
+		if report, current := m.currentDataReport(e.ID); current {
+			h.DataHash = report.hash
+		}
 		holders = append(holders, h)
 	}
 	return holders

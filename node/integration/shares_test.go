@@ -205,6 +205,29 @@ func TestSharesAfterADeath(t *testing.T) {
 	}
 }
 
+// Full nodes drop nothing while a slow newcomer is still filling its store, because it may lack what they would drop.
+func TestSharesWaitForASlowNewcomer(t *testing.T) {
+	testenv.Long(t)
+	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
+		const capacity, loads = 16_000, 6000
+		f := startFleet(nw, 4, capacity, loads)
+		f.awaitSettled()
+		before := f.hashes()
+
+		f.join()
+		newcomer := f.nodes[len(before)]
+		newcomer.setRate(8 << 10)
+		nw.advance(time.Minute)
+		if count := newcomer.sampleCount(); count == 0 || count >= capacity {
+			t.Fatalf("the newcomer holds %d samples, want it to be still filling its store", count)
+		}
+		if after := f.hashes()[:len(before)]; !slices.Equal(after, before) {
+			t.Errorf("the hashes of the samples changed:\n%x\n%x", before, after)
+		}
+		stopAll(f.nodes)
+	})
+}
+
 // With more members than a node has active peers, every sample has a replica if the data fills a quarter of the total
 // space. Neither a restart nor a brief outage moves a sample, and a deletion reaches every replica.
 func TestSharesBeyondTheActivePeers(t *testing.T) {

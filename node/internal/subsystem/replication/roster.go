@@ -19,6 +19,10 @@ const (
 	// any of it, and the death of a member that it replaces is detected first. A starting node that has no saved members
 	// meanwhile learns of all of them.
 	arrivalDelay = 30 * time.Second
+
+	// maxArrival limits how long that delay starts over because the newcomer is still fetching. In a network that keeps
+	// loading samples, it never stops.
+	maxArrival = 10 * time.Minute
 )
 
 // A roster derives the members among which a store chooses its share from a changing view. It does not read a clock.
@@ -31,6 +35,8 @@ type rosterEntry struct {
 	countsFrom  time.Time
 	shares      bool
 	sharesFrom  time.Time
+	sharesBy    time.Time // the latest value of sharesFrom
+	dataHash    uint64
 }
 
 // restore adds the members that a store has saved, as if they had just been seen.
@@ -61,10 +67,7 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool)
 			e = &rosterEntry{countsFrom: arrival}
 			r.members[h.ID] = e
 		}
-		if h.Shares && !e.shares {
-			e.sharesFrom = arrival
-		}
-		e.shares = h.Shares
+		e.updateShare(now, arrival, h)
 		e.seen = now
 
 		// A member can restart with other samples before the view notices that it has stopped.
@@ -87,6 +90,20 @@ func (r *roster) update(now time.Time, holders []gossip.SampleHolder, full bool)
 	}
 	slices.SortFunc(members.Sharing, pki.ID.Compare)
 	return members
+}
+
+// updateShare decides from when a member's share counts. arrival is that time for a member that appears now.
+func (e *rosterEntry) updateShare(now, arrival time.Time, h gossip.SampleHolder) {
+	stillFetching := now.Before(e.sharesFrom) && h.DataHash != e.dataHash
+	switch {
+	case h.Shares && !e.shares:
+		e.sharesFrom = arrival
+		e.sharesBy = now.Add(maxArrival)
+	case stillFetching && arrival.Before(e.sharesBy):
+		e.sharesFrom = arrival
+	}
+	e.shares = h.Shares
+	e.dataHash = h.DataHash
 }
 
 // expire forgets the members whose grace has ended, and the longest absent ones beyond view.MaxFallen.

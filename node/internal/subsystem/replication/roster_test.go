@@ -56,6 +56,29 @@ func TestRosterOfAFullStore(t *testing.T) {
 	}
 }
 
+// A newcomer counts only once its samples have stopped changing, but no later than maxArrival.
+func TestRosterWaitsForAFetchingNewcomer(t *testing.T) {
+	for fetches, want := range map[time.Duration]time.Duration{time.Minute: time.Minute + arrivalDelay, time.Hour: maxArrival - time.Second} {
+		var r roster
+		start := time.Unix(0, 0)
+		r.restore(start, nil)
+		h := holder(pki.ID{1}, view.Alive, true)
+
+		var waited time.Duration
+		for ; waited < time.Hour; waited += time.Second {
+			if waited <= fetches {
+				h.DataHash++
+			}
+			if len(r.update(start.Add(waited), []gossip.SampleHolder{h}, true).Sharing) > 0 {
+				break
+			}
+		}
+		if waited != want {
+			t.Errorf("a newcomer that fetches for %s counts after %s, want %s", fetches, waited, want)
+		}
+	}
+}
+
 // A store with free space counts new members at once, and a stream of short-lived ones does not grow its roster.
 func TestRosterIsBounded(t *testing.T) {
 	var r roster
