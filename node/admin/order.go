@@ -58,15 +58,21 @@ func (s *service) Why(ctx context.Context, pb *adminpb.WhyRequest) (*adminpb.Why
 }
 
 func whyOf(p Picture, peer gossip.Peer) *adminpb.WhyResponse {
-	out := &adminpb.WhyResponse{CountsMs: millis(peer.Path.Counts), Floor: p.Gossip.Floor}
-	if v := peer.Verdict; v != nil {
-		out.Verdict = &adminpb.Verdict{
-			TimeMs: unixMillis(v.At), Cause: string(v.Cause), AgeMs: millis(v.Age), LimitMs: millis(v.Limit), OwnMs: millis(v.Own),
-			Failures: count(v.Failures), Witnesses: count(v.Witnesses),
-		}
-	}
+	out := &adminpb.WhyResponse{CountsMs: millis(peer.Path.Counts), Floor: p.Gossip.Floor, Verdict: verdictOf(peer)}
 	for _, sample := range peer.Path.Samples {
 		out.RoundTrips = append(out.RoundTrips, &adminpb.RoundTrip{AgeMs: millis(p.Now.Sub(sample.At)), RttUs: sample.RTT.Microseconds()})
 	}
 	return out
+}
+
+// verdictOf converts the evidence against a dead peer. It returns nil for any other.
+func verdictOf(peer gossip.Peer) *adminpb.Verdict {
+	v := peer.Verdict
+	if v == nil {
+		return nil
+	}
+	return &adminpb.Verdict{
+		TimeMs: unixMillis(v.At), Cause: string(v.Cause), AgeMs: millis(v.Age), LimitMs: millis(v.Limit), OwnMs: millis(v.Own),
+		Failures: count(v.Failures), Witnesses: count(v.Witnesses), Resumed: peer.Recovery.Resumed, HoldMs: millis(peer.Recovery.Hold),
+	}
 }

@@ -227,6 +227,7 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.Release = peer.Release
 	out.Offers = offersOf(peer.Offers)
 	out.DirectLimitMs = millis(peer.DirectLimit)
+	out.Verdict = verdictOf(peer)
 	out.Roles = peer.Roles.Names()
 	out.MemberAddress = memberaddr.Of(peer.ID).String()
 	out.Relays = relays.of(peer.Contact)

@@ -75,7 +75,8 @@ type Peer struct {
 	Path     Path // RTT measurements and latency group
 	Position int  // position in the query order, starting at 1; 0 if not in the order
 
-	Verdict *liveness.Verdict // why the peer was declared dead; nil unless it is dead
+	Verdict  *liveness.Verdict // why the peer was declared dead; nil unless it is dead
+	Recovery liveness.Recovery // why it is still dead
 
 	// The remaining fields come from the latest failure detection pass. They are zero for a peer
 	// that was not evaluated.
@@ -176,7 +177,7 @@ func (m *Machine) Isolated() bool {
 // peer returns the snapshot of one peer, given its result in the latest failure detection pass.
 func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
 	p := Peer{
-		Entry: *e, Age: e.Age(now), Active: m.Active(e.ID),
+		Entry: *e, Age: m.detector.Age(now, e), Active: m.Active(e.ID),
 		Own: evaluated.Own, Trusted: evaluated.Trusted, Suspect: evaluated.Suspect,
 	}
 	p.Distance, p.Comparable = m.divergence(e)
@@ -191,6 +192,7 @@ func (m *Machine) peer(now time.Time, e *view.Entry, evaluated stale.Age) Peer {
 	p.Limit = m.detector.Limit(e)
 	p.DirectLimit = m.detector.DirectLimit(e)
 	p.Verdict = m.detector.Verdict(e)
+	p.Recovery = m.detector.Recovery(now, e)
 	return p
 }
 
@@ -212,7 +214,7 @@ func (m *Machine) Readings(now time.Time, buf []Reading) []Reading {
 		if !e.Listed() {
 			continue
 		}
-		r := Reading{ID: e.ID, Age: e.Age(now), Counts: e.Mode == pki.Server && !e.State.Fallen()}
+		r := Reading{ID: e.ID, Age: m.detector.Age(now, e), Counts: e.Mode == pki.Server && !e.State.Fallen()}
 		r.Distance, r.Comparable = m.divergence(e)
 		if estimate := m.distances.Estimate(now, e); estimate.N > 0 {
 			r.Latency = estimate.Distance

@@ -19,19 +19,35 @@ type history struct {
 	stalled     bool      // Stalled of that hint
 	exited      bool      // Exited of that hint
 	verdict     Verdict
+	reading     reading   // that made the peer late or dead
+	seen        time.Time // when the heartbeat of that reading arrived
+}
+
+// decide records the reading of the peer's latest heartbeat as the reason for its state.
+func (h *history) decide(e *view.Entry, r reading) {
+	h.reading = r
+	h.seen = e.Seen
+}
+
+// resumed reports whether a dead peer has restarted, or has produced a heartbeat since it failed. An earlier heartbeat
+// was merely delayed.
+func (h *history) resumed(e *view.Entry) bool {
+	restarted := h.incarnation != e.Incarnation
+	return restarted || e.Born().After(h.since.Add(refuteSlack))
 }
 
 // declareDead marks a suspect dead, records the evidence and notifies the node.
-func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason) {
+func (j *Detector) declareDead(now time.Time, s *suspicion, why stale.Reason, r reading) {
 	e := s.entry
 	hist := j.history(e.ID)
-	hist.verdict = j.verdictOn(now, s, why)
+	hist.verdict = j.verdictOn(now, s, why, r)
+	hist.decide(e, r)
 	hist.silent = j.SilentSince(e)
 	hist.past.Fell(now, e.Born(), why, j.detector.Own(e.ID, e.Period))
 	hist.since = s.since
 	hist.incarnation = e.Incarnation
 	j.detector.Fell(e.ID)
-	text := fmt.Sprintf("%s, no heartbeat for %s", s.describe(why), tenths(e.Age(now)))
+	text := s.describe(why) + hist.describe(now)
 	j.clearSuspicion(e.ID)
 	j.cfg.View.Convict(now, e.ID, why.String())
 	hint := s.hint(why == stale.Stalled)
@@ -53,8 +69,17 @@ func (s *suspicion) describe(why stale.Reason) string {
 	return "silent: not responding"
 }
 
-// tenths rounds d to tenths of a second, for messages.
-func tenths(d time.Duration) time.Duration { return d.Round(time.Second / 10) }
+// describe returns the figures of a new verdict, and any hold. It omits a threshold that played no part.
+func (h *history) describe(now time.Time) string {
+	text := fmt.Sprintf(", no heartbeat for %s", tenths(h.reading.age))
+	if h.verdict.Cause.byAge() {
+		text = ", " + h.reading.String()
+	}
+	if hold := h.past.HeldFor(now); hold > 0 {
+		text += fmt.Sprintf("; held dead for %s after three failures", hold.Truncate(time.Second))
+	}
+	return text
+}
 
 // history returns a peer's history, creating it if there is none.
 func (j *Detector) history(id pki.ID) *history {
@@ -76,7 +101,21 @@ func (j *Detector) Returns(now time.Time, e *view.Entry) bool {
 	if e.State != view.Dead || hist == nil {
 		return true
 	}
-	restarted := hist.incarnation != e.Incarnation
-	producedSince := e.Born().After(hist.since.Add(refuteSlack))
-	return (restarted || producedSince) && hist.past.Returns(now)
+	return hist.resumed(e) && hist.past.Returns(now)
+}
+
+// A Recovery says what keeps a dead peer from being alive again.
+type Recovery struct {
+	Resumed bool          // it produces heartbeats again
+	Hold    time.Duration // how much longer it stays dead in any case, because it is flapping
+}
+
+// Recovery returns the progress of a dead peer's return, or zero if the peer is not dead.
+func (j *Detector) Recovery(now time.Time, e *view.Entry) Recovery {
+	hist := j.histories[e.ID]
+	if hist == nil || e.State != view.Dead {
+		return Recovery{}
+	}
+	newHeartbeat := e.BeatSequence > 0 && !hist.seen.Equal(e.Seen)
+	return Recovery{Resumed: newHeartbeat && hist.resumed(e) && !j.overdue(now, e), Hold: hist.past.HeldFor(now)}
 }

@@ -52,7 +52,7 @@ type Node interface {
 	Refute(now time.Time, to pki.ID, live []pki.ID)
 	// Drop removes a peer that has not been heard of for a long time, without declaring it dead.
 	Drop(now time.Time, e *view.Entry)
-	// Judged is called after a peer's state has changed, with the reason.
+	// Judged is called after a peer's state has changed, with the reason if it is late or dead.
 	Judged(now time.Time, e *view.Entry, why string)
 }
 

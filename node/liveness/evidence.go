@@ -1,7 +1,6 @@
 package liveness
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -27,8 +26,12 @@ func (j *Detector) Progressed(now time.Time, e *view.Entry, age time.Duration, s
 		}
 		j.clearSuspicion(e.ID)
 	}
-	if e.State == view.Late && !j.overdue(now, e) {
-		j.setLate(now, e, false)
+	switch {
+	case e.State != view.Late:
+	case j.overdue(now, e): // the peer stays late, but the reading that made it so is of an older heartbeat
+		j.history(e.ID).decide(e, j.gossipReading(now, e))
+	default:
+		j.markOnTime(now, e)
 	}
 }
 
@@ -151,24 +154,26 @@ func (j *Detector) Answered(now time.Time, e *view.Entry, begun time.Time, repor
 		}
 	case begun.After(j.outageEnd) && !j.Outdated(now, begun): // the answer is reliable evidence of a stall
 		proved := s.stalled && excessAge > probeSoon
-		j.noteStall(now, s, proved)
+		j.noteStall(now, s, reported, proved)
 	}
 }
 
 // noteStall records that a suspect answered without making progress. Two such answers declare it
 // dead. One is enough if proved is set, which means that another member also found it stalled and
 // that it is well past its threshold.
-func (j *Detector) noteStall(now time.Time, s *suspicion, proved bool) {
+func (j *Detector) noteStall(now time.Time, s *suspicion, reported view.Beat, proved bool) {
 	// The suspect answered, so the evidence that it is silent no longer holds.
 	s.failures = 0
 	s.calls = 0
 	s.refused = false
 	s.exited = false
-	j.setLate(now, s.entry, true)
+
+	r := j.answerReading(now, s.entry, reported)
+	j.markLate(now, s.entry, r)
 	s.answers++
 	if s.answers >= enough || proved {
 		s.since = now
-		j.declareDead(now, s, stale.Stalled)
+		j.declareDead(now, s, stale.Stalled, r)
 	}
 }
 
@@ -192,7 +197,7 @@ func (j *Detector) Met(now time.Time, e *view.Entry, reported view.Beat) {
 		return
 	}
 	s.probed = now // this call serves as the first probe
-	j.noteStall(now, s, false)
+	j.noteStall(now, s, reported, false)
 }
 
 // ownAge returns the heartbeat age that a peer reported, but no less than the time since this node
@@ -209,13 +214,4 @@ func (j *Detector) stuck(now time.Time, e *view.Entry, reported view.Beat) time.
 		return 0
 	}
 	return ownAge(now, e, reported) - j.detector.Direct(e.ID, e.Period)
-}
-
-// setLate marks a peer late or alive, and notifies the node if that changes its state.
-func (j *Detector) setLate(now time.Time, e *view.Entry, late bool) {
-	if late == (e.State == view.Late) {
-		return
-	}
-	j.cfg.View.SetLate(now, e.ID, late)
-	j.cfg.Node.Judged(now, e, fmt.Sprintf("no heartbeat for %s (threshold %s)", tenths(e.Age(now)), tenths(j.Limit(e))))
 }

@@ -146,7 +146,7 @@ func (j *Detector) conclude(now time.Time, s *suspicion) {
 		j.cfg.Node.Drop(now, s.entry)
 		return
 	}
-	j.declareDead(now, s, stale.Silent)
+	j.declareDead(now, s, stale.Silent, j.gossipReading(now, s.entry))
 }
 
 // failedByAge reports whether the age of an unresponsive suspect's heartbeat confirms its failure.

@@ -149,7 +149,7 @@ func TestManyPeersFailAtOnce(t *testing.T) {
 	}
 	for i := range view.MaxServers { // new peers replace them and fail too
 		e := w.add(fmt.Sprint("n", i), pki.Server)
-		w.detector.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent)
+		w.detector.declareDead(w.now, &suspicion{id: e.ID, entry: e, since: w.now}, stale.Silent, reading{})
 	}
 	if n := len(w.detector.outbox.verdicts); n > view.MaxServers {
 		t.Errorf("%d verdicts are remembered, want at most %d", n, view.MaxServers)

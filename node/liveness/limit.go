@@ -120,28 +120,6 @@ func (j *Detector) clientLimit(e *view.Entry, limit time.Duration) time.Duration
 	return limit
 }
 
-// Limit returns the failure threshold for a peer, or 0 if there is none yet. For a late or dead
-// peer, which has reported its own age, the lower direct threshold applies.
-func (j *Detector) Limit(e *view.Entry) time.Duration {
-	switch limit := j.limitOf(e); {
-	case !e.Server():
-		return j.clientLimit(e, clientLate) + extraPeriod(e)
-	case e.State == view.Late, e.State == view.Dead:
-		return min(limit, j.detector.Direct(e.ID, e.Period))
-	default:
-		return limit
-	}
-}
-
-// DirectLimit returns the threshold for a heartbeat age that the peer reports itself, or 0 if the
-// peer is never asked or its other threshold is lower.
-func (j *Detector) DirectLimit(e *view.Entry) time.Duration {
-	if direct := j.detector.Direct(e.ID, e.Period); e.Server() && direct <= j.limitOf(e) {
-		return direct
-	}
-	return 0
-}
-
 // overdue reports whether the age of the peer's latest heartbeat exceeds its threshold, if it has one.
 func (j *Detector) overdue(now time.Time, e *view.Entry) bool {
 	limit := j.limitOf(e)
@@ -222,7 +200,8 @@ func (j *Detector) checkAges(now, published time.Time) {
 		}
 	}
 	for _, e := range silent { // after the scan, because too many dead peers make the view drop some
-		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent)
+		r, _ := j.clientReading(now, e, clientDead)
+		j.declareDead(now, &suspicion{id: e.ID, entry: e, since: now}, stale.Silent, r)
 	}
 
 	j.bound = j.detector.Limit(j.ages)
@@ -252,7 +231,7 @@ func (j *Detector) pastLimit(now time.Time, e *view.Entry) {
 		j.probe(now, j.suspect(now, e))
 	}
 	if e.Unreachable || j.cfg.Strict {
-		j.setLate(now, e, true)
+		j.markLate(now, e, j.gossipReading(now, e))
 	}
 }
 
@@ -262,12 +241,14 @@ func (j *Detector) checkClient(now time.Time, e *view.Entry) (dead bool) {
 	if e.State != view.Alive && e.State != view.Late {
 		return false
 	}
-	sinceCall := now.Sub(latest(e.Direct.Shown, e.Born()))
-	silence := max(sinceCall, e.Age(now)-extraPeriod(e))
-	if silence > j.clientLimit(e, clientDead) {
+	if _, dead := j.clientReading(now, e, clientDead); dead {
 		return true
 	}
-	j.setLate(now, e, silence > j.clientLimit(e, clientLate))
+	if r, late := j.clientReading(now, e, clientLate); late {
+		j.markLate(now, e, r)
+	} else {
+		j.markOnTime(now, e)
+	}
 	return false
 }
 

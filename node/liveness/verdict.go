@@ -20,6 +20,9 @@ const (
 	CauseNoCalls    Cause = "no-calls"   // a client-mode member stopped calling
 )
 
+// byAge reports whether the rule compares the heartbeat age with a threshold.
+func (c Cause) byAge() bool { return c == CauseOverdue || c == CauseStalled || c == CauseNoCalls }
+
 // A Verdict is the evidence that a node had when it declared a peer dead.
 type Verdict struct {
 	At        time.Time
@@ -42,19 +45,18 @@ func (j *Detector) Verdict(e *view.Entry) *Verdict {
 }
 
 // verdictOn collects the evidence against a suspect that is about to be declared dead.
-func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason) Verdict {
+func (j *Detector) verdictOn(now time.Time, s *suspicion, why stale.Reason, r reading) Verdict {
 	e := s.entry
 	if !e.Server() {
-		return Verdict{At: now, Cause: CauseNoCalls, Age: e.Age(now), Limit: j.clientLimit(e, clientDead)}
+		return Verdict{At: now, Cause: CauseNoCalls, Age: r.age, Limit: r.limit}
 	}
 	v := Verdict{
-		At: now, Age: e.Age(now), Limit: j.limitOf(e), Own: j.detector.Own(e.ID, e.Period),
+		At: now, Age: r.age, Limit: r.limit, Own: j.detector.Own(e.ID, e.Period),
 		Failures: s.calls, Witnesses: s.reporters,
 	}
 	switch {
 	case why == stale.Stalled:
 		v.Cause = CauseStalled
-		v.Limit = j.Limit(e)
 	case s.gone():
 		v.Cause = CauseExited
 	case !j.unrefuted(now, s): // the heartbeat age ended the grace period early

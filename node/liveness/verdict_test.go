@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -55,6 +56,39 @@ func TestVerdictOnClient(t *testing.T) {
 	w.run(time.Minute)
 	if v := w.detector.Verdict(e); v == nil || v.Cause != CauseNoCalls || v.Limit != clientDead || v.Age <= v.Limit {
 		t.Errorf("got verdict %+v, want CauseNoCalls with an age above clientDead", v)
+	}
+}
+
+// A client-mode member with a long period has a higher threshold for its heartbeats than for its calls. Its state comes
+// with the threshold that it has exceeded.
+func TestThresholdOfClientWithLongPeriod(t *testing.T) {
+	const period = 8 * time.Second
+	for name, c := range map[string]struct {
+		fail  func(*peer)
+		extra time.Duration
+	}{
+		"it stops calling":    {(*peer).stops, 0},
+		"it stops publishing": {(*peer).stalls, period - time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 3)
+			e := w.add("client", pki.Client)
+			e.Period = period
+			w.run(5 * time.Second)
+			c.fail(w.peers[3])
+
+			limits := map[view.State]time.Duration{view.Late: clientLate + c.extra, view.Dead: clientDead + c.extra}
+			for range 60 {
+				w.run(time.Second)
+				age, limit := w.detector.Age(w.now, e), w.detector.Limit(e)
+				if e.State != view.Alive && (limit != limits[e.State] || age <= limit) {
+					t.Fatalf("%s with an age of %s and a threshold of %s, want an age above %s", e.State, age, limit, limits[e.State])
+				}
+			}
+			if e.State != view.Dead {
+				t.Errorf("the client is %s, want dead", e.State)
+			}
+		})
 	}
 }
 

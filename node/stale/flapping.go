@@ -76,3 +76,11 @@ func (p *Past) Returns(now time.Time) bool {
 
 // Held reports whether the peer must stay dead, despite new heartbeats, because it is flapping.
 func (p *Past) Held(now time.Time) bool { return now.Before(p.until) }
+
+// HeldFor returns how much longer the peer is held, or 0.
+func (p *Past) HeldFor(now time.Time) time.Duration {
+	if !p.Held(now) {
+		return 0
+	}
+	return p.until.Sub(now)
+}

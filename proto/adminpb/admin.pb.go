@@ -2716,9 +2716,11 @@ type Peer struct {
 	Reason      string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"` // Why the peer is dead: "stalled" or "silent".
 	Unreachable bool                   `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	Addresses   []string               `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	AgeMs       int64                  `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`       // Age of the peer's latest heartbeat.
-	LimitMs     int64                  `protobuf:"varint,9,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // Failure threshold for this peer; 0 if there is none yet.
-	Sequence    uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"`             // Sequence number of the peer's latest heartbeat.
+	AgeMs       int64                  `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // Age of the peer's latest heartbeat.
+	// Failure threshold for this peer; 0 if there is none yet. For a late or dead peer, it is the one
+	// that applied when the peer became so, as is direct_limit_ms.
+	LimitMs  int64  `protobuf:"varint,9,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"`
+	Sequence uint64 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"` // Sequence number of the peer's latest heartbeat.
 	// The certificate that the peer presented. Without a connection, only the epoch and expiry from
 	// its member record are set.
 	Leaf            *Leaf        `protobuf:"bytes,11,opt,name=leaf,proto3" json:"leaf,omitempty"`
@@ -2777,8 +2779,9 @@ type Peer struct {
 	DataSync string `protobuf:"bytes,44,opt,name=data_sync,json=dataSync,proto3" json:"data_sync,omitempty"`
 	// The loopback address that stands for the peer at the backends of routes with member_address. It is
 	// the same on every node. Do not use it for authorization.
-	MemberAddress string `protobuf:"bytes,45,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"`
-	Release       string `protobuf:"bytes,46,opt,name=release,proto3" json:"release,omitempty"` // The peer's version of g2g, without a commit. Empty if either node runs one before 0.8.
+	MemberAddress string   `protobuf:"bytes,45,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"`
+	Release       string   `protobuf:"bytes,46,opt,name=release,proto3" json:"release,omitempty"` // The peer's version of g2g, without a commit. Empty if either node runs one before 0.8.
+	Verdict       *Verdict `protobuf:"bytes,47,opt,name=verdict,proto3" json:"verdict,omitempty"` // Set while the peer is dead.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3133,6 +3136,13 @@ func (x *Peer) GetRelease() string {
 		return x.Release
 	}
 	return ""
+}
+
+func (x *Peer) GetVerdict() *Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
 }
 
 type EventsRequest struct {
@@ -7564,14 +7574,17 @@ func (x *WhyResponse) GetVerdict() *Verdict {
 
 // Verdict is the evidence that this node had when it declared a peer dead.
 type Verdict struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TimeMs        int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`    // Unix milliseconds.
-	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`                     // The rule that applied.
-	AgeMs         int64                  `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`       // Age of the peer's latest heartbeat.
-	LimitMs       int64                  `protobuf:"varint,4,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // The failure threshold that applied; 0 if there was none.
-	OwnMs         int64                  `protobuf:"varint,5,opt,name=own_ms,json=ownMs,proto3" json:"own_ms,omitempty"`       // The peer's usual heartbeat interval.
-	Failures      uint32                 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`              // Number of unanswered calls.
-	Witnesses     uint32                 `protobuf:"varint,7,opt,name=witnesses,proto3" json:"witnesses,omitempty"`            // Number of other members that also suspected the peer.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	TimeMs    int64                  `protobuf:"varint,1,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`    // Unix milliseconds.
+	Cause     string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`                     // The rule that applied.
+	AgeMs     int64                  `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`       // Age of the peer's latest heartbeat.
+	LimitMs   int64                  `protobuf:"varint,4,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // The failure threshold that applied; 0 if there was none.
+	OwnMs     int64                  `protobuf:"varint,5,opt,name=own_ms,json=ownMs,proto3" json:"own_ms,omitempty"`       // The peer's usual heartbeat interval.
+	Failures  uint32                 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`              // Number of unanswered calls.
+	Witnesses uint32                 `protobuf:"varint,7,opt,name=witnesses,proto3" json:"witnesses,omitempty"`            // Number of other members that also suspected the peer.
+	// The remaining fields describe the present, and not the time of the verdict.
+	Resumed       bool  `protobuf:"varint,8,opt,name=resumed,proto3" json:"resumed,omitempty"`             // True if the peer produces heartbeats again.
+	HoldMs        int64 `protobuf:"varint,9,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // How much longer the peer stays dead in any case, because it failed repeatedly.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7651,6 +7664,20 @@ func (x *Verdict) GetFailures() uint32 {
 func (x *Verdict) GetWitnesses() uint32 {
 	if x != nil {
 		return x.Witnesses
+	}
+	return 0
+}
+
+func (x *Verdict) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
+func (x *Verdict) GetHoldMs() int64 {
+	if x != nil {
+		return x.HoldMs
 	}
 	return 0
 }
@@ -10395,7 +10422,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x05depth\x18\x04 \x01(\rR\x05depth\x12\x1b\n" +
 	"\tissued_at\x18\x05 \x01(\x03R\bissuedAt\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12!\n" +
-	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xa6\f\n" +
+	"\fmay_nominate\x18\a \x01(\bR\vmayNominate\"\xd7\f\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -10446,7 +10473,8 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bdelay_ms\x18+ \x01(\x03R\adelayMs\x12\x1b\n" +
 	"\tdata_sync\x18, \x01(\tR\bdataSync\x12%\n" +
 	"\x0emember_address\x18- \x01(\tR\rmemberAddress\x12\x18\n" +
-	"\arelease\x18. \x01(\tR\arelease\x1a7\n" +
+	"\arelease\x18. \x01(\tR\arelease\x12/\n" +
+	"\averdict\x18/ \x01(\v2\x15.g2g.admin.v1.VerdictR\averdict\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -10813,7 +10841,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"roundTrips\x12\x1b\n" +
 	"\tcounts_ms\x18\x02 \x01(\x03R\bcountsMs\x12\x14\n" +
 	"\x05floor\x18\x03 \x01(\x01R\x05floor\x12/\n" +
-	"\averdict\x18\x04 \x01(\v2\x15.g2g.admin.v1.VerdictR\averdict\"\xbb\x01\n" +
+	"\averdict\x18\x04 \x01(\v2\x15.g2g.admin.v1.VerdictR\averdict\"\xee\x01\n" +
 	"\aVerdict\x12\x17\n" +
 	"\atime_ms\x18\x01 \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x15\n" +
@@ -10821,7 +10849,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\blimit_ms\x18\x04 \x01(\x03R\alimitMs\x12\x15\n" +
 	"\x06own_ms\x18\x05 \x01(\x03R\x05ownMs\x12\x1a\n" +
 	"\bfailures\x18\x06 \x01(\rR\bfailures\x12\x1c\n" +
-	"\twitnesses\x18\a \x01(\rR\twitnesses\"9\n" +
+	"\twitnesses\x18\a \x01(\rR\twitnesses\x12\x18\n" +
+	"\aresumed\x18\b \x01(\bR\aresumed\x12\x17\n" +
+	"\ahold_ms\x18\t \x01(\x03R\x06holdMs\"9\n" +
 	"\tRoundTrip\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x03R\x05ageMs\x12\x15\n" +
 	"\x06rtt_us\x18\x02 \x01(\x03R\x05rttUs\"Q\n" +
@@ -11250,152 +11280,153 @@ var file_adminpb_admin_proto_depIdxs = []int32{
 	8,   // 30: g2g.admin.v1.Peer.via:type_name -> g2g.admin.v1.Relay
 	8,   // 31: g2g.admin.v1.Peer.relays:type_name -> g2g.admin.v1.Relay
 	10,  // 32: g2g.admin.v1.Peer.dial_failures:type_name -> g2g.admin.v1.DialFailure
-	33,  // 33: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	33,  // 34: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
-	34,  // 35: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
-	33,  // 36: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
-	37,  // 37: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
-	38,  // 38: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
-	43,  // 39: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
-	44,  // 40: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
-	43,  // 41: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
-	44,  // 42: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
-	49,  // 43: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
-	48,  // 44: g2g.admin.v1.RulingsResponse.limit_warnings:type_name -> g2g.admin.v1.LimitWarning
-	23,  // 45: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
-	60,  // 46: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
-	67,  // 47: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
-	77,  // 48: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
-	67,  // 49: g2g.admin.v1.ExportDataResponse.samples:type_name -> g2g.admin.v1.Sample
-	131, // 50: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
-	87,  // 51: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
-	91,  // 52: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
-	90,  // 53: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
-	98,  // 54: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
-	98,  // 55: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
-	98,  // 56: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
-	98,  // 57: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
-	117, // 58: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
-	113, // 59: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
-	132, // 60: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
-	127, // 61: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
-	117, // 62: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
-	117, // 63: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	116, // 64: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
-	117, // 65: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
-	133, // 66: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
-	26,  // 67: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
-	117, // 68: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
-	124, // 69: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
-	128, // 70: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
-	18,  // 71: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
-	0,   // 72: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
-	1,   // 73: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
-	27,  // 74: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
-	29,  // 75: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
-	31,  // 76: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
-	35,  // 77: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
-	37,  // 78: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
-	38,  // 79: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
-	40,  // 80: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
-	39,  // 81: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
-	41,  // 82: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
-	46,  // 83: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
-	50,  // 84: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
-	94,  // 85: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
-	52,  // 86: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
-	54,  // 87: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
-	56,  // 88: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
-	114, // 89: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
-	114, // 90: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
-	118, // 91: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
-	120, // 92: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
-	122, // 93: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
-	125, // 94: g2g.admin.v1.Admin.Inspect:input_type -> g2g.admin.v1.InspectRequest
-	58,  // 95: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
-	61,  // 96: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
-	62,  // 97: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
-	111, // 98: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
-	63,  // 99: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
-	65,  // 100: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
-	68,  // 101: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
-	70,  // 102: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
-	68,  // 103: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
-	72,  // 104: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
-	74,  // 105: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
-	76,  // 106: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
-	78,  // 107: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
-	79,  // 108: g2g.admin.v1.Admin.ExportData:input_type -> g2g.admin.v1.ExportDataRequest
-	83,  // 109: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
-	85,  // 110: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
-	82,  // 111: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
-	88,  // 112: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
-	118, // 113: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
-	14,  // 114: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
-	92,  // 115: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
-	96,  // 116: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
-	99,  // 117: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
-	101, // 118: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
-	103, // 119: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
-	105, // 120: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
-	107, // 121: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
-	109, // 122: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
-	2,   // 123: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
-	2,   // 124: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
-	28,  // 125: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
-	30,  // 126: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
-	32,  // 127: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
-	36,  // 128: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
-	45,  // 129: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 130: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 131: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
-	45,  // 132: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
-	42,  // 133: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
-	47,  // 134: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
-	51,  // 135: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
-	95,  // 136: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
-	53,  // 137: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
-	55,  // 138: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
-	57,  // 139: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
-	115, // 140: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
-	115, // 141: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
-	119, // 142: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
-	121, // 143: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
-	123, // 144: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
-	126, // 145: g2g.admin.v1.Admin.Inspect:output_type -> g2g.admin.v1.InspectResponse
-	59,  // 146: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 147: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
-	59,  // 148: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
-	112, // 149: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
-	64,  // 150: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
-	66,  // 151: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
-	69,  // 152: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
-	71,  // 153: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
-	69,  // 154: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
-	73,  // 155: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
-	75,  // 156: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
-	77,  // 157: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
-	67,  // 158: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
-	80,  // 159: g2g.admin.v1.Admin.ExportData:output_type -> g2g.admin.v1.ExportDataResponse
-	84,  // 160: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
-	86,  // 161: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
-	81,  // 162: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
-	89,  // 163: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
-	2,   // 164: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
-	15,  // 165: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
-	93,  // 166: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
-	97,  // 167: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
-	100, // 168: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
-	102, // 169: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
-	104, // 170: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
-	106, // 171: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
-	108, // 172: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
-	110, // 173: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
-	123, // [123:174] is the sub-list for method output_type
-	72,  // [72:123] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	90,  // 33: g2g.admin.v1.Peer.verdict:type_name -> g2g.admin.v1.Verdict
+	33,  // 34: g2g.admin.v1.NominateResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	33,  // 35: g2g.admin.v1.TokensResponse.nominations:type_name -> g2g.admin.v1.Nomination
+	34,  // 36: g2g.admin.v1.Nomination.users:type_name -> g2g.admin.v1.TokenUse
+	33,  // 37: g2g.admin.v1.RevokeTokenResponse.nomination:type_name -> g2g.admin.v1.Nomination
+	37,  // 38: g2g.admin.v1.PreviewRequest.evict:type_name -> g2g.admin.v1.EvictRequest
+	38,  // 39: g2g.admin.v1.PreviewRequest.vouch:type_name -> g2g.admin.v1.VouchRequest
+	43,  // 40: g2g.admin.v1.AdmissionsResponse.members:type_name -> g2g.admin.v1.Admission
+	44,  // 41: g2g.admin.v1.Admission.grants:type_name -> g2g.admin.v1.Grant
+	43,  // 42: g2g.admin.v1.EvictResponse.members:type_name -> g2g.admin.v1.Admission
+	44,  // 43: g2g.admin.v1.EvictResponse.grants:type_name -> g2g.admin.v1.Grant
+	49,  // 44: g2g.admin.v1.RulingsResponse.rulings:type_name -> g2g.admin.v1.Ruling
+	48,  // 45: g2g.admin.v1.RulingsResponse.limit_warnings:type_name -> g2g.admin.v1.LimitWarning
+	23,  // 46: g2g.admin.v1.RotateResponse.leaf:type_name -> g2g.admin.v1.Leaf
+	60,  // 47: g2g.admin.v1.ServicesResponse.services:type_name -> g2g.admin.v1.Service
+	67,  // 48: g2g.admin.v1.LoadDataRequest.samples:type_name -> g2g.admin.v1.Sample
+	77,  // 49: g2g.admin.v1.LoadDataResponse.stat:type_name -> g2g.admin.v1.DataStatResponse
+	67,  // 50: g2g.admin.v1.ExportDataResponse.samples:type_name -> g2g.admin.v1.Sample
+	131, // 51: g2g.admin.v1.SetTagsRequest.set:type_name -> g2g.admin.v1.SetTagsRequest.SetEntry
+	87,  // 52: g2g.admin.v1.SetTagsResponse.tags:type_name -> g2g.admin.v1.Tag
+	91,  // 53: g2g.admin.v1.WhyResponse.round_trips:type_name -> g2g.admin.v1.RoundTrip
+	90,  // 54: g2g.admin.v1.WhyResponse.verdict:type_name -> g2g.admin.v1.Verdict
+	98,  // 55: g2g.admin.v1.ConfigResponse.settings:type_name -> g2g.admin.v1.Setting
+	98,  // 56: g2g.admin.v1.ReloadResponse.changed:type_name -> g2g.admin.v1.Setting
+	98,  // 57: g2g.admin.v1.ReloadResponse.waiting:type_name -> g2g.admin.v1.Setting
+	98,  // 58: g2g.admin.v1.ReloadResponse.overridden:type_name -> g2g.admin.v1.Setting
+	117, // 59: g2g.admin.v1.ForgetResponse.failed:type_name -> g2g.admin.v1.QueryMember
+	113, // 60: g2g.admin.v1.CountersResponse.counters:type_name -> g2g.admin.v1.Counter
+	132, // 61: g2g.admin.v1.QueryRequest.tags:type_name -> g2g.admin.v1.QueryRequest.TagsEntry
+	127, // 62: g2g.admin.v1.QueryResponse.answers:type_name -> g2g.admin.v1.QueryAnswer
+	117, // 63: g2g.admin.v1.QueryResponse.reached:type_name -> g2g.admin.v1.QueryMember
+	117, // 64: g2g.admin.v1.QueryResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	116, // 65: g2g.admin.v1.QueryResponse.matching:type_name -> g2g.admin.v1.QueryMatching
+	117, // 66: g2g.admin.v1.QueryMatching.unanswered:type_name -> g2g.admin.v1.QueryMember
+	133, // 67: g2g.admin.v1.MembersRequest.tags:type_name -> g2g.admin.v1.MembersRequest.TagsEntry
+	26,  // 68: g2g.admin.v1.MembersResponse.peers:type_name -> g2g.admin.v1.Peer
+	117, // 69: g2g.admin.v1.MembersResponse.missed:type_name -> g2g.admin.v1.QueryMember
+	124, // 70: g2g.admin.v1.DiagnoseResponse.members:type_name -> g2g.admin.v1.Diagnosis
+	128, // 71: g2g.admin.v1.QueryAnswer.links:type_name -> g2g.admin.v1.QueryLink
+	18,  // 72: g2g.admin.v1.Balancer.Provider.errors:type_name -> g2g.admin.v1.MethodCalls
+	0,   // 73: g2g.admin.v1.Admin.Show:input_type -> g2g.admin.v1.ShowRequest
+	1,   // 74: g2g.admin.v1.Admin.Watch:input_type -> g2g.admin.v1.WatchRequest
+	27,  // 75: g2g.admin.v1.Admin.Events:input_type -> g2g.admin.v1.EventsRequest
+	29,  // 76: g2g.admin.v1.Admin.Nominate:input_type -> g2g.admin.v1.NominateRequest
+	31,  // 77: g2g.admin.v1.Admin.Tokens:input_type -> g2g.admin.v1.TokensRequest
+	35,  // 78: g2g.admin.v1.Admin.RevokeToken:input_type -> g2g.admin.v1.RevokeTokenRequest
+	37,  // 79: g2g.admin.v1.Admin.Evict:input_type -> g2g.admin.v1.EvictRequest
+	38,  // 80: g2g.admin.v1.Admin.Vouch:input_type -> g2g.admin.v1.VouchRequest
+	40,  // 81: g2g.admin.v1.Admin.Preview:input_type -> g2g.admin.v1.PreviewRequest
+	39,  // 82: g2g.admin.v1.Admin.SetRoles:input_type -> g2g.admin.v1.SetRolesRequest
+	41,  // 83: g2g.admin.v1.Admin.Admissions:input_type -> g2g.admin.v1.AdmissionsRequest
+	46,  // 84: g2g.admin.v1.Admin.Rulings:input_type -> g2g.admin.v1.RulingsRequest
+	50,  // 85: g2g.admin.v1.Admin.Join:input_type -> g2g.admin.v1.JoinRequest
+	94,  // 86: g2g.admin.v1.Admin.JoinStatus:input_type -> g2g.admin.v1.JoinStatusRequest
+	52,  // 87: g2g.admin.v1.Admin.Found:input_type -> g2g.admin.v1.FoundRequest
+	54,  // 88: g2g.admin.v1.Admin.Rotate:input_type -> g2g.admin.v1.RotateRequest
+	56,  // 89: g2g.admin.v1.Admin.Ping:input_type -> g2g.admin.v1.PingRequest
+	114, // 90: g2g.admin.v1.Admin.Query:input_type -> g2g.admin.v1.QueryRequest
+	114, // 91: g2g.admin.v1.Admin.StreamQuery:input_type -> g2g.admin.v1.QueryRequest
+	118, // 92: g2g.admin.v1.Admin.Find:input_type -> g2g.admin.v1.FindRequest
+	120, // 93: g2g.admin.v1.Admin.Members:input_type -> g2g.admin.v1.MembersRequest
+	122, // 94: g2g.admin.v1.Admin.Diagnose:input_type -> g2g.admin.v1.DiagnoseRequest
+	125, // 95: g2g.admin.v1.Admin.Inspect:input_type -> g2g.admin.v1.InspectRequest
+	58,  // 96: g2g.admin.v1.Admin.Services:input_type -> g2g.admin.v1.ServicesRequest
+	61,  // 97: g2g.admin.v1.Admin.AddService:input_type -> g2g.admin.v1.AddServiceRequest
+	62,  // 98: g2g.admin.v1.Admin.RemoveService:input_type -> g2g.admin.v1.RemoveServiceRequest
+	111, // 99: g2g.admin.v1.Admin.Counters:input_type -> g2g.admin.v1.CountersRequest
+	63,  // 100: g2g.admin.v1.Admin.ShowSignature:input_type -> g2g.admin.v1.ShowSignatureRequest
+	65,  // 101: g2g.admin.v1.Admin.PublishSignature:input_type -> g2g.admin.v1.PublishSignatureRequest
+	68,  // 102: g2g.admin.v1.Admin.LoadData:input_type -> g2g.admin.v1.LoadDataRequest
+	70,  // 103: g2g.admin.v1.Admin.ClearData:input_type -> g2g.admin.v1.ClearDataRequest
+	68,  // 104: g2g.admin.v1.Admin.PreviewData:input_type -> g2g.admin.v1.LoadDataRequest
+	72,  // 105: g2g.admin.v1.Admin.PurgeData:input_type -> g2g.admin.v1.PurgeDataRequest
+	74,  // 106: g2g.admin.v1.Admin.DataOrigins:input_type -> g2g.admin.v1.DataOriginsRequest
+	76,  // 107: g2g.admin.v1.Admin.DataStat:input_type -> g2g.admin.v1.DataStatRequest
+	78,  // 108: g2g.admin.v1.Admin.DrawData:input_type -> g2g.admin.v1.DrawDataRequest
+	79,  // 109: g2g.admin.v1.Admin.ExportData:input_type -> g2g.admin.v1.ExportDataRequest
+	83,  // 110: g2g.admin.v1.Admin.Broadcast:input_type -> g2g.admin.v1.BroadcastRequest
+	85,  // 111: g2g.admin.v1.Admin.SetTags:input_type -> g2g.admin.v1.SetTagsRequest
+	82,  // 112: g2g.admin.v1.Admin.Items:input_type -> g2g.admin.v1.ItemsAnswer
+	88,  // 113: g2g.admin.v1.Admin.Why:input_type -> g2g.admin.v1.WhyRequest
+	118, // 114: g2g.admin.v1.Admin.CheckService:input_type -> g2g.admin.v1.FindRequest
+	14,  // 115: g2g.admin.v1.Admin.Connect:input_type -> g2g.admin.v1.ConnectRequest
+	92,  // 116: g2g.admin.v1.Admin.Backup:input_type -> g2g.admin.v1.BackupRequest
+	96,  // 117: g2g.admin.v1.Admin.Config:input_type -> g2g.admin.v1.ConfigRequest
+	99,  // 118: g2g.admin.v1.Admin.Reload:input_type -> g2g.admin.v1.ReloadRequest
+	101, // 119: g2g.admin.v1.Admin.Forget:input_type -> g2g.admin.v1.ForgetRequest
+	103, // 120: g2g.admin.v1.Admin.Leave:input_type -> g2g.admin.v1.LeaveRequest
+	105, // 121: g2g.admin.v1.Admin.WatchStop:input_type -> g2g.admin.v1.WatchStopRequest
+	107, // 122: g2g.admin.v1.Admin.Restart:input_type -> g2g.admin.v1.RestartRequest
+	109, // 123: g2g.admin.v1.Admin.AwaitRestart:input_type -> g2g.admin.v1.AwaitRestartRequest
+	2,   // 124: g2g.admin.v1.Admin.Show:output_type -> g2g.admin.v1.Snapshot
+	2,   // 125: g2g.admin.v1.Admin.Watch:output_type -> g2g.admin.v1.Snapshot
+	28,  // 126: g2g.admin.v1.Admin.Events:output_type -> g2g.admin.v1.Event
+	30,  // 127: g2g.admin.v1.Admin.Nominate:output_type -> g2g.admin.v1.NominateResponse
+	32,  // 128: g2g.admin.v1.Admin.Tokens:output_type -> g2g.admin.v1.TokensResponse
+	36,  // 129: g2g.admin.v1.Admin.RevokeToken:output_type -> g2g.admin.v1.RevokeTokenResponse
+	45,  // 130: g2g.admin.v1.Admin.Evict:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 131: g2g.admin.v1.Admin.Vouch:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 132: g2g.admin.v1.Admin.Preview:output_type -> g2g.admin.v1.EvictResponse
+	45,  // 133: g2g.admin.v1.Admin.SetRoles:output_type -> g2g.admin.v1.EvictResponse
+	42,  // 134: g2g.admin.v1.Admin.Admissions:output_type -> g2g.admin.v1.AdmissionsResponse
+	47,  // 135: g2g.admin.v1.Admin.Rulings:output_type -> g2g.admin.v1.RulingsResponse
+	51,  // 136: g2g.admin.v1.Admin.Join:output_type -> g2g.admin.v1.JoinResponse
+	95,  // 137: g2g.admin.v1.Admin.JoinStatus:output_type -> g2g.admin.v1.JoinStatusResponse
+	53,  // 138: g2g.admin.v1.Admin.Found:output_type -> g2g.admin.v1.FoundResponse
+	55,  // 139: g2g.admin.v1.Admin.Rotate:output_type -> g2g.admin.v1.RotateResponse
+	57,  // 140: g2g.admin.v1.Admin.Ping:output_type -> g2g.admin.v1.PingResponse
+	115, // 141: g2g.admin.v1.Admin.Query:output_type -> g2g.admin.v1.QueryResponse
+	115, // 142: g2g.admin.v1.Admin.StreamQuery:output_type -> g2g.admin.v1.QueryResponse
+	119, // 143: g2g.admin.v1.Admin.Find:output_type -> g2g.admin.v1.FindResponse
+	121, // 144: g2g.admin.v1.Admin.Members:output_type -> g2g.admin.v1.MembersResponse
+	123, // 145: g2g.admin.v1.Admin.Diagnose:output_type -> g2g.admin.v1.DiagnoseResponse
+	126, // 146: g2g.admin.v1.Admin.Inspect:output_type -> g2g.admin.v1.InspectResponse
+	59,  // 147: g2g.admin.v1.Admin.Services:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 148: g2g.admin.v1.Admin.AddService:output_type -> g2g.admin.v1.ServicesResponse
+	59,  // 149: g2g.admin.v1.Admin.RemoveService:output_type -> g2g.admin.v1.ServicesResponse
+	112, // 150: g2g.admin.v1.Admin.Counters:output_type -> g2g.admin.v1.CountersResponse
+	64,  // 151: g2g.admin.v1.Admin.ShowSignature:output_type -> g2g.admin.v1.ShowSignatureResponse
+	66,  // 152: g2g.admin.v1.Admin.PublishSignature:output_type -> g2g.admin.v1.PublishSignatureResponse
+	69,  // 153: g2g.admin.v1.Admin.LoadData:output_type -> g2g.admin.v1.LoadDataResponse
+	71,  // 154: g2g.admin.v1.Admin.ClearData:output_type -> g2g.admin.v1.ClearDataResponse
+	69,  // 155: g2g.admin.v1.Admin.PreviewData:output_type -> g2g.admin.v1.LoadDataResponse
+	73,  // 156: g2g.admin.v1.Admin.PurgeData:output_type -> g2g.admin.v1.PurgeDataResponse
+	75,  // 157: g2g.admin.v1.Admin.DataOrigins:output_type -> g2g.admin.v1.DataOrigin
+	77,  // 158: g2g.admin.v1.Admin.DataStat:output_type -> g2g.admin.v1.DataStatResponse
+	67,  // 159: g2g.admin.v1.Admin.DrawData:output_type -> g2g.admin.v1.Sample
+	80,  // 160: g2g.admin.v1.Admin.ExportData:output_type -> g2g.admin.v1.ExportDataResponse
+	84,  // 161: g2g.admin.v1.Admin.Broadcast:output_type -> g2g.admin.v1.BroadcastResponse
+	86,  // 162: g2g.admin.v1.Admin.SetTags:output_type -> g2g.admin.v1.SetTagsResponse
+	81,  // 163: g2g.admin.v1.Admin.Items:output_type -> g2g.admin.v1.ItemsTask
+	89,  // 164: g2g.admin.v1.Admin.Why:output_type -> g2g.admin.v1.WhyResponse
+	2,   // 165: g2g.admin.v1.Admin.CheckService:output_type -> g2g.admin.v1.Snapshot
+	15,  // 166: g2g.admin.v1.Admin.Connect:output_type -> g2g.admin.v1.ConnectResponse
+	93,  // 167: g2g.admin.v1.Admin.Backup:output_type -> g2g.admin.v1.BackupResponse
+	97,  // 168: g2g.admin.v1.Admin.Config:output_type -> g2g.admin.v1.ConfigResponse
+	100, // 169: g2g.admin.v1.Admin.Reload:output_type -> g2g.admin.v1.ReloadResponse
+	102, // 170: g2g.admin.v1.Admin.Forget:output_type -> g2g.admin.v1.ForgetResponse
+	104, // 171: g2g.admin.v1.Admin.Leave:output_type -> g2g.admin.v1.LeaveResponse
+	106, // 172: g2g.admin.v1.Admin.WatchStop:output_type -> g2g.admin.v1.StopReport
+	108, // 173: g2g.admin.v1.Admin.Restart:output_type -> g2g.admin.v1.RestartResponse
+	110, // 174: g2g.admin.v1.Admin.AwaitRestart:output_type -> g2g.admin.v1.AwaitRestartResponse
+	124, // [124:175] is the sub-list for method output_type
+	73,  // [73:124] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_adminpb_admin_proto_init() }
