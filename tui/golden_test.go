@@ -81,7 +81,10 @@ func TestFaultsAreNamed(t *testing.T) {
 		"released":   "node-7 stalled", // recorded by an older version
 	} {
 		m := replayed(t, openRecording(t, name), Size{80, 24})
-		wantOnScreen(t, m, want, "farthest", "Query order: node-", "stalest peer node-")
+		wantOnScreen(t, m, want, "farthest", "Query order: node-")
+		if screen := m.View(); !strings.Contains(screen, "stalest peer node-") && !strings.Contains(screen, " is dead: ") {
+			t.Errorf("%s: the screen names neither the stalest peer nor a dead one:\n%s", name, screen)
+		}
 		golden(t, name+"-80x24.txt", []byte(m.View()+"\n"))
 	}
 }

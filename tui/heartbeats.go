@@ -49,7 +49,7 @@ func (s *scene) heartbeatStrip(p *adminpb.Peer, n int) string {
 	// Fill the time since the last heartbeat, if there was one.
 	switch {
 	case math.IsNaN(previous):
-	case p.GetState() == "alive":
+	case p.GetState() == "alive", p.GetVerdict().GetResumed():
 		fill(previous, stripMs, '▮')
 	default:
 		fill(previous, stripMs, '·')
@@ -80,14 +80,23 @@ var downReasons = map[string][2]string{
 // downReason explains in about w columns why a peer is dead, left or evicted. It returns "" for
 // other peers, which get a bar.
 func downReason(p *adminpb.Peer, w int) string {
-	switch why, known := downReasons[markOf(p).word]; {
+	why, known := downReasons[markOf(p).word]
+	switch v := p.GetVerdict(); {
+	case v.GetResumed() && v.GetHoldMs() > 0:
+		hold := span(millis(v.GetHoldMs()))
+		why = [2]string{"running; held dead " + hold, "for " + hold + " more"}
+	case v.GetResumed():
+		why = [2]string{"running again", "running"}
+	case v.GetCause() == "exited":
+		why = [2]string{"its process exited", "exited"}
 	case !known && p.GetState() == "dead":
 		return orDash(p.GetReason())
-	case width(why[0]) > w:
-		return why[1]
-	default:
-		return why[0]
 	}
+
+	if width(why[0]) > w {
+		return why[1]
+	}
+	return why[0]
 }
 
 // limitWidth is the width reserved at the end of a bar for the threshold's mark and value.

@@ -233,7 +233,7 @@ func drawSmall(a area, s *scene) {
 	default:
 		drawPhrases(a.at(0, 1, a.w, 1), healthVerdicts(s)...)
 		drawPhrases(a.at(0, 2, a.w, 1), farVerdict(s), orderVerdict(s))
-		drawPhrases(a.at(0, 3, a.w, 1), stalestVerdict(s))
+		drawPhrases(a.at(0, 3, a.w, 1), stalenessVerdict(s))
 		drawPhrases(a.at(0, 4, a.w, 1), dataVerdict(s), expiryVerdict(s))
 	}
 

@@ -62,7 +62,7 @@ func linkOf(p *adminpb.Peer) word {
 	switch {
 	case p.GetUnreachable():
 		link = word{warn, "unreachable from this node"}
-	case gone(p), p.GetState() == "dead" && p.GetReason() != "stalled":
+	case gone(p), p.GetState() == "dead" && p.GetReason() != "stalled" && !p.GetVerdict().GetResumed():
 		link = word{dim, "none"}
 	case p.GetVia().GetThrottled():
 		link = word{warn, "via " + health.RelayName(p.GetVia()) + " (throttled)"}

@@ -53,7 +53,9 @@ func problemOf(peers []*adminpb.Peer) problem {
 	m := markOf(peers[0])
 	oneName, twoNames := m.glyph+" "+somePeers(peers, 1), m.glyph+" "+somePeers(peers, 2)
 	result := problem{style: m.style, texts: [wordings]string{twoNames + " " + m.word, twoNames + " " + m.word, oneName + " " + m.word, oneName}}
-	if stateRank(peers[0]) < rankUnreachable {
+	if v := peers[0].GetVerdict(); v.GetResumed() {
+		result.texts[0] += " dead, but running again"
+	} else if stateRank(peers[0]) < rankUnreachable {
 		result.texts[0] += " " + seconds(millis(peers[0].GetAgeMs()-peers[0].GetDelayMs()))
 	}
 	return result

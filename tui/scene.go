@@ -192,6 +192,9 @@ func markOf(p *adminpb.Peer) mark {
 	case "late":
 		return mark{"▲", "late", "late", warn, rankLate}
 	case "dead":
+		if p.GetVerdict().GetResumed() {
+			return mark{"✗", "held", "held", bad, rankDead}
+		}
 		return mark{"✗", cmp.Or(p.GetReason(), "dead"), "dead", bad, rankDead}
 	case "left":
 		return mark{"○", "left", "left", dim, rankLeft}

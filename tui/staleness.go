@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // limitOf returns the failure threshold that applies to a peer, in milliseconds, or 0 if there is none.
@@ -11,16 +12,30 @@ func (p *snapshot) limitOf(peer *adminpb.Peer) int64 {
 	return cmp.Or(peer.GetLimitMs(), p.GetSelf().GetLimitMs())
 }
 
-// stalestVerdict names the peer with the oldest heartbeat, and its threshold.
-func stalestVerdict(s *scene) phrase {
+// stalenessVerdict explains the state of the peer that has most recently become dead or late. If there is none, it names the
+// peer with the oldest heartbeat.
+func stalenessVerdict(s *scene) phrase {
+	if failing := s.snap.failing(); len(failing) > 0 && stateRank(failing[0]) < rankUnreachable {
+		return failureVerdict(failing[0])
+	}
+
 	p := s.snap.highest(func(p *adminpb.Peer) float64 { return float64(p.GetAgeMs()) })
 	if p == nil {
 		return phrase{say(0, word{dim, "stalest -"})}
 	}
-	who, age := word{bold, fit(name(p), 16) + " "}, word{bold | ageStyle(p), span(millis(p.GetAgeMs()))}
-	limit := word{dim, ", no threshold yet"}
-	if ms := s.snap.limitOf(p); ms > 0 {
-		limit.text = ", its threshold " + span(millis(ms))
+	who := word{bold, fit(name(p), 16)}
+	full, brief := health.ExplainState(p)
+	return phrase{
+		say(3, word{plain, "stalest peer "}, who, word{plain, ": " + full}),
+		say(2, word{plain, "stalest peer "}, who, word{plain, ": " + brief}),
+		say(0, word{plain, "stalest "}, who, word{plain, " " + span(millis(p.GetAgeMs()))}),
 	}
-	return phrase{say(3, word{plain, "stalest peer "}, who, age, limit), say(0, word{plain, "stalest "}, who, age)}
+}
+
+// failureVerdict says why a peer is dead or late.
+func failureVerdict(p *adminpb.Peer) phrase {
+	who := word{bold, fit(name(p), 16)}
+	state := word{bold | markOf(p).style, " is " + p.GetState()}
+	full, brief := health.ExplainState(p)
+	return phrase{say(3, who, state, word{plain, ": " + full}), say(2, who, state, word{plain, ": " + brief}), say(0, who, state)}
 }

@@ -230,7 +230,7 @@ func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
 	return slots
 }
 
-// drawPeers draws the peer table: a line about the stalest peer, a header, and the rows around the selected one.
+// drawPeers draws the peer table: a line about staleness, a header, and the rows around the selected one.
 func drawPeers(a area, s *scene) {
 	rows := s.rows()
 	visible := max(0, a.h-tableBorder(s.framed())-tableHead)
@@ -248,7 +248,7 @@ func drawPeers(a area, s *scene) {
 		return
 	}
 
-	drawPhrases(in.at(0, 0, in.w, 1), stalestVerdict(s))
+	drawPhrases(in.at(0, 0, in.w, 1), stalenessVerdict(s))
 	in = withCursorColumn(in.at(0, 1, in.w, in.h))
 	slots := layout(s, rows, in.w)
 	drawHeader(in, s, slots)

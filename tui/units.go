@@ -24,13 +24,13 @@ func latency(ms float64) string {
 	return fmt.Sprintf("%.0fs", min(ms/1000, 1e6))
 }
 
-// span formats a duration in a single unit.
+// span formats a duration in a single unit. It truncates, as events and commands do.
 func span(d time.Duration) string {
 	switch {
 	case d < 0:
 		return "-" + span(-max(d, -math.MaxInt64)) // the lowest duration cannot be negated
-	case d < 9950*time.Millisecond:
-		return fmt.Sprintf("%.1fs", d.Seconds())
+	case d < 10*time.Second:
+		return fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
 	case d < 3*time.Minute:
 		return fmt.Sprintf("%ds", d/time.Second)
 	case d < 3*time.Hour:

@@ -39,10 +39,12 @@ func TestTopShowsTheNumbersOfTheCommands(t *testing.T) {
 		if err := json.Unmarshal([]byte(peers.out), &views); err != nil {
 			t.Fatal(err)
 		}
-		// The screen shows the number of peers, the failure threshold of the stalest one, and each late or dead peer.
-		stalest := slices.MaxFunc(views, func(a, b api.PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })
-		want := []string{fmt.Sprintf("of %d", len(views)), fmt.Sprintf("its threshold %.1fs", float64(stalest.LimitMS)/1000)}
+		// The screen shows the number of peers, the failure threshold of each running one, and each late or dead peer.
+		want := []string{fmt.Sprintf("of %d", len(views))}
 		for _, p := range views {
+			if p.State != "dead" {
+				want = append(want, fmt.Sprintf("┃%4s", cli.Milliseconds(p.LimitMS)))
+			}
 			if p.State == "late" || p.State == "dead" {
 				want = append(want, p.Name, cmp.Or(p.Reason, p.State))
 			}

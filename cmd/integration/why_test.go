@@ -31,7 +31,7 @@ func TestWhyShowsVerdict(t *testing.T) {
 	text := run(t, "", nil, "why", "node-c", "--dir", f.Dir).out
 	for _, want := range []string{
 		"2026-01-02T03:04:05Z", "calls went unanswered", "3 unanswered calls, suspected by 2 other members",
-		"no heartbeat for 3.4s, failure threshold 5.0s, heartbeat interval 1.0s",
+		"no heartbeat for 3.4s, heartbeat interval 1.0s", // the threshold played no part
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

@@ -347,7 +347,7 @@ func (d *diagnosis) expires(at time.Time) string {
 
 func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// span formats a duration in a single unit.
+// span formats a duration in a single unit. It truncates, as events, commands and the dashboard do.
 func span(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
@@ -360,7 +360,7 @@ func span(d time.Duration) string {
 	case d >= 10*time.Second:
 		return fmt.Sprintf("%ds", d/time.Second)
 	}
-	return fmt.Sprintf("%.1fs", d.Seconds())
+	return fmt.Sprintf("%.1fs", d.Truncate(time.Second/10).Seconds())
 }
 
 func peerCount(n int) string {

@@ -116,12 +116,12 @@ func joinFirst(names []string, limit int) string {
 // silence returns how long a peer has been silent: the age of its heartbeat, less the delay of gossip.
 func silence(p *adminpb.Peer) time.Duration { return millis(p.GetAgeMs() - p.GetDelayMs()) }
 
-// isSilent reports whether a peer was declared silent, or is both unreachable and overdue. The
-// second case covers a node that is cut off and so cannot confirm its suspicions.
+// isSilent reports whether a peer was declared silent and still is, or is both unreachable and overdue.
+// The second case covers a node that is cut off and so cannot confirm its suspicions.
 func isSilent(p *adminpb.Peer) bool {
 	switch p.GetState() {
 	case "dead":
-		return p.GetReason() == "silent"
+		return p.GetReason() == "silent" && !p.GetVerdict().GetResumed()
 	case "alive", "late":
 		return p.GetUnreachable() && p.GetLimitMs() > 0 && p.GetAgeMs() > p.GetLimitMs()
 	}

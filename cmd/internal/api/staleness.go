@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // StalenessView is the failure threshold and the heartbeat ages that it is computed from.
@@ -34,6 +35,10 @@ type AgeView struct {
 	Witnesses uint32 `json:"witnesses"`
 
 	DirectLimitMS int64 `json:"direct_limit_ms"` // for an age that the peer reports itself; 0 for none
+
+	PeerLimitMS int64  `json:"-"` // the threshold for this peer, which g2g peers prints as limit_ms
+	Explanation string `json:"-"` // see health.ExplainState
+	Resumed     bool   `json:"-"` // the peer is dead, but produces heartbeats again
 }
 
 // stalenessOf converts a snapshot. It sorts the peers by descending age.
@@ -53,9 +58,10 @@ func stalenessOf(s *adminpb.Snapshot) StalenessView {
 }
 
 func ageOf(p *adminpb.Peer) AgeView {
+	explanation, _ := health.ExplainState(p)
 	return AgeView{
 		ID: p.GetId(), Name: p.GetName(), AgeMS: p.GetAgeMs(), OwnMS: p.GetOwnMs(), Trusted: p.GetTrusted(), Suspect: p.GetSuspect(),
 		State: p.GetState(), Reason: p.GetReason(), Failures: p.GetFailures(), Witnesses: p.GetWitnesses(),
-		DirectLimitMS: p.GetDirectLimitMs(),
+		DirectLimitMS: p.GetDirectLimitMs(), PeerLimitMS: p.GetLimitMs(), Explanation: explanation, Resumed: p.GetVerdict().GetResumed(),
 	}
 }

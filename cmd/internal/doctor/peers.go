@@ -187,6 +187,9 @@ func (d *doctor) peerStates(p api.Picture) []api.PeerView {
 		if peer.Reason == stale.Stalled.String() {
 			hint = "the peer responds but is not producing heartbeats; check its log, then restart it"
 		}
+		if i := slices.IndexFunc(p.Staleness.Peers, func(a api.AgeView) bool { return a.ID == peer.ID && a.Resumed }); i >= 0 {
+			hint = "the peer is " + p.Staleness.Peers[i].Explanation + "; its log should show why it failed"
+		}
 
 		d.warn("peers", hint, "%s is %s", peer.Name, api.Describe(peer))
 	}

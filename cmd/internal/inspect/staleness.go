@@ -28,12 +28,16 @@ direct threshold applies, so a stalled peer is usually detected well before the 
 A table then shows the state of each server-mode peer, with these columns:
 
   AGE        age of the peer's latest heartbeat
+  THRESHOLD  the threshold for this peer, which also allows for its own pace; for a late peer, the
+             threshold that it exceeded
   INTERVAL   the peer's typical heartbeat interval
   TRUSTED    whether its heartbeat age is used to compute the threshold
   SUSPECT    whether this node suspects that the peer has failed
   FAILURES   number of calls that the peer did not answer
   WITNESSES  number of other members that also suspect the peer
-  DIRECT     the peer's direct threshold`,
+  DIRECT     the peer's direct threshold
+
+Below the table, a line for each dead peer says why it is dead.`,
 		Example: "  g2g staleness\n  g2g staleness -o json | jq .limit_ms",
 		Args:    cli.ExactArgs(0),
 	}
@@ -61,7 +65,18 @@ func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
 	if _, err := fmt.Fprintln(a.Out); err != nil {
 		return err
 	}
-	return ageListing.Write(a.Out, f, s.Peers)
+	if err := ageListing.Write(a.Out, f, s.Peers); err != nil {
+		return err
+	}
+
+	separator := "\n"
+	for _, p := range api.Matching(s.Peers, func(p api.AgeView) bool { return p.State == api.StateDead }) {
+		if _, err := fmt.Fprintf(a.Out, "%s%s is dead: %s\n", separator, p.Name, p.Explanation); err != nil {
+			return err
+		}
+		separator = ""
+	}
+	return nil
 }
 
 func stalenessFields(s api.StalenessView) []cli.Field {
@@ -84,19 +99,25 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "NAME", Cell: func(v api.AgeView) string { return v.Name }},
 		{Title: "STATE", Cell: func(v api.AgeView) string { return api.Describe(api.PeerView{State: v.State, Reason: v.Reason}) }},
 		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
+		{Title: "THRESHOLD", Cell: func(v api.AgeView) string { return thresholdText(v, v.PeerLimitMS) }},
 		{Title: "INTERVAL", Spare: 2, Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
 		{Title: "TRUSTED", Spare: 4, Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
 		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
 		{Title: "FAILURES", Spare: 3, Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
 		{Title: "WITNESSES", Cell: func(v api.AgeView) string { return fmt.Sprint(v.Witnesses) }},
-		{Title: "DIRECT", Spare: 1, Cell: func(v api.AgeView) string {
-			if v.DirectLimitMS == 0 {
-				return ""
-			}
-			return cli.Milliseconds(v.DirectLimitMS)
-		}},
+		{Title: "DIRECT", Spare: 1, Cell: func(v api.AgeView) string { return thresholdText(v, v.DirectLimitMS) }},
 	},
 	Name: func(v api.AgeView) string { return v.Name },
+}
+
+// thresholdText formats one of a peer's thresholds. It returns "" if there is none, or if the peer's age is not compared
+// with it.
+func thresholdText(peer api.AgeView, ms int64) string {
+	monitored := peer.State == api.StateAlive || peer.State == api.StateLate
+	if ms == 0 || !monitored {
+		return ""
+	}
+	return cli.Milliseconds(ms)
 }
 
 // allowanceText returns the clause about the time that is added to the floor, or "" if there is none.

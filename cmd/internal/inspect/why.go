@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,7 +12,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
-	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui"
 )
@@ -37,37 +35,6 @@ type whyView struct {
 
 	DataSync string `json:"data_sync"`
 	whyData  string // explains DataSync
-}
-
-// A whyAgeView holds the heartbeat data that determines the peer's state.
-type whyAgeView struct {
-	api.AgeView
-	LimitMS     int64   `json:"limit_ms"`
-	Stretch     float64 `json:"stretch"`
-	Unreachable bool    `json:"unreachable"`
-	Why         string  `json:"why"`
-}
-
-// A verdictView is the evidence that the node had when it declared the peer dead.
-type verdictView struct {
-	Time      time.Time `json:"time"`
-	Cause     string    `json:"cause"`
-	Why       string    `json:"why"`
-	AgeMS     int64     `json:"age_ms"`
-	LimitMS   int64     `json:"limit_ms"`
-	OwnMS     int64     `json:"own_ms"`
-	Failures  uint32    `json:"failures"`
-	Witnesses uint32    `json:"witnesses"`
-}
-
-// causeText explains each cause of a verdict.
-var causeText = map[liveness.Cause]string{
-	liveness.CauseExited:     "its process exited: its host closed a connection and refused new ones",
-	liveness.CauseRefused:    "connections were refused, and no member heard from it during the grace period",
-	liveness.CauseUnanswered: "calls went unanswered, and no member heard from it during the grace period",
-	liveness.CauseOverdue:    "calls failed, and its latest heartbeat was older than the failure threshold",
-	liveness.CauseStalled:    "it responded, but its latest heartbeat was older than the failure threshold",
-	liveness.CauseNoCalls:    "the client-mode peer stopped calling this node",
 }
 
 // A distanceView holds the RTT samples and their statistics.
@@ -109,9 +76,10 @@ func NewWhyCommand(a *cli.App) *cobra.Command {
 		Short: "Explain a peer's state, or test the path to a service",
 		Long: `Shows the measurements that determine a peer's state: its heartbeat age and interval, the failure
 threshold, unanswered calls, and how many other members suspect it. For a dead peer, it shows when and
-why this node declared it dead, with the measurements from that moment. It also lists the
-peer's relays, and each address at which the latest attempt to connect to the peer failed. If open
-sessions with the peer or service are waiting for a path, it says for how long, and when they fail.
+why this node declared it dead, with the measurements from that moment, and for how long a peer that
+keeps failing is held dead. It also lists the peer's relays, and each address at which the latest
+attempt to connect to the peer failed. If open sessions with the peer or service are waiting for a
+path, it says for how long, and when they fail.
 
 The command also explains the peer's position in the query order, or why it is excluded. It shows
 the recent round-trip times (RTTs) to the peer, the resulting estimate, and the range of RTTs in its
@@ -183,23 +151,9 @@ func explain(ctx context.Context, a *cli.App, node *api.Client, text string) (wh
 	return whyOf(p, peer, reply), p.Taken, nil
 }
 
-// reasons summarizes the view for the dashboard. It omits the threshold of a live peer, which changes
-// with every heartbeat and would disagree with the dashboard's own figure.
+// reasons summarizes the view for the dashboard.
 func (v whyView) reasons() []string {
-	state := "heartbeat: " + v.Age.Why
-	if v.Age.State == api.StateAlive && v.Age.OwnMS > 0 {
-		state = "heartbeat: on time"
-		if v.Age.Suspect {
-			state = "heartbeat: overdue; probing the peer"
-		}
-	}
-	if verdict := v.Verdict; verdict != nil {
-		state = "declared dead " + cli.Milliseconds(verdict.AgeMS) + " after its last heartbeat: " + verdict.Why
-		if verdict.LimitMS > 0 && verdict.AgeMS > verdict.LimitMS {
-			state += " (" + cli.Milliseconds(verdict.LimitMS) + ")"
-		}
-	}
-	reasons := []string{state}
+	reasons := v.stateReasons()
 	if len(v.Waiting) > 0 {
 		reasons = append(reasons, "waiting: "+v.Waiting[0].String())
 	}
@@ -214,9 +168,10 @@ func (v whyView) reasons() []string {
 
 // whyOf builds the explanation of peer from the snapshot p and the node's reply to the Why RPC.
 func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView {
+	verdict := verdictOf(reply.GetVerdict())
 	view := whyView{
-		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Roles: peer.Roles, Age: whyAge(p, peer),
-		Verdict: verdictOf(reply.GetVerdict()),
+		ID: peer.ID, Name: peer.Name, State: api.Describe(peer), Roles: peer.Roles,
+		Age: whyAge(p, peer, verdict), Verdict: verdict,
 		Distance: distanceView{
 			Samples: []sampleView{}, CountS: reply.GetCountsMs() / 1000,
 			LatencyMS: peer.LatencyMS, MedianMS: peer.MedianMS, P99MS: peer.P99MS,
@@ -231,50 +186,6 @@ func whyOf(p api.Picture, peer api.PeerView, reply *adminpb.WhyResponse) whyView
 		view.Distance.Samples = append(view.Distance.Samples, sampleView{
 			AgeS: float64(s.GetAgeMs()) / 1000, RTTMS: float64(s.GetRttUs()) / 1000,
 		})
-	}
-	return view
-}
-
-// verdictOf converts a verdict for output. It returns nil if there is none.
-func verdictOf(v *adminpb.Verdict) *verdictView {
-	if v == nil {
-		return nil
-	}
-	return &verdictView{
-		Time:  time.UnixMilli(v.GetTimeMs()).UTC(),
-		Cause: v.GetCause(), Why: cmp.Or(causeText[liveness.Cause(v.GetCause())], v.GetCause()),
-		AgeMS: v.GetAgeMs(), LimitMS: v.GetLimitMs(), OwnMS: v.GetOwnMs(),
-		Failures: v.GetFailures(), Witnesses: v.GetWitnesses(),
-	}
-}
-
-// whyAge explains the peer's state by its heartbeat age.
-func whyAge(p api.Picture, peer api.PeerView) whyAgeView {
-	s := p.Staleness
-	view := whyAgeView{LimitMS: s.LimitMS, Stretch: s.Stretch, Unreachable: peer.Unreachable,
-		Why: "the state of a client-mode peer depends only on when it last called this node"}
-	i := slices.IndexFunc(s.Peers, func(a api.AgeView) bool { return a.ID == peer.ID })
-	if i < 0 { // s.Peers lists only server-mode peers
-		view.AgeView = api.AgeView{ID: peer.ID, Name: peer.Name, AgeMS: peer.AgeMS, State: peer.State, Reason: peer.Reason}
-		return view
-	}
-
-	view.AgeView = s.Peers[i]
-	limit := cmp.Or(peer.LimitMS, s.LimitMS)
-	switch {
-	case peer.State == api.StateDead || peer.State == api.StateLeft:
-		view.Why = "no longer monitored; a newer heartbeat or member record will mark the peer alive again"
-	case peer.State == api.StateEvicted:
-		view.Why = "not monitored because the peer is no longer a member; see g2g peers --evicted"
-	case peer.State == api.StateLate && peer.LimitMS > 0:
-		view.Why = "exceeds this peer's threshold of " + cli.Milliseconds(peer.LimitMS) + "; probing the peer"
-	case view.OwnMS == 0:
-		view.Why = "heartbeat age is not monitored: this node just started, " +
-			"or its view is full and the peer is not an active peer"
-	case view.AgeMS <= limit:
-		view.Why = "within the failure threshold of " + cli.Milliseconds(limit)
-	default:
-		view.Why = "exceeds the failure threshold of " + cli.Milliseconds(limit) + "; probing the peer"
 	}
 	return view
 }
@@ -354,39 +265,6 @@ func ordinal(n uint32) string {
 		suffix = []string{"st", "nd", "rd"}[last-1]
 	}
 	return fmt.Sprint(n) + suffix
-}
-
-// evidenceFields returns the rows with the evidence that the peer has failed. For a dead peer, that is the
-// evidence at the time of the verdict, and otherwise the current evidence.
-func evidenceFields(v whyView, now time.Time) []cli.Field {
-	calls := func(failures, witnesses uint32) string {
-		return cli.Count(int(failures), "unanswered call") + ", suspected by " + cli.Count(int(witnesses), "other member")
-	}
-
-	verdict := v.Verdict
-	switch {
-	case verdict == nil && v.Age.State == api.StateDead:
-		return []cli.Field{{Label: "evidence", Value: "the running node is too old to keep it; see g2g events"}}
-	case verdict == nil:
-		return []cli.Field{{
-			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
-		}}
-	}
-
-	age := "no heartbeat for " + cli.Milliseconds(verdict.AgeMS)
-	if verdict.LimitMS > 0 {
-		age += ", failure threshold " + cli.Milliseconds(verdict.LimitMS)
-	}
-	if verdict.OwnMS > 0 {
-		age += ", heartbeat interval " + cli.Milliseconds(verdict.OwnMS)
-	}
-
-	return []cli.Field{
-		{Label: "declared dead", Value: fmt.Sprintf("%s (%s ago)", cli.Moment(&verdict.Time), cli.Span(max(0, now.Sub(verdict.Time))))},
-		{Label: "", Value: verdict.Why},
-		{Label: "evidence", Value: calls(verdict.Failures, verdict.Witnesses)},
-		{Label: "", Value: age},
-	}
 }
 
 // whyFields returns the table of g2g why PEER.

@@ -1,0 +1,72 @@
+package health
+
+import (
+	"fmt"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+// ExplainState returns the reason for a peer's state, in full and for a narrow screen. It returns "" for a peer that has
+// left or was evicted.
+//
+// A dead peer is explained with the figures of its verdict, because its age and the thresholds have changed since. A node
+// before 0.8 reports neither those nor the threshold that made a peer late, so its peers may get no figures.
+func ExplainState(p *adminpb.Peer) (full, brief string) {
+	age, limit := span(millis(p.GetAgeMs())), span(millis(p.GetLimitMs()))
+	hasLimit := p.GetLimitMs() > 0
+
+	switch state := p.GetState(); {
+	case state == "dead":
+		return explainDeath(p)
+	case state == "late" && hasLimit && p.GetAgeMs() >= p.GetLimitMs():
+		full = silenceText(p.GetAgeMs(), p.GetLimitMs())
+		return full, full
+	case state == "late":
+		return "its heartbeat is overdue", "overdue"
+	case state != "alive":
+		return "", ""
+	case !hasLimit:
+		return "last heartbeat " + age + " ago, no threshold yet", age
+	case p.GetAgeMs() > p.GetLimitMs(): // gossip may just be slow, so only a probe can make it late
+		excess := " (threshold " + limit + "), unconfirmed"
+		return "last heartbeat " + age + " ago" + excess, age + excess
+	}
+	return "last heartbeat " + age + " ago, within its threshold of " + limit, age + " (threshold " + limit + ")"
+}
+
+// explainDeath says why a peer was declared dead, or why it still is although it runs.
+func explainDeath(p *adminpb.Peer) (full, brief string) {
+	v := p.GetVerdict()
+	if v.GetResumed() && v.GetHoldMs() > 0 {
+		held := "running again; held dead for " + span(millis(v.GetHoldMs())) + " more"
+		return held + " after three failures", held
+	}
+	if v.GetResumed() {
+		return "running again; alive with its next heartbeat", "running again"
+	}
+
+	silence := silenceText(v.GetAgeMs(), v.GetLimitMs())
+	switch v.GetCause() {
+	case "stalled":
+		return "responded but sent " + silence, silence
+	case "overdue":
+		return "no response, and " + silence, silence
+	case "no-calls":
+		return "stopped calling; " + silence, silence
+	case "exited":
+		return "its process exited", "exited"
+	case "refused":
+		return "it refused connections, and no member heard from it", "refused connections"
+	case "unanswered":
+		return "it did not respond, and no member heard from it", "no response"
+	}
+
+	if p.GetReason() == "stalled" {
+		return "responded but sent no heartbeat", "no heartbeat"
+	}
+	return "it did not respond", "no response"
+}
+
+func silenceText(ageMs, limitMs int64) string {
+	return fmt.Sprintf("no heartbeat for %s (threshold %s)", span(millis(ageMs)), span(millis(limitMs)))
+}
