@@ -86,12 +86,25 @@ func (p *snapshot) dataNeedsAttention(peer *adminpb.Peer) bool {
 	return diverged(peer)
 }
 
-// dataCell returns a peer's entry in the DATA column.
+// dataCell returns a peer's entry in the DATA column. It is a word, because a divergence means little without the
+// explanation that the peer's page and the data panel have space for.
 func dataCell(s *scene, peer *adminpb.Peer) word {
+	level := thresholdLevel(s.snap.currentDistance(peer))
 	if s.snap.byHash {
-		return s.snap.hashCell(peer)
+		level = s.snap.hashLevel(peer)
 	}
-	return thresholdCell(s.snap.currentDistance(peer))
+
+	switch {
+	case level == unknownLevel:
+		return word{dim, "-"}
+	case level == inSyncLevel && s.snap.byHash:
+		return word{plain, "same"}
+	case level == inSyncLevel:
+		return word{plain, "similar"}
+	case level.style == bad:
+		return word{bold | bad, level.text}
+	}
+	return level
 }
 
 // peersWhere returns the peers that satisfy keep, in a new slice.

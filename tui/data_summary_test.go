@@ -219,12 +219,12 @@ func TestPeerDataWords(t *testing.T) {
 		cell, details string
 	}{
 		{dataPeer(syncSame, 0.3), "same", "in sync, same hash"},
-		{dataPeer(syncDifferent, 0.3), "0.30", "differs, divergence 0.30"},
-		{dataPeer(syncDifferent, 0), "<.01", "differs, divergence <0.01"},
-		{dataPeer(syncDifferent, math.NaN()), "diff", "differs, no divergence: one node is empty or has another dimension"},
-		{dataPeer(syncOff, 0.3), "0.30*", "replication off, divergence 0.30"},
+		{dataPeer(syncDifferent, 0.3), "differs", "differs, divergence 0.30"},
+		{dataPeer(syncDifferent, 0), "differs", "differs, divergence <0.01"},
+		{dataPeer(syncDifferent, math.NaN()), "differs", "differs, no divergence: one node is empty or has another dimension"},
+		{dataPeer(syncOff, 0.3), "off", "replication off, divergence 0.30"},
 		{dataPeer(syncOff, math.NaN()), "off", "replication off"},
-		{dataPeer(syncUnknown, 0.3), "0.30?", "unknown, divergence 0.30"},
+		{dataPeer(syncUnknown, 0.3), "-", "unknown, divergence 0.30"},
 		{&adminpb.Peer{State: "alive", DataSync: syncUnknown}, "-", "unknown, only active peers are compared"},
 		{&adminpb.Peer{State: "dead", DataSync: syncUnknown, Distance: new(0.0)}, "-", "unknown"},
 	} {

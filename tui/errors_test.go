@@ -216,12 +216,9 @@ func TestHiddenMethodsAreNotFormatted(t *testing.T) {
 	}
 }
 
-// The help that opens from the services page explains its terms, on the last page.
+// The help that opens from the services page explains its terms, on the first page.
 func TestHelpExplainsErrors(t *testing.T) {
 	m := servicesOfCaller(t, Size{80, 24}, canary)
-	pages, _ := helpPages(&m.scene)
-	for range pages {
-		press(m, "?")
-	}
-	wantOnScreen(t, m, "○ draining", "all but cancellations")
+	press(m, "?")
+	wantOnScreen(t, m, "○ draining", "but cancellations")
 }

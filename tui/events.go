@@ -42,7 +42,7 @@ func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 			peer == "" && onOverview && minor[e.GetKind()],
 			s.ui.hideInfo && peer == "" && e.GetSeverity() == "info",
 			s.ui.eventKind != "" && peer == "" && e.GetKind() != s.ui.eventKind,
-			peer == "" && s.ui.page == eventsPage && !textMatches(e.GetName()+" "+e.GetKind()+" "+e.GetDetail(), e.GetRoles(), s.ui.filter.text):
+			peer == "" && s.ui.page == eventsPage && !eventMatches(e, s.ui.filter.text):
 		case peer == "" && onOverview && len(out) > 0 && e.GetKind() == "denied" &&
 			out[len(out)-1].GetKind() == "denied" && out[len(out)-1].GetPeer() == e.GetPeer():
 			// Keep only the latest of a peer's consecutive denials, or a client that retries would hide all other events.
@@ -52,6 +52,23 @@ func (s *scene) visibleEvents(peer string) []*adminpb.Event {
 		}
 	}
 	return out
+}
+
+// eventMatches reports whether an event passes a filter, which may name its kind or the label of its kind.
+func eventMatches(e *adminpb.Event, filter string) bool {
+	text := strings.Join([]string{e.GetName(), kindLabel(e.GetKind()), e.GetKind(), e.GetDetail()}, " ")
+	return textMatches(text, e.GetRoles(), filter)
+}
+
+// kindLabel returns what the dashboard calls a kind of event. Two kinds have names that do not say what happened.
+func kindLabel(kind string) string {
+	switch kind {
+	case "differing":
+		return "syncing"
+	case "alike":
+		return "sync end"
+	}
+	return kind
 }
 
 // kinds returns the distinct kinds of events, in order of first appearance.
@@ -70,58 +87,90 @@ func drawEvents(a area, s *scene, framed bool, title, peer string) {
 	events := s.visibleEvents(peer)
 	right := []word{{dim, count(len(events), "event")}}
 	if peer == "" {
-		right = append(right, eventFilters(s)...)
+		right = append(right, eventFilters(s, events)...)
 	}
 	in := panel(a, framed, title, right)
 	if len(events) == 0 {
 		in.put(0, 0, dim, "none")
 		return
 	}
-	scrolled := 0
-	if peer == "" && s.ui.page == eventsPage {
-		scrolled = min(s.ui.eventTop, max(0, len(events)-in.h))
-	}
-	for i, y := len(events)-1-scrolled, 0; i >= 0 && y < in.h; i-- {
-		if in.w < 70 && in.h >= 6 {
-			y += drawTallEvent(in.at(0, y, in.w, in.h-y), s, events[i], peer == "")
-			continue
+
+	w := in.w
+	tall := w < 70 && in.h >= 6
+
+	// height returns the number of lines that an event takes.
+	height := func(e *adminpb.Event) int {
+		if tall {
+			return 1 + len(detailLines(e, w))
 		}
-		drawEvent(in, y, s, events[i], peer == "")
-		y++
+		return 1
+	}
+
+	// On the events page, start with the newest event from which the selected one is still visible.
+	first, selected := len(events)-1, -1
+	if peer == "" && s.ui.page == eventsPage {
+		in = withCursorColumn(in)
+		selected = s.selectedEvent(events)
+		first = selected
+		for used := height(events[first]); first+1 < len(events) && used+height(events[first+1]) <= in.h; first++ {
+			used += height(events[first+1])
+		}
+	}
+
+	for i, y := first, 0; i >= 0 && y < in.h; i-- {
+		row := in.at(0, y, in.w, in.h-y)
+		if selected >= 0 {
+			row = in.at(margin, y, in.w, in.h-y)
+		}
+		if i == selected {
+			in.put(0, y, bold, "▸")
+		}
+		if tall {
+			drawTallEvent(row, s, events[i], peer == "")
+		} else {
+			drawEvent(row, 0, s, events[i], peer == "")
+		}
+		y += height(events[i])
 	}
 }
 
-// drawTallEvent draws an event for a narrow panel, with the detail on further lines. It returns the
-// number of lines used.
-func drawTallEvent(a area, s *scene, e *adminpb.Event, showName bool) int {
+// drawTallEvent draws an event for a narrow panel, with the detail on further lines.
+func drawTallEvent(a area, s *scene, e *adminpb.Event, showName bool) {
 	// The first line shows a copy of the event without its detail.
 	drawEvent(a, 0, s, &adminpb.Event{
 		TimeMs: e.GetTimeMs(), Kind: e.GetKind(), Severity: e.GetSeverity(), Name: e.GetName(), Peer: e.GetPeer(),
 	}, showName)
-	const indent, maxLines = 9, 3
-	lines := wrap(detailOf(e), a.w-indent)
-	if len(lines) > maxLines {
-		lines = append(lines[:maxLines-1], fit(lines[maxLines-1]+" "+lines[maxLines], a.w-indent))
+	for y, line := range detailLines(e, a.w) {
+		a.put(detailIndent, y+1, plain, line)
 	}
-	for y, line := range lines {
-		a.put(indent, y+1, plain, line)
-	}
-	return 1 + len(lines)
 }
 
-// eventFilters describes the active filters and the scroll position, for the border of the events panel.
-func eventFilters(s *scene) (words []word) {
+// detailIndent aligns the detail of a tall event with its glyph.
+const detailIndent = 9
+
+// detailLines wraps the detail of a tall event for a panel of width w, and cuts it after a few lines.
+func detailLines(e *adminpb.Event, w int) []string {
+	const maxLines = 3
+	lines := wrap(detailOf(e), w-detailIndent)
+	if len(lines) > maxLines {
+		lines = append(lines[:maxLines-1], fit(lines[maxLines-1]+" "+lines[maxLines], w-detailIndent))
+	}
+	return lines
+}
+
+// eventFilters describes the active filters and the position of the selection, for the border of the events panel.
+func eventFilters(s *scene, events []*adminpb.Event) (words []word) {
 	if s.ui.hideInfo {
 		words = append(words, word{plain, "  ▲✗ only"})
 	}
 	if s.ui.eventKind != "" {
-		words = append(words, word{plain, "  " + s.ui.eventKind})
+		words = append(words, word{plain, "  " + kindLabel(s.ui.eventKind)})
 	}
 	if s.ui.filter.text != "" && s.ui.page == eventsPage {
 		words = append(words, word{plain, "  /" + s.ui.filter.text})
 	}
-	if s.ui.eventTop > 0 && s.ui.page == eventsPage {
-		words = append(words, word{warn, fmt.Sprintf("  %d newer above", s.ui.eventTop)})
+	if newer := len(events) - 1 - s.selectedEvent(events); newer > 0 && s.ui.page == eventsPage {
+		words = append(words, word{plain, fmt.Sprintf("  %d newer than ▸", newer)})
 	}
 	return words
 }
@@ -135,7 +184,7 @@ func drawEvent(a area, y int, s *scene, e *adminpb.Event, showName bool) {
 	if a.w < 70 && showName {
 		kindWidth = 8
 	}
-	a.put(x, y, st, fit(e.GetKind(), kindWidth))
+	a.put(x, y, st, fit(kindLabel(e.GetKind()), kindWidth))
 	x += kindWidth + 1
 	if showName {
 		who := cmp.Or(e.GetName(), s.snap.named(e.GetPeer())) // a node's name is not yet known when it is admitted

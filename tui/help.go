@@ -1,34 +1,46 @@
 package tui
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
 )
 
 // helpKeyWidth is the width of the keys in a column of the help.
 const helpKeyWidth = 7
 
-// A helpColumn holds lines of the help: the titles of groups, their keys, and gaps between them.
+// A helpPage is one screen of the help.
+type helpPage struct {
+	title   string
+	columns []helpColumn
+	spacing int // from the start of one column to the next
+}
+
+// A helpColumn holds lines of the help.
 type helpColumn [][]word
 
-// helpPages flows the key map into columns, and those into pages. On the services page, its legend follows the keys.
-// It also returns the width of a column.
-func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
-	a := s.body()
+// helpPages returns the guide, followed by the keys.
+func helpPages(s *scene) []helpPage {
+	body := s.body()
+	w, h := body.w-4, max(2, body.h-2) // inside the card
+	return append(guidePages(s, w, h), keyPages(s, w, h)...)
+}
+
+// keyPages flows the key map into columns of height h, and those into pages of width w.
+func keyPages(s *scene, w, h int) (pages []helpPage) {
 	columns := []helpColumn{nil}
-	columnHeight := max(2, a.h-2)
 	last := 0
 
 	// add appends a line, in a new column if fewer than the needed lines are free. No column starts with a gap.
 	add := func(needed int, line ...word) {
-		if len(columns[last])+needed > columnHeight {
+		if len(columns[last])+needed > h {
 			columns = append(columns, nil)
 			last++
 		}
 		if len(columns[last]) > 0 || len(line) > 0 {
 			columns[last] = append(columns[last], line)
-			columnWidth = max(columnWidth, wordsWidth(line)+1)
 		}
 	}
 
@@ -37,66 +49,69 @@ func helpPages(s *scene) (pages [][]helpColumn, columnWidth int) {
 		add(3)
 		add(2, word{bold, g.title})
 		for _, b := range g.keys {
-			add(1, helpLine(b)...)
+			add(1, helpLine(b, g.mark)...)
 		}
 	}
 
-	if s.ui.page == servicesPage {
-		add(len(servicesLegend) + 1)
-		for _, line := range servicesLegend {
-			add(1, line...)
+	// A page takes as many columns as fit at the width of its widest.
+	for len(columns) > 0 {
+		n := 1
+		for n < len(columns) && (n+1)*columnWidth(columns[:n+1]) <= w {
+			n++
 		}
+		pages = append(pages, helpPage{"keys", columns[:n], min(w/n, columnWidth(columns[:n])+8)})
+		columns = columns[n:]
 	}
-
-	return slices.Collect(slices.Chunk(columns, max(1, (a.w-4)/columnWidth))), columnWidth
+	return pages
 }
 
-func helpLine(b key.Binding) []word {
+// columnWidth returns the width that the widest of the columns needs, including a gap.
+func columnWidth(columns []helpColumn) (w int) {
+	for _, line := range slices.Concat(columns...) {
+		w = max(w, wordsWidth(line)+1)
+	}
+	return w
+}
+
+func helpLine(b key.Binding, mark string) []word {
 	st := plain
 	if !b.Enabled() {
 		st = dim
 	}
-	return []word{{st | bold, pad(b.Help().Key, helpKeyWidth)}, {st, b.Help().Desc}}
+	return []word{{st | bold, pad(b.Help().Key, helpKeyWidth)}, {st, b.Help().Desc + mark}}
 }
 
-// drawHelp covers the body with a page of the key map, and with the legend if that fits beside it.
+// drawHelp covers the body with a page of the help.
 func drawHelp(a area, s *scene) {
-	pages, columnWidth := helpPages(s)
+	pages := helpPages(s)
+	number := min(s.ui.helpPage, len(pages))
+	page := pages[number-1]
 	right := "? or esc to close"
-	if s.ui.helpPage < len(pages) {
+	if number < len(pages) {
 		right = "? for next page"
 	}
-	in := card(a, a.w, a.h, "Help", right)
-	columns := pages[min(s.ui.helpPage, len(pages))-1]
-	if (len(columns)+1)*columnWidth <= in.w {
-		columns = append(columns, helpLegend)
-	}
-	for i, column := range columns {
+
+	in := card(a, a.w, a.h, fmt.Sprintf("Help %d/%d: %s", number, len(pages), page.title), right)
+	for i, column := range page.columns {
 		for y, line := range column {
-			in.words(i*min(in.w/len(columns), columnWidth+8), y, line)
+			in.words(i*page.spacing, y, line)
 		}
 	}
 }
 
-// helpLegend explains the glyphs.
-var helpLegend = helpColumn{
-	{{bold, "Symbols"}},
-	{{good, "● "}, {plain, "alive"}}, {{warn, "◐ "}, {plain, "alive, unreachable"}}, {{warn, "▲ "}, {plain, "late"}},
-	{{bad, "✗ "}, {plain, "dead"}}, {{dim, "○ "}, {plain, "left"}}, {{bad, "⊘ "}, {plain, "evicted"}}, {{bold, "~ "}, {plain, "relayed"}},
-	{{good, "▮ "}, {plain, "heartbeat"}}, {{dim, "· "}, {plain, "no heartbeat"}}, {{bold, "┃ "}, {plain, "failure threshold"}},
-	{{bold, "! "}, {plain, "needs attention"}}, {{bold, "↓ "}, {plain, "data converging"}},
-	{{bold, "* "}, {plain, "replication off"}},
-}
-
-// servicesLegend explains the terms of the services page.
-var servicesLegend = helpColumn{
-	{{bold, "Services"}},
-	{{bad, "✗ errors"}}, {{plain, "  most calls fail"}},
-	{{warn, "▲ errors"}}, {{plain, "  only on some providers"}},
-	{{good, "○ draining"}}, {{plain, "  takes no new calls"}},
-	{{bad, "✗ unhealthy"}}, {{plain, "  or a peer is draining"}},
-	{{bold, "FAILED"}}, {{plain, "  errors that steer calls"}}, {{plain, "  to other providers"}},
-	{{bold, "ERRORS"}}, {{plain, "  of a provider or method:"}}, {{plain, "  all but cancellations"}},
+// turnHelpPage handles the keys that turn the pages of the open help, and reports whether k is one of them.
+func (m *model) turnHelpPage(k tea.KeyMsg) bool {
+	keys := m.ui.keys
+	last := len(helpPages(&m.scene))
+	switch {
+	case k.Type == tea.KeyRight, key.Matches(k, keys.Down, keys.PageDown):
+		m.ui.helpPage = min(m.ui.helpPage+1, last)
+	case k.Type == tea.KeyLeft, key.Matches(k, keys.Up, keys.PageUp):
+		m.ui.helpPage = max(min(m.ui.helpPage, last)-1, 1)
+	default:
+		return false
+	}
+	return true
 }
 
 // card clears and frames a centered rectangle, and returns its inside.

@@ -21,7 +21,7 @@ type keyMap struct {
 	Filter, Sort, Reverse, Columns, Zoom, In, Out key.Binding
 	Serious, Kind                                 key.Binding
 
-	Export, Save, Copy, Mouse, Help, Quit key.Binding
+	Export, Save, Copy, Mouse, Suspend, Help, Quit key.Binding
 
 	Ping, Rotate, Nominate, Evict, Vouch, Forget, Revoke, Tags, Roles key.Binding
 
@@ -39,7 +39,7 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Up: bind("↑ k", "up", "up", "k"), Down: bind("↓ j", "down", "down", "j"),
 		PageUp: bind("pgup", "page up", "pgup", "ctrl+b"), PageDown: bind("pgdn", "page down", "pgdown", "ctrl+f"),
 		First: bind("g", "first row", "g", "home"), Last: bind("G", "last row", "G", "end"),
-		Open: bind("enter", "open peer details", "enter", "l", "right"), Back: bind("esc", "back", "esc", "h", "left"),
+		Open: bind("enter", "peer or event", "enter", "l", "right"), Back: bind("esc", "back", "esc", "h", "left"),
 		Previous: bind("[", "previous peer", "["), Next: bind("]", "next peer", "]"),
 
 		Why: bind("w", "explain peer", "w"), Pause: bind("space", "pause", " "), Now: bind("r", "reconnect now", "r"),
@@ -54,7 +54,8 @@ func newKeys(actions bool, controls []Control) keyMap {
 		Serious: bind("v", "hide info events", "v"), Kind: bind("t", "cycle event kinds", "t"),
 
 		Export: bind("E", "export for replay", "E"), Save: bind("ctrl+s", "save as text", "ctrl+s"),
-		Copy: bind("y", "copy peer ID", "y"), Mouse: bind("m", "toggle mouse", "m"), Help: bind("?", "help", "?"), Quit: bind("q", "quit", "q", "ctrl+c"),
+		Copy: bind("y", "copy peer ID", "y"), Mouse: bind("m", "toggle mouse", "m"),
+		Suspend: bind("ctrl+z", "suspend", "ctrl+z"), Help: bind("?", "help", "?"), Quit: bind("q", "quit", "q", "ctrl+c"),
 
 		Ping: bind("p", "ping peer", "p"), Rotate: bind("R", "rotate own cert", "R"),
 		Nominate: bind("N", "issue a token", "N"), Evict: bind("e", "evict peer", "e"), Vouch: bind("V", "vouch for peer", "V"),
@@ -106,26 +107,23 @@ func (k keyMap) checkConflicts() error {
 type keyGroup struct {
 	title string
 	keys  []key.Binding
+	mark  string // follows each key's description, because the group can continue in another column
 }
 
 // groups returns all keys, grouped as on the help page.
 func (k keyMap) groups() []keyGroup {
-	actionsTitle := "With --allow-actions"
-	if k.Ping.Enabled() {
-		actionsTitle = "Actions"
-	}
 	var actions []key.Binding
 	for _, b := range k.actions() {
 		actions = append(actions, *b)
 	}
 	groups := []keyGroup{
-		{"Navigation", []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
-		{"Views", append(slices.Clip(k.Pages), k.Why, k.Viewpoint, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
-		{"General", []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Help, k.Quit}},
-		{actionsTitle, actions},
+		{title: "Navigation", keys: []key.Binding{k.Up, k.Down, k.PageUp, k.PageDown, k.First, k.Last, k.Open, k.Back, k.Previous, k.Next}},
+		{title: "Views", keys: append(slices.Clip(k.Pages), k.Why, k.Viewpoint, k.Filter, k.Sort, k.Reverse, k.Columns, k.Zoom, k.In, k.Out, k.Serious, k.Kind)},
+		{title: "General", keys: []key.Binding{k.Pause, k.Earlier, k.Later, k.Now, k.Export, k.Save, k.Copy, k.Mouse, k.Suspend, k.Help, k.Quit}},
+		{title: "* With --allow-actions", keys: actions, mark: " *"},
 	}
 	if len(k.Controls) > 0 {
-		groups = append(groups, keyGroup{"Demo (acts on the selected node)", k.Controls})
+		groups = append(groups, keyGroup{title: "Demo (acts on the selected node)", keys: k.Controls})
 	}
 	return groups
 }
@@ -149,18 +147,20 @@ func (k keyMap) shortHelp(s *scene) []key.Binding {
 
 	var out []key.Binding
 	switch {
-	case s.ui.helpPage > 0, s.ui.choosing:
+	case s.ui.helpPage > 0:
+		return []key.Binding{bind("←→", "turn pages", "right"), relabel(k.Back, "close"), k.Quit}
+	case s.ui.choosing:
 		return []key.Binding{k.Back, k.Quit}
 	case s.ui.page == peerPage:
-		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), relabel(k.Why, "why"), inspect}, onPeer)
+		out = slices.Concat([]key.Binding{k.Back, bind("[ ]", "prev/next", "["), relabel(k.Why, "why"), relabel(k.Open, "events"), inspect}, onPeer)
 	case s.ui.page == eventsPage:
-		out = append(out, k.Back, bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
+		out = append(out, k.Back, move, relabel(k.Open, "full text"), bind("t", "kind", "t"), bind("v", "severity", "v"), k.Filter)
 	case s.ui.page == servicesPage:
 		out = append(out, k.Back, move, k.Filter)
 	case s.ui.page == tokensPage:
 		out = append(out, k.Back, move, k.Filter, relabel(k.Revoke, "revoke"), relabel(k.Nominate, "issue"), roles)
 	case len(s.ui.briefs) > 0: // the overview of a demo
-		out = append(out, move)
+		out = append(out, relabel(move, "pick"))
 		for i, b := range k.Controls {
 			if i == leadingControls {
 				out = append(out, detail, k.Filter)
@@ -196,7 +196,7 @@ func drawKeys(a area, keys []key.Binding) {
 	for i, b := range keys {
 		avail := a.w - 1
 		if i < firstFixed {
-			avail -= 2*between + widthOf(keys[firstFixed]) + widthOf(keys[firstFixed+1]) + 2 // 2 for the ellipsis
+			avail -= width(" … ") + widthOf(keys[firstFixed]) + between + widthOf(keys[firstFixed+1])
 		}
 		if i < firstFixed && (truncated || x+widthOf(b) > avail) {
 			if !truncated {

@@ -261,7 +261,7 @@ func (m *model) holdRowOrder() {
 func (m *model) move(by int) {
 	switch m.ui.page {
 	case eventsPage:
-		m.ui.eventTop = max(0, min(m.ui.eventTop+by, len(m.visibleEvents(""))-1))
+		m.moveEvent(by)
 	case servicesPage:
 		m.ui.service = moveRow(m.serviceRows(), m.ui.service, by)
 	case tokensPage:

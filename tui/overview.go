@@ -150,16 +150,20 @@ func overview(s *scene, a area) (out []placedPanel) {
 	}
 	take(&a, min(peersHeight, a.h-middleHeight-eventsHeight), peersPanel)
 
-	if len(middleRow) == 2 {
-		right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, middleHeight)
-		out = append(out, placedPanel{middleRow[0], a.at(0, 0, a.w-right.w, middleHeight)}, placedPanel{middleRow[1], right})
-		a = a.at(0, middleHeight, a.w, a.h)
-	} else if len(middleRow) == 1 {
-		take(&a, middleHeight, middleRow[0])
-	}
+	out = append(out, sideBySide(a.at(0, 0, a.w, middleHeight), middleRow)...)
+	return append(out, placedPanel{eventsPanel, a.at(0, middleHeight, a.w, a.h)})
+}
 
-	take(&a, a.h, eventsPanel)
-	return out
+// sideBySide divides an area among at most two panels.
+func sideBySide(a area, kinds []panelKind) []placedPanel {
+	switch len(kinds) {
+	case 0:
+		return nil
+	case 1:
+		return []placedPanel{{kinds[0], a}}
+	}
+	right := a.at(max(a.w/2, min(a.w-40, 80)), 0, a.w, a.h)
+	return []placedPanel{{kinds[0], a.at(0, 0, a.w-right.w, a.h)}, {kinds[1], right}}
 }
 
 func drawPanel(a area, s *scene, kind panelKind) {

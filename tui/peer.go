@@ -11,6 +11,9 @@ import (
 // spans lists the zoom levels of a peer's charts, in samples.
 var spans = []int{minute, 3 * minute, historySize}
 
+// rttChartTitle distinguishes the chart from the raw samples, whose median can exceed the chart's maximum.
+const rttChartTitle = "RTT estimate"
+
 // drawPeer draws the page of one peer.
 func drawPeer(a area, s *scene, p *adminpb.Peer) {
 	m := markOf(p)
@@ -28,7 +31,7 @@ func drawPeer(a area, s *scene, p *adminpb.Peer) {
 
 	// The top row holds the peer's details and its RTT chart.
 	drawFields(panel(a.at(0, 0, leftWidth, fieldsHeight), true, title, right), fields)
-	drawChart(panel(a.at(leftWidth, 0, a.w-leftWidth, fieldsHeight), true, "Round-trip time", spanWords(s)), s, p, latencies)
+	drawChart(panel(a.at(leftWidth, 0, a.w-leftWidth, fieldsHeight), true, rttChartTitle, spanWords(s)), s, p, latencies)
 	y := fieldsHeight
 
 	if why := s.whyLines(p.GetId(), a.w-4); why != nil {
@@ -76,7 +79,7 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 
 	if rest := a.h - y; rest >= 7 {
 		chartHeight := min(rest-3, 6)
-		drawChart(panel(a.at(0, y, a.w, chartHeight), false, "Round-trip time", spanWords(s)), s, p, latencies)
+		drawChart(panel(a.at(0, y, a.w, chartHeight), false, rttChartTitle, spanWords(s)), s, p, latencies)
 		y += chartHeight
 	}
 
@@ -89,9 +92,10 @@ func drawPeerStacked(a area, s *scene, p *adminpb.Peer, title string, right []wo
 func drawStaleness(a area, s *scene, p *adminpb.Peer, framed bool) {
 	self := s.snap.GetSelf()
 	title := "Signature staleness"
-	stats := fmt.Sprintf("n %d  mean %s  sd %s", self.GetLimitN(), span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
+	stats := fmt.Sprintf("%s: mean age %s, sd %s", count(int(self.GetLimitN()), "node"),
+		span(floatMillis(self.GetMeanMs())), span(floatMillis(self.GetSdMs())))
 	if p.GetOwnMs() > 0 {
-		stats = "interval " + span(millis(p.GetOwnMs())) + "  " + stats
+		stats = "interval " + span(millis(p.GetOwnMs())) + "; " + stats
 	}
 	if width(title+stats)+titlePadding > a.w {
 		title = "Staleness"

@@ -29,7 +29,8 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	text("tags", orDash(tagList(p)))
 	text("services", s.snap.offerList(p))
 
-	add("RTT", word{bold, rtt(p)}, word{dim, "  median " + latency(orNaN(p.MedianMs)) + "  p99 " + latency(orNaN(p.P99Ms))})
+	samples := "raw samples: median " + latency(orNaN(p.MedianMs)) + ", p99 " + latency(orNaN(p.P99Ms))
+	add("RTT", word{bold, rtt(p)}, word{dim, " estimate; " + samples})
 	text("order", positionOf(s, p))
 	if s.snap.hasData && s.snap.byHash && p.GetMode() != "client" {
 		add("data", s.snap.hashDetails(p))

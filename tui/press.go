@@ -20,13 +20,14 @@ func (m *model) press(k tea.KeyMsg) tea.Cmd {
 		return tea.Quit
 	case m.ui.choosing && m.choose(k):
 		return nil
+	case m.ui.helpPage > 0 && m.turnHelpPage(k):
+		return nil
 	case key.Matches(k, keys.Back):
 		m.back()
 		return nil
 	case key.Matches(k, keys.Help):
-		pages, _ := helpPages(&m.scene)
 		// Show the next page of the help, or close it after the last.
-		m.ui.helpPage = (m.ui.helpPage + 1) % (len(pages) + 1)
+		m.ui.helpPage = (m.ui.helpPage + 1) % (len(helpPages(&m.scene)) + 1)
 		return nil
 	}
 
@@ -87,9 +88,7 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	keys, ui := m.ui.keys, &m.ui
 	switch {
 	case key.Matches(k, keys.Open):
-		if ui.page == overviewPage && m.snap != nil && m.snap.byID[ui.cursor] != nil {
-			ui.page = peerPage
-		}
+		m.openSelected()
 	case key.Matches(k, keys.Pages...):
 		m.open(page(k.Runes[0] - '1'))
 	case key.Matches(k, keys.Pause):
@@ -133,11 +132,26 @@ func (m *model) pressView(k tea.KeyMsg) bool {
 	return true
 }
 
+// openSelected shows more of what is selected: a peer's page, or the whole text of events.
+func (m *model) openSelected() {
+	switch {
+	case m.snap == nil:
+	case m.ui.page == eventsPage:
+		m.openEvent()
+	case m.ui.page == peerPage:
+		m.openPeerEvents()
+	case m.ui.page == overviewPage && m.ui.zoom == eventsPanel:
+		m.open(eventsPage)
+	case m.ui.page == overviewPage && m.snap.byID[m.ui.cursor] != nil:
+		m.ui.page = peerPage
+	}
+}
+
 // open shows a page from its beginning.
 func (m *model) open(p page) {
 	m.ui.page = p
 	m.ui.search = ""
-	m.ui.eventTop = 0
+	m.ui.event = nil
 	m.ui.helpPage = 0
 	m.scrollToCursor()
 }
@@ -147,7 +161,7 @@ func (m *model) nextKind() {
 	choices := append(kinds(m.events), "") // "" stands for all kinds
 	if i := slices.Index(choices, m.ui.eventKind); i >= 0 {
 		m.ui.eventKind = choices[(i+1)%len(choices)]
-		m.ui.eventTop = 0
+		m.ui.event = nil
 		return
 	}
 	m.ui.eventKind = ""

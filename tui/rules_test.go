@@ -41,9 +41,9 @@ func TestSummaryIsInEveryView(t *testing.T) {
 func TestOverviewIsLabeled(t *testing.T) {
 	for _, size := range []Size{{200, 60}, {160, 48}, {120, 36}, {100, 30}, {80, 24}, {60, 16}} {
 		wantOnScreen(t, replayed(t, synthetic("late-and-dead"), size),
-			"Latency groups", "Query order: syd-1 first", "Signature staleness", "D far", "akl-1 is dead", "┃3.2s")
+			"Latency groups", "Query order: syd-1 first", "Signature staleness", "D far", "akl-1 declared dead", "┃3.2s")
 	}
-	wantOnScreen(t, replayed(t, synthetic("late-and-dead"), Size{50, 12}), "farthest group D", "syd-1 queried first", "akl-1 is dead")
+	wantOnScreen(t, replayed(t, synthetic("late-and-dead"), Size{50, 12}), "farthest group D", "syd-1 queried first", "akl-1 declared dead")
 }
 
 // liveModel returns a model that has played a synthetic recording and then acts as if connected to a live node.

@@ -66,15 +66,15 @@ type ui struct {
 	dialog    *dialog
 	hidden    [columnKinds]bool
 	zoom      panelKind
-	chartZoom int           // zoom level of the charts, as an index into spans
-	hideInfo  bool          // show only events that are warnings or errors
-	eventKind string        // show only events of this kind; empty for all
-	eventTop  int           // how many events the list is scrolled back
-	held      []string      // IDs of the peers, in the order that the rows keep while the cursor moves
-	heldUntil time.Time     // when held stops fixing the order of the rows
-	pausedAt  time.Time     // when the screen was paused; zero if it is not
-	waiting   int           // snapshots received while paused
-	rewound   time.Duration // how far the screen is rewound; 0 if it is not
+	chartZoom int            // zoom level of the charts, as an index into spans
+	hideInfo  bool           // show only events that are warnings or errors
+	eventKind string         // show only events of this kind; empty for all
+	event     *adminpb.Event // the selected event; nil for the newest
+	held      []string       // IDs of the peers, in the order that the rows keep while the cursor moves
+	heldUntil time.Time      // when held stops fixing the order of the rows
+	pausedAt  time.Time      // when the screen was paused; zero if it is not
+	waiting   int            // snapshots received while paused
+	rewound   time.Duration  // how far the screen is rewound; 0 if it is not
 	note      string
 	noteBad   bool
 	prompt    *prompt

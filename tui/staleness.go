@@ -35,7 +35,15 @@ func stalenessVerdict(s *scene) phrase {
 // failureVerdict says why a peer is dead or late.
 func failureVerdict(p *adminpb.Peer) phrase {
 	who := word{bold, fit(name(p), 16)}
-	state := word{bold | markOf(p).style, " is " + p.GetState()}
 	full, brief := health.ExplainState(p)
+	st := bold | markOf(p).style
+	if p.GetVerdict().GetResumed() {
+		return phrase{say(3, who, word{plain, " is " + full}), say(2, who, word{plain, " is " + brief}), say(0, who, word{st, " is held dead"})}
+	}
+
+	state := word{st, " is late"}
+	if p.GetState() == "dead" {
+		state.text = " declared dead" // the figures are of that moment
+	}
 	return phrase{say(3, who, state, word{plain, ": " + full}), say(2, who, state, word{plain, ": " + brief}), say(0, who, state)}
 }

@@ -71,11 +71,8 @@ var columns = [columnKinds]column{
 	tagsColumn: {title: "TAGS", help: "tags; shown only if a peer has any", width: 4, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, orDash(tagList(p))}
 	}},
-	groupColumn: {title: "GRP", help: "latency group; A is the nearest; ? if provisional", width: 3, left: true, cell: func(s *scene, p *adminpb.Peer) word {
-		if s.snap.provisional && p.GetGroup() != "" {
-			return word{dim, " " + p.GetGroup() + "?"}
-		}
-		return word{plain, " " + orDash(p.GetGroup())}
+	groupColumn: {title: "GROUP", help: "latency group; A is the nearest", width: 5, left: true, cell: func(_ *scene, p *adminpb.Peer) word {
+		return word{plain, "  " + orDash(p.GetGroup())}
 	}},
 	placeColumn: {title: "#", help: "position in the query order", width: 3, cell: func(_ *scene, p *adminpb.Peer) word {
 		if p.GetPosition() == 0 {
@@ -83,21 +80,21 @@ var columns = [columnKinds]column{
 		}
 		return word{plain, fmt.Sprint(p.GetPosition())}
 	}},
-	latencyColumn: {title: "RTT", help: "20th percentile round-trip time; ~ if relayed", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	latencyColumn: {title: "RTT", help: "estimated round-trip time; ~ if relayed", width: 6, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, rtt(p)}
 	}},
 	heartbeatColumn: {title: "HEARTBEATS", help: "heartbeats in the last minute", width: strips[0], left: true},
-	medianColumn: {title: "MEDIAN", help: "median round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	medianColumn: {title: "MEDIAN", help: "median of the raw RTT samples", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(orNaN(p.MedianMs))}
 	}},
-	p99Column: {title: "P99", help: "99th percentile round-trip time", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
+	p99Column: {title: "P99", help: "99th percentile of the raw RTT samples", width: 7, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{plain, latency(orNaN(p.P99Ms))}
 	}},
-	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 6, cell: func(_ *scene, p *adminpb.Peer) word {
+	ageColumn: {title: "AGE", help: "staleness: age of the latest heartbeat", width: 5, cell: func(_ *scene, p *adminpb.Peer) word {
 		return word{ageStyle(p), span(millis(p.GetAgeMs()))}
 	}},
-	barColumn:      {title: "THRESHOLD", help: "age vs. failure threshold, or state details", left: true},
-	distanceColumn: {title: "DATA", help: "same, or divergence; * if replication is off", width: 5, cell: dataCell},
+	barColumn:      {title: "THRESHOLD", help: "age against the threshold, or why it is dead", left: true},
+	distanceColumn: {title: "DATA", help: "how the peer's data compare with this node's", width: 7, left: true, cell: dataCell},
 	expiryColumn: {title: "CERT", help: "time until the certificate expires", width: 6, cell: func(s *scene, p *adminpb.Peer) word {
 		end := expiryOf("", p.GetLeaf(), s.snap.GetTimeMs())
 		st := end.style
@@ -169,7 +166,7 @@ const (
 var strips = []int{12, 20, 30, 40}
 
 // minWidths returns the minimum column widths for a table of width w.
-func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
+func minWidths(s *scene, rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	for k := range columns {
 		widths[k] = columns[k].width
 	}
@@ -177,6 +174,9 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	// Names, releases, roles and tags get the width of their longest value, up to a fraction of the table.
 	for _, p := range rows {
 		widths[nameColumn] = max(widths[nameColumn], width(name(p)))
+		if p.GetVia() != nil {
+			widths[latencyColumn] = columns[latencyColumn].width + len("~")
+		}
 		widths[releaseColumn] = max(widths[releaseColumn], min(width(p.GetRelease()), w/6))
 		widths[rolesColumn] = max(widths[rolesColumn], min(width(roleCell(p.GetRoles()).text), w/6))
 		if len(p.GetTags()) > 0 && widths[tagsColumn] < w/5 {
@@ -185,6 +185,9 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 	}
 	widths[nameColumn] = min(widths[nameColumn], max(8, w/7))
 	widths[barColumn] = minBar
+	if !s.snap.byHash {
+		widths[distanceColumn] = len("DIVERGED")
+	}
 	if w < 70 {
 		widths[stateColumn] = 6
 	}
@@ -193,7 +196,7 @@ func minWidths(rows []*adminpb.Peer, w int) (widths [columnKinds]int) {
 
 // layout positions the columns. It drops those that do not fit, and gives spare width to the bar.
 func layout(s *scene, rows []*adminpb.Peer, w int) []placedColumn {
-	widths := minWidths(rows, w)
+	widths := minWidths(s, rows, w)
 	shown := [columnKinds]bool{}
 	unused := map[columnKind]bool{
 		releaseColumn: !s.snap.mixedReleases, rolesColumn: !s.snap.hasRoles, distanceColumn: !s.snap.hasData,

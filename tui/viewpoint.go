@@ -136,7 +136,7 @@ func (m *model) setViewpoint(on *Viewpoint) {
 	ui.pausedAt = time.Time{}
 	ui.rewound = 0
 	ui.heldUntil = time.Time{}
-	ui.eventTop = 0
+	ui.event = nil
 
 	ui.cursor = ""
 	if previous != nil {

@@ -48,7 +48,7 @@ func explainDeath(p *adminpb.Peer) (full, brief string) {
 	silence := silenceText(v.GetAgeMs(), v.GetLimitMs())
 	switch v.GetCause() {
 	case "stalled":
-		return "responded but sent " + silence, silence
+		return "responded, but " + silence, silence
 	case "overdue":
 		return "no response, and " + silence, silence
 	case "no-calls":
@@ -62,7 +62,7 @@ func explainDeath(p *adminpb.Peer) (full, brief string) {
 	}
 
 	if p.GetReason() == "stalled" {
-		return "responded but sent no heartbeat", "no heartbeat"
+		return "responded, but no heartbeat", "no heartbeat"
 	}
 	return "it did not respond", "no response"
 }

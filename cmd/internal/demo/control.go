@@ -34,7 +34,7 @@ var demoActs = []demoAct{
 	{"stall", "Pause a node's heartbeats", "Z", "stall", (*demo).stall},
 	{"cut", "Disconnect a node", "C", "cut", (*demo).cut},
 	{"heal", "Undo a node's faults", "H", "heal", (*demo).heal},
-	{"restart", "Restart a node", "B", "back", (*demo).restart},
+	{"restart", "Restart a node", "B", "restart", (*demo).restart},
 	{"rotate", "Rotate a node's certificate", "O", "rotate", (*demo).rotate},
 	{"fail", "Make a node's backend fail", "U", "fail backend", (*demo).failBackend},
 }

@@ -71,7 +71,11 @@ func writeStaleness(s api.StalenessView, a *cli.App, f string) error {
 
 	separator := "\n"
 	for _, p := range api.Matching(s.Peers, func(p api.AgeView) bool { return p.State == api.StateDead }) {
-		if _, err := fmt.Fprintf(a.Out, "%s%s is dead: %s\n", separator, p.Name, p.Explanation); err != nil {
+		verb := "was declared dead:"
+		if p.Resumed {
+			verb = "is"
+		}
+		if _, err := fmt.Fprintf(a.Out, "%s%s %s %s\n", separator, p.Name, verb, p.Explanation); err != nil {
 			return err
 		}
 		separator = ""

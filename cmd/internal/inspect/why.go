@@ -293,7 +293,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 	}, evidenceFields(v, now), connectionFields(v.Connection, now), []cli.Field{
 		{Label: "latency", Value: latencyText(v.Distance.LatencyMS)},
 		{Label: "", Value: estimate},
-		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS)},
+		{Label: "median, p99", Value: latencyText(v.Distance.MedianMS) + ", " + latencyText(v.Distance.P99MS) + " of the raw samples"},
 		{Label: "samples", Value: samplesText(v.Distance.Samples)},
 		{Label: "group", Value: strings.TrimSpace(v.Group.Letter + " " + latencyText(v.Group.LabelMS))},
 		{Label: "", Value: v.Group.Why},

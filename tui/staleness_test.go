@@ -1,0 +1,54 @@
+package tui
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/g2g-net/g2g/proto/adminpb"
+)
+
+func peersInEveryState() []*adminpb.Peer {
+	return []*adminpb.Peer{
+		{State: "alive"}, {State: "alive", Unreachable: true}, {State: "late"}, {State: "left"}, {State: "evicted"},
+		{State: "dead", Reason: "stalled"}, {State: "dead", Reason: "silent"},
+		{State: "dead", Reason: "silent", Verdict: &adminpb.Verdict{Resumed: true}},
+	}
+}
+
+// The overview explains a dead peer with its verdict, and never with its current age and threshold.
+func TestOverviewExplainsDeadPeer(t *testing.T) {
+	for _, c := range []struct {
+		reason  string
+		verdict *adminpb.Verdict
+		want    []string
+	}{
+		{"stalled", &adminpb.Verdict{Cause: "stalled", AgeMs: 3190, LimitMs: 2060},
+			[]string{"akl-1 declared dead: responded, but no heartbeat for 3.1s (threshold 2.0s)"}},
+		{"silent", &adminpb.Verdict{Cause: "exited", AgeMs: 300, LimitMs: 6000}, []string{"akl-1 declared dead: its process exited"}},
+		{"silent", &adminpb.Verdict{Cause: "exited", Resumed: true, HoldMs: 18_400},
+			[]string{"akl-1 is running again; held dead for 18s more after three failures", "✗ held", "akl-1 held dead, but running again"}},
+		{"stalled", nil, []string{"akl-1 declared dead: responded, but no heartbeat\n"}}, // from a node before 0.8
+	} {
+		m := replayed(t, synthetic("well"), Size{80, 24})
+		changeSnapshot(m, func(s *adminpb.Snapshot) {
+			for _, p := range s.Peers {
+				if p.Name == "akl-1" {
+					p.State, p.Reason = "dead", c.reason
+					p.AgeMs, p.LimitMs = 3900, 6000
+					p.Verdict = c.verdict
+				}
+			}
+		})
+		wantOnScreen(t, m, c.want...)
+		if screen := m.View(); strings.Contains(screen, "6.0s") || strings.Contains(screen, "not responding") {
+			t.Errorf("%v: the screen contradicts the verdict:\n%s", c.verdict, screen)
+		}
+	}
+}
+
+// The RTT chart shows estimates and the details show raw samples, so both say which.
+func TestPeerPageLabelsRTTs(t *testing.T) {
+	m := replayed(t, synthetic("well"), Size{120, 36})
+	press(m, "enter")
+	wantOnScreen(t, m, "─ RTT estimate ─", "ms estimate; raw samples: median ")
+}
