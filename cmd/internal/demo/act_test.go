@@ -55,7 +55,7 @@ func TestDemoKeysMatchSubcommands(t *testing.T) {
 	if err := tui.Batch(t.Context(), options, tui.Size{Width: 80, Height: 24}, 1); err != nil {
 		t.Error(err)
 	}
-	for _, word := range []string{"X stop", "Z stall", "C cut", "H heal", "B back", "O rotate", "? help"} {
+	for _, word := range []string{"X stop", "Z stall", "C cut", "H heal", "B restart", "O rotate", "? help"} {
 		if !strings.Contains(out.String(), word) {
 			t.Errorf("the footer has no %q:\n%s", word, out.String())
 		}
