@@ -200,9 +200,9 @@ func (n *Node) Clients() []Client {
 }
 
 // Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
-// argument is a name, an ID or a unique ID prefix. If several peers have the same name, a live peer
-// takes precedence over dead ones. The name is resolved to an ID once, and that ID is verified in
-// every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
+// argument is a name in any case, an ID or a unique ID prefix. If several peers have the same name, a
+// live peer takes precedence over dead ones. The name is resolved to an ID once, and that ID is verified
+// in every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
 // [ErrAmbiguous] or [ErrNoPort].
 //
 // In a network larger than the view, Dial searches for a peer that this node does not list. The

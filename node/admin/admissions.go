@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -19,7 +20,7 @@ func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerSt
 	}); ok && pb.GetLocal() {
 		lister = node.LocalAdmissions
 	}
-	list, err := lister(stream.Context(), pb.GetPeer())
+	list, err := lister(stream.Context(), spelling.FoldName(pb.GetPeer()))
 	if err != nil {
 		return err
 	}

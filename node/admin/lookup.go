@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -57,7 +58,7 @@ func (s *service) Find(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.F
 
 // Members streams the members of the whole network. The last message says how complete the list is.
 func (s *service) Members(pb *adminpb.MembersRequest, stream grpc.ServerStreamingServer[adminpb.MembersResponse]) error {
-	members, err := s.node.Members(stream.Context(), pb.GetPeer(), pb.GetTags())
+	members, err := s.node.Members(stream.Context(), spelling.FoldName(pb.GetPeer()), pb.GetTags())
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,8 @@ type Edit struct {
 }
 
 // Set returns an edit that sets the key with the given dotted name. A list takes several values,
-// each of which may contain comma-separated items. Set fails if the key or the value is invalid.
+// each of which may contain comma-separated items. The names of members are folded to lower case. Set
+// fails if the key or the value is invalid.
 func Set(path string, values ...string) (Edit, error) {
 	e, err := Unset(path)
 	if err != nil {
@@ -39,7 +40,7 @@ func Set(path string, values ...string) (Edit, error) {
 		}
 	}
 	var c Config
-	if err := e.key.assign(&c, texts); err != nil {
+	if err := e.key.assign(&c, e.key.foldNames(texts)); err != nil {
 		return Edit{}, err
 	}
 	if violations := e.key.violations(c); len(violations) > 0 {

@@ -83,7 +83,8 @@ var table = []Key{
 		Path: "name", Flag: "name", Type: Text, Live: true,
 		Rule: "1 to 63 lowercase letters, digits, hyphens or dots, starting and ending with a letter or digit",
 		Doc: "The node's human-readable name. Give each node a different name. Duplicates are allowed, but " +
-			"commands reject a name that matches more than one live peer.",
+			"commands reject a name that matches more than one live peer. Commands and variables take a name in any " +
+			"case, but g2g.toml needs lower case.",
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -105,6 +106,15 @@ func (k Key) clean(text string) string {
 		return pki.CleanAddress(text)
 	}
 	return text
+}
+
+// foldNames returns texts in lower case if the setting holds the names of members. It is for flags, variables and edits. A
+// file must have lower case already, because older releases refuse one that does not.
+func (k Key) foldNames(texts []string) []string {
+	if k.Path != "name" && k.Type != Members {
+		return texts
+	}
+	return lists.Map(texts, spelling.FoldName)
 }
 
 func (k Key) assignPassages(list *[]Passage, texts []string) error {

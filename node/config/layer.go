@@ -73,7 +73,7 @@ func (v Values) layer() (l Layer, errs []error) {
 		origin := "flag --" + k.Flag
 		if !ok || k.Flag == "" {
 			errs = append(errs, fmt.Errorf("flags: no flag sets key %q", path))
-		} else if err := l.set(k, setting{texts: v[path], origin: origin}); err != nil {
+		} else if err := l.set(k, setting{texts: k.foldNames(v[path]), origin: origin}); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", origin, err))
 		}
 	}

@@ -35,7 +35,7 @@ type Entry struct {
 // override environment variables, which override g2g.toml, which overrides the defaults. A missing
 // file is not an error, but a symbolic link without a target is, whether it is the file or one of its
 // directories. The returned error lists the problems from all sources, one per line, each with its
-// origin.
+// origin. In flags and variables, but not in the file, the names of members are folded to lower case.
 func Load(dir string, getenv func(string) string, flags Values) (Loaded, error) {
 	file, errs, err := parseFile(filepath.Join(dir, FileName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

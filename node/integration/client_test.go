@@ -43,12 +43,23 @@ func (tn *testNode) states() string {
 // status returns the node's own status from the admin API.
 func (tn *testNode) status() *adminpb.Self {
 	tn.nw.t.Helper()
+	client, stop := tn.serveAdmin()
+	defer stop()
+	s, err := client.Show(context.Background(), &adminpb.ShowRequest{})
+	if err != nil {
+		tn.nw.t.Fatal(err)
+	}
+	return s.GetSelf()
+}
+
+// serveAdmin serves the node's admin API until stop is called.
+func (tn *testNode) serveAdmin() (client adminpb.AdminClient, stop func()) {
+	tn.nw.t.Helper()
 	l, err := tn.host.Listen(":0")
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
 	ring := eventlog.NewRing()
-	defer ring.Close()
 	server := admin.NewServer(tn.parts.Admin, ring, admin.NewHistory(), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
@@ -56,14 +67,12 @@ func (tn *testNode) status() *adminpb.Self {
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}
-	s, err := adminpb.NewAdminClient(conn).Show(context.Background(), &adminpb.ShowRequest{})
-	if err != nil {
-		tn.nw.t.Fatal(err)
+	return adminpb.NewAdminClient(conn), func() {
+		_ = conn.Close()
+		server.Stop()
+		<-served
+		ring.Close()
 	}
-	_ = conn.Close()
-	server.Stop()
-	<-served
-	return s.GetSelf()
 }
 
 // forbidListen fails the test if the node opens a port.

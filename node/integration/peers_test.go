@@ -67,6 +67,9 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 			wantTexts []string
 		}{
 			{"n1", node.ErrAmbiguous, append(bothMatches, `dial "n1": more than one peer matches: `)},
+			{"N1", node.ErrAmbiguous, bothMatches},
+			{strings.ToUpper(n2.ID().String()), node.ErrNoPeer, nil},
+			{"g2gn1_" + strings.ToUpper(n2.ID().String()[6:30]), node.ErrNoPeer, nil},
 			{"nobody", node.ErrNoPeer, []string{`dial "nobody": no such peer`}},
 			{"", node.ErrNoPeer, []string{`dial "": no such peer`}},
 			{"g2gn1_", node.ErrNoPeer, []string{`dial "g2gn1_": no such peer`}},

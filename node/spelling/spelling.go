@@ -1,5 +1,5 @@
-// Package spelling computes edit distances for "did you mean" suggestions. It must not choose or
-// word a suggestion; its callers do.
+// Package spelling computes edit distances for "did you mean" suggestions, and folds the case of
+// members' names. It must not choose or word a suggestion; its callers do.
 // This package is not meant for programs to import.
 package spelling
 

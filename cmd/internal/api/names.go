@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -33,6 +34,7 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
 
+	text = spelling.FoldName(text)
 	known, list, err := c.candidates(ctx, text, purpose)
 	if err != nil {
 		return AdmissionView{}, err

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -64,6 +65,7 @@ func (c *Client) Origins(ctx context.Context) (OriginList, error) {
 // PurgeTarget finds the node that text names. Of several nodes with that name, such as a replaced
 // machine and its replacement, it selects the only one that is not running and has samples here.
 func (c *Client) PurgeTarget(ctx context.Context, list OriginList, text string) (OriginView, error) {
+	text = spelling.FoldName(text)
 	named := func(o OriginView) bool { return o.ID != "" && text != "" && (o.Name == text || beginsWith(o.ID, text)) }
 	if found := Matching(list.Origins, func(o OriginView) bool { return named(o) && o.State != StateRunning }); len(found) == 1 {
 		return found[0], nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -36,7 +37,8 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 	}
 	found := Matching(peers, func(p PeerView) bool { return p.ID == text })
 	if len(found) == 0 {
-		found = currentNameHolders(Matching(peers, func(p PeerView) bool { return p.Name == text }))
+		name := spelling.FoldName(text)
+		found = currentNameHolders(Matching(peers, func(p PeerView) bool { return p.Name == name }))
 	}
 	if len(found) == 0 {
 		found = Matching(peers, func(p PeerView) bool { return beginsWith(p.ID, text) })
@@ -48,6 +50,11 @@ func Resolve(peers []PeerView, text string) (PeerView, error) {
 		return found[0], nil
 	}
 	return PeerView{}, ambiguous(found, text)
+}
+
+// IsSelf reports whether text is the node's own name or full ID.
+func (p Picture) IsSelf(text string) bool {
+	return spelling.FoldName(text) == p.Self.Name || text == p.Self.ID
 }
 
 // currentNameHolders narrows peers with the same name to the live ones or, if there are none, to the one that was heard

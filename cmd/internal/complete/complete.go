@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/peerfilter"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -26,8 +27,8 @@ func Snapshot(ctx context.Context, a *cli.App) api.Picture {
 
 // Peers completes the names of peers.
 func Peers(a *cli.App) cobra.CompletionFunc {
-	return func(c *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		return PeerNames(c.Context(), a, ""), cobra.ShellCompDirectiveNoFileComp
+	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return PeerNames(c.Context(), a, "", typed), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
@@ -45,8 +46,8 @@ func OnFlag(a *cli.App, c *cobra.Command) {
 }
 
 // PeerNames returns a completion for each peer, starting with prefix. It uses the ID of a peer whose name is ambiguous
-// or resolves to another peer.
-func PeerNames(ctx context.Context, a *cli.App, prefix string) []cobra.Completion {
+// or resolves to another peer. The user has typed the prefix, followed by typed.
+func PeerNames(ctx context.Context, a *cli.App, prefix, typed string) []cobra.Completion {
 	var names []cobra.Completion
 	peers := Snapshot(ctx, a).Peers
 	for _, p := range peers {
@@ -54,20 +55,30 @@ func PeerNames(ctx context.Context, a *cli.App, prefix string) []cobra.Completio
 		if resolved, err := api.Resolve(peers, p.Name); err != nil || resolved.ID != p.ID {
 			word = p.ID
 		}
-		names = append(names, cobra.CompletionWithDesc(prefix+word, p.State+" "+p.Mode))
+		names = append(names, cobra.CompletionWithDesc(prefix+AsTyped(word, typed), p.State+" "+p.Mode))
 	}
 	return names
+}
+
+// AsTyped returns a member's name with the capitals of typed, if it starts with that text in any case. A shell drops the
+// completions that do not start with exactly what the user has typed.
+func AsTyped(name, typed string) string {
+	rest, ok := strings.CutPrefix(name, spelling.FoldName(typed))
+	if !ok || spelling.FoldName(typed+rest) != name { // an ID must keep its case
+		return name
+	}
+	return typed + rest
 }
 
 // Filter completes filter keys, then the values of a key.
 func Filter(a *cli.App) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		key, _, ok := strings.Cut(typed, ":")
+		key, value, ok := strings.Cut(typed, ":")
 		switch {
 		case !ok:
 			return cli.WithSuffix(cli.KeysOf(peerfilter.Keys), ":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 		case key == "name":
-			return PeerNames(c.Context(), a, "name:"), cobra.ShellCompDirectiveNoFileComp
+			return PeerNames(c.Context(), a, "name:", value), cobra.ShellCompDirectiveNoFileComp
 		case key == "serves":
 			serves := ServicesOfPeers(c.Context(), a, func(p api.PeerView) []string { return p.Serves })
 			return cli.WithPrefix("serves:", serves), cobra.ShellCompDirectiveNoFileComp

@@ -67,7 +67,7 @@ PEER is a node name, an ID or a unique ID prefix. Exits with status 5 if the pee
 			if err != nil {
 				return err
 			}
-			if args[0] != p.Self.Name && args[0] != p.Self.ID {
+			if !p.IsSelf(args[0]) {
 				peer, err := api.Resolve(p.Peers, args[0])
 				if err != nil {
 					return err

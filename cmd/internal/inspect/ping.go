@@ -48,7 +48,7 @@ or 5 if it is not found.`,
 		}
 
 		peer, err := api.Resolve(p.Peers, args[0])
-		if cli.CodeOf(err) == cli.ExitNobody && (args[0] == p.Self.Name || args[0] == p.Self.ID) {
+		if cli.CodeOf(err) == cli.ExitNobody && p.IsSelf(args[0]) {
 			return cli.WrongUsage(fmt.Sprintf("cannot ping %q: it is the local node", args[0]),
 				"run g2g peers to list the other nodes")
 		}

@@ -103,6 +103,6 @@ func completeCondition(a *cli.App) cobra.CompletionFunc {
 		if name, _, ok := strings.Cut(rest, "="); ok {
 			return cli.WithPrefix(api.SubjectPeer+":"+name+"=", append(slices.Clone(api.States), api.Unreachable)), cobra.ShellCompDirectiveNoFileComp
 		}
-		return complete.PeerNames(c.Context(), a, api.SubjectPeer+":"), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
+		return complete.PeerNames(c.Context(), a, api.SubjectPeer+":", rest), cobra.ShellCompDirectiveNoSpace | cobra.ShellCompDirectiveNoFileComp
 	}
 }

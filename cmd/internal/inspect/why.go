@@ -115,7 +115,7 @@ with status 3.`,
 	complete.OnFlag(a, c)
 	service := c.Flags().Bool("service", false, "test a service even if a peer has the same name")
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, args []string) error {
-		if *service || api.IsWildcard(args[0]) {
+		if *service || api.IsWildcard(args[0]) || isCapitalizedService(ctx, node, args[0]) {
 			return explainService(ctx, a, node, args[0], f.Value, nil)
 		}
 		view, now, err := explain(ctx, a, node, args[0])

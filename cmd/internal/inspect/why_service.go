@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
 	"github.com/g2g-net/g2g/proto/reason"
@@ -33,6 +34,17 @@ var stepOfCause = map[health.Cause]string{
 	health.CauseNoProvider: "finding a provider", health.CauseExcluded: "this node's allow list", health.CauseProtocol: "protocol",
 	health.CauseUnreachable: "connection", health.CauseRelay: "relay", health.CauseDenied: "provider's allow list",
 	health.CauseBackend: "backend",
+}
+
+// isCapitalizedService reports whether text has capitals and is the exact name of a service that the node knows. That service
+// takes precedence over a peer whose name differs from it only in case.
+func isCapitalizedService(ctx context.Context, node *api.Client, text string) bool {
+	if spelling.FoldName(text) == text {
+		return false
+	}
+	p, _ := node.Picture(ctx) // the lookup of the peer reports any error
+	serves := func(peer api.PeerView) bool { return slices.Contains(peer.Serves, text) }
+	return hasRuleFor(p, text) || slices.ContainsFunc(p.Peers, serves)
 }
 
 // explainService tests a service and prints the result. noPeer is the error from looking up the same name as a

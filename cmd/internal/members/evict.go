@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/complete"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -166,7 +167,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	result, err = applyChange(ctx, a, node, change{
 		changeOptions: &e.changeOptions, asks: !e.yes.confirmed,
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
-		confirm: func(api.MembershipChangeView) error { return confirmEviction(ctx, a, e.yes.confirmed, names) },
+		confirm: func(api.MembershipChangeView) error { return e.confirm(ctx, a, names) },
 		apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
 			return node.Evict(ctx, req, founder, p)
 		},
@@ -181,33 +182,41 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 // because a truncated variable in a script could select another target. The last of names is the target's ID.
 func (e eviction) checkYes(names []string) error {
 	if e.yes.name != "" {
-		return checkConfirmation(e.yes.name, names)
+		return e.checkConfirmation(e.yes.name, names)
 	}
-	if target := cmp.Or(e.peer, e.token); !slices.Contains(names, target) {
+	if target := cmp.Or(e.peer, e.token); !e.isAmong(target, names) {
 		return cli.WrongUsage(fmt.Sprintf("--yes requires a full name or ID, but %q is only part of one; nothing was evicted", target),
 			"if you mean this one, pass "+names[len(names)-1])
 	}
 	return nil
 }
 
-// confirmEviction asks for one of the names, unless --yes was given.
-func confirmEviction(ctx context.Context, a *cli.App, yes bool, names []string) error {
-	if yes {
+// confirm asks for one of the names, unless --yes was given.
+func (e eviction) confirm(ctx context.Context, a *cli.App, names []string) error {
+	if e.yes.confirmed {
 		return nil
 	}
 	typed, err := a.Prompt(ctx, fmt.Sprintf("Type %s to confirm the eviction: ", names[0]))
 	if err != nil {
 		return err
 	}
-	return checkConfirmation(typed, names)
+	return e.checkConfirmation(typed, names)
 }
 
-// checkConfirmation returns an error unless the user has typed one of the names exactly.
-func checkConfirmation(typed string, names []string) error {
-	if typed != "" && slices.Contains(names, typed) {
+// checkConfirmation returns an error unless the user has typed one of the names in full.
+func (e eviction) checkConfirmation(typed string, names []string) error {
+	if typed != "" && e.isAmong(typed, names) {
 		return nil
 	}
 	return cli.WrongUsage(fmt.Sprintf("confirmation %q does not match %q; nothing was evicted", typed, names[0]), "")
+}
+
+// isAmong reports whether typed is one of the target's names. The ID of a token must match in case too.
+func (e eviction) isAmong(typed string, names []string) bool {
+	if e.token == "" {
+		typed = spelling.FoldName(typed)
+	}
+	return slices.Contains(names, typed)
 }
 
 // reportEvicted prints the outcome of an eviction, and hints at the ways in which evicted nodes could return.

@@ -94,11 +94,11 @@ func checkForgotten(v api.ForgottenView) error {
 // completeForgettable completes the names of the peers that are dead or have left.
 func completeForgettable(a *cli.App) cobra.CompletionFunc {
 	return func(
-		c *cobra.Command, args []string, _ string,
+		c *cobra.Command, args []string, typed string,
 	) (names []cobra.Completion, _ cobra.ShellCompDirective) {
 		for _, p := range complete.Snapshot(c.Context(), a).Peers {
 			if len(args) == 0 && (p.State == api.StateDead || p.State == api.StateLeft) {
-				names = append(names, cobra.CompletionWithDesc(p.Name, p.State))
+				names = append(names, cobra.CompletionWithDesc(complete.AsTyped(p.Name, typed), p.State))
 			}
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp

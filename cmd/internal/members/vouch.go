@@ -100,13 +100,16 @@ func reportVouched(a *cli.App, r api.MembershipChangeView) {
 
 // completeEvicted completes the names of evicted peers.
 func completeEvicted(a *cli.App) cobra.CompletionFunc {
-	return complete.FromNode(a, func(ctx context.Context, node *api.Client) (names []cobra.Completion, err error) {
-		records, err := node.Revocations(ctx)
-		for _, r := range records {
-			if r.Evicts() && r.ID != "" {
-				names = append(names, cobra.CompletionWithDesc(r.Label(), r.Reason))
+	return func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		list := func(ctx context.Context, node *api.Client) (names []cobra.Completion, err error) {
+			records, err := node.Revocations(ctx)
+			for _, r := range records {
+				if r.Evicts() && r.ID != "" {
+					names = append(names, cobra.CompletionWithDesc(complete.AsTyped(r.Label(), typed), r.Reason))
+				}
 			}
+			return names, err
 		}
-		return names, err
-	})
+		return complete.FromNode(a, list)(c, args, typed)
+	}
 }

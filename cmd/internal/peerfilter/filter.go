@@ -10,6 +10,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 	"github.com/g2g-net/g2g/tui"
@@ -48,6 +49,9 @@ func Parse(text string) (Filter, error) {
 	}
 	if key == TagKey {
 		return Filter{key, value}, checkTagFilter(value)
+	}
+	if key == "name" || key == "via" {
+		value = spelling.FoldName(value)
 	}
 	// Matching against an empty string only checks the syntax of the pattern.
 	if _, err := path.Match(value, ""); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -134,6 +135,8 @@ func (f settingFlag) canonical() string {
 		return f.valueIn(config.Config{Outbound: config.Outbound{Proxy: f.values[0]}})
 	case f.key.Type == config.Address, f.key.Type == config.Addresses:
 		return strings.Join(cli.Map(f.values, pki.CleanAddress), ",")
+	case f.key.Path == "name":
+		return spelling.FoldName(f.values[0])
 	}
 	return strings.Join(f.values, ",")
 }

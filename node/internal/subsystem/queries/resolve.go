@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -33,6 +34,7 @@ type Peer struct {
 // Resolve returns the member with the given name, ID or ID prefix. In a network larger than the
 // view, it checks that the member responds and otherwise looks for another match.
 func (q *Queries) Resolve(ctx context.Context, text string) (Peer, error) {
+	text = spelling.FoldName(text)
 	p, err := q.find(ctx, text)
 	inView := err == nil || errors.Is(err, nodeerr.ErrAmbiguous)
 	failed := !inView && !errors.Is(err, nodeerr.ErrNoPeer)
@@ -65,6 +67,7 @@ func (q *Queries) ResolveServer(ctx context.Context, text string) (Peer, error) 
 // ResolveOrSelf is like ResolveServer, but returns only the ID. If this node and a live peer share the name, the
 // name is ambiguous, whereas ResolveServer would choose the peer.
 func (q *Queries) ResolveOrSelf(ctx context.Context, text string) (pki.ID, error) {
+	text = spelling.FoldName(text)
 	if text == q.Settings().Name && !q.Life.Settled.Reached() { // a peer with the same name may not be known yet
 		limited, cancel := context.WithTimeout(ctx, lookupPatience)
 		defer cancel()
