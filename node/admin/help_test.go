@@ -206,6 +206,13 @@ func (f *fakeNode) Leave(context.Context) error {
 // client and the server's ring of events.
 func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 	t.Helper()
+	conn, ring := serveConn(t, node)
+	return adminpb.NewAdminClient(conn), ring
+}
+
+// serveConn is like serve, but returns the connection.
+func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
+	t.Helper()
 	dir := t.TempDir()
 	l, path, err := Listen(dir)
 	testutil.NoError(t, err)
@@ -229,7 +236,7 @@ func serve(t *testing.T, node Node) (adminpb.AdminClient, *Ring) {
 		}
 		_ = conn.Close()
 	})
-	return adminpb.NewAdminClient(conn), ring
+	return conn, ring
 }
 
 // wantStatus checks that err has exactly the given code and message.

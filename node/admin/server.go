@@ -33,6 +33,7 @@ func NewServer(node Node, ring *Ring, past *History, log *slog.Logger) *grpc.Ser
 		grpc.UnaryInterceptor(guardCall(recoverer)), grpc.StreamInterceptor(guardStream(recoverer)),
 	)
 	server.RegisterService(codec.BySubtype(adminpb.Admin_ServiceDesc), &service{node: node, ring: ring, past: past})
+	registerReflection(server, ring)
 	return server
 }
 
