@@ -119,6 +119,9 @@ func peerOf(p gossip.Peer) Peer {
 // Members returns this node and its server-mode peers that are alive or late, sorted by ID. It uses only
 // what the node already knows, and returns [ErrRefused] if the node is no longer a member.
 //
+// [Node.Dial] refuses this node. To call every member, skip the one whose ID is [Node.ID], and call your
+// implementation of the service directly instead.
+//
 // Complete is false if the list may lack members: the network is larger than the view (see
 // [Node.AllPeers]), the node cannot reach any of its peers, or it has just started and has not yet compared
 // its list with theirs.
@@ -205,6 +208,9 @@ func (n *Node) Clients() []Client {
 // in every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
 // [ErrAmbiguous] or [ErrNoPort].
 //
+// A node cannot dial itself, and gets ErrNoPort. To call all of [Node.Members], skip the one whose ID
+// is [Node.ID], and call your implementation of the service directly instead.
+//
 // In a network larger than the view, Dial searches for a peer that this node does not list. The
 // search stops at the first match, so use an ID if names are not unique. It can take a few seconds,
 // and can also fail with [ErrUnreachable] or [ErrBusy].
@@ -227,7 +233,7 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
 	p, err := n.queries.ResolveServer(ctx, peer)
 	if err == nil && p.ID == n.ID() {
-		err = fmt.Errorf("%w: a node cannot dial itself", ErrNoPort)
+		err = fmt.Errorf("%w: a node cannot dial itself; skip the member whose ID is Node.ID(), and call your implementation directly", ErrNoPort)
 	}
 	return p.ID, err
 }
