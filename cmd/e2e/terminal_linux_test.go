@@ -130,6 +130,18 @@ func TestInitShowsTokensOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// If standard output receives the founder key, the table goes to standard error. A terminal there gets no tokens either.
+func TestInitHidesTokensBesideAPipedKey(t *testing.T) {
+	parallel(t)
+	term := ptytest.Open(t, 160, 36)
+	c := exec.Command("g2g", "init", "--advertise", "192.0.2.7:7401", "--founder-key-out", "-", "--dir", t.TempDir())
+	c.Stderr = term.Inner
+	if err := c.Run(); err != nil {
+		t.Error(err)
+	}
+	term.Until(`state\.db\s+g2g: created a network`, terminalTime)
+}
+
 // On a terminal, vouch lists the affected members and prompts, even with --quiet.
 func TestVouchAsksAfterThePreview(t *testing.T) {
 	parallel(t)

@@ -175,7 +175,14 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 		fields = append(fields, cli.Field{Label: "file", Value: file})
 	}
 
-	withTokens := format != cli.AsTable || a.Quiet || !cli.IsTerminal(a.Out) // keep secrets off a screen, but not from a script
+	out, stream := a.Out, "standard output"
+	if founded.KeyOut == "-" {
+		out, stream = a.Err, "standard error"
+	}
+
+	// Keep secrets off a screen, but not from a script.
+	onScreen := cli.IsTerminal(a.Out) || cli.IsTerminal(out)
+	withTokens := format != cli.AsName && (format != cli.AsTable || a.Quiet || !onScreen)
 	if founded.ServerToken != "" && withTokens {
 		fields = append(fields,
 			cli.Field{Label: "server token", Value: founded.ServerToken}, cli.Field{Label: "client token", Value: founded.ClientToken})
@@ -184,10 +191,6 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 		fields = fields[4:] // keys are random, so a dry run omits the four fields that identify node and network
 	}
 
-	out := a.Out
-	if founded.KeyOut == "-" {
-		out = a.Err
-	}
 	if err := cli.WriteObject(out, format, founded, founded.Name, fields); err != nil {
 		return err
 	}
@@ -202,8 +205,9 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 			"start the node, then run g2g nominate%s",
 			cfg.Register.Listen, a.AtDir(founded.Dir))
 	} else if withTokens {
-		a.Note("each token admits one node, expires in %s and will not be shown again",
-			cli.Span(time.Duration(founded.TokenTTLS)*time.Second))
+		life := time.Duration(founded.TokenTTLS) * time.Second
+		a.Note("wrote two secret join tokens to %s; each admits one node, expires in %s (at %s) and will not be shown again",
+			stream, cli.Span(life), cli.Moment(new(time.Now().Add(life))))
 	}
 
 	next := cli.ServeCommand(founded.Dir, a.AtDir(founded.Dir))
