@@ -171,6 +171,8 @@ func TestQueryRequireAnswers(t *testing.T) {
 	withoutWeb1 := func(r *adminpb.QueryResponse) *adminpb.QueryResponse { r.Answers = r.GetAnswers()[1:]; return r }
 	inexhaustive, bystander := matchingReply(), matchingReply()
 	inexhaustive.Matching.Exhaustive = false
+	inexhaustiveFailure := matchingReply("handler failed")
+	inexhaustiveFailure.Matching.Exhaustive = false
 	// The query missed db, but that does not count, because db does not match the filter.
 	bystander.Coverage, bystander.MissedCount = "partial", 1
 	bystander.Missed = []*adminpb.QueryMember{{Id: clitest.FakeID(9), Name: "db", Reason: "late"}}
@@ -183,15 +185,16 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{matchingReply(), "1 of 1 matching member answered\n", 0, 0},
 		{bystander, "answered; partial: reached 0 members, missed 1: db (late)\n", 0, 0},
 		{matchingReply("no handler"), "1 of 2 matching members answered; web2 has no handler\n", 0, cli.ExitFailed},
-		{matchingReply("handler failed"), "1 of 2 matching members answered; the handler failed on web2\n", 0, cli.ExitFailed},
+		{matchingReply("handler failed"), "2 of 2 matching members answered, 1 with an error; the handler failed on web2\n", 0, cli.ExitFailed},
 		{matchingReply("timeout", "late"), "answered; no answer from web3 (late); web2 timed out\n", 0, cli.ExitUnreachable},
 		{matchingReply("dead", "no handler"), "answered; web2 is dead or stopped; web3 has no handler\n", 0, cli.ExitUnreachable},
 		{matchingReply(slices.Repeat([]string{"dead"}, 20)...), "web8, web9 and 12 more are dead or stopped\n", 0, cli.ExitUnreachable},
-		{withoutWeb1(matchingReply("refused")), "0 of 1 matching member answered; web2 refused the query\n", 0, cli.ExitFailed},
+		{withoutWeb1(matchingReply("refused")), "1 of 1 matching member answered, 1 with an error; web2 refused the query\n", 0, cli.ExitFailed},
 		{withoutWeb1(matchingReply("no handler", "no handler")), "web2, web3 have no handler\ng2g: hint: check the spelling", cli.ExitNobody, cli.ExitNobody},
 		{withoutWeb1(matchingReply()), "no server-mode member matches the filter\n", cli.ExitNobody, cli.ExitNobody},
 		{withoutAnswers(matchingReply("dead")), "web2 is dead or stopped\n", cli.ExitNobody, cli.ExitUnreachable},
 		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitNobody, cli.ExitUnreachable},
+		{inexhaustiveFailure, "2 of at least 2 matching members answered, 1 with an error, but this node", 0, cli.ExitUnreachable},
 		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
 		{&adminpb.QueryResponse{Answers: matchingReply().GetAnswers(), Coverage: "complete"}, "1 answer; complete", 0, cli.ExitUnreachable}, // from an older node
 	} {

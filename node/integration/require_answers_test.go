@@ -133,7 +133,8 @@ func TestRequireAnswers(t *testing.T) {
 			nodes[1].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("full") }),
 			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { nw.advance(3 * time.Second); return nil, nil }),
 		))
-		a.wantUnanswered(node.Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)", "")
+		a.wantUnanswered(node.Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)",
+			"no answer from n2 (timeout); an error from n1 (handler failed)")
 		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", emptyAnswer)))
 		a.wantUnanswered(node.Query{Name: "own", Tags: web}, "n1 (refused)", "")
 		nw.advance(5 * time.Second)

@@ -26,9 +26,9 @@ const queryHelp = `Runs the handler NAME on every server-mode member, including 
 every node responds with its identity. With -o text, each line of each answer is printed as
 "name: line", and errors go to standard error.
 
-A summary on standard error says how many of the matching members answered, and why the others did
-not. With --summary, -o json and -o jsonl print one object that holds the answers and these members,
-and the table is followed by a full list of them.
+A summary on standard error says how many of the matching members answered, and names those without
+a successful answer. With --summary, -o json and -o jsonl print one object that holds the answers and
+these members, and the table is followed by a full list of them.
 
 By default, the exit status is 0 if any node answered, even with an error. It is 5 if none did, and
 1 if nodes were too busy to finish the query. Two flags are stricter. Both still print the answers.
@@ -79,7 +79,7 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 		fmt.Sprintf("sample the network: each node forwards the query to this many peers (1 to %d)", fanout.MaxFanout))
 	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every live member is reached and no handler fails")
 	c.Flags().BoolVar(&o.requireAnswers, "require-answers", false, "fail unless every matching member answers successfully")
-	c.Flags().BoolVar(&o.summary, "summary", false, "also print the members that did not answer on standard output")
+	c.Flags().BoolVar(&o.summary, "summary", false, "also print the members without a successful answer on standard output")
 	c.Flags().BoolVar(&q.Signed, "signed", false,
 		"keep the signature even through nodes that cannot check it; they do not answer")
 	var timeout time.Duration

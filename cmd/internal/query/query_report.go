@@ -15,7 +15,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// printQuery prints the answers. With --summary, it also prints the members that did not answer.
+// printQuery prints the answers. With --summary, it also prints the members without a successful answer.
 func printQuery(a *cli.App, v api.QueryView, o queryOptions) error {
 	switch {
 	case o.format == asText:
@@ -107,13 +107,20 @@ func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 }
 
 // describeCount returns the clause that counts the answers, out of the matching members if the node counted those.
+// An error is an answer too, although the node lists its member as unanswered.
 func describeCount(v api.QueryView) string {
-	switch failed := len(v.Errors()); {
+	failed := len(v.Errors())
+	answered := "answered"
+	if failed > 0 {
+		answered += fmt.Sprintf(", %d with an error", failed)
+	}
+
+	switch {
 	case v.MatchingCount != nil:
-		return fmt.Sprintf("%d of %s answered", v.Succeeded(), cli.Count(*v.MatchingCount, "matching member"))
+		return fmt.Sprintf("%d of %s %s", v.Answered(), cli.Count(*v.MatchingCount, "matching member"), answered)
 	case v.Counted:
-		return fmt.Sprintf("%d of at least %s answered, but this node cannot tell whether more match", v.Succeeded(),
-			cli.Count(v.Succeeded()+v.UnansweredCount, "matching member"))
+		return fmt.Sprintf("%d of at least %s %s, but this node cannot tell whether more match", v.Answered(),
+			cli.Count(v.Succeeded()+v.UnansweredCount, "matching member"), answered)
 	case failed > 0:
 		return fmt.Sprintf("%s (%s)", cli.Count(v.Answered(), "answer"), cli.Count(failed, "error"))
 	}
@@ -239,7 +246,7 @@ func noAnswers(v api.QueryView, q *adminpb.QueryRequest) *cli.Failure {
 
 var missedListing = cli.Listing[api.MemberView]{
 	Columns: []cli.Column[api.MemberView]{
-		{Title: "UNANSWERED", Cell: func(m api.MemberView) string { return m.Name }},
+		{Title: "UNSUCCESSFUL", Cell: func(m api.MemberView) string { return m.Name }},
 		{Title: "REASON", Cell: func(m api.MemberView) string { return m.Reason }},
 		{Title: "ID", Spare: 1, Cell: func(m api.MemberView) string { return cli.ShortID(m.ID) }},
 	},

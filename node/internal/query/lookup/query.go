@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/query/overlay"
@@ -58,7 +59,7 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 	listedTooLate := errors.Is(why, context.DeadlineExceeded) && ctx.Err() == nil
 	switch {
 	case len(r.Unanswered) > 0:
-		why = errors.New("no answer from " + nameMissed(r.Unanswered))
+		why = errors.New(describeUnanswered(r.Unanswered))
 	case listedTooLate:
 		why = errors.New("cannot tell which members match: this node was too slow to list them")
 	case why != nil: // the listing has failed
@@ -76,6 +77,27 @@ func (f *Finder) Query(ctx context.Context, q fanout.Query) (fanout.Result, erro
 		why = fmt.Errorf("%w; %w", why, err)
 	}
 	return r, fmt.Errorf("%w: %w", fanout.ErrIncomplete, why)
+}
+
+// describeUnanswered names the members without a successful answer, and tells those that answered with an error from the others.
+func describeUnanswered(members []fanout.Member) string {
+	var silent, failed []fanout.Member
+	for _, m := range members {
+		if m.Reason == fanout.HandlerFailed || m.Reason == fanout.Refused {
+			failed = append(failed, m)
+		} else {
+			silent = append(silent, m)
+		}
+	}
+
+	var clauses []string
+	if len(silent) > 0 {
+		clauses = append(clauses, "no answer from "+nameMissed(silent))
+	}
+	if len(failed) > 0 {
+		clauses = append(clauses, "an error from "+nameMissed(failed))
+	}
+	return strings.Join(clauses, "; ")
 }
 
 // takeLost removes the records of lost members from a listing. It keeps only those that are known to match the query
