@@ -84,7 +84,7 @@ func (p *Progress) show() {
 		fmt.Fprint(p.t.Err, clearLine+progressLine(Printable(p.step), Span(time.Since(p.started)), terminalWidth(p.t.Err)))
 	case p.step != p.written:
 		p.written = p.step
-		fmt.Fprintf(p.t.Err, "g2g: %s (%s)\n", Printable(p.step), Span(time.Since(p.started)))
+		p.t.printLine(fmt.Sprintf("g2g: %s (%s)", Printable(p.step), Span(time.Since(p.started))))
 	}
 }
 

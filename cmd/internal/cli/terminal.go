@@ -72,10 +72,21 @@ func (t *Terminal) Failed(f Failure, usage string, asJSON bool) {
 	if f.Usage && usage != "" {
 		line += "\nusage: " + usage
 	}
-	fmt.Fprintln(t.Err, line)
+	t.printLine(line)
 	if asJSON {
-		_ = json.NewEncoder(t.Err).Encode(ErrorView{Error: message, Hint: f.Hint, Code: f.Code})
+		encoded, _ := json.Marshal(ErrorView{Error: message, Hint: f.Hint, Code: f.Code}) // it has only strings and a number
+		t.printLine(string(encoded))
 	}
+}
+
+// printLine writes a message and a line break to Err. It adds carriage returns if the terminal is raw, which another
+// program can make it at any time. For example, ssh does so after it has started its ProxyCommand.
+func (t *Terminal) printLine(message string) {
+	message += "\n"
+	if file, ok := t.Err.(*os.File); ok && needsCarriageReturn(file) {
+		message = strings.ReplaceAll(message, "\n", "\r\n")
+	}
+	fmt.Fprint(t.Err, message)
 }
 
 // ErrorView is the JSON form of an error.
@@ -90,7 +101,7 @@ func (t *Terminal) Note(format string, args ...any) {
 	if log := t.jsonLogger(); log != nil {
 		log.Info(fmt.Sprintf(format, args...))
 	} else if !t.Quiet {
-		fmt.Fprintln(t.Err, "g2g: "+sanitize(fmt.Sprintf(format, args...)))
+		t.printLine("g2g: " + sanitize(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -106,7 +117,7 @@ func (t *Terminal) printLabeled(label, format string, args ...any) {
 		log.Warn(fmt.Sprintf(format, args...))
 		return
 	}
-	fmt.Fprintln(t.Err, "g2g: "+t.paint(bold, label)+" "+sanitize(fmt.Sprintf(format, args...)))
+	t.printLine("g2g: " + t.paint(bold, label) + " " + sanitize(fmt.Sprintf(format, args...)))
 }
 
 const (
