@@ -23,6 +23,14 @@ func TestLoadOfIncompleteRows(t *testing.T) {
 		t.Errorf("got exit %d and %q, want a failure that does not name the option", got.code, got.err)
 	}
 
+	// Nor can it if no row would remain, and --columns cannot select within a vector.
+	for input, hint := range map[string]string{
+		"x,y\n0.5,\n,1.5\n": "hint: fill in the missing values, or leave out the columns that have them with --columns\n",
+		`{"v": [0.5, null]}` + "\n" + `{"v": [null, 1.5]}`: "hint: fill in the missing values\n",
+	} {
+		wantFailure(t, load(input), "nothing was loaded: every row is incomplete; the first is line ", hint)
+	}
+
 	got := load(table, "--skip-incomplete", "-o", "json")
 	clitest.WantContains(t, got.out, `"added": 3`, `"incomplete": 1`)
 	clitest.WantContains(t, got.err, "skipped: header in line 1, incomplete rows (1 of 4)")

@@ -153,7 +153,7 @@ func TestReadNamesEveryBadValue(t *testing.T) {
 			"line 11, column 3 (b): missing value",
 		},
 		"1;2,5\n3;1.5\n":                              {`line 2, column 2: "1.5": other numbers use a different decimal separator`},
-		"id;v\na;[null,1]\nb;[NaN,2]\n":               {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
+		"id;v\na;[null,1]\nb;[NaN,2]\nc;[1,2]\n":      {`line 2, column 2 (v): value 1: "null" is not a number`, `line 3, column 2 (v): value 1: "NaN" is not finite`},
 		"x;y\n1.234,5;2\n":                            {`line 2, column 1 (x): "1.234,5" is not a number; for thousands separators, use --decimal point or --decimal comma`},
 		"the,1,2\n\"of,3,4\nand,1,2\n":                {"line 2: unterminated quoted field; if quotes are ordinary characters, use --quoting none"},
 		strings.Repeat("1.5,2,\n", 100) + "1.5,2,3\n": {`line 101, column 3: unexpected value "3" in a column that is empty in earlier rows; choose the columns with --columns`},
@@ -199,7 +199,7 @@ func TestReadRefuses(t *testing.T) {
 		"PK\x03\x04....":              {want: "spreadsheets and ZIP archives are not supported"},
 		`{"a":[1],"b":[2]}`:           {want: "columns 1 (a) and 2 (b) both contain vectors"},
 		`{"data":[{"v":[1]}]}`:        {want: "column 1 (data) holds records inside nested JSON"},
-		`{"x":{"0":0.5},"y":{"0":1}}`: {want: `no numeric columns found; line 1 starts with "{\"0\":0.5} {\"0\":1}"`},
+		`{"x":{"0":0.5},"y":{"0":1}}`: {want: "the input is a single JSON object with 2 similar values, which may be samples or columns"},
 	} {
 		var refusal *Refusal
 		if got, _, err := read(text, c.options); !errors.As(err, &refusal) || err.Error() != c.want || got != nil {

@@ -80,19 +80,25 @@ func (p *reader) acceptIncomplete(bad *Fault) error {
 	return nil
 }
 
-// reportSkipped adds the skipped records to the report. It refuses an input that has no others, because loading it with
-// --replace would delete every sample.
-func (p *reader) reportSkipped() error {
-	if p.firstSkipped == nil {
-		return nil
+// reportIncomplete adds the skipped records to the report. It refuses an input that has only incomplete records, whether or
+// not they are skipped: loading the rest with --replace would delete every sample.
+func (p *reader) reportIncomplete() error {
+	if p.Incomplete > 0 && int64(p.Incomplete) == p.records {
+		return p.refuseAllIncomplete()
 	}
-	if p.Samples == 0 && p.Bad == 0 {
-		return &Refusal{
-			fmt.Sprintf("every row is incomplete (%d skipped); the first is %s", p.Incomplete, p.firstSkipped),
-			"leave out the columns that have missing values with --columns",
-		}
+	if p.firstSkipped != nil {
+		p.LeftOut = append(p.LeftOut, fmt.Sprintf("incomplete rows (%d of %d)", p.Incomplete, p.records))
 	}
-
-	p.LeftOut = append(p.LeftOut, fmt.Sprintf("incomplete rows (%d of %d)", p.Incomplete, p.records))
 	return nil
+}
+
+func (p *reader) refuseAllIncomplete() error {
+	hint := "fill in the missing values"
+	if len(p.Columns) > 1 { // --columns cannot select within a column of vectors
+		hint += ", or leave out the columns that have them with --columns"
+	}
+	if p.firstSkipped == nil {
+		return &Refusal{fmt.Sprintf("every row is incomplete; the first is %s", p.Faults[0]), hint}
+	}
+	return &Refusal{fmt.Sprintf("every row is incomplete (%d skipped); the first is %s", p.Incomplete, p.firstSkipped), hint}
 }

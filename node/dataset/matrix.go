@@ -52,7 +52,7 @@ func (m matrix) read(o Options, yield func([]float32) error) (Report, error) {
 	}
 	p.Warnings = p.warnings
 
-	err := p.reportSkipped()
+	err := p.reportIncomplete()
 	return p.Report, err
 }
 

@@ -150,7 +150,7 @@ func (v *values) value(first byte) (text, problem string, err error) {
 		all = append(all, c)
 		if len(all) > MaxRecord {
 			return "", "", recordTooLong(startLine,
-				"if one JSON object wraps all the vectors, extract them first, for example with jq -c '.data[]' FILE")
+				keyedHint(".[]")+"; if one key, such as data, holds all of them, use '.data[]' instead")
 		}
 	}
 	return string(all), "", nil
