@@ -192,7 +192,9 @@ func TestBroadcastsSurviveRestarts(t *testing.T) {
 				}
 				if nw.random.IntN(2) == 0 {
 					a.step(func() { a.Leave(nw.now) })
-					if nw.random.IntN(2) == 0 {
+					// After a crash, the list can be the only record of a delivery, until a peer sends the broadcast again.
+					holdsAll := len(a.records.broadcasts.All()) == len(a.records.broadcasts.Heard())
+					if nw.random.IntN(2) == 0 && holdsAll {
 						a.disk.Heard = nil // it loses its list of delivered IDs
 					}
 				}
