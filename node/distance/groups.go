@@ -56,7 +56,7 @@ func (t *Tracker) Round(now time.Time) (change string) {
 		change = t.regroup(now)
 		t.nextGroups = now.Add(t.cfg.Rebuild * time.Duration(1+len(t.paths)/peersPerRound))
 	}
-	if due := t.shuffled.Add(t.cfg.Rebuild); t.forProviders && now.Before(due) {
+	if due := t.shuffled.Add(t.cfg.Rebuild); t.keepsOrder && now.Before(due) {
 		// Postpone the shuffle, because each one makes callers connect to other providers.
 		t.stale = true
 		t.changed = true
@@ -65,7 +65,7 @@ func (t *Tracker) Round(now time.Time) (change string) {
 		t.shuffled = now
 		t.PeersChanged()
 	}
-	t.forProviders = false
+	t.keepsOrder = false
 	return change
 }
 
@@ -110,11 +110,19 @@ func (t *Tracker) regroupSoon(now time.Time) {
 	t.regroupBy(now.Add(delay))
 }
 
-// regroupProviders schedules a prompt regrouping for newly measured providers. It keeps the order within
-// groups.
-func (t *Tracker) regroupProviders(now time.Time) {
-	t.forProviders = true
-	t.regroupBy(now.Add(providerDelay))
+// regroupProviders schedules a prompt regrouping for newly measured providers.
+func (t *Tracker) regroupProviders(now time.Time) { t.regroupInPlace(now.Add(providerDelay)) }
+
+// regroupCorrected schedules a regrouping for an estimate that a probe has corrected. The wait grows with the
+// cost of regrouping.
+func (t *Tracker) regroupCorrected(now time.Time) {
+	t.regroupInPlace(now.Add(delayUnit * time.Duration(1+len(t.paths)/peersPerRound)))
+}
+
+// regroupInPlace is regroupBy for a regrouping that keeps the order within groups.
+func (t *Tracker) regroupInPlace(deadline time.Time) {
+	t.keepsOrder = true
+	t.regroupBy(deadline)
 }
 
 // regroupBy schedules a regrouping for the given time, unless one is due earlier.

@@ -14,6 +14,7 @@ const (
 	activeAtOnce  = 4                // active peers probed per call of Pings
 	probeSpacing  = 15 * time.Second // interval between round-robin probes of the other peers
 	firstSpacing  = 8 * time.Second  // replaces probeSpacing while some peers are unmeasured
+	fewSpacing    = time.Second      // replaces firstSpacing with few peers, whose handshakes happen only once
 	idleSpacing   = 2 * time.Second  // replaces firstSpacing on an idle node with many peers, for those without relays
 	steadySpacing = time.Minute      // replaces probeSpacing while probes need handshakes and RTTs do not change
 	copiedSpacing = 2 * time.Minute  // interval between round-robin probes of copied peers; see Tracker.copied
@@ -58,18 +59,24 @@ type turn struct {
 // so they are probed one at a time, least recently measured first. Every peer is therefore
 // measured, but the cost does not grow with the view.
 //
-// A busy node measures rarely, because it would mostly measure its own load. Pings also includes
-// one unreachable peer for which dialable returns true, so that it can return to the query order.
-// dialable may be nil.
+// A starting node measures only its active peers, which need no handshake. Rechecks later correct
+// what its own load has distorted. A busy node measures rarely, because it would mostly measure its
+// own load. Pings also includes one unreachable peer for which dialable returns true, so that it can
+// return to the query order. dialable may be nil.
 func (t *Tracker) Pings(now time.Time, active []pki.ID, busy bool, dialable func(pki.ID) bool) []Ping {
 	if busy && now.Before(t.nextBusy) {
 		return nil
 	}
 	t.nextBusy = now.Add(busySpacing)
 	pings := t.pingActive(now, active)
+	if t.Starting {
+		return pings
+	}
+
 	if dialable != nil {
 		pings = t.pingUnreachable(now, pings, dialable)
 	}
+	pings = append(pings, t.recheck(now, active, busy)...)
 	if now.Before(t.nextProbe) {
 		return pings
 	}
@@ -100,6 +107,8 @@ func (t *Tracker) spacing(now time.Time, e *view.Entry, unmeasured bool) time.Du
 	switch needsHandshakes := t.roundRobin > maxKeptOpen; {
 	case unmeasured && needsHandshakes && len(e.Relays) == 0 && t.Idle:
 		return min(max(idleSpacing, time.Duration(t.roundRobin)*idlePerPeer), firstSpacing)
+	case unmeasured && !needsHandshakes && len(e.Relays) == 0 && !t.Quiet:
+		return fewSpacing
 	case unmeasured:
 		return firstSpacing
 	case needsHandshakes && now.Sub(t.shifted) > steadySpacing:
@@ -146,10 +155,7 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 			break
 		}
 
-		p := t.path(id)
-		p.probed = now
-		p.dialed = now
-		p.probing = true
+		t.path(id).begin(now)
 		t.urgent[id] = true
 		pings = append(pings, Ping{id, latency.Enough})
 	}
@@ -158,7 +164,7 @@ func (t *Tracker) PingProviders(now time.Time, ids []pki.ID, overloaded bool) (p
 
 // samplesNeeded returns how many samples to keep of a provider. It takes more if they vary widely.
 func samplesNeeded(e latency.Estimate) int {
-	if e.Spread > max(e.Distance/10, time.Millisecond) {
+	if !e.Steady() {
 		return latency.Kept
 	}
 	return providerSamples
@@ -195,10 +201,15 @@ func (t *Tracker) ping(now time.Time, e *view.Entry) Ping {
 	case p.probed.IsZero():
 		count = latency.Enough // enough to group it; more follow in its turn
 	}
+	p.begin(now)
+	return Ping{e.ID, count}
+}
+
+// begin records that this node has started a probe.
+func (p *path) begin(now time.Time) {
 	p.probed = now
 	p.dialed = now
 	p.probing = true
-	return Ping{e.ID, count}
 }
 
 // nextTurn returns the next peer to probe. Turns are drawn in batches to avoid scanning the view

@@ -45,9 +45,10 @@ type Scratch struct {
 //     since.
 //   - places reflects groups and the view as of when stale was last false.
 type Tracker struct {
-	Idle    bool // this node has slowed its exchanges
-	Partial bool // the network is larger than the view
-	Quiet   bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
+	Starting bool // this node has just started, so handshakes that are not urgent must wait
+	Idle     bool // this node has slowed its exchanges
+	Partial  bool // the network is larger than the view
+	Quiet    bool // this node is quiet. Other nodes leave it to quiet ones to measure the RTT between them.
 
 	cfg   Config
 	paths map[pki.ID]*path
@@ -59,14 +60,17 @@ type Tracker struct {
 	shifted    time.Time // when a probe last contradicted an estimate
 	nextBusy   time.Time // a busy node sends no probes before this time
 
+	nextRecheck time.Time // a single recheck is due at this time
+	noiseEnded  bool      // since the last rechecks, a probe has corrected or confirmed an estimate
+
 	urgent map[pki.ID]bool // peers with a probe from PingProviders in flight
 
-	grouping     *latency.Grouping
-	groups       []latency.Group // of the last round, farthest first
-	nextRound    time.Time
-	nextGroups   time.Time // no round regroups before this time
-	shuffled     time.Time // by a round
-	forProviders bool      // the next round was scheduled by regroupProviders
+	grouping   *latency.Grouping
+	groups     []latency.Group // of the last round, farthest first
+	nextRound  time.Time
+	nextGroups time.Time // no round regroups before this time
+	shuffled   time.Time // by a round
+	keepsOrder bool      // the next round was scheduled by regroupInPlace
 
 	places  []order.Place[pki.ID]
 	stale   bool     // places may be out of date
@@ -82,6 +86,11 @@ type path struct {
 	probed  time.Time // last probe in either direction
 	dialed  time.Time // last probe by this node, whose connection stays open for a while
 	sampled time.Time // of the latest sample
+
+	distance  time.Duration // the estimate as of the latest sample
+	settleBy  time.Time     // rechecks end at this time, even if the estimate is not confirmed
+	confirmed bool          // the latest probe and the estimate before it were steady, and agreed
+
 	probing bool
 	grouped bool // its estimate counted in the last regrouping
 }
@@ -134,21 +143,29 @@ func (t *Tracker) Visited(now time.Time, id pki.ID, rtts []time.Duration) {
 // add stores RTT samples of a peer in the view. It notes when they contradict the estimate, which keeps
 // the round-robin probes at their normal rate.
 func (t *Tracker) add(now time.Time, id pki.ID, rtts []time.Duration) {
-	p := t.path(id)
-	if len(rtts) >= latency.Enough {
-		estimated := t.Estimate(now, t.cfg.View.Get(id)).Distance
-		measured := slices.Min(rtts)
-		if estimated > 0 && (measured-estimated).Abs() > max(estimated/4, minShift) {
+	if len(rtts) == 0 {
+		return
+	}
+	p, e := t.path(id), t.cfg.View.Get(id)
+	before := t.Estimate(now, e)
+	replaced := false
+	if before.N == 0 {
+		p.settleBy = now.Add(settleTime)
+	} else if len(rtts) >= latency.Enough {
+		if (slices.Min(rtts) - before.Distance).Abs() > max(before.Distance/4, minShift) {
 			t.shifted = now
 		}
+		replaced = t.compare(now, p, before, latency.EstimateOf(rtts))
 	}
+
 	for _, rtt := range rtts {
 		p.sampled = now
 		p.samples.Add(now, rtt)
-		if p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
+		if !replaced && p.samples.Count(now.Add(-latency.Fresh)) == latency.Enough {
 			t.regroupSoon(now) // it now has enough samples to form a group
 		}
 	}
+	p.distance = t.Estimate(now, e).Distance
 }
 
 // Estimate returns the RTT estimate for a peer in the view.

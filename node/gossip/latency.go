@@ -45,18 +45,17 @@ func (m *Machine) Timed(now time.Time, id pki.ID, rtts []time.Duration) {
 	}
 }
 
-// measure sends RTT probes. A starting node sends none, because they would measure its own load.
+// measure sends the RTT probes that are due.
 func (m *Machine) measure(now time.Time) {
-	if m.detector.Starting(now) {
-		return
-	}
+	m.distances.Starting = m.detector.Starting(now)
 	m.distances.Idle = m.idle(now)
 	m.distances.Partial = !m.Whole(now)
 	var dialable func(pki.ID) bool
 	if m.unreachable {
 		dialable = func(id pki.ID) bool { return !m.peerState(id).joining && m.peerState(id).mayDial(now) }
 	}
-	pings := m.distances.Pings(now, m.active.ids, m.busy(now), dialable)
+	shortOfCPU := m.detector.Strained() || m.Overloaded()
+	pings := m.distances.Pings(now, m.active.ids, shortOfCPU, dialable)
 	m.sendPings(now, m.skipQuieter(now, pings))
 }
 

@@ -70,6 +70,20 @@ func TestEveryPeerIsMeasured(t *testing.T) {
 	}
 }
 
+// A node groups its peers while others keep arriving, which prolongs its startup.
+func TestGroupsFormDuringStartup(t *testing.T) {
+	nw := newNetwork(t, 23)
+	nw.startServers(3)
+	first := nw.nodes[0]
+	for range 5 {
+		nw.advance(time.Second)
+		first.detector.Came(nw.now)
+	}
+	if got := describeGroups(first); got != "A 2 " || !first.detector.Starting(nw.now) {
+		t.Errorf("got the groups %q, want both peers in group A while the node is starting", got)
+	}
+}
+
 // An unreachable peer leaves the query order at once, and returns when it is reachable again.
 func TestUnreachablePeerLeavesQueryOrder(t *testing.T) {
 	nw := newNetwork(t, 22)

@@ -19,10 +19,12 @@ func (m *Machine) Overloaded() bool { return m.detector.Overloaded() }
 // busy reports whether handshakes that are not urgent should be postponed.
 func (m *Machine) busy(now time.Time) bool { return m.detector.Busy(now) || m.Overloaded() }
 
-// noteAnswer reports to the failure detector whether a call that needs one round trip and little work was slow.
+// noteAnswer reports to the failure detector whether a call that needs one round trip and little work was slow. Its
+// duration is also an upper bound on the peer's RTT.
 func (m *Machine) noteAnswer(now time.Time, c *call) {
 	switch c.req.(type) {
 	case ExchangeRequest, ProbeRequest, HintRequest, PushRequest:
+		m.distances.Called(now, c.to, now.Sub(c.begun))
 		if !m.detector.Suspects(c.to) { // a suspect gets many probes, and its delays are probably its own
 			m.detector.Timed(now, m.slow(now, c.to, now.Sub(c.begun)))
 		}

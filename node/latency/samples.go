@@ -17,6 +17,8 @@ const (
 	// Enough is the number of samples that an estimate needs to affect the partition. An estimate
 	// from fewer is provisional.
 	Enough = 3
+	// MinTolerance is the variation that scheduling causes in any RTT, even on an idle machine.
+	MinTolerance = time.Millisecond
 )
 
 // A Sample is one RTT measurement.
@@ -96,14 +98,28 @@ func (s *Samples) Estimate(since time.Time) Estimate {
 			n++
 		}
 	}
-	if n == 0 {
+	return summarize(sorted[:n])
+}
+
+// EstimateOf summarizes the given RTTs.
+func EstimateOf(rtts []time.Duration) Estimate { return summarize(slices.Clone(rtts)) }
+
+// summarize sorts rtts in place, and returns their estimate.
+func summarize(rtts []time.Duration) Estimate {
+	if len(rtts) == 0 {
 		return Estimate{}
 	}
-	slices.Sort(sorted[:n])
-	e := Estimate{N: n, Distance: rank(sorted[:n], 20), Median: rank(sorted[:n], 50), P99: rank(sorted[:n], 99)}
-	e.Spread = (rank(sorted[:n], 80) - e.Distance) / 2
+	slices.Sort(rtts)
+	e := Estimate{N: len(rtts), Distance: rank(rtts, 20), Median: rank(rtts, 50), P99: rank(rtts, 99)}
+	e.Spread = (rank(rtts, 80) - e.Distance) / 2
 	return e
 }
+
+// Tolerance returns the variation of the RTTs that is too small to affect the groups.
+func (e Estimate) Tolerance() time.Duration { return max(e.Distance/10, MinTolerance) }
+
+// Steady reports whether the samples vary by no more than the tolerance.
+func (e Estimate) Steady() bool { return e.Spread <= e.Tolerance() }
 
 // rank returns a percentile of sorted values, by the nearest-rank method.
 func rank(sorted []time.Duration, percent int) time.Duration {
