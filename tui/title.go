@@ -113,7 +113,7 @@ func (s *scene) titleRight(w int) []word {
 	if s.snap != nil && w >= 100 {
 		words = append(words, word{dim, "up " + uptime(millis(s.snap.GetSelf().GetUptimeMs())) + "  "})
 	}
-	if s.ui.hint != "" && s.snap != nil && s.link.on == nil {
+	if s.ui.hint != "" && s.snap != nil && s.link.on == nil && s.ui.cursor != "" {
 		selected := s.snap.named(s.ui.cursor)
 		return []word{{good, strings.ReplaceAll(s.ui.hint, "%s", fit(selected, 16))}}
 	}

@@ -18,8 +18,9 @@ const (
 	demoRegion = "region-" // followed by a region number from 1, names the nodes of that region
 )
 
-// act applies an action to a node, a region or all nodes.
+// act applies an action to a node, a region or all nodes. It blocks until the network has formed.
 func (d *demo) act(ctx context.Context, act demoAct, target string) error {
+	d.forming.Wait()
 	d.acting.Lock()
 	defer d.acting.Unlock()
 

@@ -34,9 +34,8 @@ func NewCommand(a *cli.App, connect api.Connect) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local demo network in a single process",
-		Long: `Runs a network of real nodes in a single process, connected over the loopback interface. Once every
-node lists all others as alive, the demo opens the dashboard for the first node. Quitting the
-dashboard stops all nodes.
+		Long: `Runs a network of real nodes in a single process, connected over the loopback interface, and opens
+the dashboard for the first node while the others join. Quitting the dashboard stops all nodes.
 
 Select a node in the dashboard and use these keys to inject faults:
 
@@ -48,8 +47,8 @@ Select a node in the dashboard and use these keys to inject faults:
 You can perform the same actions from another terminal with subcommands such as "g2g demo stall".
 Press @ to see the network as the selected node sees it; node-1 holds the role g2g.inspect.
 
-With --headless, the demo runs until it is interrupted. It prints one line per node, with the flag
-that selects that node in other commands:
+With --headless, the demo runs until it is interrupted. Once every node lists all others as alive,
+it prints one line per node, with the flag that selects that node in other commands:
 
   node NAME --dir DIR
 
@@ -98,8 +97,9 @@ type demo struct {
 	dir      string
 	nodes    []*demoNode
 	backends []*backend
-	acting   sync.Mutex // serializes actions, and guards each node's Running
-	over     bool       // the demo has shut down
+	forming  sync.WaitGroup // done when the network has formed, or has failed to
+	acting   sync.Mutex     // serializes actions, and guards each node's Running
+	over     bool           // the demo has shut down
 }
 
 type demoNode struct {
@@ -107,6 +107,7 @@ type demoNode struct {
 	index     int
 	stalled   atomic.Bool
 	backend   *backend // nil unless the node provides the demo service
+	forwards  bool     // it forwards calls to the demo service; see addForward
 	*local.Running
 }
 
@@ -116,7 +117,7 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // also clean up if the terminal is closed
 	defer stop()
 
-	a, n := d.a, d.size
+	a := d.a
 	if a.DirFlag != "" {
 		if d.dir, err = a.Dir(); err != nil {
 			return err
@@ -131,43 +132,75 @@ func (d *demo) run(ctx context.Context, headless bool) (err error) {
 	}
 
 	defer func() { err = cli.IgnoreInterrupt(ctx, errors.Join(err, d.stop())) }()
-	if err := d.start(ctx, n, headless); err != nil {
+	progress := a.Progress("starting")
+	defer progress.End()
+	if err := d.start(ctx, progress); err != nil {
 		return err
 	}
 
+	// Actions wait for the network, because a fault would keep it from forming.
+	d.forming.Add(1)
+	formed := sync.OnceFunc(d.forming.Done)
+	defer formed()
 	stopListening, err := d.listen(ctx)
 	if err != nil {
 		return fmt.Errorf("open demo control socket: %w", err)
 	}
 	defer stopListening()
 
-	var traffic sync.WaitGroup
-	calling, stopCalling := context.WithCancel(ctx)
-	defer traffic.Wait()
-	defer stopCalling()
-	traffic.Go(func() { d.generateTraffic(calling) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	running, end := context.WithCancelCause(ctx)
+	defer end(nil)
 
 	if !headless {
-		return d.dashboard(ctx)
+		progress.End() // the dashboard shows the network forming
+		background.Go(func() {
+			if err := d.form(running, progress); err != nil {
+				end(err) // closes the dashboard, which returns err
+				return
+			}
+			formed()
+			d.generateTraffic(running)
+		})
+		return d.dashboard(running)
 	}
 
-	cli.IgnoreSIGPIPE()
-	for _, node := range d.nodes {
-		_, _ = fmt.Fprintf(a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // the reader may have closed the pipe
+	if err := d.form(ctx, progress); err != nil {
+		return err
 	}
-	a.Note("%s running; press Ctrl-C to stop", cli.Count(n, "node"))
+	progress.End()
+	formed()
+	background.Go(func() { d.generateTraffic(running) })
+	d.printNodes()
 	return d.watch(ctx)
 }
 
-// start starts n nodes, waits until each lists all others as alive, and grants their roles.
-func (d *demo) start(ctx context.Context, n int, headless bool) error {
-	p := d.a.Progress("starting")
-	defer p.End()
-	for i := range n {
-		p.Step("starting node %d of %d", i+1, n)
+// printNodes prints the flag that selects each node, and reports that the demo is ready.
+func (d *demo) printNodes() {
+	cli.IgnoreSIGPIPE()
+	for _, node := range d.nodes {
+		_, _ = fmt.Fprintf(d.a.Out, "node %s --dir %s\n", node.name, cli.ShellWord(node.dir)) // the reader may have closed the pipe
+	}
+	d.a.Note("%s running; press Ctrl-C to stop", cli.Count(d.size, "node"))
+}
+
+// start starts all nodes. Only the first is a member, unless they have run before.
+func (d *demo) start(ctx context.Context, p *cli.Progress) error {
+	for i := range d.size {
+		p.Step("starting node %d of %d", i+1, d.size)
 		if err := d.add(ctx, fmt.Sprintf("node-%d", i+1)); err != nil {
 			return fmt.Errorf("node-%d: %w", i+1, err)
 		}
+	}
+	return nil
+}
+
+// form admits the nodes, waits until each lists all others as alive, and sets up the service.
+func (d *demo) form(ctx context.Context, p *cli.Progress) error {
+	p.Step("waiting for the nodes to join")
+	if err := d.joinAll(ctx); err != nil {
+		return err
 	}
 	for _, node := range d.nodes {
 		p.Step("waiting for %s to discover all peers", node.name)
@@ -178,18 +211,33 @@ func (d *demo) start(ctx context.Context, n int, headless bool) error {
 	if err := d.grantRoles(ctx); err != nil {
 		return err
 	}
-	if headless || d.size == 1 {
-		return nil // only a dashboard with peers needs RTTs
-	}
-	p.Step("waiting for %s to measure RTTs to its peers", d.nodes[0].name)
-	_ = d.wait(ctx, d.nodes[0], "groups>=1", measureTime) // so that the map has something to show
-	return ctx.Err()
+	return d.addForward(ctx)
 }
 
-// measureTime is how long the demo waits for a latency group. The dashboard opens afterward regardless.
-const measureTime = 15 * time.Second
+// joinsAtOnce limits the concurrent joins. A join mostly waits for simulated round trips.
+const joinsAtOnce = 4
 
-// add starts one more node. Unless it is already a member, it creates or joins the network.
+// joinAll admits the nodes that are not members yet. It returns the first error.
+func (d *demo) joinAll(ctx context.Context) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+
+	var joins sync.WaitGroup
+	slots := make(chan struct{}, joinsAtOnce)
+	for _, node := range d.nodes {
+		slots <- struct{}{}
+		joins.Go(func() {
+			defer func() { <-slots }()
+			if err := d.admit(ctx, node); err != nil {
+				fail(node.failure(err))
+			}
+		})
+	}
+	joins.Wait()
+	return context.Cause(ctx)
+}
+
+// add starts one more node. The first creates the network, unless it has one.
 func (d *demo) add(ctx context.Context, name string) error {
 	node := &demoNode{name: name, dir: filepath.Join(d.dir, name), index: len(d.nodes)}
 	if len(d.nodes) == 0 {
@@ -211,10 +259,11 @@ func (d *demo) add(ctx context.Context, name string) error {
 	}
 	d.nodes = append(d.nodes, node)
 
-	if err := d.loadSamples(ctx, node); err != nil {
-		return err
-	}
+	return d.loadSamples(ctx, node)
+}
 
+// admit has a node join the network, unless it is a member.
+func (d *demo) admit(ctx context.Context, node *demoNode) error {
 	if node.Info().Member {
 		return nil
 	}

@@ -42,13 +42,24 @@ func (d *demo) provides(node *demoNode) bool {
 func (d *demo) configOf(node *demoNode) config.Config {
 	c := demoConfig(node.name)
 	c.Tags = []string{"region=" + fmt.Sprint(d.net.region(node.index)+1)}
-	if node.index == 0 && d.size > 1 { // a forward does not call its own node
+	if node.forwards {
 		c.Forwards = []config.Passage{{Service: demoService, Address: "127.0.0.1:0", Allow: config.Allow("role:" + providerRole)}}
 	}
 	if node.backend != nil {
 		c.Routes = []config.Passage{{Service: demoService, Address: node.backend.address, Allow: config.Allow("role:" + callerRole)}}
 	}
 	return c
+}
+
+// addForward has the first node forward calls to the service. It must come after the providers have joined and have their
+// roles, because a forward without a usable provider is reported as a failure.
+func (d *demo) addForward(ctx context.Context) error {
+	if d.size == 1 {
+		return nil // a forward does not call its own node
+	}
+	first := d.nodes[0]
+	first.forwards = true
+	return first.failure(first.Node.Reload(ctx, d.configOf(first)))
 }
 
 // grantRoles has the first node give itself and the providers the roles that their rules allow. It may
