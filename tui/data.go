@@ -104,7 +104,7 @@ func dataCell(s *scene, peer *adminpb.Peer) word {
 	case level.style == bad:
 		return word{bold | bad, level.text}
 	}
-	return level
+	return s.dataWord(level)
 }
 
 // peersWhere returns the peers that satisfy keep, in a new slice.

@@ -43,7 +43,7 @@ func drawData(a area, s *scene) {
 	// Leave one line for the replication rates and one for any progress, but not at the cost of the first band.
 	rows := max(1, in.h-y-1-min(1, len(progress)))
 	for _, b := range bands[:min(len(bands), rows)] {
-		x := in.put(0, y, b.level.style, pad(b.level.text, 9))
+		x := in.put(0, y, s.dataStyle(b.level.style), pad(b.level.text, 9))
 		x = in.put(x, y, plain, pad(b.value, 6))
 		in.put(x, y, plain, fitNames(b.peers, in.w-x))
 		y++
@@ -77,7 +77,7 @@ func meanWords(s *scene) []word {
 		return nil
 	}
 	if !s.snap.byHash {
-		return []word{{thresholdLevel(mean).style, "mean " + distance(mean) + " " + s.thresholdTrend(mean).arrow}}
+		return []word{{s.dataStyle(thresholdLevel(mean).style), "mean " + distance(mean) + " " + s.thresholdTrend(mean).arrow}}
 	}
 	level := offLevel
 	direction := s.hashTrend(s.snap.GetPeers())
@@ -87,7 +87,7 @@ func meanWords(s *scene) []word {
 	case sync == syncSame && len(s.snap.peersWithSync(syncOff)) == 0:
 		level, direction = inSyncLevel, settled
 	}
-	return []word{{level.style, "mean " + divergence(level, mean) + " " + direction.arrow}}
+	return []word{{s.dataStyle(level.style), "mean " + divergence(level, mean) + " " + direction.arrow}}
 }
 
 // fitNames lists as many peers as fit in width w, and counts the others.

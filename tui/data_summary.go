@@ -32,7 +32,7 @@ func hashVerdict(s *scene) phrase {
 
 	switch {
 	case sync != syncSame && percentReceived(self) != "":
-		return receivingVerdict(self)
+		return receivingVerdict(s)
 	case sync == syncDifferent: // before the outliers, which last and would hide it
 		return differsVerdict(s)
 	case len(outliers) > 0:
@@ -96,7 +96,7 @@ func differsVerdict(s *scene) phrase {
 	} else if len(peers) > 1 {
 		from = " from " + count(len(peers), "peer")
 	}
-	const st = bold | warn
+	st := s.dataStyle(bold | warn)
 	label := word{plain, "data "}
 	mean := s.snap.meanDistanceOf(peers)
 	if math.IsNaN(mean) { // one side is empty, or the dimensions differ
@@ -146,10 +146,15 @@ func outlierVerdict(outliers []*adminpb.Peer, value string) phrase {
 	}
 }
 
-// receivingVerdict gives the progress of replication.
-func receivingVerdict(self *adminpb.Self) phrase {
-	brief := word{bold | warn, "receiving " + percentReceived(self)}
-	return phrase{say(8, word{bold | warn, "receiving " + progressText(self)}), say(3, word{plain, "data "}, brief), say(0, brief)}
+// receivingVerdict gives the progress of replication. It is a warning only if samples have stopped arriving.
+func receivingVerdict(s *scene) phrase {
+	self := s.snap.GetSelf()
+	st := bold
+	if self.GetTakeRate() == 0 {
+		st = s.dataStyle(bold | warn)
+	}
+	brief := word{st, "receiving " + percentReceived(self)}
+	return phrase{say(8, word{st, "receiving " + progressText(self)}), say(3, word{plain, "data "}, brief), say(0, brief)}
 }
 
 // overCapacityVerdict warns that the network has more samples than a node can store.

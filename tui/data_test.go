@@ -26,7 +26,7 @@ func TestProgressText(t *testing.T) {
 func TestPartialDataIsNotInSync(t *testing.T) {
 	self := &adminpb.Self{Signature: &adminpb.Signature{Count: 13}, DataExpected: 100}
 	peer := &adminpb.Peer{Mode: "server", State: "alive", Distance: new(0.0)}
-	s := &scene{snap: newSnapshot(&adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}})}
+	s := sceneOf(&adminpb.Snapshot{Self: self, Peers: []*adminpb.Peer{peer}})
 	if dataVerdict(s) == nil {
 		t.Fatal("the summary does not mention the data")
 	}

@@ -81,7 +81,7 @@ func thresholdVerdict(s *scene) phrase {
 	looksInSync := math.IsNaN(mean) || mean < driftThreshold
 	switch self := s.snap.GetSelf(); {
 	case looksInSync && percentReceived(self) != "": // a part of the data can resemble the whole
-		return receivingVerdict(self)
+		return receivingVerdict(s)
 	case math.IsNaN(mean):
 		return noDataVerdict()
 	case len(s.snap.outliers) > 0:
@@ -91,7 +91,7 @@ func thresholdVerdict(s *scene) phrase {
 	level := thresholdLevel(mean)
 	direction := s.thresholdTrend(mean)
 	value := distance(mean)
-	st := bold | level.style
+	st := bold | s.dataStyle(level.style)
 	brief := phrase{say(0, word{st, level.text + " " + value + direction.arrow}), say(0, word{st, "data " + value + direction.arrow})}
 
 	lost := s.snap.lost

@@ -2,6 +2,8 @@ package tui
 
 import (
 	"math"
+	"slices"
+	"time"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -58,3 +60,55 @@ func (s *scene) trendOf(peers []*adminpb.Peer, slots int, smallestChange float64
 	}
 	return steady
 }
+
+// catchUpTime is how long data may differ without any sign of progress before that is a warning. A trend takes several
+// seconds to show, and small differences are gone before it does.
+const catchUpTime = 30 * time.Second
+
+// converging reports whether the differences in the data are part of normal replication: they are shrinking, are being
+// transferred as fast as data.rate allows, or are too recent to judge.
+func (s *scene) converging() bool {
+	self := s.snap.GetSelf()
+	if self.GetDataOverCapacity() {
+		return false
+	}
+	if !s.snap.byHash {
+		return s.thresholdTrend(meanDistance(s.snap.Snapshot)) == falling
+	}
+
+	// The peers that have caught up count too, because a single peer's divergence can rise on the way.
+	differing := s.snap.peersWithSync(syncDifferent)
+	switch s.hashTrend(slices.Concat(differing, s.snap.peersWithSync(syncSame))) {
+	case falling:
+		return true
+	case rising:
+		return false
+	}
+
+	if self.GetTakeLimited() || self.GetGiveLimited() {
+		return true
+	}
+	if len(differing) == 0 { // the peer is not listed, so only the node's own age is known
+		return millis(self.GetUptimeMs()) < catchUpTime
+	}
+	return !slices.ContainsFunc(differing, s.hasDifferedForLong)
+}
+
+// hasDifferedForLong reports whether a peer has been known for catchUpTime, and has differed in every snapshot of that time.
+func (s *scene) hasDifferedForLong(peer *adminpb.Peer) bool {
+	knownFor := millis(min(s.snap.GetSelf().GetUptimeMs(), s.snap.GetTimeMs()-peer.GetFirstSeenMs()))
+	recent := s.past.window(peer.GetId(), undisputed, s.slot(), int(catchUpTime/step))
+	return knownFor >= catchUpTime && len(finite(recent)) == 0
+}
+
+// dataStyle returns the style in which to show a difference in the data. It is st, without the color of a warning while the
+// data are converging. They are not in sync yet, so it does not get the color of success either.
+func (s *scene) dataStyle(st style) style {
+	if st&colorMask == warn && s.converging() {
+		return st &^ colorMask
+	}
+	return st
+}
+
+// dataWord returns w in its dataStyle.
+func (s *scene) dataWord(w word) word { return word{s.dataStyle(w.style), w.text} }

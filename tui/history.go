@@ -28,6 +28,7 @@ const (
 	latencies metric = iota
 	ages
 	distances
+	undisputed // 1 while the peer's data are not known to differ from the node's
 	metrics
 )
 
@@ -91,6 +92,9 @@ func (h *history) add(s *adminpb.Snapshot) {
 		byMetric[latencies].set(slot, currentLatency(p))
 		byMetric[ages].set(slot, float64(p.GetAgeMs()))
 		byMetric[distances].set(slot, distanceOf(p))
+		if p.GetDataSync() != syncDifferent {
+			byMetric[undisputed].set(slot, 1)
+		}
 	}
 	// Scan for departed peers only when they clearly outnumber the current ones.
 	if len(h.peers) > 2*len(s.GetPeers())+64 {

@@ -33,7 +33,7 @@ func peerFields(s *scene, p *adminpb.Peer, w int) (fields []field) {
 	add("RTT", word{bold, rtt(p)}, word{dim, " estimate; " + samples})
 	text("order", positionOf(s, p))
 	if s.snap.hasData && s.snap.byHash && p.GetMode() != "client" {
-		add("data", s.snap.hashDetails(p))
+		add("data", s.dataWord(s.snap.hashDetails(p)))
 	}
 
 	add("cert", certificateWords(s, p.GetLeaf(), w)...)
