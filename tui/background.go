@@ -22,22 +22,16 @@ const (
 	backgrounds
 )
 
-// dumbEnv is an environment with TERM=dumb. It keeps termenv from querying the terminal, which
-// takes five seconds if there is no reply.
-type dumbEnv struct{}
-
-func (dumbEnv) Environ() []string { return os.Environ() }
-
-func (dumbEnv) Getenv(name string) string {
-	if name == "TERM" {
-		return "dumb"
+// guessBackground returns the background that COLORFGBG specifies, or onAny. It does not query the terminal, because the
+// first frame must not wait for a reply that may never come.
+func guessBackground() background {
+	// The value is a list of color numbers such as "15;0", which ends with that of the background.
+	fields := strings.Split(os.Getenv("COLORFGBG"), ";")
+	number, err := strconv.ParseUint(fields[len(fields)-1], 10, 8)
+	if err != nil || len(fields) < 2 {
+		return onAny
 	}
-	return os.Getenv(name)
-}
-
-// guessBackground returns the background that the environment specifies, or onDark.
-func guessBackground(out io.Writer) background {
-	if termenv.NewOutput(out, termenv.WithEnvironment(dumbEnv{})).HasDarkBackground() {
+	if _, _, lightness := termenv.ConvertToRGB(termenv.ANSI256Color(number)).Hsl(); lightness < 0.5 {
 		return onDark
 	}
 	return onLight

@@ -32,7 +32,7 @@ func onTerminal(t *testing.T) (*ptytest.Terminal, <-chan error) {
 // does.
 func TestPaletteFollowsTerminalBackground(t *testing.T) {
 	term, ended := onTerminal(t)
-	term.Until(`\x1b\[38;5;75m(?s:.*)`, time.Minute) // blue on dark
+	term.Until(`\x1b\[38;5;32m(?s:.*)`, time.Minute) // blue on any background
 	term.Type("\x1b]11;rgb:ffff/fafa/f0f0\x1b\\")    // the terminal reports an almost white background
 	term.Until(`\x1b\[38;5;25m`, time.Minute)        // blue on light
 	term.Type("q")

@@ -17,12 +17,16 @@ var Themes = []string{"auto", "dark", "light", "16", "none"}
 // palette uses blue, yellow and orange, because many people cannot distinguish green from red. For
 // each background it has a true color, one of 256 colors, and one of the 16 that the terminal's
 // theme defines.
+//
+// The colors for onAny have a contrast of at least 3:1 on both black and white. Of the 16, they are
+// those that do so in xterm's default theme, which has no such yellow, so warnings are magenta. Other
+// themes may have less contrast.
 var palette = [colors][backgrounds][3]string{
 	dim:   {onDark: {"#8B949E", "245", "8"}, onLight: {"#57606A", "241", "8"}, onAny: {"#808080", "244", "8"}},
 	faint: {onDark: {"#4A525C", "239", "8"}, onLight: {"#B0B7BF", "249", "7"}, onAny: {"#808080", "244", "8"}},
-	good:  {onDark: {"#56B4E9", "75", "14"}, onLight: {"#0072B2", "25", "4"}, onAny: {"#268BD2", "32", "4"}},
-	warn:  {onDark: {"#F0C24B", "221", "11"}, onLight: {"#8A5A00", "94", "3"}, onAny: {"#B58900", "136", "3"}},
-	bad:   {onDark: {"#FF7F50", "209", "9"}, onLight: {"#B33C00", "130", "1"}, onAny: {"#D75F00", "166", "1"}},
+	good:  {onDark: {"#56B4E9", "75", "14"}, onLight: {"#0072B2", "25", "4"}, onAny: {"#268BD2", "32", "12"}},
+	warn:  {onDark: {"#F0C24B", "221", "11"}, onLight: {"#8A5A00", "94", "3"}, onAny: {"#B58900", "136", "5"}},
+	bad:   {onDark: {"#FF7F50", "209", "9"}, onLight: {"#B33C00", "130", "1"}, onAny: {"#D75F00", "166", "9"}},
 }
 
 // A renderer converts styles to escape sequences, and glyphs to runes that the terminal can show.

@@ -57,7 +57,7 @@ const framesPerSecond = 12
 // Run displays the dashboard and blocks until the user quits or ctx is done. If ctx is done, the
 // returned error wraps its cause.
 func Run(ctx context.Context, opt Options) error {
-	m, err := checkedModel(opt, guessBackground(opt.Out))
+	m, err := checkedModel(opt, guessBackground())
 	if err != nil {
 		return err
 	}
