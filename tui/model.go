@@ -135,6 +135,9 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if m.handleBackgroundReply(msg) {
 			return m, nil
 		}
+		if msg.Type == tea.KeyCtrlZ { // also in a prompt or dialog, which stays open
+			return m, m.suspend()
+		}
 		cmd := m.press(msg)
 		return m, tea.Batch(cmd, m.refreshWhy())
 	case tea.MouseMsg:

@@ -17,10 +17,19 @@ import (
 // terminalTime limits how long a test waits for output on a terminal.
 const terminalTime = 5 * time.Minute
 
+const recordingOfHealthyNetwork = "../../tui/testdata/well.jsonl"
+
 // onTerminal starts g2g on a terminal, with tmp as its TMPDIR.
 func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string) *exec.Cmd {
 	t.Helper()
 	c := exec.Command("g2g", args...)
+	startOnTerminal(t, term, tmp, c)
+	return c
+}
+
+// startOnTerminal starts c in a new session on a terminal, with tmp as its TMPDIR.
+func startOnTerminal(t *testing.T, term *ptytest.Terminal, tmp string, c *exec.Cmd) {
+	t.Helper()
 	c.Env = append(os.Environ(), "TMPDIR="+tmp, "TERM=xterm-256color")
 	c.Stdin, c.Stdout, c.Stderr = term.Inner, term.Inner, term.Inner
 	c.SysProcAttr = term.Attach()
@@ -28,7 +37,6 @@ func onTerminal(t *testing.T, term *ptytest.Terminal, tmp string, args ...string
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Process.Kill() })
-	return c
 }
 
 // In the demo, a key acts on the selected node and shows the equivalent command. Ctrl-C ends the demo, in the dashboard or during
@@ -65,6 +73,45 @@ func TestDemoOnATerminal(t *testing.T) {
 		if term.Mode() != before {
 			t.Error("the terminal's mode was not restored")
 		}
+	}
+}
+
+// Ctrl-Z returns to the shell, also from a prompt, and fg redraws the dashboard as it was.
+func TestDashboardSuspends(t *testing.T) {
+	parallel(t)
+	term := ptytest.Open(t, 120, 36)
+	// The option -m turns on job control. The shell continues its script when the dashboard stops.
+	script := `g2g top --mouse --replay "$0"; echo "back in the shell"; read line; fg`
+	shell := exec.Command("sh", "-m", "-c", script, recordingOfHealthyNetwork)
+	startOnTerminal(t, term, t.TempDir(), shell)
+	term.Until("peers alive", terminalTime)
+	term.Type("/\x1b[200~kept\x1b[201~") // as a paste, or the key and the text would arrive as one
+	term.Until("kept", terminalTime)
+
+	term.Type("\x1a")                                                 // Ctrl-Z
+	term.Until(`\x1b\[\?1049l(?s:.*)back in the shell`, terminalTime) // it has left the alternate screen
+	term.Type("\n")
+	term.Until(`\x1b\[\?1002h(?s:.*)kept|kept(?s:.*)\x1b\[\?1002h`, terminalTime) // the prompt and the mouse are back
+
+	term.Type("\r")
+	term.Until("help", terminalTime)
+	term.Type("q")
+	if err := shell.Wait(); err != nil {
+		t.Errorf("the dashboard ended with %v", err)
+	}
+}
+
+// Without a shell that could continue it, a process cannot be suspended. The dashboard then returns by itself.
+func TestDashboardSurvivesCtrlZWithoutAShell(t *testing.T) {
+	parallel(t)
+	term := ptytest.Open(t, 120, 36)
+	top := onTerminal(t, term, t.TempDir(), "top", "--replay", recordingOfHealthyNetwork)
+	term.Until("peers alive", terminalTime)
+	term.Type("\x1a") // Ctrl-Z
+	term.Until(`\x1b\[\?1049h(?s:.*)g2g top`, terminalTime)
+	term.Type("q")
+	if err := top.Wait(); err != nil {
+		t.Errorf("the dashboard ended with %v", err)
 	}
 }
 
