@@ -125,3 +125,10 @@ func TestRegionWithoutNodesIsNoTarget(t *testing.T) {
 		t.Errorf("region-3: got error %v, want one that lists the two regions with nodes", err)
 	}
 }
+
+func TestTargetsIgnoreCase(t *testing.T) {
+	d := stoppedDemo(t, 2, 4)
+	if nodes, _, err := d.targets("Node-2"); err != nil || len(nodes) != 1 || nodes[0].name != "node-2" {
+		t.Errorf("got %d nodes and error %v, want node-2", len(nodes), err)
+	}
+}
