@@ -3,7 +3,6 @@ package tui
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -79,31 +78,6 @@ func divergence(level word, d float64) string {
 		return "<0.01"
 	}
 	return distance(d)
-}
-
-// hashCell returns a peer's entry in the DATA column, in at most five cells. Its text alone identifies the level, for
-// terminals without colors.
-func (p *snapshot) hashCell(peer *adminpb.Peer) word {
-	level := p.hashLevel(peer)
-	d := p.currentDistance(peer)
-	// choose returns the divergence with a mark, or else the fallback.
-	choose := func(mark, fallback string) string {
-		if math.IsNaN(d) {
-			return fallback
-		}
-		return strings.Replace(divergence(level, d), "<0", "<", 1) + mark
-	}
-	switch level {
-	case inSyncLevel:
-		return word{plain, "same"}
-	case outlierLevel:
-		return word{bold | bad, choose("!", "!")}
-	case differsLevel:
-		return word{warn, choose("", "diff")}
-	case offLevel:
-		return word{plain, choose("*", "off")}
-	}
-	return word{dim, choose("?", "-")}
 }
 
 // hashDetails describes a peer's data for its page.

@@ -42,17 +42,6 @@ func thresholdLevel(d float64) word {
 	return inSyncLevel
 }
 
-// thresholdCell returns the entry for a divergence in the DATA column.
-func thresholdCell(d float64) word {
-	switch {
-	case d >= divergedThreshold:
-		return word{bold | bad, distance(d) + "!"}
-	case d >= driftThreshold:
-		return word{warn, distance(d)}
-	}
-	return word{plain, distance(d)}
-}
-
 // thresholdBands groups the peers by divergence, most divergent first.
 func (p *snapshot) thresholdBands() (bands []band) {
 	compared := peersWhere(p.GetPeers(), func(peer *adminpb.Peer) bool { return peer.Distance != nil && !gone(peer) })

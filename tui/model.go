@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/charmbracelet/bubbles/key"
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/g2g-net/g2g/proto/adminpb"
@@ -135,7 +136,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if m.handleBackgroundReply(msg) {
 			return m, nil
 		}
-		if msg.Type == tea.KeyCtrlZ { // also in a prompt or dialog, which stays open
+		if key.Matches(msg, m.ui.keys.Suspend) { // also in a prompt or dialog, which stays open
 			return m, m.suspend()
 		}
 		cmd := m.press(msg)
