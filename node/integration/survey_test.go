@@ -99,6 +99,32 @@ func TestSurveyFollowsTheMembers(t *testing.T) {
 	})
 }
 
+// A member that keeps crashing is dead in a survey for as long as it is in the view, although it answers in between.
+func TestSurveyReportsAMemberThatIsHeldDead(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(3)
+		nw.settle()
+		observer, crashing := nodes[0], nodes[2]
+		id := crashing.ID()
+		for range 3 {
+			nw.untilListedAs(view.Alive, id, observer)
+			crashing.kill()
+			nw.untilListedAs(view.Dead, id, observer)
+			crashing.start()
+		}
+
+		nw.waitFor(time.Minute, "the member runs again", func() bool { return observer.peer(id).Recovery.Resumed })
+		for observer.peer(id).Recovery.Hold > time.Second {
+			observer.expectSurvey("n0[], n1[], n2 dead; 0 clients, 0 left, exhaustive true")
+			nw.advance(time.Second)
+		}
+
+		nw.untilListedAs(view.Alive, id, observer)
+		nw.settle()
+		observer.expectSurvey("n0[], n1[], n2[]; 0 clients, 0 left, exhaustive true")
+	})
+}
+
 // A job that is killed is no problem, also after the node that surveys has restarted and no longer lists it.
 func TestSurveyIgnoresFinishedJobs(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {

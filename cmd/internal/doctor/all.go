@@ -129,13 +129,13 @@ func (r *networkReport) findingsOf(m *adminpb.Diagnosis, label string) (found []
 	if m.GetSelf() {
 		details = "for details, run g2g doctor" + r.atDir
 	}
+	evidence := "for the evidence, run g2g why " + label + r.atDir + "; "
 
 	switch {
 	case m.GetDead() == stale.Stalled.String(): // it still responds, but may not have noticed
-		hint := "for the evidence, run g2g why " + label + r.atDir + "; " + details
-		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: hint}}
-	case m.GetDead() != "":
-		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: r.absenceHint(m, label)}}
+		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (stalled)", Hint: evidence + details}}
+	case m.GetDead() != "": // it may be running again, and held dead
+		return []Finding{{Level: LevelProblem, Check: "peers", What: "dead (silent)", Hint: evidence + r.absenceHint(m, label)}}
 	case m.GetUnchecked() != "":
 		return []Finding{r.notChecked(m, label)}
 	}
