@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/call/provider"
+	"github.com/g2g-net/g2g/node/stale"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/health"
@@ -89,6 +90,10 @@ func explainAbsence(p gossip.Place, e *view.Entry) health.Check {
 	if e.State == view.Alive && e.Unreachable && e.Seen.After(e.UnreachedAt) {
 		// It has been seen since calls to it failed. It may have withdrawn a dead relay.
 		return checkOf(p, health.CauseRelay, "it is running, but cannot be reached directly and has no working relay")
+	}
+	if e.State == view.Dead && e.Reason == stale.Stalled.String() {
+		p.Relays = nil // they are not to blame
+		return checkOf(p, health.CauseUnreachable, "the node responds, but is stalled")
 	}
 	return checkOf(p, health.CauseUnreachable, "the node is down or unreachable")
 }

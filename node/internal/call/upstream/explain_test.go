@@ -86,3 +86,10 @@ func TestEveryReasonIsExplained(t *testing.T) {
 		}
 	}
 }
+
+func TestStalledProviderIsNotCalledDown(t *testing.T) {
+	got := explainAbsence(member(1, "prod", 0), &view.Entry{State: view.Dead, Reason: "stalled"})
+	if want := "the node responds, but is stalled"; got.Message != want {
+		t.Errorf("got the message %q, want %q", got.Message, want)
+	}
+}
