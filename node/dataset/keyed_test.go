@@ -19,6 +19,7 @@ func TestDictionaryOfSamplesIsRefused(t *testing.T) {
 		{"batches of records", `{"D0": [{"x": 0.5}], "D1": [{"x": 0.25}]}`, ".[][]"},
 		{"beside other keys", `{"model": "m", "D0": [0.5, 1], "D1": [0.25, 2]}`, ".[] | arrays"},
 		{"wrapped", `{"model": "m", "data": {"D0": [0.5, 1], "D1": [0.25, 2]}}`, ".data[]"},
+		{"under a key that needs quotes", `{"my-emb": {"0": [0.5, 1], "2": [0.25, 2]}}`, `."my-emb"[]`},
 		{"wrapped twice", `{"result": {"n": 2, "data": {"doc-1": [0.5, 1], "doc-2": [0.25, 2]}}}`, ".result.data[]"},
 		{"pandas' default", `{"id": {"0": "a", "1": "b"}, "embedding": {"0": [0.5, 1], "1": [0.25, 2]}}`, ".embedding[]"},
 		{"longer than a record", `{"D0": [` + strings.Repeat("0.5, ", MaxRecord/5) + `1], "D1": [0.25, 2]}`, ".[]"},
