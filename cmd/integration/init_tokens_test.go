@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -33,5 +34,17 @@ func TestInitSaysThatItWroteTokens(t *testing.T) {
 		if c.stream == "" && strings.Contains(got.err, "token") {
 			t.Errorf("with %q: got %q, want no note about tokens", c.flags, got.err)
 		}
+	}
+}
+
+// A failure to print must not suggest that nothing was created.
+func TestInitSaysThatOnlyItsOutputFailed(t *testing.T) {
+	reader, out := io.Pipe()
+	_ = reader.Close()
+
+	var errs strings.Builder
+	code := newApp(strings.NewReader(""), out, &errs, nil).Run(t.Context(), []string{"init", "--dir", t.TempDir()})
+	if want := "the network was created in "; code == 0 || !strings.Contains(errs.String(), want) {
+		t.Errorf("got exit %d and %q, want a failure with %q", code, errs.String(), want)
 	}
 }

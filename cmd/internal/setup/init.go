@@ -192,7 +192,10 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 	}
 
 	if err := cli.WriteObject(out, format, founded, founded.Name, fields); err != nil {
-		return err
+		if founded.DryRun {
+			return err
+		}
+		return fmt.Errorf("the network was created in %s, but the result could not be printed: %w", founded.Dir, err)
 	}
 
 	if founded.DryRun {
