@@ -104,7 +104,7 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "STATE", Cell: func(v api.AgeView) string { return api.Describe(api.PeerView{State: v.State, Reason: v.Reason}) }},
 		{Title: "AGE", Cell: func(v api.AgeView) string { return cli.Milliseconds(v.AgeMS) }},
 		{Title: "THRESHOLD", Cell: func(v api.AgeView) string { return thresholdText(v, v.PeerLimitMS) }},
-		{Title: "INTERVAL", Spare: 2, Cell: func(v api.AgeView) string { return cli.Milliseconds(v.OwnMS) }},
+		{Title: "INTERVAL", Spare: 2, Cell: intervalText},
 		{Title: "TRUSTED", Spare: 4, Cell: func(v api.AgeView) string { return cli.YesNo(v.Trusted) }},
 		{Title: "SUSPECT", Cell: func(v api.AgeView) string { return cli.YesNo(v.Suspect) }},
 		{Title: "FAILURES", Spare: 3, Cell: func(v api.AgeView) string { return fmt.Sprint(v.Failures) }},
@@ -112,6 +112,14 @@ var ageListing = cli.Listing[api.AgeView]{
 		{Title: "DIRECT", Spare: 1, Cell: func(v api.AgeView) string { return thresholdText(v, v.DirectLimitMS) }},
 	},
 	Name: func(v api.AgeView) string { return v.Name },
+}
+
+// intervalText formats a peer's heartbeat interval. It returns "" if that is not being measured.
+func intervalText(peer api.AgeView) string {
+	if peer.OwnMS == 0 {
+		return ""
+	}
+	return cli.Milliseconds(peer.OwnMS)
 }
 
 // thresholdText formats one of a peer's thresholds. It returns "" if there is none, or if the peer's age is not compared

@@ -85,7 +85,7 @@ func whyAge(p api.Picture, peer api.PeerView, verdict *verdictView) whyAgeView {
 	case peer.State == api.StateEvicted:
 		view.Why = "not monitored because the peer is no longer a member; see g2g peers --evicted"
 	case peer.State == api.StateAlive && view.OwnMS == 0:
-		view.Why = "heartbeat age is not monitored: this node just started, " +
+		view.Why = "heartbeat age is not monitored: the peer just became alive, this node just started, " +
 			"or its view is full and the peer is not an active peer"
 	default:
 		view.Why = view.Explanation
