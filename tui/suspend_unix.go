@@ -10,6 +10,7 @@ import (
 	"time"
 
 	tea "github.com/charmbracelet/bubbletea"
+	"golang.org/x/sys/unix"
 )
 
 // suspend returns the command that gives the terminal back to the shell, stops the process, and redraws the dashboard when
@@ -19,7 +20,7 @@ func (m *model) suspend() tea.Cmd {
 		return nil
 	}
 	mouse := m.mouse
-	return tea.Exec(jobStop{}, func(error) tea.Msg {
+	return tea.Exec(jobStop{ending: m.ctx.Done()}, func(error) tea.Msg {
 		if mouse { // bubbletea restores every other mode
 			return tea.EnableMouseCellMotion()
 		}
@@ -34,10 +35,12 @@ const stopTime = 500 * time.Millisecond
 //
 // It replaces tea.Suspend, which waits for SIGCONT forever if the system discards the stop signal. That happens if no shell
 // could continue the process, as with "ssh -t HOST g2g top".
-type jobStop struct{}
+type jobStop struct {
+	ending <-chan struct{} // closed when the dashboard must end
+}
 
 // Run blocks until the process has continued, or has evidently not stopped.
-func (jobStop) Run() error {
+func (j jobStop) Run() error {
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
@@ -49,7 +52,28 @@ func (jobStop) Run() error {
 	case <-continued:
 	case <-time.After(stopTime):
 	}
+
+	// "kill %1" continues a job in the background so that it can exit. Restoring the terminal would stop it again.
+	if inBackgroundJob() {
+		select {
+		case <-j.ending:
+			signal.Ignore(syscall.SIGTTIN, syscall.SIGTTOU)
+		case <-time.After(stopTime):
+		}
+	}
 	return nil
+}
+
+// inBackgroundJob reports whether another process group controls the terminal.
+func inBackgroundJob() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	defer tty.Close()
+	foreground, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
+	own, _ := unix.Getpgid(0) // cannot fail for this process
+	return err == nil && foreground != own
 }
 
 func (jobStop) SetStdin(io.Reader)  {}

@@ -101,6 +101,19 @@ func TestDashboardSuspends(t *testing.T) {
 	}
 }
 
+// A suspended dashboard ends when its job is killed, without being brought to the foreground.
+func TestSuspendedDashboardCanBeKilled(t *testing.T) {
+	parallel(t)
+	term := ptytest.Open(t, 120, 36)
+	script := `g2g top --replay "$0"; kill %1; bg; wait %1; echo "it ended with $?"`
+	shell := exec.Command("sh", "-m", "-c", script, recordingOfHealthyNetwork)
+	startOnTerminal(t, term, t.TempDir(), shell)
+	term.Until("peers alive", terminalTime)
+	term.Type("\x1a") // Ctrl-Z
+	term.Until(`it ended with 130`, terminalTime)
+	_ = shell.Wait()
+}
+
 // Without a shell that could continue it, a process cannot be suspended. The dashboard then returns by itself.
 func TestDashboardSurvivesCtrlZWithoutAShell(t *testing.T) {
 	parallel(t)
