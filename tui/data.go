@@ -101,6 +101,8 @@ func dataCell(s *scene, peer *adminpb.Peer) word {
 		return word{plain, "same"}
 	case level == inSyncLevel:
 		return word{plain, "similar"}
+	case level == differsLevel && s.syncing(s.snap.currentDistance(peer)):
+		return word{plain, "syncing"}
 	case level.style == bad:
 		return word{bold | bad, level.text}
 	}

@@ -60,6 +60,8 @@ func thousands(n uint64) string {
 	switch {
 	case n < 1000:
 		return fmt.Sprint(n)
+	case n < 10_000 && n%1000 >= 100:
+		return fmt.Sprintf("%d.%dk", n/1000, n%1000/100)
 	case n < 1_000_000:
 		return fmt.Sprintf("%dk", n/1000)
 	}

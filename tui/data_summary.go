@@ -104,6 +104,14 @@ func differsVerdict(s *scene) phrase {
 	}
 	value := divergence(differsLevel, mean)
 	direction := s.hashTrend(peers)
+	if s.syncing(mean) {
+		return phrase{
+			say(9, label, word{st, "syncing, differs" + from + " by " + value + ", " + direction.word}),
+			say(4, label, word{st, "syncing " + value + " " + direction.arrow}),
+			say(0, word{st, "syncing " + value + direction.arrow}),
+			say(0, word{st, "syncing"}),
+		}
+	}
 	return phrase{
 		say(9, label, word{st, "differs" + from + " by " + value + ", " + direction.word}),
 		say(4, label, word{st, "differs " + value + " " + direction.arrow}),

@@ -72,7 +72,7 @@ func TestDataHeadline(t *testing.T) {
 		"all the same":             {syncSame, peers{same(), same(), client, left}, nil, "data in sync"},
 		"a data signature lags":    {syncSame, peers{dataPeer(syncSame, 0.9)}, nil, "data in sync"},
 		"inactive and dead peers":  {syncSame, peers{same(), inactive, stalled}, nil, "data in sync with 1 of 3"},
-		"equal data signatures":    {syncDifferent, peers{dataPeer(syncDifferent, 0)}, nil, "data differs from p1 by <0.01, steady"},
+		"equal data signatures":    {syncDifferent, peers{dataPeer(syncDifferent, 0)}, nil, "data syncing, differs from p1 by <0.01, steady"},
 		"another dimension":        {syncDifferent, peers{same(), dataPeer(syncDifferent, none)}, nil, "data differs from p2"},
 		"this node is empty":       {syncDifferent, peers{dataPeer(syncDifferent, none)}, empty, "data differs from p1"},
 		"every node is empty":      {syncUnknown, peers{dataPeer(syncUnknown, none)}, empty, ""},
@@ -87,7 +87,7 @@ func TestDataHeadline(t *testing.T) {
 		"an older node":            {"", peers{dataPeer("", 0.1)}, hashless, "data drift 0.10, steady"},
 		"only differing peers count": {
 			syncDifferent, peers{same(), dataPeer(syncDifferent, 0.2), dataPeer(syncDifferent, 0.4)}, nil,
-			"data differs from 2 peers by 0.30, steady",
+			"data syncing, differs from 2 peers by 0.30, steady",
 		},
 		"a peer is off": {
 			syncSame, peers{same(), dataPeer(syncOff, 0.8)}, nil, "data in sync with 1 of 2; replication off on p2, divergence 0.80",
@@ -219,8 +219,8 @@ func TestPeerDataWords(t *testing.T) {
 		cell, details string
 	}{
 		{dataPeer(syncSame, 0.3), "same", "in sync, same hash"},
-		{dataPeer(syncDifferent, 0.3), "differs", "differs, divergence 0.30"},
-		{dataPeer(syncDifferent, 0), "differs", "differs, divergence <0.01"},
+		{dataPeer(syncDifferent, 0.3), "syncing", "differs, divergence 0.30"},
+		{dataPeer(syncDifferent, 0), "syncing", "differs, divergence <0.01"},
 		{dataPeer(syncDifferent, math.NaN()), "differs", "differs, no divergence: one node is empty or has another dimension"},
 		{dataPeer(syncOff, 0.3), "off", "replication off, divergence 0.30"},
 		{dataPeer(syncOff, math.NaN()), "off", "replication off"},

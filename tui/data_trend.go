@@ -94,6 +94,10 @@ func (s *scene) converging() bool {
 	return !slices.ContainsFunc(differing, s.hasDifferedForLong)
 }
 
+// syncing reports whether data with the given divergence are expected to become the same. Without a divergence, the
+// dimensions may differ, which replication cannot resolve.
+func (s *scene) syncing(divergence float64) bool { return !math.IsNaN(divergence) && s.converging() }
+
 // hasDifferedForLong reports whether a peer has been known for catchUpTime, and has differed in every snapshot of that time.
 func (s *scene) hasDifferedForLong(peer *adminpb.Peer) bool {
 	knownFor := millis(min(s.snap.GetSelf().GetUptimeMs(), s.snap.GetTimeMs()-peer.GetFirstSeenMs()))

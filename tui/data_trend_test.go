@@ -88,6 +88,9 @@ func TestOnlyLastingDifferencesAreWarnings(t *testing.T) {
 				t.Errorf("%s: the %s has a warning: got %t, want %t", name, part, got, c.want)
 			}
 		}
+		if cell := dataCell(s, s.snap.Peers[0]).text; s.snap.byHash && (cell == "syncing") == c.want {
+			t.Errorf("%s: got %q in the DATA column, want syncing only without a warning", name, cell)
+		}
 		if got := dataHeadline(s); strings.Contains(got, "in sync") {
 			t.Errorf("%s: got the summary %q for data that differ", name, got)
 		}

@@ -82,7 +82,7 @@ func TestFaultsAreNamed(t *testing.T) {
 	} {
 		m := replayed(t, openRecording(t, name), Size{80, 24})
 		wantOnScreen(t, m, want, "farthest", "Query order: node-")
-		if screen := m.View(); !strings.Contains(screen, "stalest peer node-") && !strings.Contains(screen, " declared dead: ") {
+		if screen := m.View(); !strings.Contains(screen, "stalest peer node-") && !strings.Contains(screen, " declared dead") {
 			t.Errorf("%s: the screen names neither the stalest peer nor a dead one:\n%s", name, screen)
 		}
 		golden(t, name+"-80x24.txt", []byte(m.View()+"\n"))

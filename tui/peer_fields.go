@@ -71,7 +71,7 @@ func linkOf(p *adminpb.Peer) word {
 		link = word{plain, "via " + health.RelayName(p.GetVia())}
 	// A peer outside the active view is still shown as direct if it has relays and the node reaches it without them.
 	case !p.GetActive() && (len(p.GetRelays()) == 0 || !health.Direct(p)):
-		link = word{dim, "not an active peer"}
+		link = word{dim, "on demand (not an active peer)"}
 	}
 	var relays []string
 	for _, r := range p.GetRelays() {

@@ -14,7 +14,7 @@ import (
 // The link to a peer that has relays but is not active is "direct" only once the node has measured an RTT to it without a
 // relay.
 func TestLinkOfPassivePeerWithRelays(t *testing.T) {
-	for want, latency := range map[string]*float64{"direct": proto.Float64(20), "not an active peer": nil} {
+	for want, latency := range map[string]*float64{"direct": proto.Float64(20), "on demand (not an active peer)": nil} {
 		p := &adminpb.Peer{State: "alive", Relays: []*adminpb.Relay{{Name: "vm"}}, LatencyMs: latency}
 		if got := linkOf(p).text; got != want+"; its relays: vm" {
 			t.Errorf("the link is %q, want %q", got, want)

@@ -16,12 +16,12 @@ func (p *snapshot) limitOf(peer *adminpb.Peer) int64 {
 // peer with the oldest heartbeat.
 func stalenessVerdict(s *scene) phrase {
 	if failing := s.snap.failing(); len(failing) > 0 && stateRank(failing[0]) < rankUnreachable {
-		return failureVerdict(failing[0])
+		return failureVerdict(s, failing[0])
 	}
 
 	p := s.snap.highest(func(p *adminpb.Peer) float64 { return float64(p.GetAgeMs()) })
 	if p == nil {
-		return phrase{say(0, word{dim, "stalest -"})}
+		return phrase{say(0, word{dim, "no heartbeats yet"})}
 	}
 	who := word{bold, fit(name(p), 16)}
 	full, brief := health.ExplainState(p)
@@ -33,7 +33,7 @@ func stalenessVerdict(s *scene) phrase {
 }
 
 // failureVerdict says why a peer is dead or late.
-func failureVerdict(p *adminpb.Peer) phrase {
+func failureVerdict(s *scene, p *adminpb.Peer) phrase {
 	who := word{bold, fit(name(p), 16)}
 	full, brief := health.ExplainState(p)
 	st := bold | markOf(p).style
@@ -43,7 +43,10 @@ func failureVerdict(p *adminpb.Peer) phrase {
 
 	state := word{st, " is late"}
 	if p.GetState() == "dead" {
-		state.text = " declared dead" // the figures are of that moment
+		state.text = " declared dead"
+	}
+	if declared := p.GetVerdict().GetTimeMs(); declared > 0 { // the figures are of that moment, unlike the peer's age
+		state.text += " " + s.ago(declared)
 	}
 	return phrase{say(3, who, state, word{plain, ": " + full}), say(2, who, state, word{plain, ": " + brief}), say(0, who, state)}
 }

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,6 +45,18 @@ func TestOverviewExplainsDeadPeer(t *testing.T) {
 			t.Errorf("%v: the screen contradicts the verdict:\n%s", c.verdict, screen)
 		}
 	}
+}
+
+// A peer can fail at a lower threshold than its bar shows, so its verdict says which one it exceeded, and when.
+func TestVerdictNamesTheDirectThreshold(t *testing.T) {
+	m := replayed(t, synthetic("well"), Size{80, 24})
+	changeSnapshot(m, func(s *adminpb.Snapshot) {
+		p := s.Peers[slices.IndexFunc(s.Peers, func(p *adminpb.Peer) bool { return p.Name == "akl-1" })]
+		p.State, p.Reason = "dead", "stalled"
+		p.DirectLimitMs = 2000
+		p.Verdict = &adminpb.Verdict{Cause: "stalled", TimeMs: s.TimeMs - 8000, AgeMs: 3000, LimitMs: 2000}
+	})
+	wantOnScreen(t, m, "akl-1 declared dead 8s ago: no heartbeat for 3.0s (direct threshold 2.0s)")
 }
 
 // The RTT chart shows estimates and the details show raw samples, so both say which.

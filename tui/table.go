@@ -299,6 +299,9 @@ func tableTitle(s *scene) string {
 // tableRight returns the range of visible rows and the sort order, for the right end of the table's
 // border. from counts from 0, and to is exclusive.
 func tableRight(s *scene, from, to, total int) []word {
+	if len(s.snap.GetPeers()) == 0 {
+		return nil
+	}
 	if total > 0 {
 		from++
 	}

@@ -166,7 +166,7 @@ func situation(p gossip.Peer) string {
 	return strings.Join(words, " ")
 }
 
-var silencePattern = regexp.MustCompile(`no heartbeat for (\S+?)(?: \(threshold|, failure threshold) ([0-9.ms]+)`)
+var silencePattern = regexp.MustCompile(`no heartbeat for (\S+?)(?: \((?:direct )?threshold|, failure threshold) ([0-9.ms]+)`)
 
 // figuresIn returns the age and the threshold that text gives as the reason for a state, if it has any.
 func figuresIn(text string) (f figures, found bool) {

@@ -19,7 +19,7 @@ func ExplainState(p *adminpb.Peer) (full, brief string) {
 	case state == "dead":
 		return explainDeath(p)
 	case state == "late" && hasLimit && p.GetAgeMs() >= p.GetLimitMs():
-		full = silenceText(p.GetAgeMs(), p.GetLimitMs())
+		full = silenceText(p, p.GetAgeMs(), p.GetLimitMs())
 		return full, full
 	case state == "late":
 		return "its heartbeat is overdue", "overdue"
@@ -45,7 +45,7 @@ func explainDeath(p *adminpb.Peer) (full, brief string) {
 		return "running again; alive with its next heartbeat", "running again"
 	}
 
-	silence := silenceText(v.GetAgeMs(), v.GetLimitMs())
+	silence := silenceText(p, v.GetAgeMs(), v.GetLimitMs())
 	switch v.GetCause() {
 	case "stalled":
 		return "responded, but " + silence, silence
@@ -67,6 +67,12 @@ func explainDeath(p *adminpb.Peer) (full, brief string) {
 	return "it did not respond", "no response"
 }
 
-func silenceText(ageMs, limitMs int64) string {
-	return fmt.Sprintf("no heartbeat for %s (threshold %s)", span(millis(ageMs)), span(millis(limitMs)))
+// silenceText gives the age of a peer's heartbeat and the threshold that it exceeded. It names the direct threshold,
+// because that is lower than the one that is shown while the peer is alive.
+func silenceText(p *adminpb.Peer, ageMs, limitMs int64) string {
+	threshold := "threshold"
+	if limitMs == p.GetDirectLimitMs() {
+		threshold = "direct threshold"
+	}
+	return fmt.Sprintf("no heartbeat for %s (%s %s)", span(millis(ageMs)), threshold, span(millis(limitMs)))
 }
