@@ -20,7 +20,7 @@ var panelsTopic = topic{"panels", []definition{
 		"Groups are provisional until the measurements have settled."},
 	{word{bold, "Query order"}, "A query asks all members at once, unlike a call to a service. This node passes a query to its peers " +
 		"along the line, which alternates between far and near groups, so that all regions get it early. " +
-		"+2 means two more peers later in the order. Failed peers are skipped."},
+		"+2 means two more peers later in the order. Failed peers are skipped, and each group is shuffled from time to time."},
 	{word{bold, "Staleness"}, "A working node publishes its data signature about once a second, as a heartbeat. Staleness is the age of the latest one. " +
 		"Past a threshold learned from healthy peers, a peer is late and then dead, even if it still responds."},
 	{word{bold, "Divergence"}, "Nodes copy each other's data, such as samples for training. Divergence says how far apart their data are, " +
@@ -49,9 +49,9 @@ var statesTopic = topic{"states and thresholds", []definition{
 	{word{bad, "✗ held"}, "Running again, but held dead for a while after three failures within a minute."},
 	{word{dim, "○ left"}, "It shut down gracefully."},
 	{word{bad, "⊘ evicted"}, "Its membership was revoked."},
-	{word{bold, "Threshold"}, "There are two. Most heartbeats arrive by gossip, which delays them, so the gossip threshold in the table is high. " +
-		"When a peer itself reports the age of its heartbeat, the lower direct threshold applies. " +
-		"A stalled peer usually exceeds that one first."},
+	{word{bold, "Threshold"}, "Each peer has two failure thresholds, which follow its pace. Most heartbeats arrive by gossip, " +
+		"which delays them, so the gossip threshold in the table is high. When a peer itself reports the age of its heartbeat " +
+		"in a call, the lower direct threshold applies. A stalled peer usually exceeds that one first."},
 }}
 
 var symbolsTopic = topic{"symbols and events", []definition{
@@ -83,6 +83,7 @@ var servicesTopic = topic{"services", []definition{
 	{word{bold, "FAILED"}, "Errors that steer calls to other providers, such as timeouts."},
 	{word{bold, "SHARE"}, "A provider's part of the recent calls."},
 	{word{bold, "RESPONSE"}, "Its mean response time, including the RTT."},
+	{word{bold, "forward"}, "A local port that passes calls to the service."},
 	{word{bold, "CODES"}, "The status codes of a method's errors."},
 	{word{bold, "THIS NODE"}, "Whether this node provides the service, forwards local calls to it, or calls a provider right now."},
 	{word{bad, "✗ errors"}, "Most calls fail."},

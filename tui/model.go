@@ -137,7 +137,8 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			return m, nil
 		}
 		if key.Matches(msg, m.ui.keys.Suspend) { // also in a prompt or dialog, which stays open
-			return m, m.suspend()
+			cmd := m.suspend()
+			return m, cmd
 		}
 		cmd := m.press(msg)
 		return m, tea.Batch(cmd, m.refreshWhy())

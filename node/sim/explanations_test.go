@@ -238,7 +238,7 @@ var (
 func agrees(p gossip.Peer, command, output string) error {
 	parse := func(text string) time.Duration { return testutil.Must(time.ParseDuration(text)) }
 	if p.Recovery.Resumed && p.Recovery.Hold > 0 {
-		if m := holdPattern.FindStringSubmatch(output); m == nil || !sameDigits(parse(m[1]), p.Recovery.Hold) {
+		if m := holdPattern.FindStringSubmatch(output); len(m) < 2 || !sameDigits(parse(m[1]), p.Recovery.Hold) {
 			return fmt.Errorf("does not say that it runs and is held for %s", p.Recovery.Hold)
 		}
 		if strings.Contains(output, "not responding") {
