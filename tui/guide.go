@@ -90,7 +90,7 @@ var servicesTopic = topic{"services", []definition{
 	{word{warn, "▲ errors"}, "Most calls fail, but only on some providers."},
 	{word{good, "○ draining"}, "This node takes no new calls."},
 	{word{bad, "✗ unhealthy"}, "The provider's backend is down, or it is draining."},
-	{word{bold, "Roles"}, "The roles that this node holds, and those that it may grant to others."},
+	{word{bold, "Roles"}, "The roles that this node holds, and those that it may grant."},
 }}
 
 var tokensTopic = topic{"tokens", []definition{
