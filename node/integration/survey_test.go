@@ -108,6 +108,7 @@ func TestSurveyReportsAMemberThatIsHeldDead(t *testing.T) {
 		id := crashing.ID()
 		for range 3 {
 			nw.untilListedAs(view.Alive, id, observer)
+			nw.advance(3 * time.Second) // a failure counts only if a heartbeat is clearly later than the previous failure
 			crashing.kill()
 			nw.untilListedAs(view.Dead, id, observer)
 			crashing.start()
