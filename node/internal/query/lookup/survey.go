@@ -100,8 +100,9 @@ func (f *Finder) Survey(ctx context.Context) (Survey, error) {
 			survey.Left++
 		default:
 			m := surveyed(r, inRoster.Unchecked)
-			if e, _ := s.Get(r.ID); e.State == view.Dead && m.Diagnosis != nil {
-				// A member that keeps crashing answers while it is held dead, and has no finding of its own.
+			if e, _ := s.Get(r.ID); e.Recovered && m.Diagnosis != nil {
+				// A member that keeps crashing answers while it is held dead, and has no finding of its own. Any other dead
+				// entry may just be outdated, so the member's answer prevails.
 				m = Surveyed{ID: r.ID, Name: r.Name, Mode: r.Mode, Dead: true, Stalled: e.Stalled}
 			}
 			if m.Diagnosis != nil {

@@ -236,6 +236,24 @@ func TestSurveyAccountsForEveryServer(t *testing.T) {
 	}
 }
 
+// A member that answers is dead only if this node holds it dead, and not if this node has merely missed its return.
+func TestSurveyOfADeadMemberThatAnswers(t *testing.T) {
+	for _, heldDead := range []bool{false, true} {
+		testutil.Bubble(t, func(t *testing.T) {
+			f := newFleet(5, rand.New(rand.NewPCG(1, 0)), func() condition { return healthy })
+			entry := &f.members[0].snapshot.Entries[0]
+			entry.State = view.Dead
+			entry.Recovered = heldDead
+
+			survey := testutil.Must(f.members[0].finder().Survey(t.Context()))
+			got := survey.Members[slices.IndexFunc(survey.Members, func(m Surveyed) bool { return m.ID == entry.ID })]
+			if got.Dead != heldDead || (got.Diagnosis == nil) != heldDead {
+				t.Errorf("held dead: %t; got %+v", heldDead, got)
+			}
+		})
+	}
+}
+
 // A survey of 2,000 members sends as many messages as a listing, and only a few more bytes.
 func TestSurveyCostsAsMuchAsAListing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

@@ -43,6 +43,7 @@ type Entry struct {
 	State       view.State
 	Listed      bool // see view.Entry.Listed
 	Stalled     bool
+	Recovered   bool // it is still dead, although it produces heartbeats again
 	Unreachable bool
 	Pinned      bool
 	Age         time.Duration
@@ -74,7 +75,7 @@ func take(now time.Time, m *gossip.Machine) *Snapshot {
 	for _, e := range m.Entries() {
 		s.Entries = append(s.Entries, Entry{
 			Contact: e.Contact, State: e.State, Listed: e.Listed(), Stalled: e.Reason == stale.Stalled.String(),
-			Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
+			Recovered: recovered(now, e), Unreachable: e.Unreachable, Pinned: e.Pinned, Age: e.Age(now),
 		})
 
 		// These peers are not in the query order, but a complete result must account for them.
