@@ -69,7 +69,7 @@ var peerTopic = topic{"details of a peer", []definition{
 	{word{bold, "link"}, "How this node reaches it. A node gossips with up to 16 active peers, and connects to others on demand."},
 	{word{bold, "cert"}, "The bar shows how much of its certificate's lifetime has passed. Each renewal raises the epoch."},
 	{word{bold, "mode"}, "A member in server mode accepts connections. One in client mode only makes calls."},
-	{word{bold, "depth"}, "The length of its chain, which lists who admitted whom, back to the founder key."},
+	{word{bold, "depth"}, "The number of admissions in its chain, which leads back to the founder key."},
 	{word{bold, "Staleness"}, "The age of its heartbeat. The mean and the standard deviation (sd) are of all healthy nodes, and set the gossip threshold."},
 	{word{bold, "@ inspect"}, "Shows the network as the peer sees it. This node needs the role g2g.inspect for that."},
 	{word{bold, "vouch"}, "To undo the eviction of a member."},

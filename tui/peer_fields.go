@@ -72,6 +72,9 @@ func linkOf(p *adminpb.Peer) word {
 	// A peer outside the active view is still shown as direct if it has relays and the node reaches it without them.
 	case !p.GetActive() && (len(p.GetRelays()) == 0 || !health.Direct(p)):
 		link = word{dim, "on demand (not an active peer)"}
+		if p.GetMode() == "client" { // it accepts no connections
+			link.text = "not an active peer"
+		}
 	}
 	var relays []string
 	for _, r := range p.GetRelays() {

@@ -22,6 +22,12 @@ func TestLinkOfPassivePeerWithRelays(t *testing.T) {
 	}
 }
 
+func TestClientIsNotConnectedOnDemand(t *testing.T) {
+	if got, want := linkOf(&adminpb.Peer{State: "alive", Mode: "client"}).text, "not an active peer"; got != want {
+		t.Errorf("the link is %q, want %q", got, want)
+	}
+}
+
 // A peer behind a throttling relay has a "~" before its RTT, and the overview and the peer's services name the relay.
 func TestRelayedPeer(t *testing.T) {
 	m := liveModel(t, "late-and-dead", Size{120, 36})
