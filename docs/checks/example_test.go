@@ -21,7 +21,7 @@ func TestPagesShowTheExamples(t *testing.T) {
 		"node/example/admin/main.go":       false,
 		"cmd/e2e/testdata/python/items.py": false,
 		"cmd/e2e/testdata/python/watch.py": true,
-		"cmd/e2e/testdata/python/hello.py": true,
+		"cmd/e2e/testdata/python/hello.py": false,
 	}
 	missing := maps.Clone(whole)
 	m := readManual(t)
