@@ -186,7 +186,11 @@ func (m *Machine) linkClaimed(now time.Time, from pki.ID) (refused bool) {
 // linkConfirmed records from an exchange response whether the link is mutual.
 func (m *Machine) linkConfirmed(now time.Time, id pki.ID, resp ExchangeResponse) {
 	m.peerState(id).mutual = !resp.Passive
-	if resp.Passive {
+	switch {
+	case !resp.Passive:
+	case m.mode() == pki.Client: // a server refuses a client's claim only if it does not list that client
+		m.rejoin(now, id)
+	default:
 		m.linkDropped(now, id)
 	}
 }

@@ -14,6 +14,9 @@ import (
 // isolatedDials per check while there is no active peer. Otherwise, it dials one per
 // cacheDialInterval, or less often if all were lost long ago.
 func (m *Machine) dialCache(now time.Time) {
+	if m.joinFormerServers(now) {
+		return // any other member that answered would become a further server
+	}
 	if len(m.active.ids) == 0 {
 		dials := isolatedDials
 		if m.published.IsZero() || m.heartbeat.Sequence <= 1 {

@@ -85,7 +85,7 @@ func (m *Machine) exchange(now time.Time, to pki.ID) {
 	c := m.send(now, to, ExchangeRequest{
 		Salt: salt, Digest: digest, Beats: m.freshHeartbeats(now, held, state.lastPulled),
 		AliveHash: m.aliveHash(), Hashes: m.records.recordHashes(), Hints: m.detector.Named(now), Full: m.view.Full() || !whole,
-		Active: m.mode() == pki.Server && m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
+		Active: m.Active(to), Summary: m.summaryFor(now, to), SummaryHeld: m.heldSummary(to),
 		Gives: m.cfg.Gives, DataHash: m.dataHash, Returning: m.records.catchUp.returning(now), Refill: m.refill(now),
 	})
 	c.held = held

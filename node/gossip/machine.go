@@ -149,6 +149,8 @@ type Machine struct {
 	walk       walk
 	serverWalk serverWalk
 
+	formerServers []*view.Contact // of a client that has restarted in place, until it has joined them
+
 	outbox  outbox
 	early   earlyExchanges
 	spare   *Spare // stays empty unless it is Config.Spare
@@ -224,6 +226,9 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 	m.seeds.add(saved.Seeds)
 	m.reach = newReachability(newPart[reachHost](m, partHost{m}), m.distances, now)
 	m.reach.inherit(now, saved.Reach)
+	if saved.Reach != nil && m.mode() == pki.Client {
+		m.formerServers = saved.Reach.Servers
+	}
 
 	m.rebuildTrust()
 	m.aliveChanged(now)

@@ -84,7 +84,11 @@ func (m *Machine) EdgeDetached(now time.Time, id pki.ID) {
 }
 
 // Reach returns what the machine after a restart needs in [Saved].
-func (m *Machine) Reach() *Reach { return m.reach.current() }
+func (m *Machine) Reach() *Reach {
+	r := m.reach.current()
+	r.Servers = m.ownServers()
+	return r
+}
 
 // MissingRelays returns the entries of relay.use that the driver should look up beyond the view.
 func (m *Machine) MissingRelays(now time.Time) []string { return m.reach.missingRelays(now) }

@@ -12,13 +12,14 @@ import (
 // A Reach is how peers connected to a node before its restart. The next machine starts from it, because finding that out
 // again takes seconds, in which its member record would lead peers to paths that do not work.
 //
-// Its JSON encoding passes between releases. The driver encodes the relays, because it must verify them again.
+// Its JSON encoding passes between releases. The driver encodes the member records, because it must verify them again.
 type Reach struct {
 	Configured []string        `json:"configured"` // the addresses from the settings
 	Addresses  []string        `json:"addresses"`  // those and the observed ones
 	Relays     []*view.Contact `json:"-"`
 	Announced  []view.Relay    `json:"announced"`
 	Offered    bool            `json:"offered"`
+	Servers    []*view.Contact `json:"-"` // those that list a client-mode member, and expect its calls
 
 	// The latest test that a peer has failed. CutOff is zero if all peers could connect.
 	CutOff     pki.ID        `json:"cut_off,omitzero"`

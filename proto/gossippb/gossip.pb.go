@@ -1295,7 +1295,7 @@ type ExchangeRequest struct {
 	// Set if the caller's view has reached its size limit or does not fit in the digest. The responder
 	// then omits members that are not in the digest, except for one in every 10 responses on average.
 	Full bool `protobuf:"varint,12,opt,name=full,proto3" json:"full,omitempty"`
-	// Set if the responder is one of the caller's active peers.
+	// Set if the responder is one of the caller's active peers, or one of a client's servers.
 	Active bool `protobuf:"varint,13,opt,name=active,proto3" json:"active,omitempty"`
 	// The table hash of the sender's records of this kind.
 	RulingsHash uint64 `protobuf:"fixed64,14,opt,name=rulings_hash,json=rulingsHash,proto3" json:"rulings_hash,omitempty"`
@@ -1494,7 +1494,7 @@ type ExchangeResponse struct {
 	NominationsHash uint64    `protobuf:"fixed64,4,opt,name=nominations_hash,json=nominationsHash,proto3" json:"nominations_hash,omitempty"`
 	Signature       *Envelope `protobuf:"bytes,10,opt,name=signature,proto3" json:"signature,omitempty"`
 	SignatureHeld   uint64    `protobuf:"fixed64,11,opt,name=signature_held,json=signatureHeld,proto3" json:"signature_held,omitempty"`
-	// Set if the responder declines to be the caller's active peer.
+	// Set if the responder declines to be the caller's active peer, or does not know a client that has set `active`.
 	Passive bool `protobuf:"varint,12,opt,name=passive,proto3" json:"passive,omitempty"`
 	// As in `ExchangeRequest`.
 	Hints           []byte `protobuf:"bytes,13,opt,name=hints,proto3" json:"hints,omitempty"`

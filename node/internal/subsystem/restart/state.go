@@ -5,17 +5,20 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/conn/relay"
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // A state is what a node remembers across a restart although it would not save it, because it holds only for moments.
 type state struct {
-	Reach  *gossip.Reach  `json:"reach"`
-	Relays []pki.Envelope `json:"relays"` // the member records of Reach.Relays
-	Edges  []relay.Edge   `json:"edges"`
+	Reach   *gossip.Reach  `json:"reach"`
+	Relays  []pki.Envelope `json:"relays"`  // the member records of Reach.Relays
+	Servers []pki.Envelope `json:"servers"` // those of Reach.Servers
+	Edges   []relay.Edge   `json:"edges"`
 
 	CaughtUpAt time.Time `json:"caught_up_at,omitzero"` // see gossip.Saved
 }
@@ -27,9 +30,9 @@ func (r *Restarter) KeepPaths(reach *gossip.Reach, edges []relay.Edge) {
 	}
 	r.state.Reach = reach
 	r.state.Edges = edges
-	for _, record := range reach.Relays {
-		r.state.Relays = append(r.state.Relays, record.Sealed)
-	}
+	envelope := func(record *view.Contact) pki.Envelope { return record.Sealed }
+	r.state.Relays = lists.Map(reach.Relays, envelope)
+	r.state.Servers = lists.Map(reach.Servers, envelope)
 }
 
 // stateItem returns the state for the next program. Unless the node has saved all of its records, that must catch up.
@@ -41,18 +44,25 @@ func (r *Restarter) stateItem(saved bool) handover.Item {
 	return handover.Item{Name: handover.State, Data: data}
 }
 
-// Restore adds what the node knew before its restart to its saved state. It omits the relays whose records no longer verify.
+// Restore adds what the node knew before its restart to its saved state.
 func (in Inheritance) Restore(saved *gossip.Saved, gate *wire.Gate) {
 	saved.CaughtUpAt = in.state.CaughtUpAt
 	if in.state.Reach == nil {
 		return
 	}
 	saved.Reach = new(*in.state.Reach)
-	for _, sealed := range in.state.Relays {
+	saved.Reach.Relays = verified(gate, in.state.Relays)
+	saved.Reach.Servers = verified(gate, in.state.Servers)
+}
+
+// verified returns the member records that still verify.
+func verified(gate *wire.Gate, envelopes []pki.Envelope) (records []*view.Contact) {
+	for _, sealed := range envelopes {
 		if record, err := gate.Contact(time.Now(), wire.Envelope(sealed)); err == nil {
-			saved.Reach.Relays = append(saved.Reach.Relays, record)
+			records = append(records, record)
 		}
 	}
+	return records
 }
 
 // Edges returns the members that the node relayed for before its restart.
