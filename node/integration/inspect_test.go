@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/subsystem/inspection"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/transport"
@@ -294,6 +296,36 @@ func TestInspectionThroughARelay(t *testing.T) {
 		if took := time.Since(began); took < 12*time.Second {
 			n.t.Errorf("4 MiB took %s of virtual time, want at least 12s", took)
 		}
+	})
+}
+
+// A stream does not delay the stop of its relay, and is not disturbed by that of the member's other relay.
+func TestInspectionLeavesAStoppingRelay(t *testing.T) {
+	runNATNetwork(t, natNetwork{}, 3, 2, func(n *natNetwork) {
+		inspector, target := n.edges[0], n.edges[1]
+		n.public[0].assignRoles(inspector.ID(), inspection.Role)
+		target.serveInspectors()
+		n.advance(3 * time.Minute) // the connections that the grant needed close
+		_, ended := inspector.follow(target.name)
+
+		carriesStream := func(relay *testNode) bool { return slices.Contains(relay.parts.Relays.Hub.Stats().Called, target.ID()) }
+		isOtherRelay := func(relay *testNode) bool {
+			return slices.Contains(relay.parts.Relays.Hub.Stats().Edges, target.ID()) && !carriesStream(relay)
+		}
+		n.public[slices.IndexFunc(n.public, isOtherRelay)].stop()
+		n.advance(30 * time.Second) // the member takes the third as its relay
+		if len(ended) > 0 {
+			n.t.Fatalf("the stop of the other relay ended the stream: %v", <-ended)
+		}
+
+		began := time.Now()
+		running := lists.Filter(n.public, func(relay *testNode) bool { return relay.Node != nil })
+		running[slices.IndexFunc(running, carriesStream)].stop()
+		if took := time.Since(began); took > 10*time.Second {
+			n.t.Errorf("the relay took %s of virtual time to stop, want at most 10s", took)
+		}
+		n.expectEnd(ended, time.Second, codes.Unavailable)
+		inspector.expectShow(target, codes.OK)
 	})
 }
 

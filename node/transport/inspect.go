@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
 )
@@ -26,6 +28,7 @@ const (
 var (
 	errInspectStall   = status.Error(codes.DeadlineExceeded, "the inspector has stopped reading")
 	errInspectSilence = status.Error(codes.Unavailable, "no response for "+inspectSilence.String())
+	errInspectRelay   = status.Error(codes.Unavailable, "it has moved to another relay")
 )
 
 // A ReplyPart is a piece of an encoded reply to an inspector. The zero value only shows that the sender is running.
@@ -59,9 +62,34 @@ func (s *GossipService) Inspect(pb *gossippb.InspectRequest, stream grpc.ServerS
 	})
 }
 
+// An InspectedConn is the part of a [Channel] that [AskInspect] uses.
+type InspectedConn interface {
+	grpc.ClientConnInterface
+	usesFormerRelay(stream context.Context) bool
+}
+
+// usesFormerRelay reports whether a stream passes through a relay that the peer no longer names, given the stream's context.
+func (c *Channel) usesFormerRelay(stream context.Context) bool {
+	open, err := c.pool.config.Registry.find(stream)
+	if err != nil || !open.relayed() {
+		return false
+	}
+
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	peer := c.pool.peers[c.id]
+	return peer != nil && !slices.ContainsFunc(peer.addresses, func(path string) bool {
+		address, relayed := view.SplitPath(path)
+		return relayed && address == open.via
+	})
+}
+
 // AskInspect calls an admin method of the peer on conn, and passes the parts of its replies to take. It fails if the peer
 // goes silent. The peer must have view.FeatureInspection, because any other closes the connection.
-func AskInspect(ctx context.Context, conn grpc.ClientConnInterface, method string, request []byte, take func(ReplyPart) error) error {
+//
+// It also fails if the peer leaves the call's relay. A relay that stops or restarts waits for the calls through it, and would
+// wait in vain for one that follows the peer's state. Its caller reconnects through another.
+func AskInspect(ctx context.Context, conn InspectedConn, method string, request []byte, take func(ReplyPart) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(inspectSilence, func() { cancel(errInspectSilence) })
@@ -79,6 +107,8 @@ func AskInspect(ctx context.Context, conn grpc.ClientConnInterface, method strin
 		silence.Stop()
 		if len(response.GetData()) > 0 || response.GetEnd() {
 			err = take(ReplyPart{Data: response.GetData(), End: response.GetEnd()})
+		} else if conn.usesFormerRelay(stream.Context()) { // an empty part comes only between replies
+			err = errInspectRelay
 		}
 		silence.Reset(inspectSilence)
 	}

@@ -26,6 +26,9 @@ func (p *fadingPeer) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string
 	return p, nil
 }
 
+func (p *fadingPeer) Context() context.Context             { return p.ctx }
+func (p *fadingPeer) usesFormerRelay(context.Context) bool { return false }
+
 func (p *fadingPeer) SendMsg(any) error { return nil }
 func (p *fadingPeer) CloseSend() error  { return nil }
 
