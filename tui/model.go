@@ -156,9 +156,12 @@ func (m *model) lost(msg lostMsg) {
 	m.link.attempt = msg.attempt
 	m.link.retryAt = msg.next
 	if m.link.on != nil {
-		m.fail(msg.why + "; @ returns to " + m.link.on.From)
+		m.fail(m.lostNote())
 	}
 }
+
+// lostNote returns the footer for another member that is lost.
+func (m *model) lostNote() string { return m.link.down + "; @ returns to " + m.link.on.From }
 
 // addSnapshot stores a snapshot, and displays it unless the screen is paused.
 func (m *model) addSnapshot(s *adminpb.Snapshot) {
@@ -169,6 +172,9 @@ func (m *model) addSnapshot(s *adminpb.Snapshot) {
 		m.now = time.UnixMilli(s.GetTimeMs()).In(m.now.Location())
 	}
 	m.link.updatedAt = m.now
+	if m.link.on != nil && m.ui.note == m.lostNote() {
+		m.ui.note = ""
+	}
 	m.link.down = ""
 	snap := newSnapshot(s)
 	m.cancelIfReplaced(s.GetSelf().GetId())

@@ -82,8 +82,8 @@ func (s *scene) downText(wide bool) string {
 	if !wide {
 		text = "✗ UNREACHABLE"
 	}
-	if s.link.on != nil { // the member may have refused
-		text = "✗ NO ACCESS"
+	if s.link.on != nil { // the member may be restarting, or may have refused
+		text = "✗ DISCONNECTED"
 	}
 	if s.snap != nil {
 		text += ", data " + seconds(s.now.Sub(s.link.updatedAt)) + " old"

@@ -58,7 +58,11 @@ func TestViewpointReplacesEverything(t *testing.T) {
 	typeAndFinish(m, "esc 5")
 	wantOnScreen(t, m, "only the local node shows tokens", "@ back to ops")
 	m.Update(lostMsg{why: "it lacks the role"})
-	wantOnScreen(t, m, "it lacks the role; @ returns to ops")
+	wantOnScreen(t, m, "✗ DISCONNECTED", "it lacks the role; @ returns to ops")
+	m.Update(snapshotMsg{m.snap.Snapshot})
+	if screen := m.View(); strings.Contains(screen, "it lacks the role") {
+		t.Errorf("the reason is still shown after the member has returned:\n%s", screen)
+	}
 
 	typeAndFinish(m, "1 @")
 	m.Update(snapshotMsg{local})
