@@ -47,7 +47,8 @@ pause and continue, and peers see no change.
 
 The new binary first checks the configuration and any new ports. If that fails, the old program
 keeps running. The node then waits up to stop.timeout for the calls that cannot pause, such as gRPC
-calls. If it has to cut any, the command warns with their number, and still exits with status 0.
+calls and the sessions of "g2g connect" on this machine. If it has to cut any, the command warns with
+their number, and still exits with status 0.
 
 Exit status 0 means that the new program is running and ready. Once the check has passed, the
 restart continues even if this command is interrupted.
@@ -149,7 +150,8 @@ func (o restartOutcome) warn(a *cli.App) {
 func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
-		a.Hint("a long call needs a higher stop.timeout; a TCP connection needs the other node to respond, and to run 0.8 or later")
+		a.Hint("gRPC calls and this node's g2g connect must end within stop.timeout; " +
+			"other TCP connections need the other node to respond, and to run 0.8 or later")
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
