@@ -53,11 +53,11 @@ var roamingScenes = []roamingScene{
 	{name: "A middlebox resets TCP", run: func(r *roamingLab) {
 		r.filter("tcp flags '&' '(syn|ack)' == syn ct mark set 1", "meta l4proto tcp ct mark != 1 reject with tcp reset")
 	}},
-	{name: "The relay restarts", relayed: true, run: func(r *roamingLab) { r.restart(r.relayHost, r.relay) }},
+	{name: "The relay is stopped and started", relayed: true, run: func(r *roamingLab) { r.restart(r.relayHost, r.relay) }},
 	{name: "The direct path is blocked", run: func(r *roamingLab) {
 		r.filter("ip daddr "+r.edge.router.ip+" th dport != "+r.port+" drop", "ip saddr "+r.edge.router.ip+" th sport != "+r.port+" drop")
 	}},
-	{name: "The caller's daemon restarts", run: func(r *roamingLab) { r.restart(r.caller.host, r.caller.site) }},
+	{name: "The caller's daemon is stopped and started", run: func(r *roamingLab) { r.restart(r.caller.host, r.caller.site) }},
 }
 
 // BenchmarkRoaming puts a session of plain TCP, of Nebula and of g2g through the same faults, and prints how long each
