@@ -11,42 +11,74 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// The payload of an idle node stays small as the network grows, and no heartbeat is older than its failure threshold,
-// even while the network slows down or wakes up. A change, here a broadcast, cuts the threshold to at most a third of
-// its idle value (M13, M20).
+// agePolls summarizes the heartbeat ages that some nodes held during a period.
+type agePolls struct {
+	ages        int
+	overdue     int           // ages above their threshold
+	worstRatio  float64       // of an age to its threshold
+	mean, limit time.Duration // the mean age and the threshold at the last poll
+}
+
+// pollAges runs the world until the given time, and polls up to eight nodes every second.
+func pollAges(w *world, until time.Duration) agePolls {
+	var polls agePolls
+	for at := time.Duration(w.now); at < until; at += time.Second {
+		w.run(at)
+		for _, n := range w.nodes[:min(len(w.nodes), 8)] {
+			s := n.machine.Snapshot(n.clock())
+			for _, p := range s.Peers {
+				polls.ages++
+				if p.Age > p.Limit {
+					polls.overdue++
+				}
+				polls.worstRatio = max(polls.worstRatio, float64(p.Age)/float64(p.Limit))
+			}
+			polls.mean, polls.limit = s.Bound.Mean, s.Bound.Limit
+		}
+	}
+	return polls
+}
+
+// The payload of an idle node stays small as the network grows. Heartbeats stay within their failure threshold, and no
+// member is late or dead, even while the network slows down or wakes up. A change, here a broadcast, cuts the threshold to
+// at most a third of its idle value (M13, M20).
 func TestIdleNetworks(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
+
+	// At the full pace, the threshold is learned from earlier ages, so a rare age exceeds it and causes a probe (see package
+	// stale). Only the largest network has enough ages for this to permit one.
+	const agesPerOverdue = 25_000
+
 	for _, nodes := range testenv.ByTier(nil, []int{2, 3, 8, 32, 96}, []int{2, 3, 8, 32, 64, 128}) {
 		w := testutil.Must(newWorld(plan(fmt.Sprintf("nodes %d\njoined\nlength 330s\nat 5m broadcast 1", nodes)), 1))
-		// runUntil polls up to eight nodes every second. It returns the highest ratio of a heartbeat's age to its
-		// threshold, and the mean age and the threshold at the last poll.
-		runUntil := func(until time.Duration) (worstRatio float64, mean, limit time.Duration) {
-			for at := time.Duration(w.now); at < until; at += time.Second {
-				w.run(at)
-				for _, n := range w.nodes[:min(nodes, 8)] {
-					s := n.machine.Snapshot(n.clock())
-					for _, p := range s.Peers {
-						worstRatio = max(worstRatio, float64(p.Age)/float64(p.Limit))
-					}
-					mean, limit = s.Bound.Mean, s.Bound.Limit
-				}
-			}
-			return worstRatio, mean, limit
-		}
+
 		// The network slows down until minute 4, is measured while idle for one minute, and is woken by the broadcast
 		// at minute 5.
 		w.run(55 * time.Second)
-		slowing, _, _ := runUntil(4 * time.Minute)
+		slowing := pollAges(w, 4*time.Minute)
 		w.beginPhase("measured")
-		idle, mean, limit := runUntil(5 * time.Minute)
+		idle := pollAges(w, 5*time.Minute)
 		payload := w.currentPhase().bytes / (60 * nodes)
-		waking, _, wokenLimit := runUntil(w.plan.Length)
+		waking := pollAges(w, w.plan.Length)
+
 		t.Logf("%d nodes: %d B/s; mean age %.1f s; threshold %.1f s, and %.1f s after a change; oldest age %.2f, %.2f and %.2f of it",
-			nodes, payload, mean.Seconds(), limit.Seconds(), wokenLimit.Seconds(), slowing, idle, waking)
-		if payload > 500 || max(slowing, idle, waking) > 1 || wokenLimit > limit/3 {
-			t.Errorf("%d nodes: got %d B/s, ages up to %.2f thresholds, threshold %s after a change; want at most 500, 1 and %s",
-				nodes, payload, max(slowing, idle, waking), wokenLimit, limit/3)
+			nodes, payload, idle.mean.Seconds(), idle.limit.Seconds(), waking.limit.Seconds(),
+			slowing.worstRatio, idle.worstRatio, waking.worstRatio)
+		if payload > 500 {
+			t.Errorf("%d nodes: got %d B/s, want at most 500", nodes, payload)
+		}
+		if overdue := slowing.overdue + idle.overdue; overdue > 0 {
+			t.Errorf("%d nodes: %d ages exceed their threshold before the change, want none", nodes, overdue)
+		}
+		if allowed := waking.ages / agesPerOverdue; waking.overdue > allowed {
+			t.Errorf("%d nodes: %d ages exceed their threshold after the change, want at most %d", nodes, waking.overdue, allowed)
+		}
+		if w.mistakes.Late > 0 || w.mistakes.Dead > 0 {
+			t.Errorf("%d nodes: healthy members were late %d times and dead %d times", nodes, w.mistakes.Late, w.mistakes.Dead)
+		}
+		if waking.limit > idle.limit/3 {
+			t.Errorf("%d nodes: the threshold is %s after a change, want at most %s", nodes, waking.limit, idle.limit/3)
 		}
 	}
 }
