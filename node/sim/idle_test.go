@@ -13,7 +13,6 @@ import (
 
 // agePolls summarizes the heartbeat ages that some nodes held during a period.
 type agePolls struct {
-	ages        int
 	overdue     int           // ages above their threshold
 	worstRatio  float64       // of an age to its threshold
 	mean, limit time.Duration // the mean age and the threshold at the last poll
@@ -27,7 +26,6 @@ func pollAges(w *world, until time.Duration) agePolls {
 		for _, n := range w.nodes[:min(len(w.nodes), 8)] {
 			s := n.machine.Snapshot(n.clock())
 			for _, p := range s.Peers {
-				polls.ages++
 				if p.Age > p.Limit {
 					polls.overdue++
 				}
@@ -45,11 +43,6 @@ func pollAges(w *world, until time.Duration) agePolls {
 func TestIdleNetworks(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-
-	// At the full pace, the threshold is learned from earlier ages, so a rare age exceeds it and causes a probe (see package
-	// stale). Only the largest network has enough ages for this to permit one.
-	const agesPerOverdue = 25_000
-
 	for _, nodes := range testenv.ByTier(nil, []int{2, 3, 8, 32, 96}, []int{2, 3, 8, 32, 64, 128}) {
 		w := testutil.Must(newWorld(plan(fmt.Sprintf("nodes %d\njoined\nlength 330s\nat 5m broadcast 1", nodes)), 1))
 
@@ -71,8 +64,8 @@ func TestIdleNetworks(t *testing.T) {
 		if overdue := slowing.overdue + idle.overdue; overdue > 0 {
 			t.Errorf("%d nodes: %d ages exceed their threshold before the change, want none", nodes, overdue)
 		}
-		if allowed := waking.ages / agesPerOverdue; waking.overdue > allowed {
-			t.Errorf("%d nodes: %d ages exceed their threshold after the change, want at most %d", nodes, waking.overdue, allowed)
+		if waking.overdue > 0 {
+			t.Errorf("%d nodes: %d ages exceed their threshold after the change, want none", nodes, waking.overdue)
 		}
 		if w.mistakes.Late > 0 || w.mistakes.Dead > 0 {
 			t.Errorf("%d nodes: healthy members were late %d times and dead %d times", nodes, w.mistakes.Late, w.mistakes.Dead)
