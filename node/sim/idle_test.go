@@ -75,3 +75,23 @@ func TestIdleNetworks(t *testing.T) {
 		}
 	}
 }
+
+// A response has no space for the heartbeats of all members, yet none is passed over until it exceeds its threshold.
+func TestHeartbeatsThatDoNotFitStayFresh(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for _, nodes := range testenv.ByTier(nil, []int{200}, []int{128, 200, 250}) {
+		length := testenv.ByTier(0, 55, 120)
+		// The broadcasts keep the network from becoming idle.
+		text := fmt.Sprintf("nodes %d\njoined\nlength %ds\nat 25s broadcast 1\nat %ds broadcast 1", nodes, length, length/2+10)
+		w := testutil.Must(newWorld(plan(text), 1))
+
+		w.run(30 * time.Second)
+		polls := pollAges(w, w.plan.Length)
+		t.Logf("%d nodes: mean age %.1f s; threshold %.1f s; oldest age %.2f of it",
+			nodes, polls.mean.Seconds(), polls.limit.Seconds(), polls.worstRatio)
+		if polls.overdue > 0 {
+			t.Errorf("%d nodes: %d ages exceed their threshold, want none", nodes, polls.overdue)
+		}
+	}
+}

@@ -10,6 +10,7 @@ type heartbeats struct {
 	claimed   time.Duration // age of the latest heartbeat on arrival, as reported by its sender
 	heard     bool          // a heartbeat has arrived since the entry was created
 	link      Link          // link of the latest heartbeat, or the anchor before the first
+	interval  time.Duration // measured between the latest heartbeats; 0 if unknown
 	solicited claims        // ages reported in responses to this node's own calls
 }
 

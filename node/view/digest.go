@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -96,7 +97,6 @@ type Reader struct {
 
 	held  []*Entry // held and the following fields are reused buffers
 	fresh []freshEntry
-	order []uint64
 	delta Delta
 }
 
@@ -225,8 +225,8 @@ type Delta struct {
 }
 
 // Delta returns what the digest lacks about the local node (own) and the server-mode peers that
-// have not fallen. The result has at most maxBeats heartbeats, newest first, and at most maxContacts
-// records that total at most bytesLeft. The scan begins at the entry with index start, which should be
+// have not fallen. The result has at most maxBeats heartbeats, and at most maxContacts records
+// that total at most bytesLeft. The scan begins at the entry with index start, which should be
 // random so that no record is starved.
 //
 // The record of a graceful leave is included for as long as the view keeps it. So is the record of
@@ -284,40 +284,51 @@ func (r *Reader) Delta(now time.Time, own *Entry, maxBeats, maxContacts, bytesLe
 				d.More = true
 			}
 		case sameRecord && e.State != Left: // only the heartbeat is newer
-			fresh = append(fresh, freshEntry{e, i})
+			fresh = append(fresh, freshEntry{entry: e, position: i})
 		}
 	}
 	r.fresh = fresh
 
 	// The remaining capacity goes to heartbeats whose records the sender already has.
-	for _, key := range r.latest(now) {
-		if len(d.Beats) < maxBeats {
-			f := fresh[key%MaxLongDigest]
-			d.add(now, f.entry, f.position)
-		}
+	for _, f := range r.mostUseful(max(0, maxBeats-len(d.Beats)), own) {
+		d.add(now, f.entry, f.position)
 	}
 
 	r.delta = d
 	return d
 }
 
-// A freshEntry is an entry with a newer heartbeat than the digest, and its position in the digest.
+// A freshEntry is an entry with a newer heartbeat than the digest.
 type freshEntry struct {
 	entry    *Entry
-	position int
+	position int           // in the digest
+	ahead    time.Duration // how far its heartbeat is ahead of the digest; set by mostUseful
 }
 
-// latest returns sort keys for r.fresh, with the most recent heartbeat first and ties in scan
-// order. A key modulo MaxLongDigest is an index into r.fresh, which is never longer than that.
-func (r *Reader) latest(now time.Time) []uint64 {
-	order := r.order[:0]
-	for k, e := range r.fresh {
-		ago := min(max(0, now.Sub(e.entry.Seen)), math.MaxInt64/MaxLongDigest)
-		order = append(order, uint64(ago)*MaxLongDigest+uint64(k))
+// mostUseful returns at most limit elements of r.fresh.
+//
+// If not all fit, the local node's heartbeat comes first, because it shows a stall soonest. The heartbeats that are
+// furthest ahead of the digest follow. One that is omitted thus gains priority, so a healthy peer is not passed over
+// until it exceeds its failure threshold. Among equals, the latest to arrive wins, because it has yet to spread.
+func (r *Reader) mostUseful(limit int, own *Entry) []freshEntry {
+	if len(r.fresh) <= limit {
+		return r.fresh
 	}
-	slices.Sort(order)
-	r.order = order
-	return order
+
+	for i := range r.fresh {
+		f := &r.fresh[i]
+		f.ahead = f.entry.aheadOf(r.digest[f.position].Beat)
+		if f.entry == own {
+			f.ahead = math.MaxInt64
+		}
+	}
+	slices.SortFunc(r.fresh, func(a, b freshEntry) int {
+		if a.ahead != b.ahead {
+			return cmp.Compare(b.ahead, a.ahead)
+		}
+		return b.entry.Seen.Compare(a.entry.Seen)
+	})
+	return r.fresh[:limit]
 }
 
 // add appends the latest heartbeat of e, if it has one. position identifies its record; see Delta.Places.

@@ -173,7 +173,8 @@ func summarizeDelta(d Delta, held []*Entry) map[pki.ID]string {
 	return contents
 }
 
-// A delta respects its limits, rotates through the missing records, and lists the freshest heartbeats first.
+// A delta respects its limits and rotates through the missing records. Among heartbeats that are equally far ahead of the
+// digest, it lists the freshest first.
 func TestDeltaIsBounded(t *testing.T) {
 	g := newNetwork()
 	responder, caller := New(pki.ID{1}), New(pki.ID{2})
@@ -210,6 +211,54 @@ func TestDeltaIsBounded(t *testing.T) {
 	}
 	if d := responder.Read(salt, digest).Delta(start, nil, 0, maxRecords, 1<<20, 0); len(d.Beats)+len(d.Contacts) > 0 {
 		t.Error("a delta with a limit of 0 heartbeats is not empty")
+	}
+}
+
+// If not all heartbeats fit, a delta holds the responder's own, and then those that are furthest ahead of the digest in
+// time, whatever their number, their arrival or their owner's declared period.
+func TestDeltaPrefersHeartbeatsFurthestAhead(t *testing.T) {
+	g := newNetwork()
+	self := g.writer(0, pki.Server)
+	responder, caller := New(self.id.ID()), New(pki.ID{2})
+	now := start.Add(time.Minute)
+
+	own := OwnEntry(self.contact(1), self.beat(2), now.Add(-time.Second))
+	put(t, caller, start, own.Contact)
+	expectHeartbeat(t, caller, start, own.Contact, self.beat(1), Revived)
+	want := []pki.ID{own.ID}
+
+	// The caller has the first heartbeat of each peer.
+	for i, peer := range []struct {
+		newer                   uint64 // how many heartbeats have followed
+		interval, declared, ago time.Duration
+	}{
+		{newer: 1, interval: 10 * time.Second, declared: 10 * time.Second, ago: 4 * time.Second},
+		{newer: 6, interval: time.Second, declared: time.Second, ago: 3 * time.Second},
+		{newer: 40, interval: 100 * time.Millisecond, declared: 100 * time.Millisecond, ago: 2 * time.Second},
+		{newer: 2, interval: time.Second, declared: time.Hour, ago: 0},
+	} {
+		w := g.writer(1+i, pki.Server)
+		c := w.contact(1, func(c *Contact) { c.Period = peer.declared })
+		latest := now.Add(-peer.ago)
+		first := latest.Add(-time.Duration(peer.newer) * peer.interval)
+		for _, v := range []*View{responder, caller} {
+			put(t, v, start, c)
+			expectHeartbeat(t, v, first, c, w.beat(1), Revived)
+		}
+		expectHeartbeat(t, responder, latest, c, w.beat(1+peer.newer), Advanced)
+		want = append(want, c.ID)
+	}
+
+	const salt = 7
+	digest, held, _ := caller.Digest(salt, &Contact{ID: pki.ID{2}}, 0, MaxDigest, nil, nil)
+	for maxBeats := range want {
+		var got []pki.ID
+		for _, position := range responder.Read(salt, digest).Delta(now, &own, maxBeats, 0, 0, 0).Places {
+			got = append(got, held[position].ID)
+		}
+		if !slices.Equal(got, want[:maxBeats]) {
+			t.Errorf("with space for %d heartbeats, got those of %v, want %v", maxBeats, got, want[:maxBeats])
+		}
 	}
 }
 

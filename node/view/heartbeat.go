@@ -40,6 +40,9 @@ func (e *Entry) Advance(now time.Time, low uint16, b Beat) BeatVerdict {
 	claimed := max(0, b.Age)
 	if e.heartbeats.heard && e.BeatSequence > 0 {
 		claimed = min(claimed, e.Age(now)) // a forwarder cannot make it older than the previous heartbeat
+
+		steps := time.Duration(b.Sequence - e.BeatSequence) //nolint:gosec // at most LadderLength
+		e.heartbeats.interval = (e.Age(now) - claimed) / steps
 	}
 
 	e.BeatSequence = b.Sequence
@@ -67,6 +70,17 @@ func (e *Entry) Steps(low uint16, b Beat) uint64 {
 		return 0
 	}
 	return steps
+}
+
+// aheadOf estimates how much later the latest heartbeat was produced than the earlier one with the given sequence number.
+// It prefers the measured interval, because a peer may publish far more often than it has declared.
+func (e *Entry) aheadOf(sequence uint32) time.Duration {
+	interval := min(e.heartbeats.interval, MaxPeriod) // the limit prevents an overflow
+	if interval <= 0 {
+		interval = e.Period
+	}
+	steps := time.Duration(e.BeatSequence - uint64(sequence)) //nolint:gosec // at most LadderLength
+	return steps * interval
 }
 
 // holdsRecord reports whether the sequence number of the stored member record has the given low bits.
