@@ -79,8 +79,8 @@ func (e *Entry) aheadOf(sequence uint32) time.Duration {
 	if interval <= 0 {
 		interval = e.Period
 	}
-	steps := time.Duration(e.BeatSequence - uint64(sequence)) //nolint:gosec // at most LadderLength
-	return steps * interval
+	steps := e.BeatSequence - uint64(sequence)
+	return time.Duration(steps) * interval //nolint:gosec // steps is at most LadderLength
 }
 
 // holdsRecord reports whether the sequence number of the stored member record has the given low bits.
