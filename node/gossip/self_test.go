@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -28,5 +29,29 @@ func TestSuspendAnnouncesNoLeave(t *testing.T) {
 	got := peer.view.Get(tn.ID())
 	if got.Sequence == before.Sequence || got.Left || got.LeaveProof != before.LeaveProof || got.State != view.Alive {
 		t.Errorf("the peer has the record %+v in the state %s, want a later one without a leave", got.Contact, got.State)
+	}
+}
+
+// A node that restarts more often than peers accept its records is not stalled, provided that it publishes heartbeats.
+func TestRapidRestartsAreNoStall(t *testing.T) {
+	for _, publishes := range []bool{true, false} {
+		for seed := range uint64(8) {
+			nw := convergedNetwork(t, seed, 3, 5*time.Second)
+			tn := nw.nodes[2]
+			for range 100 {
+				tn.start()
+				if !publishes {
+					tn.nextHeartbeat = time.Time{}
+				}
+				nw.advance(time.Duration(800+nw.random.IntN(400)) * time.Millisecond)
+			}
+
+			for _, peer := range nw.nodes[:2] {
+				judged := slices.ContainsFunc(peer.events, func(n Notice) bool { return n.Kind == KindDead })
+				if judged == publishes {
+					t.Errorf("seed %d, heartbeats %t: %s declared it dead: got %t, want %t", seed, publishes, peer.name, judged, !publishes)
+				}
+			}
+		}
 	}
 }

@@ -23,3 +23,8 @@ func (b *budget) spend(now time.Time) {
 	b.left = b.refilled(now) - 1
 	b.at = now
 }
+
+// WaiveRateLimit lets the peer's next member record through, even if the peer has exceeded its rate limit.
+func (e *Entry) WaiveRateLimit(now time.Time) {
+	e.book.budget = budget{max(1, e.book.budget.refilled(now)), now}
+}
