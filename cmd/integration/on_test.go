@@ -54,6 +54,10 @@ func (f *inspectingNode) Show(context.Context, *adminpb.ShowRequest) (*adminpb.S
 }
 
 func (f *inspectingNode) Inspect(r *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
+	if r.GetPeer() == "" {
+		return status.Error(codes.InvalidArgument, "inspect: a peer is required")
+	}
+
 	f.mu.Lock()
 	f.peers = append(f.peers, r.GetPeer())
 	f.mu.Unlock()

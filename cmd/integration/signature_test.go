@@ -13,7 +13,7 @@ import (
 
 // publishRecorder is an admin server that records the last published hash.
 type publishRecorder struct {
-	adminpb.UnimplementedAdminServer
+	clitest.FakeNode
 	ignoresHash bool
 	hash        atomic.Uint64
 }
@@ -44,10 +44,9 @@ func TestSignaturePublishSendsHash(t *testing.T) {
 		{"older node without hash", "", true, cli.ExitDone, 0, "published"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := &clitest.FakeNode{} // only holds the data directory
 			node := &publishRecorder{ignoresHash: c.olderNode}
-			clitest.ServeAdmin(t, f, node)
-			got := run(t, `{"mean": [1], "histogram": [1], "count": 1`+c.field+`}`, nil, "signature", "publish", "-", "--dir", f.Dir)
+			clitest.ServeAdmin(t, &node.FakeNode, node)
+			got := run(t, `{"mean": [1], "histogram": [1], "count": 1`+c.field+`}`, nil, "signature", "publish", "-", "--dir", node.Dir)
 			if got.code != c.code || node.hash.Load() != c.sent || !strings.Contains(got.err, c.message) {
 				t.Errorf("exit %d, sent %#x, stderr %q; want %d, %#x, %q", got.code, node.hash.Load(), got.err, c.code, c.sent, c.message)
 			}

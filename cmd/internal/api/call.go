@@ -19,7 +19,7 @@ func Open(ctx context.Context, a *cli.App) (*Client, error) {
 		return nil, err
 	}
 	if a.On == "" {
-		return Dial(ctx, dir)
+		return OpenDir(ctx, dir)
 	}
 
 	c, err := DialMember(ctx, dir, a.On, a.AtDir(dir))

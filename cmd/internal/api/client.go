@@ -44,7 +44,8 @@ type Client struct {
 	On   *Member // if not nil, RPC goes through the node to that member
 }
 
-// Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close.
+// Dial connects to the node in dir, or returns a wrapped ErrNoNode. The caller must call Close. It accepts a node of any
+// release, so most commands use [Open] or [OpenDir].
 func Dial(ctx context.Context, dir string) (*Client, error) {
 	path := admin.SocketPath(dir)
 	// gRPC connects lazily, so probe the socket first to report a missing node right away.

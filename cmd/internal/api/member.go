@@ -29,10 +29,10 @@ type Member struct {
 	atDir    string // the --dir of suggested commands, if any
 }
 
-// DialMember is like [Dial], but the client's calls go to the member with the given name, ID or ID prefix. The local node
+// DialMember is like [OpenDir], but the client's calls go to the member with the given name, ID or ID prefix. The local node
 // resolves that once, so all calls reach the same identity. atDir is the --dir of suggested commands, if any.
 func DialMember(ctx context.Context, dir, peer, atDir string) (*Client, error) {
-	local, err := Dial(ctx, dir)
+	local, err := OpenDir(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -45,9 +45,9 @@ func DialMember(ctx context.Context, dir, peer, atDir string) (*Client, error) {
 	return m.through(local), nil
 }
 
-// Dial is like the function [Dial], but the client's calls go to the member.
+// Dial is like [OpenDir], but the client's calls go to the member.
 func (m *Member) Dial(ctx context.Context, dir string) (*Client, error) {
-	local, err := Dial(ctx, dir)
+	local, err := OpenDir(ctx, dir)
 	if err != nil || m == nil {
 		return local, err
 	}

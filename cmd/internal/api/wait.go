@@ -63,7 +63,7 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case cli.CodeOf(err) == cli.ExitRefused:
+		case cli.CodeOf(err) == cli.ExitRefused, errors.Is(err, ErrUnsupported):
 			return err // retrying cannot help
 		}
 
@@ -83,7 +83,7 @@ func (w *Waiter) Wait(ctx context.Context, dir string, timeout time.Duration) er
 
 // watch follows the node's snapshots until the conditions are met or the node stops.
 func (w *Waiter) watch(ctx context.Context, dir string, progress *cli.Progress) error {
-	node, err := Dial(ctx, dir)
+	node, err := OpenDir(ctx, dir)
 	if err != nil {
 		return err
 	}

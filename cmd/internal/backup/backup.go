@@ -82,7 +82,7 @@ such as handler scripts; the command lists those that it leaves out.`,
 
 // writeBackup writes an archive of the node in dir, which may be running or stopped.
 func writeBackup(ctx context.Context, a *cli.App, dir string, w io.Writer, skipSamples bool) error {
-	node, err := api.Dial(ctx, dir)
+	node, err := api.OpenDir(ctx, dir)
 	if errors.Is(err, api.ErrNoNode) {
 		return backUpStopped(ctx, dir, w, skipSamples)
 	}

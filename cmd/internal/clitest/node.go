@@ -76,6 +76,14 @@ func (f *FakeNode) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.S
 	return f.Shows[0], nil
 }
 
+// Inspect rejects a request without a peer, as a real node does. It supports no other request.
+func (f *FakeNode) Inspect(r *adminpb.InspectRequest, _ grpc.ServerStreamingServer[adminpb.InspectResponse]) error {
+	if r.GetPeer() == "" {
+		return status.Error(codes.InvalidArgument, "inspect: a peer is required")
+	}
+	return status.Error(codes.Unimplemented, "the fake node inspects no member")
+}
+
 // Watch sends all of Shows.
 func (f *FakeNode) Watch(_ *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
 	for _, s := range f.Shows {

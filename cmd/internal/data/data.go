@@ -91,7 +91,7 @@ func withData(ctx context.Context, a *cli.App, use func(sampleStore) error) erro
 	if err != nil {
 		return err
 	}
-	node, err := api.Dial(ctx, dir)
+	node, err := api.OpenDir(ctx, dir)
 	switch {
 	case err == nil:
 		defer node.Close()

@@ -40,7 +40,7 @@ func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, rate 
 // dataSettings returns signature.source and data.rate of the running node, or else of the
 // configuration. The source is empty if neither can be read.
 func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, rate uint64) {
-	if node, err := api.Dial(ctx, dir); err == nil {
+	if node, err := api.OpenDir(ctx, dir); err == nil {
 		defer node.Close()
 		if stat, err := (nodeData{node}).stat(ctx); err == nil && stat.GetSource() != "" {
 			return stat.GetSource(), stat.GetRate()

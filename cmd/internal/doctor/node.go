@@ -27,7 +27,7 @@ const responseTimeout = 3 * time.Second
 // node checks the running node or, if there is none, whether one could start. It skips the checks that need the
 // configuration c unless configValid is true.
 func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
-	node, err := api.Dial(ctx, d.dir)
+	node, err := api.OpenDir(ctx, d.dir)
 	switch {
 	case errors.Is(err, api.ErrNoNode):
 		d.stopped(ctx, c, configValid)
@@ -41,6 +41,10 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	pictureCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	p, err := node.Picture(pictureCtx)
+	if errors.Is(err, api.ErrUnsupported) {
+		d.problem("node", cli.Explain(err).Hint, "%s", cli.Reason(err))
+		return
+	}
 	if err != nil {
 		d.problem("node", "check the node's log, then stop and start the node",
 			"the node is not responding on its admin socket: %s", cli.Reason(err))

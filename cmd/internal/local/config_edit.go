@@ -18,12 +18,17 @@ import (
 var ErrRejected = errors.New("the node rejected the change")
 
 // EditConfig is OpenConfig for the data directory that the user selected. It fails if the file seems to have lost
-// settings by accident. The caller must call Close.
+// settings by accident, or if the running node could not be told of the edit because of its release. The caller must call
+// Close.
 func EditConfig(ctx context.Context, a *cli.App) (*ConfigFile, error) {
 	dir, err := a.Dir()
 	if err != nil {
 		return nil, err
 	}
+	if err := api.CheckSupported(ctx, dir); err != nil {
+		return nil, err
+	}
+
 	f, err := OpenConfig(ctx, dir)
 	if err != nil {
 		return nil, err

@@ -112,7 +112,8 @@ func (m Membership) Joined() api.JoinedView {
 	return api.JoinedView{Network: m.ID, Nominator: m.nominator, Mode: m.Mode, Depth: m.depth, Already: true}
 }
 
-// CurrentMembership returns the membership of the node in dir, whether or not it is running.
+// CurrentMembership returns the membership of the node in dir, whether or not it is running. It accepts a
+// node of any release, because g2g config check runs before an upgrade.
 func CurrentMembership(ctx context.Context, dir string) (m Membership, running bool, err error) {
 	node, err := api.Dial(ctx, dir)
 	if errors.Is(err, api.ErrNoNode) {

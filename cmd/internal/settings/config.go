@@ -92,6 +92,8 @@ func runningConfig(ctx context.Context, a *cli.App) (api.ConfigView, error) {
 	switch {
 	case errors.Is(err, api.ErrNoNode):
 		return api.ConfigView{}, nil
+	case errors.Is(err, api.ErrUnsupported):
+		return api.ConfigView{}, err
 	case err != nil && ctx.Err() == nil:
 		a.Warn("showing the settings that a node would start with: %s", cli.Reason(api.OrTooOld(err, "reporting its settings")))
 		return api.ConfigView{}, nil

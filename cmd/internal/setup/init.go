@@ -123,7 +123,7 @@ func foundAt(
 	if o.Force || o.DryRun {
 		return local.Found(dir, loaded.Config, o)
 	}
-	node, err := api.Dial(ctx, dir)
+	node, err := api.OpenDir(ctx, dir)
 	if errors.Is(err, api.ErrNoNode) {
 		return local.Found(dir, loaded.Config, o)
 	}
@@ -132,6 +132,9 @@ func foundAt(
 	}
 	defer node.Close()
 	if len(flags) > 0 {
+		if err := api.CheckSupported(ctx, dir); err != nil {
+			return api.FoundedView{}, err
+		}
 		warnOfUnappliedFlags(ctx, a, dir, flags)
 		return api.FoundedView{}, flagsWhileRunning(dir)
 	}

@@ -77,6 +77,9 @@ func NewJoinCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		o.flags = flags.Values()
+		if err := api.CheckSupported(c.Context(), o.dir); err != nil {
+			return err
+		}
 
 		if c.Flags().Changed("founder-key") {
 			if *keyFile == "" || o.at == "" || len(args) > 0 || o.leaveNetwork {
@@ -151,7 +154,7 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 		return done, err
 	}
 
-	running, err := api.Dial(ctx, o.dir)
+	running, err := api.OpenDir(ctx, o.dir)
 	switch {
 	case err == nil:
 		defer running.Close()

@@ -37,7 +37,7 @@ func leave(ctx context.Context, a *cli.App, node *api.Client) error {
 	}
 
 	report, err := stop.Recv()
-	if err != nil && status.Code(err) != codes.Unimplemented { // an older node has no report
+	if err != nil && status.Code(err) != codes.Unimplemented { // a node before 0.8 may have no report
 		a.Warn("the node exited before it had finished stopping, and may have cut calls")
 	}
 	warnOfTimeout(a, report)
@@ -135,14 +135,18 @@ new token. To revoke the credentials, for example when you decommission the mach
 			return err
 		}
 
-		restartHint := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
-		err = api.Call(c.Context(), a, func(node *api.Client) error {
-			if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
-				restartHint = "to start it again, restart the program that embeds it"
-			}
-			return leave(c.Context(), a, node)
-		})
+		// An upgrade stops the old node with the new binary, so this command accepts a node of any release.
+		node, err := api.Dial(c.Context(), dir)
 		if err != nil {
+			return err
+		}
+		defer node.Close()
+
+		restartHint := "start it again with " + cli.ServeCommand(dir, a.AtDir(dir))
+		if running, err := node.Config(c.Context()); err == nil && !running.Reloadable {
+			restartHint = "to start it again, restart the program that embeds it"
+		}
+		if err := leave(c.Context(), a, node); err != nil {
 			return err
 		}
 

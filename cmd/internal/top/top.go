@@ -184,6 +184,11 @@ func topSource(ctx context.Context, a *cli.App, opt *tui.Options, f *topFlags, c
 	if err != nil {
 		return err
 	}
+	// The dashboard would keep reconnecting to a node that is refused.
+	if err := api.CheckSupported(ctx, dir); err != nil {
+		return err
+	}
+
 	if a.DirFlag != "" {
 		opt.Dir = cli.ShellWord(dir)
 	}
