@@ -116,10 +116,6 @@ linters:
       - path: _test\.go
         linters: [revive]
         text: (exported|package-comments|unused-parameter)
-      # The tests of package node also cover its deprecated functions, which must keep working.
-      - path: node/integration/
-        linters: [staticcheck]
-        text: 'SA1019: .*\.(Open|OpenWith|Publish|Run) is deprecated'
 
 formatters:
   enable:

@@ -64,8 +64,6 @@ func (n inspectedBackend) Picture(ctx context.Context) (Picture, error) {
 
 func (n adminBackend) Turn() uint64 { return n.loop.Counts().Turns }
 
-var _ inflight.LossReporter = adminBackend{}
-
 func (n adminBackend) AwaitLosses(ctx context.Context) (inflight.Losses, error) {
 	select {
 	case <-n.life.Stopped:

@@ -53,7 +53,7 @@ func (n *Node) configure(now time.Time, machine *gossip.Machine, cfg config.Conf
 		return ErrStopped
 	}
 
-	var forwards []config.Passage // Run opens the ports of a node that is not running yet
+	var forwards []config.Passage // a node that is not running yet opens its ports when it runs
 	if running {
 		forwards = next.Forwards
 	}

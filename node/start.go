@@ -35,7 +35,7 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 		}
 	}
 
-	n, err := OpenWith(dir, cfg, opt)
+	n, err := open(dir, cfg, opt)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func Start(ctx context.Context, dir string, cfg Config, opt Options) (*Node, err
 		return nil, errors.Join(fmt.Errorf("start node: %w", err), n.Close())
 	}
 
-	go func() { _ = n.Run(context.WithoutCancel(ctx)) }() // Close returns its error
+	go n.run()
 	if err := n.enter(ctx); err != nil {
 		if closeErr := n.Close(); closeErr != nil {
 			return nil, closeErr // the node has failed, and err is only the consequence

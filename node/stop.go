@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
-	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/subsystem/ports"
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
 )
@@ -72,7 +71,7 @@ func (n *Node) pause() {
 	n.replicator.Close(inbound)
 
 	// Peers declare a node dead after twice PauseTime, so the forwards get only a little extra time.
-	proxy.HandOverPorts(n.services.Forwards)
+	n.services.Forwards.HandOverPorts()
 	time.Sleep(restart.AcceptedTime)
 	if m := n.self.Member(); m != nil {
 		m.Registry.AnnounceRestart()
@@ -81,7 +80,7 @@ func (n *Node) pause() {
 	defer cancel()
 	ports.Drain(outbound, n.services.Forwards, calls.Forwarded, func() { lost.Calls += calls.CutForwarded() })
 
-	proxy.HandOverBackends(n.services.Routes, sockets)
+	n.services.Routes.HandOverBackends(sockets)
 	lost.Calls += sockets.Unkept()
 	lost.Paused = sockets.KeptConns()
 	lost.Relayed = n.relays.Hub.Stats().Programs

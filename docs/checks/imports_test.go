@@ -114,9 +114,8 @@ var layers = map[string]int{
 	"node/internal/core/lifecycle":    ioLayer + 2,
 	"node/internal/core/driver":       ioLayer + 3,
 	"node/internal/core/membership":   ioLayer + 4,
-	"node/client":                     subsystem, // likewise
+	"node/client":                     subsystem,
 	"node/internal/subsystem":         subsystem,
-	"node/proxy":                      subsystem,     // an adapter, which the node itself must not use
 	"node/admin":                      subsystem + 1, // it calls the subsystems, so they must not import it
 	"node/internal/testaccess":        subsystem + 2,
 	"node":                            api,

@@ -12,10 +12,18 @@ import (
 	"io"
 	"time"
 
+	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/balance"
+	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/conn/handover"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // Node is what the admin API needs from a running node. It must be safe for concurrent use.
@@ -33,10 +41,15 @@ type Node interface {
 	ChangeRoles(ctx context.Context, req RolesRequest) (Ruled, error)
 	// Admissions lists the members that any node has a record of and that match peer, if it is set.
 	Admissions(ctx context.Context, peer string) (Admissions, error)
+	// LocalAdmissions is like Admissions, but uses only this node's records.
+	LocalAdmissions(ctx context.Context, peer string) (Admissions, error)
 	// Audit reports the effect of each revocation record. With verify, it also asks other members.
 	Audit(ctx context.Context, verify bool) (access.Audit, error)
 	// Join joins a network. If at is set, it replaces the token's addresses.
 	Join(ctx context.Context, token pki.Token, at string) (Joined, error)
+	// JoinRoot joins with a chain that the founder key has signed. Without a chain, it only returns the network's
+	// genesis record and this node's key, which the signer needs.
+	JoinRoot(ctx context.Context, at string, chain []byte) (Joined, pki.Genesis, pki.Key, error)
 	// Found creates a network. An empty network name defaults to the node's name.
 	Found(ctx context.Context, network string) (Founded, error)
 	// Rotate renews the certificate. With revoke, all members reject the older ones.
@@ -49,6 +62,18 @@ type Node interface {
 	Find(ctx context.Context, peer string, service pki.Selector) error
 	// Members lists the members of the whole network that match peer, if it is set, and the tags.
 	Members(ctx context.Context, peer string, tags map[string]string) (Members, error)
+	// Survey asks all members what is wrong with them.
+	Survey(ctx context.Context) (lookup.Survey, error)
+	// InspectionTarget finds the member that peer names.
+	InspectionTarget(ctx context.Context, peer string) (report.InspectionTarget, error)
+	// Inspect calls a method of another member's admin API, and passes the replies to take.
+	Inspect(ctx context.Context, id pki.ID, method string, request []byte, take func(transport.ReplyPart) error) error
+	// CheckService tests the routes and forwards of a service, or of all services if it is empty.
+	CheckService(ctx context.Context, service string) (routes, forwards []Rule, err error)
+	// DialService opens a tunnel to a provider of a TCP service that the list allows.
+	DialService(ctx context.Context, service string, list config.AllowList) (Tunnel, health.Check, error)
+	// EachBalancer calls visit with the report of each balancer.
+	EachBalancer(visit func(service, pick string, r balance.Report))
 	// Services lists the known seed addresses. AddService and RemoveService change this node's own.
 	Services(ctx context.Context) ([]gossip.Service, error)
 	AddService(ctx context.Context, address string) error
@@ -72,6 +97,10 @@ type Node interface {
 	PurgeData(ctx context.Context, origin pki.ID) (removed int, err error)
 	DataOrigins(ctx context.Context) ([]DataOrigin, error)
 	DataStat(ctx context.Context) (DataStat, error)
+	// SampleState returns the hash of the samples, and whether some may have no replica.
+	SampleState() (hash uint64, overCapacity bool, err error)
+	// ExportData calls begin once, and then send for each batch of samples. A batch fits in a message.
+	ExportData(ctx context.Context, begin func(count, dimension int, columns []string) error, send func([][]float32) error) error
 	// DataSettings returns signature.source and data.rate.
 	DataSettings() (source string, bytesPerSecond uint64)
 	// DrawData returns at most n distinct random samples.
@@ -94,6 +123,12 @@ type Node interface {
 	JoinRetry() error
 	// Leave returns once the node has announced that it is leaving. The node then stops.
 	Leave(ctx context.Context) error
+	// AwaitLosses blocks until the node has stopped or ctx ends, and returns what the stop has cut.
+	AwaitLosses(ctx context.Context) (inflight.Losses, error)
+	// Restart checks the next program, and starts to replace this one with it.
+	Restart() (report.Restart, error)
+	// AwaitRestart blocks until the program that a restart has started is ready.
+	AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error)
 }
 
 // EventCounter is the name prefix of the counters that count events by kind, such as events_dead.

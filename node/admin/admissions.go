@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"context"
-
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -15,10 +13,8 @@ import (
 // The last message has no members, and says whether the list is complete.
 func (s *service) Admissions(pb *adminpb.AdmissionsRequest, stream grpc.ServerStreamingServer[adminpb.AdmissionsResponse]) error {
 	lister := s.node.Admissions
-	if node, ok := s.node.(interface {
-		LocalAdmissions(ctx context.Context, peer string) (Admissions, error)
-	}); ok && pb.GetLocal() {
-		lister = node.LocalAdmissions
+	if pb.GetLocal() {
+		lister = s.node.LocalAdmissions
 	}
 	list, err := lister(stream.Context(), spelling.FoldName(pb.GetPeer()))
 	if err != nil {

@@ -23,16 +23,9 @@ const balancerIdleTime = 30 * time.Second
 // balancers describes the active balancers of a service, or of all services if want is empty.
 // A name without tags matches every selector with that name.
 func (s *service) balancers(now time.Time, want string) (kept []*adminpb.Balancer) {
-	node, ok := s.node.(interface {
-		EachBalancer(visit func(service, pick string, r balance.Report))
-	})
-	if !ok {
-		return nil
-	}
-
 	var all []*adminpb.Balancer
 	active, listed := map[string]uint32{}, map[string]int{} // numbers of balancers, by service name without tags
-	node.EachBalancer(func(service, pick string, r balance.Report) {
+	s.node.EachBalancer(func(service, pick string, r balance.Report) {
 		name, _, _ := strings.Cut(service, "?")
 		idle := now.Sub(r.LastCall) > balancerIdleTime
 		running := slices.ContainsFunc(r.Providers, func(p balance.ProviderReport) bool { return p.Running > 0 })

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io"
 
@@ -28,13 +27,6 @@ type peerStatus struct{ error }
 
 // Connect carries one connection to a TCP service.
 func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
-	node, ok := s.node.(interface {
-		DialService(ctx context.Context, service string, list config.AllowList) (Tunnel, health.Check, error)
-	})
-	if !ok {
-		return s.UnimplementedAdminServer.Connect(stream)
-	}
-
 	first, err := stream.Recv() // err is reported below, together with the errors of validation
 	var list config.AllowList
 	if len(first.GetAllow()) > 0 {
@@ -45,7 +37,7 @@ func (s *service) Connect(stream adminpb.Admin_ConnectServer) error {
 		return invalidf("connect: %w", err)
 	}
 
-	tunnel, check, err := node.DialService(stream.Context(), first.GetService(), list)
+	tunnel, check, err := s.node.DialService(stream.Context(), first.GetService(), list)
 	if check != (health.Check{}) {
 		_ = stream.Send(&adminpb.ConnectResponse{Path: checkOf(check)}) // a failure ends the stream's context
 	}

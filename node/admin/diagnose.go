@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"slices"
 
 	"github.com/g2g-net/g2g/node/internal/base/lists"
@@ -13,19 +12,9 @@ import (
 // diagnosesPerMessage keeps a Diagnose message below MaxMessage, even with the most findings.
 const diagnosesPerMessage = 1024
 
-// A surveyor is a node that can ask all members what is wrong with them.
-type surveyor interface {
-	Survey(ctx context.Context) (lookup.Survey, error)
-}
-
 // Diagnose streams the diagnoses of the whole network. The last message says how complete the list is.
-func (s *service) Diagnose(pb *adminpb.DiagnoseRequest, stream adminpb.Admin_DiagnoseServer) error {
-	node, ok := s.node.(surveyor)
-	if !ok {
-		return s.UnimplementedAdminServer.Diagnose(pb, stream)
-	}
-
-	survey, err := node.Survey(stream.Context())
+func (s *service) Diagnose(_ *adminpb.DiagnoseRequest, stream adminpb.Admin_DiagnoseServer) error {
+	survey, err := s.node.Survey(stream.Context())
 	if err != nil {
 		return err
 	}

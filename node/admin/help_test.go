@@ -21,6 +21,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/balance"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/signature"
@@ -133,6 +135,8 @@ func (w world) picture(t testing.TB) Picture {
 
 // fakeNode returns the values in its fields, and records the arguments of its calls.
 type fakeNode struct {
+	Node // nil; for the methods that no test calls
+
 	mu      sync.Mutex
 	picture Picture
 	err     error
@@ -219,7 +223,7 @@ func serveConn(t *testing.T, node Node) (*grpc.ClientConn, *Ring) {
 	if path != SocketPath(dir) {
 		t.Errorf("Listen returned %q, but SocketPath returns %q", path, SocketPath(dir))
 	}
-	ring := NewRing()
+	ring := eventlog.NewRing()
 	server := NewServer(node, ring, NewHistory(), slog.New(slog.DiscardHandler))
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
@@ -359,6 +363,10 @@ func (f *fakeNode) PurgeData(context.Context, pki.ID) (int, error) { return 0, f
 func (f *fakeNode) DataOrigins(context.Context) ([]DataOrigin, error) { return nil, f.err }
 
 func (f *fakeNode) DataSettings() (string, uint64) { return "", 0 }
+
+func (*fakeNode) EachBalancer(func(service, pick string, r balance.Report)) {}
+
+func (f *fakeNode) SampleState() (hash uint64, overCapacity bool, err error) { return 0, false, f.err }
 
 func (f *fakeNode) DataStat(context.Context) (DataStat, error) {
 	return DataStat{Count: 9, Dimension: 2, Bytes: 72}, f.err

@@ -11,27 +11,16 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/transport"
-	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// An inspector is a node that can inspect other members.
-type inspector interface {
-	InspectionTarget(ctx context.Context, peer string) (report.InspectionTarget, error)
-	Inspect(ctx context.Context, id pki.ID, method string, request []byte, take func(transport.ReplyPart) error) error
-}
-
 // Inspect names a member, and then passes on its replies without reading them.
 func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_InspectServer) error {
-	node, ok := s.node.(inspector)
-	if !ok {
-		return s.UnimplementedAdminServer.Inspect(pb, stream)
-	}
 	if pb.GetPeer() == "" {
 		return invalidf("inspect: a peer is required")
 	}
 
-	target, err := node.InspectionTarget(stream.Context(), pb.GetPeer())
+	target, err := s.node.InspectionTarget(stream.Context(), pb.GetPeer())
 	if err != nil {
 		return err
 	}
@@ -40,7 +29,7 @@ func (s *service) Inspect(pb *adminpb.InspectRequest, stream adminpb.Admin_Inspe
 		return err
 	}
 
-	err = node.Inspect(stream.Context(), target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
+	err = s.node.Inspect(stream.Context(), target.ID, pb.GetMethod(), pb.GetRequest(), func(part transport.ReplyPart) error {
 		return stream.Send(&adminpb.InspectResponse{Data: part.Data, End: part.End})
 	})
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -84,7 +85,7 @@ func TestEveryServedFieldIsClassified(t *testing.T) {
 }
 
 func TestServedEventsHaveNoPayloadOrHandler(t *testing.T) {
-	ring := NewRing()
+	ring := eventlog.NewRing()
 	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindBroadcast, Broadcast: "deploy", Payload: "secret"})
 	ring.Add(time.Now(), gossip.Notice{Kind: gossip.KindHandler, Detail: "handler /opt/secret failed"})
 	ring.Close()

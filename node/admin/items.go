@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -29,7 +28,7 @@ func (s *service) Items(stream grpc.BidiStreamingServer[adminpb.ItemsAnswer, adm
 	select {
 	case err := <-ended:
 		return err
-	case <-eventlog.Closed(s.ring):
+	case <-s.ring.Closed():
 		return nil
 	}
 }

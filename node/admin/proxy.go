@@ -78,13 +78,6 @@ func checkOf(c health.Check) *adminpb.PathCheck {
 
 // CheckService tests routes and forwards, and returns a snapshot with the results.
 func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*adminpb.Snapshot, error) {
-	node, ok := s.node.(interface {
-		CheckService(ctx context.Context, service string) (routes, forwards []Rule, err error)
-	})
-	if !ok {
-		return s.UnimplementedAdminServer.CheckService(ctx, pb)
-	}
-
 	selector, err := parseRuleSelector(pb.GetService())
 	if err != nil && pb.GetService() != "" { // an empty name selects all services
 		return nil, invalidf("check service: %w", err)
@@ -100,7 +93,7 @@ func (s *service) CheckService(ctx context.Context, pb *adminpb.FindRequest) (*a
 		}
 	}
 
-	routes, forwards, err := node.CheckService(ctx, pb.GetService())
+	routes, forwards, err := s.node.CheckService(ctx, pb.GetService())
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -53,7 +52,7 @@ func (r reflector) ServerReflectionInfo(stream reflectionpb.ServerReflection_Ser
 			}
 		case err := <-failed:
 			return err
-		case <-eventlog.Closed(r.ring):
+		case <-r.ring.Closed():
 			return nil
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// This file keeps the released names whose declarations are in node/internal/core, where the subsystems can use them.
-// The commands use these names too, because they cannot import node/internal.
+// This file exports names whose declarations are in node/internal/core, where the subsystems can use them.
+// The commands need them here, because they cannot import node/internal.
 
 // Errors that a node returns, usually wrapped with more detail. Test for them with [errors.Is]. An
 // operation that fails with one of these errors has changed nothing.
@@ -74,9 +74,6 @@ const (
 	MaxDetail = eventlog.MaxDetail
 	KindGap   = eventlog.KindGap
 )
-
-// NewRing returns an empty ring.
-func NewRing() *Ring { return eventlog.NewRing() }
 
 // HasReason reports whether code is among the reasons for err. See [nodeerr.HasReason].
 func HasReason(err error, code reason.Code) bool { return nodeerr.HasReason(err, code) }

@@ -3,25 +3,12 @@ package admin
 import (
 	"context"
 
-	"github.com/g2g-net/g2g/node/internal/conn/handover"
-	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// A restarter is a node that may be able to replace its program.
-type restarter interface {
-	Restart() (report.Restart, error)
-	AwaitRestart(ctx context.Context, id string) (handover.Outcomes, error)
-}
-
 // Restart checks the next program, and starts the restart.
-func (s *service) Restart(ctx context.Context, pb *adminpb.RestartRequest) (*adminpb.RestartResponse, error) {
-	node, ok := s.node.(restarter)
-	if !ok {
-		return s.UnimplementedAdminServer.Restart(ctx, pb)
-	}
-
-	plan, err := node.Restart()
+func (s *service) Restart(context.Context, *adminpb.RestartRequest) (*adminpb.RestartResponse, error) {
+	plan, err := s.node.Restart()
 	if err != nil {
 		return nil, err
 	}
@@ -32,12 +19,7 @@ func (s *service) Restart(ctx context.Context, pb *adminpb.RestartRequest) (*adm
 
 // AwaitRestart waits until the new program is ready.
 func (s *service) AwaitRestart(ctx context.Context, pb *adminpb.AwaitRestartRequest) (*adminpb.AwaitRestartResponse, error) {
-	node, ok := s.node.(restarter)
-	if !ok {
-		return s.UnimplementedAdminServer.AwaitRestart(ctx, pb)
-	}
-
-	outcomes, err := node.AwaitRestart(ctx, pb.GetId())
+	outcomes, err := s.node.AwaitRestart(ctx, pb.GetId())
 	if err != nil {
 		return nil, err
 	}

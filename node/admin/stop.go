@@ -1,18 +1,12 @@
 package admin
 
 import (
-	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
 // WatchStop waits until the node has stopped, and reports what it has cut.
-func (s *service) WatchStop(pb *adminpb.WatchStopRequest, stream adminpb.Admin_WatchStopServer) error {
-	node, ok := s.node.(inflight.LossReporter)
-	if !ok {
-		return s.UnimplementedAdminServer.WatchStop(pb, stream)
-	}
-
-	lost, err := node.AwaitLosses(stream.Context())
+func (s *service) WatchStop(_ *adminpb.WatchStopRequest, stream adminpb.Admin_WatchStopServer) error {
+	lost, err := s.node.AwaitLosses(stream.Context())
 	if err != nil {
 		return err
 	}

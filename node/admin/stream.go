@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -61,7 +60,7 @@ func (s *service) awaitChange(ctx context.Context, turn uint64, interval time.Du
 			if s.node.Turn() != turn {
 				return true, nil
 			}
-		case <-eventlog.Closed(s.ring):
+		case <-s.ring.Closed():
 			return false, nil
 		case <-ctx.Done():
 			return false, ctx.Err()
@@ -89,7 +88,7 @@ func (s *service) Events(pb *adminpb.EventsRequest, stream grpc.ServerStreamingS
 // follow sends the stored events that are younger than age and all later events, until the ring is
 // closed and drained. See [eventlog.Ring.Follow] for slow readers.
 func (s *service) follow(age time.Duration, stream grpc.ServerStreamingServer[adminpb.Event]) error {
-	for e := range eventlog.FollowRecent(stream.Context(), s.ring, age) {
+	for e := range s.ring.FollowRecent(stream.Context(), age) {
 		if err := stream.Send(eventOf(e)); err != nil {
 			return err
 		}

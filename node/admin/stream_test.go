@@ -38,7 +38,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		stream := newStream[adminpb.Snapshot](ctx)
-		s := service{node: node, ring: NewRing(), past: NewHistory()}
+		s := service{node: node, ring: eventlog.NewRing(), past: NewHistory()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 
 		first := (<-stream.out).GetTimeMs()
@@ -68,7 +68,7 @@ func TestWatchRate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		node := &fakeNode{picture: w.picture(t)}
 		stream := newStream[adminpb.Snapshot](t.Context())
-		s := service{node: node, ring: NewRing(), past: NewHistory()}
+		s := service{node: node, ring: eventlog.NewRing(), past: NewHistory()}
 		end := started(func() error { return s.Watch(&adminpb.WatchRequest{}, stream) })
 		seen := 0
 		read := started(func() error {
@@ -76,7 +76,7 @@ func TestWatchRate(t *testing.T) {
 				select {
 				case <-stream.out:
 					seen++
-				case <-eventlog.Closed(s.ring):
+				case <-s.ring.Closed():
 					return nil
 				}
 			}
@@ -110,7 +110,7 @@ func TestWatchRate(t *testing.T) {
 // falls two batches behind.
 func TestFollowLosesNothing(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: NewRing()}
+		s := service{ring: eventlog.NewRing()}
 		s.ring.Add(time.Now().Add(-time.Hour), noticeWith("long ago"))
 		s.ring.Add(time.Now().Add(-time.Second), noticeWith("just now"))
 		stream := newStream[adminpb.Event](t.Context())
@@ -147,7 +147,7 @@ func TestFollowLosesNothing(t *testing.T) {
 // If the ring drops events before a slow follower has read them, one gap event takes their place.
 func TestFollowReportsAGap(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := service{ring: NewRing()}
+		s := service{ring: eventlog.NewRing()}
 		for range RingSize + 7 { // events dropped before the reader arrived are not a gap
 			s.ring.Add(time.Now(), noticeWith(""))
 		}

@@ -115,20 +115,16 @@ func benchNode(b *testing.B, name string, opt node.Options, change func(*config.
 		}
 	}
 	opt.NoAdmin = true
-	n, err := node.OpenWith(dir, c, opt)
+	opt.Unjoined = true
+	n, err := node.Start(b.Context(), dir, c, opt)
 	if err != nil {
 		b.Fatal(err)
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- n.Run(ctx) }()
 	b.Cleanup(func() {
-		stop()
-		if err := <-done; err != nil {
+		if err := n.Close(); err != nil {
 			b.Error(err)
 		}
 	})
-	<-n.Ready()
 	return n
 }
 

@@ -106,7 +106,8 @@ func TestQueriesUnderLoad(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
-		for i := range 2 * fanout.MaxSeenPeer { //nolint:staticcheck // the former limit
+		const sequential = 2048
+		for i := range sequential {
 			if _, err := nodes[0].Query(context.Background(), node.Query{Budget: fanout.MaxBudget, RequireAll: true}); err != nil {
 				t.Fatalf("sequential query %d: %v", i, err)
 			}

@@ -159,7 +159,7 @@ func TestNodeFindsItselfStalled(t *testing.T) {
 
 		// The application publishes for 40 s, and then stops again.
 		for range 20 {
-			if _, err := app.Publish(context.Background(), []float64{1}, []float64{1}, 1); err != nil {
+			if _, err := app.PublishSummary(context.Background(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1}); err != nil {
 				t.Fatal(err)
 			}
 			nw.keepFindings(2*time.Second, []*testNode{app})
@@ -178,7 +178,7 @@ func TestDirectLimitPredictsTheVerdict(t *testing.T) {
 		root := nodes[0]
 		app := nw.joinServer(8, root, func(tn *testNode) { tn.cfg.Signature.Source = config.SourceApplication })
 		for range 60 {
-			testutil.Must(app.Publish(context.Background(), []float64{1}, []float64{1}, 1))
+			testutil.Must(app.PublishSummary(context.Background(), node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1}))
 			nw.advance(time.Second)
 		}
 		appAsSeenByRoot := func() gossip.Peer {

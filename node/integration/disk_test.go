@@ -87,16 +87,10 @@ func (d *diskFault) String() string {
 
 // runDuring starts the node, runs the scenario and stops the node. It returns the errors of both.
 func (tn *testNode) runDuring(scenario func() error) error {
-	if err := tn.startAsync(); err != nil {
-		return err
-	}
-	defer tn.markStopped()
-	select {
-	case <-tn.Ready():
-	case err := <-tn.runErr:
-		tn.cancel()
+	if err := tn.tryStart(); err != nil {
 		return fmt.Errorf("it did not start: %w", err)
 	}
+	defer tn.markStopped()
 	err := scenario()
 	tn.cancel()
 	return errors.Join(err, <-tn.runErr)

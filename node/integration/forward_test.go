@@ -189,11 +189,8 @@ func TestForwardPortInUse(t *testing.T) {
 		}
 		tn.cfg.Forwards = []config.Passage{{Service: "a.B", Address: "127.0.0.1:0"},
 			{Service: backendName, Address: occupied.Addr().String()}}
-		if err := tn.startAsync(); err != nil {
-			t.Fatal(err)
-		}
-		if err := <-tn.runErr; err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
-			t.Errorf("Run: got %v, want an error that names the forward", err)
+		if err := tn.tryStart(); err == nil || !strings.Contains(err.Error(), "run node: open local port for forward test.Backend: ") {
+			t.Errorf("Start: got %v, want an error that names the forward", err)
 		}
 		_ = occupied.Close()
 	})

@@ -64,7 +64,7 @@ type testNode struct {
 	hosts       func() []netip.Addr                                          // addresses of the network interfaces
 	resolve     func(ctx context.Context, host string) ([]netip.Addr, error) // optional DNS resolver
 	services    func(grpc.ServiceRegistrar)                                  // optional; registers the application's services
-	onStart     func(*node.Node, *testaccess.Parts)                          // optional; runs in a goroutine after each start
+	onStart     func(*node.Node, *testaccess.Parts)                          // optional; runs in a goroutine as the node starts
 	editOptions func(*openOptions)                                           // optional
 
 	offline     atomic.Bool // dials and writes fail
@@ -72,7 +72,7 @@ type testNode struct {
 
 	// Each start replaces these fields.
 	cancel context.CancelFunc // begins a shutdown without waiting for it
-	runErr chan error         // yields the result of Run once, and is then closed
+	runErr chan error         // yields the result of Close once, and is then closed
 	closed *atomic.Bool       // whether the test has called Close
 }
 
@@ -251,31 +251,27 @@ func (tn *testNode) newStandingToken(life time.Duration) string {
 // start starts or restarts the node and waits until it is ready.
 func (tn *testNode) start() {
 	tn.nw.t.Helper()
-	if err := tn.startAsync(); err != nil {
+	if err := tn.tryStart(); err != nil {
 		tn.nw.t.Fatalf("start %s: %v", tn.name, err)
-	}
-	select {
-	case <-tn.Ready():
-	case err := <-tn.runErr:
-		tn.nw.t.Fatalf("start %s: stopped before it was ready: %v", tn.name, err)
 	}
 }
 
-// startAsync starts the node without waiting until it is ready.
-func (tn *testNode) startAsync() error {
-	if err := tn.open(); err != nil {
+// tryStart is like start, but returns the error.
+func (tn *testNode) tryStart() error {
+	if err := tn.startUnsupervised(); err != nil {
 		return err
 	}
-	tn.supervise(tn.Run)
+	tn.supervise()
 	return nil
 }
 
-// open creates the node from its data directory, without running it.
-func (tn *testNode) open() error {
+// startUnsupervised starts the node from its data directory. The caller must then call supervise or launch.
+func (tn *testNode) startUnsupervised() error {
 	opt := openOptions{
 		Options:   node.Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, NoAdmin: true, Services: tn.services},
 		Overrides: testaccess.Overrides{Hosts: tn.hosts},
 	}
+	opt.Log = slog.New(slog.DiscardHandler) // without one, Start sends warnings to the default logger
 	if os.Getenv("TEST_LOG") != "" {
 		opt.Log = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", tn.name)
 	}
@@ -283,17 +279,22 @@ func (tn *testNode) open() error {
 		tn.editOptions(&opt)
 	}
 
+	opt.Unjoined = true
+	opt.Setup = func(n *node.Node) error {
+		tn.Node = n
+		if tn.onStart != nil {
+			go tn.onStart(n, tn.parts)
+		}
+		return nil
+	}
+
 	undo := tn.expose(opt.Overrides)
 	defer undo()
-	n, err := node.OpenWith(tn.dir, tn.cfg, opt.Options)
+	_, err := node.Start(context.Background(), tn.dir, tn.cfg, opt.Options)
 	if err != nil {
-		return err
+		tn.markStopped()
 	}
-	if tn.onStart != nil {
-		go tn.onStart(n, tn.parts)
-	}
-	tn.Node = n
-	return nil
+	return err
 }
 
 // expose applies the overrides to the nodes that are opened in tn.dir, and stores their parts in tn, until undo is called.
@@ -318,20 +319,13 @@ func (tn *testNode) startWith(ctx context.Context, opt node.Options) (err error)
 	if tn.Node, err = node.Start(ctx, tn.dir, tn.cfg, opt); err != nil {
 		return err
 	}
-	n := tn.Node
-	tn.supervise(func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
-		case <-n.Done():
-		}
-		return n.Close()
-	})
+	tn.supervise()
 	return nil
 }
 
-// supervise calls run in a goroutine. When the test ends, it cancels run and waits for it.
-func (tn *testNode) supervise(run func(context.Context) error) {
-	tn.launch(run)
+// supervise calls launch. When the test ends, it stops the node and waits for it.
+func (tn *testNode) supervise() {
+	tn.launch()
 	cancel, runErr, closed := tn.cancel, tn.runErr, tn.closed
 
 	// The cleanup leaves tn.Node set, because goroutines of a failed test may still use it.
@@ -344,8 +338,9 @@ func (tn *testNode) supervise(run func(context.Context) error) {
 	})
 }
 
-// launch calls run in a goroutine. The caller must stop the node.
-func (tn *testNode) launch(run func(context.Context) error) {
+// launch makes tn.cancel close the running node, and tn.runErr yield the result. The caller must stop the node.
+func (tn *testNode) launch() {
+	n := tn.Node
 	ctx, cancel := context.WithCancel(context.Background())
 	runErr := make(chan error, 1)
 	tn.cancel = cancel
@@ -353,7 +348,11 @@ func (tn *testNode) launch(run func(context.Context) error) {
 	tn.closed = new(atomic.Bool)
 
 	go func() {
-		runErr <- run(ctx)
+		select {
+		case <-ctx.Done():
+		case <-n.Done():
+		}
+		runErr <- n.Close()
 		close(runErr)
 		cancel()
 	}()

@@ -166,10 +166,7 @@ func TestOptionsThatPanic(t *testing.T) {
 			"returned a nil listener":    {Listen: func(string, string) (net.Listener, error) { return nil, nil }},
 		} {
 			o.NoAdmin = true
-			n, err := node.OpenWith(founder.dir, founder.cfg, o)
-			if err == nil {
-				err = n.Run(context.Background())
-			}
+			_, err := node.Start(nw.t.Context(), founder.dir, founder.cfg, o)
 			if err == nil || !strings.Contains(err.Error(), wantErr) {
 				t.Errorf("got %v, want %s", err, wantErr)
 			}

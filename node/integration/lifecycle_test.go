@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/internal/testaccess"
+	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -47,8 +48,8 @@ var stoppableMethods = map[string]func(context.Context, *node.Node) error{
 	"Peers":   func(ctx context.Context, n *node.Node) error { _, err := n.Peers(ctx); return err },
 	"Picture": func(ctx context.Context, n *node.Node) error { _, err := n.Picture(ctx); return err },
 	"Ping":    func(ctx context.Context, n *node.Node) error { return n.Ping(ctx, n.ID(), 1, nil) },
-	"Publish": func(ctx context.Context, n *node.Node) error {
-		_, err := n.Publish(ctx, []float64{1}, []float64{1}, 1)
+	"PublishSummary": func(ctx context.Context, n *node.Node) error {
+		_, err := n.PublishSummary(ctx, node.Summary{Mean: []float64{1}, Histogram: []float64{1}, Count: 1})
 		return err
 	},
 	"Query": func(ctx context.Context, n *node.Node) error { _, err := n.Query(ctx, fanout.Query{}); return err },
@@ -57,29 +58,22 @@ var stoppableMethods = map[string]func(context.Context, *node.Node) error{
 	},
 	"Rotate":        func(ctx context.Context, n *node.Node) error { _, err := n.Rotate(ctx, false); return err },
 	"ShowSignature": func(ctx context.Context, n *node.Node) error { _, err := n.ShowSignature(ctx, node.ID{}); return err },
-	"Run":           func(ctx context.Context, n *node.Node) error { return n.Run(ctx) },
 }
 
-// Close stops a running node and waits for it: the data directory is released, Run has returned, and every method
-// returns ErrStopped.
+// Close stops a running node and waits for it: the data directory is released, and every method returns
+// ErrStopped.
 func TestCloseStopsTheNode(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		ctx := context.Background()
 		founder := nw.startFounder(func(tn *testNode) { tn.cfg.Signature.Source = "application" })
 		events := founder.Events(ctx)
-		if err := founder.Run(ctx); !errors.Is(err, node.ErrRunning) {
-			t.Errorf("a second Run: got %v, want ErrRunning", err)
-		}
-		if _, err := founder.Peers(ctx); err != nil {
-			t.Errorf("Peers after a second Run: %v", err)
-		}
 		for range 2 { // a second Close succeeds too
 			if err := founder.Close(); err != nil {
 				t.Error(err)
 			}
 		}
 		if err := <-founder.runErr; err != nil {
-			t.Errorf("Run: %v", err)
+			t.Errorf("a concurrent Close: %v", err)
 		}
 		for range events {
 			continue // the sequence must end
@@ -100,8 +94,8 @@ func TestCloseStopsTheNode(t *testing.T) {
 	})
 }
 
-// Close and Leave release a node that never ran, and it cannot be run afterward.
-func TestCloseOrLeaveBeforeRun(t *testing.T) {
+// Close and Leave release a node that is still in Options.Setup, and it does not run afterward.
+func TestCloseOrLeaveInSetup(t *testing.T) {
 	for name, end := range map[string]func(*node.Node) error{
 		"Close": (*node.Node).Close,
 		"Leave": func(n *node.Node) error { return n.Leave(context.Background()) },
@@ -109,28 +103,25 @@ func TestCloseOrLeaveBeforeRun(t *testing.T) {
 		dir := t.TempDir()
 		var parts *testaccess.Parts
 		t.Cleanup(testaccess.Register(dir, testaccess.Access{Opened: func(p *testaccess.Parts) { parts = p }}))
-		n, err := node.Open(dir, node.DefaultConfig(), nil)
+		opt := node.Options{Unjoined: true, NoAdmin: true}
+		opt.Setup = func(n *node.Node) error {
+			cfg := node.DefaultConfig()
+			cfg.Stop.Timeout = time.Second
+			if err := n.Reload(t.Context(), cfg); err != nil || parts.Settings().Stop.Timeout != time.Second {
+				t.Errorf("Reload in Setup: %v", err)
+			}
+			return end(n)
+		}
+		if _, err := node.Start(t.Context(), dir, node.DefaultConfig(), opt); !errors.Is(err, node.ErrStopped) {
+			t.Errorf("Start with %s in Setup: got %v, want ErrStopped", name, err)
+		}
+
+		opt.Setup = nil
+		again, err := node.Start(t.Context(), dir, node.DefaultConfig(), opt)
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("Start after %s: %v", name, err)
 		}
-		cfg := node.DefaultConfig()
-		cfg.Stop.Timeout = time.Second
-		if err := n.Reload(t.Context(), cfg); err != nil || parts.Settings().Stop.Timeout != time.Second {
-			t.Errorf("Reload before Run: %v", err)
-		}
-		if err := end(n); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		if err := n.Run(t.Context()); !errors.Is(err, node.ErrStopped) {
-			t.Errorf("Run after %s: got %v, want ErrStopped", name, err)
-		}
-		again, err := node.Open(dir, node.DefaultConfig(), nil)
-		if err != nil {
-			t.Fatalf("Open after %s: %v", name, err)
-		}
-		if err := errors.Join(again.Close(), n.Close()); err != nil {
-			t.Error(err)
-		}
+		testutil.NoError(t, again.Close())
 	}
 }
 
@@ -139,12 +130,16 @@ func TestInfoDuringStart(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		a := nw.startFounder()
 		a.stop()
-		if err := a.startAsync(); err != nil {
-			t.Fatal(err)
+
+		isMember := make(chan struct{})
+		a.onStart = func(n *node.Node, _ *testaccess.Parts) {
+			for !n.Info().Member {
+				nw.advance(time.Microsecond)
+			}
+			close(isMember)
 		}
-		for !a.Info().Member {
-			nw.advance(time.Microsecond)
-		}
+		a.start()
+		<-isMember
 		a.stop()
 	})
 }

@@ -20,7 +20,7 @@ func TestMemberAddressIsRejectedWithACustomDialer(t *testing.T) {
 		}}
 		expectErrorContains(t, tn.Reload(context.Background(), cfg), want)
 
-		_, err := node.OpenWith(t.TempDir(), cfg, node.Options{Dial: tn.dial})
+		_, err := node.Start(nw.t.Context(), t.TempDir(), cfg, node.Options{Dial: tn.dial})
 		expectErrorContains(t, err, want)
 	})
 }

@@ -134,7 +134,7 @@ func TestDialByNamePrefersTheLivePeer(t *testing.T) {
 func TestReservedServiceNamesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		a := nw.newNode(1)
-		_, err := node.OpenWith(a.dir, a.cfg, node.Options{Services: func(r grpc.ServiceRegistrar) {
+		_, err := node.Start(nw.t.Context(), a.dir, a.cfg, node.Options{Services: func(r grpc.ServiceRegistrar) {
 			(&transport.GossipService{}).AddTo(r)
 		}})
 		if want := `open node: service "g2g.gossip.v1.Gossip": the packages g2g and g2g.* are reserved`; err == nil || err.Error() != want {

@@ -250,7 +250,7 @@ func TestGoServiceAllowsOnlyItsList(t *testing.T) {
 		nw.waitFor(time.Second, "the handler returns", func() bool { return f.serviceStats().Running == 0 })
 
 		// "test.Ecco" is not a registered service, and a list cannot contain a name such as "n1".
-		_, openErr := node.OpenWith(nw.t.TempDir(), f.cfg, node.Options{Services: new(echoService).register, Allow: map[string]node.AllowList{"test.Ecco": node.Allow()}})
+		_, openErr := node.Start(nw.t.Context(), nw.t.TempDir(), f.cfg, node.Options{Services: new(echoService).register, Allow: map[string]node.AllowList{"test.Ecco": node.Allow()}})
 		for _, err := range []error{openErr, f.SetAllow("test.Ecco", node.Allow()), f.SetAllow("test.Echo", node.Allow("n1"))} {
 			if !errors.Is(err, node.ErrInvalid) {
 				t.Errorf("an unknown service or invalid list: got %v, want ErrInvalid", err)

@@ -129,7 +129,7 @@ func TestApplicationPublishes(t *testing.T) {
 		mean, histogram := make([]float64, 300), make([]float64, 64)
 		mean[0], histogram[0] = 3, 1
 		publish := func() {
-			if _, err := b.Publish(context.Background(), mean, histogram, 9); err != nil {
+			if _, err := b.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 9}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -155,21 +155,24 @@ func TestApplicationPublishes(t *testing.T) {
 		// Publish refuses too many dimensions, NaN, and a node whose source is not the application.
 		for _, refused := range []func() error{
 			func() error {
-				_, err := b.Publish(context.Background(), make([]float64, 10_000), histogram, 9)
+				_, err := b.PublishSummary(context.Background(), node.Summary{Mean: make([]float64, 10_000), Histogram: histogram, Count: 9})
 				return err
 			},
 			func() error {
-				_, err := b.Publish(context.Background(), []float64{math.NaN()}, histogram, 9)
+				_, err := b.PublishSummary(context.Background(), node.Summary{Mean: []float64{math.NaN()}, Histogram: histogram, Count: 9})
 				return err
 			},
-			func() error { _, err := a.Publish(context.Background(), mean, histogram, 9); return err },
+			func() error {
+				_, err := a.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 9})
+				return err
+			},
 		} {
 			if err := refused(); !errors.Is(err, nodeerr.ErrInvalid) {
 				t.Errorf("invalid Publish: got %v, want ErrInvalid", err)
 			}
 		}
 		publish()
-		if _, err := b.Publish(context.Background(), mean, histogram, 9); !errors.Is(err, nodeerr.ErrBusy) {
+		if _, err := b.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 9}); !errors.Is(err, nodeerr.ErrBusy) {
 			t.Errorf("second Publish at the same time: got %v, want ErrBusy", err)
 		}
 		if _, err := a.ShowSignature(context.Background(), pki.ID{1}); !errors.Is(err, nodeerr.ErrInvalid) {
@@ -208,7 +211,7 @@ func TestContentHashReachesPeers(t *testing.T) {
 		}
 		wantHash(42)
 		nw.advance(time.Second)
-		if _, err := b.Publish(ctx, one, one, 1); err != nil { // without a hash
+		if _, err := b.PublishSummary(ctx, node.Summary{Mean: one, Histogram: one, Count: 1}); err != nil { // without a hash
 			t.Fatal(err)
 		}
 		wantHash(0)

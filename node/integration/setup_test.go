@@ -90,7 +90,8 @@ func TestIgnoredSettingsAreLogged(t *testing.T) {
 		cfg.Signature.Source = c.source
 		cfg.Monitor.Listen = c.listen
 		linked.Monitor = c.monitorLinked
-		n, err := node.OpenWith(t.TempDir(), cfg, node.Options{Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		opt := node.Options{Unjoined: true, NoAdmin: true, Items: c.items, Log: slog.New(slog.NewTextHandler(&log, nil))}
+		n, err := node.Start(t.Context(), t.TempDir(), cfg, opt)
 		testutil.NoError(t, err)
 		testutil.NoError(t, n.Close())
 		if got := log.String(); strings.Contains(got, "ignoring") != (c.want != "") || !strings.Contains(got, c.want) {

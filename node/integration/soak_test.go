@@ -43,9 +43,8 @@ func TestMemoryUnderChurn(t *testing.T) {
 				others[k] = nw.joinServer(len(others)+newMembers, first)
 			} else {
 				// start would register a cleanup, which stays on the heap.
-				testutil.NoError(t, others[k].open())
-				others[k].launch(others[k].Run)
-				<-others[k].Ready()
+				testutil.NoError(t, others[k].startUnsupervised())
+				others[k].launch()
 			}
 			nw.advance(1500 * time.Millisecond)
 		}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/subsystem/replication"
@@ -207,7 +208,7 @@ func (nw *testNetwork) joinWithItems(i int, f *testNode, items *fakeItems) *test
 	n := a.Node
 	go func() {
 		for {
-			_, _ = n.Publish(context.Background(), mean, histogram, 1000)
+			_, _ = n.PublishSummary(context.Background(), node.Summary{Mean: mean, Histogram: histogram, Count: 1000})
 			select {
 			case <-time.After(time.Second):
 			case <-n.Stopping():
@@ -497,7 +498,7 @@ func TestOversizedHaveIsLogged(t *testing.T) {
 		})
 		n := nw.joinWithItems(1, f, peers)
 		for range 10 {
-			if _, err := f.Publish(context.Background(), make([]float64, 50), []float64{63: 1}, 1); err != nil {
+			if _, err := f.PublishSummary(context.Background(), node.Summary{Mean: make([]float64, 50), Histogram: []float64{63: 1}, Count: 1}); err != nil {
 				t.Error(err)
 			}
 			nw.advance(time.Second)

@@ -18,6 +18,8 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/call/balance"
+	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/liveness"
 	"github.com/g2g-net/g2g/node/testenv"
@@ -299,7 +301,7 @@ func newCommands(t *testing.T) *commands {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := admin.NewServer(c, admin.NewRing(), admin.NewHistory(), slog.New(slog.DiscardHandler))
+	server := admin.NewServer(c, eventlog.NewRing(), admin.NewHistory(), slog.New(slog.DiscardHandler))
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return c
@@ -308,6 +310,8 @@ func newCommands(t *testing.T) *commands {
 func (c *commands) Picture(context.Context) (admin.Picture, error) { return *c.picture.Load(), nil }
 
 func (c *commands) Turn() uint64 { return 0 }
+
+func (c *commands) EachBalancer(func(service, pick string, r balance.Report)) {}
 
 // show makes the admin server show a node's snapshot with only one of its peers, so that all figures are of that peer.
 func (c *commands) show(n *node, s gossip.Snapshot, peer pki.ID) {

@@ -47,10 +47,7 @@ func ReadHeader(path string) (h Header) {
 	return h
 }
 
-// SaveColumns atomically replaces [ColumnsFile]. It does not lock the directory.
-func SaveColumns(path string, names []string) error { return Header{Names: names}.Save(path) }
-
-// Save is like [SaveColumns], but also saves the sample.
+// Save atomically replaces [ColumnsFile]. It does not lock the directory.
 func (h Header) Save(path string) error {
 	root, err := openDirectory(path)
 	if err == nil {

@@ -245,7 +245,7 @@ func (c serverCredentials) register(conn *tls.Conn, open *connection) error {
 // certificate, if there is one, in open.claims.
 func (c serverCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
-	open.session.Negotiate(config, false)
+	open.session.Negotiate(config, pki.ID{}, false)
 	if c.calls != nil && c.registry.Resumer != nil {
 		offerResume(config)
 	}

@@ -115,8 +115,7 @@ func (c peerCredentials) config(open *connection) *tls.Config {
 	config := tlsConfig()
 	if c.via != "" {
 		config.ServerName = relay.ServerName(c.expected, c.programs)
-		c.session.Expect(c.expected)
-		c.session.Negotiate(config, c.programs)
+		c.session.Negotiate(config, c.expected, c.programs)
 	}
 	if resumable := c.owner != nil && c.pool != nil && c.registry.Resumer != nil; resumable || c.attaches {
 		offerResume(config)

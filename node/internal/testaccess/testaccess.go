@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/call/inflight"
 	"github.com/g2g-net/g2g/node/internal/conn/direct"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
@@ -41,13 +40,13 @@ type Overrides struct {
 	DialFrom direct.Dialer
 	HasRoute func(netip.Addr) bool
 
-	NoResume   bool // connections end with their sockets, like those of release 0.6
+	NoResume   bool // connections end with their sockets
 	TableLimit int  // lowers the capacity of the tables of revocation records and grants
 }
 
 // Parts are the private parts of one node.
 type Parts struct {
-	Admin    Admin
+	Admin    admin.Node
 	Settings func() *config.Config // returns the settings in effect
 	Dir      *store.Dir
 	Loop     *driver.Loop
@@ -62,12 +61,6 @@ type Parts struct {
 	Relays     *relaying.Relays
 	Replicator *replication.Replicator
 	Services   *services.Services
-}
-
-// Admin is the node as its admin server sees it.
-type Admin interface {
-	admin.Node
-	inflight.LossReporter
 }
 
 var (

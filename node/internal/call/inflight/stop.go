@@ -1,7 +1,6 @@
 package inflight
 
 import (
-	"context"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -101,10 +100,4 @@ type Losses struct {
 	Absent      int           // calls that were waiting for their callers, and ended before the timeout
 	Relayed     int           // connections between other members, which may have carried calls
 	Paused      int           // connections that are not lost, because a restart has kept them
-}
-
-// A LossReporter is a node that can say what its stop has cut.
-type LossReporter interface {
-	// AwaitLosses blocks until the node has stopped or ctx ends.
-	AwaitLosses(ctx context.Context) (Losses, error)
 }

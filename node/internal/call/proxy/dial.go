@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -74,7 +73,7 @@ type Target struct {
 
 	// If Via is set, it leads to Peer, which is then the only provider.
 	Peer pki.ID
-	Via  grpc.ClientConnInterface
+	Via  upstream.SharedConn
 
 	// From is set for a program in this process, and is then this node. Its tunnels do not keep a
 	// stopping node from closing if they are idle.
@@ -108,14 +107,8 @@ type dialed struct {
 
 // Dial opens a tunnel to the nearest provider of a TCP service that the target allows. The check names
 // the provider or, after an error, the cause if it is known. The tunnel is reset when ctx ends, and the
-// caller must close it.
-func (f *Forwards) Dial(ctx context.Context, to Target) (*Tunnel, health.Check, error) {
-	return DialBy(ctx, f, to, time.Time{})
-}
-
-// DialBy is like [Forwards.Dial] for a caller that cancels ctx if the tunnel is not open by the deadline, which may be zero.
-// It is not a method, because the methods of Forwards are released through an alias.
-func DialBy(ctx context.Context, f *Forwards, to Target, deadline time.Time) (*Tunnel, health.Check, error) {
+// caller must close it. A deadline that is not zero says when the caller will cancel ctx if the tunnel is not open.
+func (f *Forwards) Dial(ctx context.Context, to Target, deadline time.Time) (*Tunnel, health.Check, error) {
 	d, release := f.acquire(to)
 	if d == nil {
 		return nil, health.Check{}, errStopping

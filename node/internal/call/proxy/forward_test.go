@@ -154,8 +154,8 @@ func (*roundRobin) LastResorts() []provider.LastResort    { return nil }
 func (*roundRobin) Absent() []gossip.Place                { return nil }
 func (*roundRobin) CheckMembership(context.Context) error { return nil }
 
-func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.Contact, grpc.ClientConnInterface, error) {
-	return nil, nil, ErrNoLookup
+func (*roundRobin) FindMember(context.Context, string, config.AllowList) (*view.Contact, upstream.SharedConn, error) {
+	return nil, nil, errors.New("no such member")
 }
 
 func (c *roundRobin) Order() []gossip.Place { return c.Serving("a.B") }

@@ -13,9 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
@@ -35,14 +32,11 @@ type Network interface {
 
 	// FindMember returns the server-mode member that has a name or ID prefix, which may be this node. It considers the
 	// members outside the list only if none inside matches, and returns no connection for those.
-	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, grpc.ClientConnInterface, error)
+	FindMember(ctx context.Context, text string, list config.AllowList) (*view.Contact, upstream.SharedConn, error)
 
 	// CheckMembership returns an error if this node knows that it is no longer a member.
 	CheckMembership(ctx context.Context) error
 }
-
-// ErrNoLookup is the error of a Network that cannot find any member.
-var ErrNoLookup = status.Error(codes.Unimplemented, "this node cannot look up members")
 
 // ForwardsConfig is what [Forwards] need of their node.
 type ForwardsConfig struct {

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"errors"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -83,9 +82,6 @@ func (s *httpServer) tunnelToMember(ctx context.Context, f *forward, host proxyH
 	finding, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
 	member, conn, err := s.config.Network.FindMember(finding, host.member, up.Allow)
-	if errors.Is(err, ErrNoLookup) {
-		return err
-	}
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "member %s: %v", host.member, err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/call/attempt"
 	"github.com/g2g-net/g2g/node/internal/call/inflight"
+	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -33,12 +34,21 @@ type loopback struct {
 
 // Loopback returns a connection to these routes for the member that self returns. It is called for each call, and returns
 // the zero Member while the node has no membership, which refuses the call. Only the first self is used.
-func (r *Routes) Loopback(self func() pki.Member) (grpc.ClientConnInterface, error) {
+func (r *Routes) Loopback(self func() pki.Member) (upstream.SharedConn, error) {
 	if !r.startLoopback(self) {
 		return nil, errStopping
 	}
-	return r.self.shared, nil
+	return loopbackConn{ClientConn: r.self.shared, self: r.self.self}, nil
 }
+
+// A loopbackConn is the connection that the node's calls to its own routes share.
+type loopbackConn struct {
+	*grpc.ClientConn
+	self func() pki.Member
+}
+
+// ChainOf returns the node's own chain, because the connection has no handshake.
+func (c loopbackConn) ChainOf(context.Context) (pki.Chain, bool) { return c.self().Chain, true }
 
 // DialLoopback is like [Routes.Loopback], but returns a new raw connection, over which the caller speaks gRPC.
 func (r *Routes) DialLoopback(ctx context.Context, self func() pki.Member) (net.Conn, error) {

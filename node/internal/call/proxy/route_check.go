@@ -31,14 +31,8 @@ func (r *Routes) answerCheck(rt *route, in grpc.ServerStream, caller pki.Member)
 	return nil
 }
 
-// Check tests the backend of a route now, and returns why it fails, or "".
-func (r *Routes) Check(ctx context.Context, service string) string {
-	message, _ := Diagnose(ctx, r, service)
-	return message
-}
-
-// Diagnose is like [Routes.Check], but also returns the reason for a failure. Like [DialBy], it is not a method.
-func Diagnose(ctx context.Context, r *Routes, service string) (message string, code reason.Code) {
+// Check tests the backend of a route now, and returns why it fails. The message is empty if it works.
+func (r *Routes) Check(ctx context.Context, service string) (message string, code reason.Code) {
 	if rt := (*r.table.Load())[service]; rt != nil {
 		if err := rt.checkNow(ctx); err != nil {
 			err = cmp.Or(r.loopOf(rt), err)

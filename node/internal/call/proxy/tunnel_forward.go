@@ -266,7 +266,7 @@ func (f *forward) openStream(
 	s.call.Watch(inflight.Response, responses)
 	out, err = conn.NewStream(attempt.NewContext(ctx, &seen.Attempt), bidiStream, tunnelMethod(f.service, f.application()), rawCodec, readerOption)
 	if err == nil {
-		err = cmp.Or(seen.CheckAllowed(), seen.Verify(conn, out))
+		err = cmp.Or(seen.CheckAllowed(), seen.Verify(out))
 	}
 
 	// The last provider waits up to acceptTime for its backend, so wait a little longer than that.

@@ -185,7 +185,7 @@ func (s *socket) handOverClient(set *handover.Set, end pausedEnd) error {
 }
 
 // HandOverPorts keeps the ports of the forwards for the next program. Their servers accept no more connections.
-func HandOverPorts(f *Forwards) {
+func (f *Forwards) HandOverPorts() {
 	var kept []*port
 	for _, e := range *f.entries.Load() {
 		if !slices.Contains(kept, e.port) && e.port.failure() == nil {
@@ -197,7 +197,7 @@ func HandOverPorts(f *Forwards) {
 
 // InheritClients continues the tunnels that the previous program has handed over, if their forwards are unchanged. It must
 // not run concurrently with a change of the forwards.
-func InheritClients(f *Forwards) {
+func (f *Forwards) InheritClients() {
 	f.config.Handover.TakeConns(handover.Client, func(in handover.Inherited) bool {
 		client, end, ok := inheritSocket(in)
 		protocol := config.ProtocolTCP

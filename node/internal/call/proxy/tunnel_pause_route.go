@@ -150,9 +150,8 @@ func (r *Routes) takePaused(rt *route, in grpc.ServerStream, call *inflight.Call
 	return parked.socket, nil
 }
 
-// HandOverBackends keeps the provider's ends of the paused tunnels for the next program. It is not
-// a method, because the methods of Routes are released through an alias.
-func HandOverBackends(r *Routes, set *handover.Set) {
+// HandOverBackends keeps the provider's ends of the paused tunnels for the next program.
+func (r *Routes) HandOverBackends(set *handover.Set) {
 	r.paused.mu.Lock()
 	all := maps.Clone(r.paused.parked)
 	r.paused.mu.Unlock()
@@ -171,7 +170,7 @@ func HandOverBackends(r *Routes, set *handover.Set) {
 }
 
 // InheritBackends parks the sockets that the previous program has handed over, if their routes are unchanged.
-func InheritBackends(r *Routes, set *handover.Set, genesis pki.Genesis) {
+func (r *Routes) InheritBackends(set *handover.Set, genesis pki.Genesis) {
 	set.TakeConns(handover.Backend, func(in handover.Inherited) bool {
 		s, end, ok := inheritSocket(in)
 		rt := (*r.table.Load())[end.Service]
@@ -189,7 +188,7 @@ func InheritBackends(r *Routes, set *handover.Set, genesis pki.Genesis) {
 
 // Withdraw asks the callers of all routes to prefer other providers from now on, but refuses none of them. It must not run
 // concurrently with [Routes.Apply].
-func Withdraw(r *Routes) {
+func (r *Routes) Withdraw() {
 	r.withdrawn = true
 	table := *r.table.Load()
 	r.announceDrains(table, table)

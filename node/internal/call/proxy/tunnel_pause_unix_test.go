@@ -86,7 +86,7 @@ func (r *restartable) startProvider(inherited *handover.Set) int {
 	})
 	r.Cleanup(routes.Close)
 	routes.Apply([]config.Passage{r.route}, 0)
-	InheritBackends(routes, inherited, r.genesis)
+	routes.InheritBackends(inherited, r.genesis)
 	r.load.Store(r.calls.Open(inflight.Member, func() {}))
 	r.routes.Store(routes)
 	inherited.CloseUnused()
@@ -105,7 +105,7 @@ func (r *restartable) startCaller(inherited *handover.Set) int {
 	})
 	r.Cleanup(r.forwards.Close)
 	testutil.Must(r.forwards.Prepare([]config.Passage{r.forward})).Commit(0)
-	InheritClients(r.forwards)
+	r.forwards.InheritClients()
 	r.address = r.forwards.Status()[0].Bound
 	inherited.CloseUnused()
 	return inherited.Outcomes().Reset
@@ -117,7 +117,7 @@ func (r *restartable) stopProvider() *handover.Set {
 	r.calls.Pause(inflight.Server)
 	r.awaitIdle()
 	kept := new(handover.Set)
-	HandOverBackends(r.routes.Load(), kept)
+	r.routes.Load().HandOverBackends(kept)
 	if reset := kept.Unkept(); reset > 0 {
 		r.Errorf("the provider has reset %d tunnels, want none", reset)
 	}
@@ -125,7 +125,7 @@ func (r *restartable) stopProvider() *handover.Set {
 }
 
 func (r *restartable) stopCaller() *handover.Set {
-	HandOverPorts(r.forwards)
+	r.forwards.HandOverPorts()
 	r.load.Load().CallerRestarts()
 	r.forwards.config.Calls.Pause(inflight.Client)
 	defer time.AfterFunc(10*time.Second, r.forwards.Stop).Stop() // resets the tunnels that fail to pause

@@ -76,14 +76,13 @@ type SharedConn interface {
 	ChainOf(stream context.Context) (pki.Chain, bool)
 }
 
-// Verify checks the forward's allow list against the chain that the peer presented in the handshake of conn. It
-// applies only to a [SharedConn], for which the node may know another chain of that peer, or none.
-func (a *Attempt) Verify(conn grpc.ClientConnInterface, stream grpc.ClientStream) error {
-	shared, ok := conn.(SharedConn) // the released type of a dial's connection lacks the method
-	if !ok {
+// Verify checks the forward's allow list against the chain that the peer presented in the handshake of the stream's
+// connection. It applies only to a [SharedConn], for which the node may know another chain of that peer, or none.
+func (a *Attempt) Verify(stream grpc.ClientStream) error {
+	if !a.SharesConnection() {
 		return nil
 	}
-	chain, open := shared.ChainOf(stream.Context())
+	chain, open := a.up.only.Conn.ChainOf(stream.Context())
 	if !open {
 		return status.Error(codes.Unavailable, "the connection was closed")
 	}

@@ -77,7 +77,7 @@ type Upstream struct {
 type Member struct {
 	ID    pki.ID
 	Chain pki.Chain // for a member that may be outside the query order; may be zero
-	Conn  grpc.ClientConnInterface
+	Conn  SharedConn
 }
 
 // New returns the upstream of a rule, which does not connect yet. portRules holds all rules on the same port.

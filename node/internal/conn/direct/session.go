@@ -95,23 +95,17 @@ func (s *Session) noteWrite(b []byte) {
 	s.traffic.Add(uint64(len(b)))
 }
 
-// Expect names the peer that a caller has dialed. Call it before Negotiate. s may be nil.
-func (s *Session) Expect(peer pki.ID) {
-	if s != nil {
-		s.peer = peer
-	}
-}
-
 // inbound reports whether this node is the edge, to which the peer has connected.
 func (s *Session) inbound() bool { return s.origin.Path == "" }
 
 // Negotiate adds [Protocol] to the configuration of the handshake, unless this end is a caller that
 // would not dial. An edge accepts it in any case, in order to send its reason. Only a caller knows
-// programs yet. s may be nil.
-func (s *Session) Negotiate(config *tls.Config, programs bool) {
+// peer and programs yet. s may be nil.
+func (s *Session) Negotiate(config *tls.Config, peer pki.ID, programs bool) {
 	if s == nil {
 		return
 	}
+	s.peer = peer
 	s.outcome.State = s.manager.obstacle()
 	if !s.inbound() && s.outcome.State == Trying {
 		s.outcome.State = s.manager.callerObstacle(s, programs)

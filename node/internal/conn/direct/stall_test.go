@@ -33,8 +33,7 @@ func (m *refusing) direct(t *testing.T, edge, programs bool) *Session {
 // the state Trying.
 func (m *refusing) negotiate(t *testing.T) State {
 	s, config := m.session(t, 1, Origin{Path: "path"}), &tls.Config{}
-	s.Expect(pki.ID{1})
-	s.Negotiate(config, true)
+	s.Negotiate(config, pki.ID{1}, true)
 	if asks := slices.Contains(config.NextProtos, Protocol); asks != (s.outcome.State == Trying) {
 		t.Errorf("in state %d, the caller asks for an attempt: %t", s.outcome.State, asks)
 	}

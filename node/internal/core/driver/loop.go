@@ -7,7 +7,6 @@
 package driver
 
 import (
-	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -115,7 +114,7 @@ func (l *Loop) Attach(m *gossip.Machine, network pki.NetworkID, start func() err
 
 // Run is the event loop. It returns after a fatal error, or once it has been asked to stop and has
 // notified the peers.
-func (l *Loop) Run(ctx context.Context) {
+func (l *Loop) Run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for l.fatal == nil {
@@ -127,10 +126,6 @@ func (l *Loop) Run(ctx context.Context) {
 		case <-timer.C:
 			l.timers.Add(1)
 			l.advance()
-		case <-ctx.Done():
-			l.Life.RequestStop()
-			l.leave()
-			return
 		case <-l.Life.StopRequested:
 			l.leave()
 			return

@@ -34,8 +34,6 @@ type Event struct {
 //
 //  1. Event seq is at events[(seq-1)%RingSize], if it is one of the latest RingSize.
 //  2. Add never waits for a reader. A slow reader learns how many events it missed.
-//
-// Package admin exports Ring as an alias, so new operations are functions, such as [Closed].
 type Ring struct {
 	mu     sync.Mutex
 	events []Event
@@ -69,7 +67,7 @@ func (r *Ring) Add(now time.Time, n gossip.Notice) {
 func (r *Ring) Close() { r.closer.Do(func() { close(r.done) }) }
 
 // Closed returns a channel that is closed by [Ring.Close].
-func Closed(r *Ring) <-chan struct{} { return r.done }
+func (r *Ring) Closed() <-chan struct{} { return r.done }
 
 // Since returns the stored events that are younger than age at now, oldest first. An age of 0
 // selects all of them.
@@ -162,7 +160,7 @@ func (r *Ring) Follow(ctx context.Context, seq uint64) iter.Seq[Event] {
 
 // FollowRecent is like [Ring.Follow], but begins with the stored events that are younger than age. An age of 0
 // selects all of them.
-func FollowRecent(ctx context.Context, r *Ring, age time.Duration) iter.Seq[Event] {
+func (r *Ring) FollowRecent(ctx context.Context, age time.Duration) iter.Seq[Event] {
 	return func(yield func(Event) bool) {
 		start := time.Now()
 		oldest, latest := r.bounds()

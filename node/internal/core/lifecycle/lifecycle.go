@@ -1,4 +1,4 @@
-// Package lifecycle tracks how far a node has come, from Open to its end, so that subsystems can
+// Package lifecycle tracks how far a node has come, from its opening to its end, so that subsystems can
 // wait for a stage or stop with the node. It must not start or stop anything itself: package node
 // does that, and marks each stage.
 package lifecycle
@@ -28,7 +28,7 @@ type Life struct {
 	Settled Stage // settleTime has passed since then
 
 	// The remaining stages are reached in this order. A fatal error skips StopRequested.
-	StopRequested Stage // by Close, Leave or the end of Run's context
+	StopRequested Stage // by Close, Leave or a restart
 	Stopping      Stage // the peers have been notified
 	Stopped       Stage // the event loop accepts no more work
 	Done          Stage // the last goroutine has ended, and the data directory is closed
@@ -53,8 +53,8 @@ func New() *Life {
 	return l
 }
 
-// Begin reports whether this is its first call. The first caller, which is Run or the Close of a
-// node that never ran, must take the life through to [Life.Finish].
+// Begin reports whether this is its first call. The first caller, which runs the node or closes
+// one that never ran, must take the life through to [Life.Finish].
 func (l *Life) Begin() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

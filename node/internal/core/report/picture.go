@@ -2,8 +2,7 @@
 // the requests and results of its operations. It lets the subsystems serve the admin API without importing package admin.
 // It must hold no state and do no I/O.
 //
-// Packages node and admin export the released types as aliases, so an exported field or method that one gains is public
-// API. Write a function instead of a method.
+// Package node exports some of these types as aliases, so an exported field or method that one of them gains is public API.
 package report
 
 import (

@@ -60,7 +60,7 @@ func (s *Services) Check(ctx context.Context, service string) (routes, forwards 
 
 	for i, r := range routes {
 		start(func() {
-			routes[i].Error, routes[i].Reason = proxy.Diagnose(ctx, s.Routes, r.Service)
+			routes[i].Error, routes[i].Reason = s.Routes.Check(ctx, r.Service)
 			if routes[i].Error != "" && r.Health != string(proxy.Unhealthy) {
 				routes[i].Health = string(proxy.Failing)
 			}
@@ -123,7 +123,7 @@ func (s *Services) ConfirmBackends(ctx context.Context) []report.Rule {
 		if confirmedAddress, _ := s.confirmed.Load(r.Service); confirmedAddress == r.Address || r.Health != string(proxy.Unchecked) {
 			continue
 		}
-		p.Routes[i].Error, p.Routes[i].Reason = proxy.Diagnose(ctx, s.Routes, r.Service)
+		p.Routes[i].Error, p.Routes[i].Reason = s.Routes.Check(ctx, r.Service)
 		if p.Routes[i].Error == "" {
 			s.confirmed.Store(r.Service, r.Address)
 		}

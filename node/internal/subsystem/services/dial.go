@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -46,12 +45,12 @@ func (s *Services) Tunnel(ctx context.Context, to proxy.Target) (*proxy.Tunnel, 
 	if _, err := s.Self.Require(); err != nil {
 		return nil, health.Check{}, err
 	}
-	return s.Forwards.Dial(ctx, to)
+	return s.Forwards.Dial(ctx, to, time.Time{})
 }
 
 // Channel returns the shared connection to a peer. This node must be a member. Known holds the peer's addresses,
 // if the caller has any.
-func (s *Services) Channel(id pki.ID, known []string) grpc.ClientConnInterface {
+func (s *Services) Channel(id pki.ID, known []string) upstream.SharedConn {
 	return s.channel(id, known, s.Patient)
 }
 
@@ -106,13 +105,13 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 
 	began := time.Now()
 	hadProvider := to.Via == nil && len(s.Self.Serving(to.Service)) > 0
-	tunnel, check, err := proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
+	tunnel, check, err := s.Forwards.Dial(tunnelCtx, to, deadline)
 
 	absent := func() bool {
 		return time.Since(began) < providerWait && slices.Contains(absences, check.Cause)
 	}
 	if c, ok := to.Via.(redialer); ok && absent() && c.Reconnect(tunnelCtx, began) {
-		tunnel, check, err = proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
+		tunnel, check, err = s.Forwards.Dial(tunnelCtx, to, deadline)
 	}
 
 	mayBeStarting := func() bool {
@@ -126,7 +125,7 @@ func (s *Services) connect(ctx context.Context, to proxy.Target) (*proxy.Tunnel,
 	}
 	for pause := firstPause; pause < maxPause && mayBeStarting(); pause += pause / 2 {
 		chans.Sleep(tunnelCtx, pause)
-		tunnel, check, err = proxy.DialBy(tunnelCtx, s.Forwards, to, deadline)
+		tunnel, check, err = s.Forwards.Dial(tunnelCtx, to, deadline)
 	}
 
 	detached := detach() // from here on, the end of ctx does not close the tunnel

@@ -5,13 +5,12 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // InheritBackends takes over the provider's ends of the tunnels that a restart has paused. The routes must be in effect.
 func (s *Services) InheritBackends(genesis pki.Genesis) {
-	proxy.InheritBackends(s.Routes, s.Handover, genesis)
+	s.Routes.InheritBackends(s.Handover, genesis)
 	s.endPausedOfNonMembers()
 }
 
@@ -22,7 +21,7 @@ func (s *Services) endPausedOfNonMembers() {
 
 // Withdraw asks the callers of the routes to prefer other providers, because the node is about to restart.
 func (s *Services) Withdraw(ctx context.Context) {
-	_ = s.Loop.Do(ctx, func(time.Time, *gossip.Machine) { proxy.Withdraw(s.Routes) }) // the restart goes on without it
+	_ = s.Loop.Do(ctx, func(time.Time, *gossip.Machine) { s.Routes.Withdraw() }) // the restart goes on without it
 }
 
 // providerRestarts implements [proxy.ForwardsConfig.ProviderRestarts].

@@ -400,7 +400,7 @@ func (s *Services) OpenForwards(start func() error) error {
 		return err
 	}
 	change.Commit(0)
-	proxy.InheritClients(s.Forwards)
+	s.Forwards.InheritClients()
 	return nil
 }
 
