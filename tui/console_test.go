@@ -286,14 +286,3 @@ func TestDeniedForwardIsNotUp(t *testing.T) {
 	})
 	wantOnScreen(t, m, "demo.Greeter: db denies this node", "✗ denied", "denied (db): not in the list", "g2g route allow", "30 denied")
 }
-
-// For a node that is too old to report its services, the services page (4) says so instead of claiming that there are none.
-func TestServicesOfAnOlderNodeAreUnknown(t *testing.T) {
-	// The recording "released" was made by an older version.
-	m := replayed(t, openRecording(t, "released"), Size{80, 24})
-	typeAndFinish(m, "4")
-	wantOnScreen(t, m, "too old to report")
-	if strings.Contains(m.View(), "no services") {
-		t.Errorf("the view claims that there are no services:\n%s", m.View())
-	}
-}

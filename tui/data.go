@@ -28,7 +28,7 @@ func hasData(s *adminpb.Snapshot) bool {
 }
 
 // comparesHashes reports whether the verdicts on data come from content hashes. They come from thresholds of the divergence
-// only for a node that is too old to compare hashes, and for an application that publishes a data signature without one.
+// only for a recording that has no hashes, and for an application that publishes a data signature without one.
 func comparesHashes(s *adminpb.Snapshot) bool {
 	self := s.GetSelf()
 	if self.GetDataSync() == "" {

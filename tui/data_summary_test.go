@@ -84,7 +84,7 @@ func TestDataHeadline(t *testing.T) {
 		"hashless and close":       {syncOff, peers{dataPeer(syncOff, 0.01)}, hashless, "data in sync"},
 		"hashless and far":         {syncOff, peers{dataPeer(syncOff, 0.5)}, hashless, "data DIVERGED 0.50, steady"},
 		"hashless, inactive peer":  {syncOff, peers{dataPeer(syncOff, 0.01), inactive}, hashless, "data in sync with 1 of 2"},
-		"an older node":            {"", peers{dataPeer("", 0.1)}, hashless, "data drift 0.10, steady"},
+		"an old recording":         {"", peers{dataPeer("", 0.1)}, hashless, "data drift 0.10, steady"},
 		"only differing peers count": {
 			syncDifferent, peers{same(), dataPeer(syncDifferent, 0.2), dataPeer(syncDifferent, 0.4)}, nil,
 			"data syncing, differs from 2 peers by 0.30, steady",

@@ -72,17 +72,6 @@ func (svc *service) recentErrors() (recent []recentError) {
 	return recent
 }
 
-// countsErrors reports whether a node is known to report error rates. An older node omits them, which looks like a rate
-// of zero, so only a method or an error in the snapshot proves it.
-func countsErrors(self *adminpb.Self) bool {
-	for _, b := range self.GetBalancers() {
-		if slices.ContainsFunc(b.GetProviders(), func(p *adminpb.Balancer_Provider) bool { return p.GetErrorRate() > 0 }) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(self.GetServiceStats(), func(s *adminpb.ServiceStats) bool { return len(s.GetMethods()) > 0 })
-}
-
 // hasErrors reports whether most calls to a provider fail, although nothing else is wrong with it.
 func (p provider) hasErrors() bool { return p.mostlyErrors && p.usable() }
 

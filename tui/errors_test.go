@@ -161,16 +161,6 @@ func TestDrainingRouteIsNoProblem(t *testing.T) {
 	wantOnScreen(t, m, "✗ down", "this node, is draining")
 }
 
-// A node that does not report errors has no error rate, rather than one of zero.
-func TestOldNodeHasNoErrorRate(t *testing.T) {
-	m := servicesOfCaller(t, Size{80, 24}, func(*adminpb.Snapshot) {})
-	wantOnScreen(t, m, "25ms      0%      -  ")
-	changeSnapshot(m, func(s *adminpb.Snapshot) {
-		s.Self.ServiceStats[0].Methods = []*adminpb.MethodCalls{{Method: hello, Code: "OK", Calls: 900}}
-	})
-	wantOnScreen(t, m, "25ms      0%      0%  ")
-}
-
 // Calls are summed over a service's forwards, but a call to the local route does not count twice.
 func TestMethodsAreSummedBySide(t *testing.T) {
 	m := servicesOfCaller(t, Size{80, 24}, func(s *adminpb.Snapshot) {

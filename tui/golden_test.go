@@ -78,7 +78,7 @@ func TestFaultsAreNamed(t *testing.T) {
 		"outlier":    "data outlier",
 		"backend":    "backend unhealthy on node-3",
 		"token":      "join token",
-		"released":   "node-7 stalled", // recorded by an older version
+		"released":   "node-7 stalled", // a recording without findings
 	} {
 		m := replayed(t, openRecording(t, name), Size{80, 24})
 		wantOnScreen(t, m, want, "farthest", "Query order: node-")

@@ -69,8 +69,6 @@ func (m *model) editRoles() {
 	switch standingID := standingToken(peer.GetChain()); {
 	case peer == nil && (token == nil || m.ui.page != tokensPage):
 		m.fail("no peer or token is selected")
-	case m.snap.GetSelf().GetRolesState() == "":
-		m.fail("the running node is too old for roles; restart it with this version of g2g")
 	case peer == nil: // a token is selected
 		m.askRoles(RoleChange{Token: token.GetTokenId(), Roles: token.GetRoles()}, m.tokenName(token.GetTokenId()),
 			"This changes the roles of all members that joined with this token, and of those that join later.\n\n")

@@ -18,7 +18,6 @@ func withRoles(t *testing.T) (*model, *fakeConsole) {
 		s.Self.Roles = []string{"admin"}
 		s.Self.MayGrant = []string{"*"}
 		s.Self.RolesState = "synchronized"
-		s.Self.HasRules = true
 		peer := func(name string) *adminpb.Peer {
 			return s.Peers[slices.IndexFunc(s.Peers, func(p *adminpb.Peer) bool { return p.GetName() == name })]
 		}
@@ -103,7 +102,7 @@ func TestRolesAreSetOnTheRightSubject(t *testing.T) {
 	}
 }
 
-// Without a selection, on an old node, without --allow-actions or in a recording, the dashboard explains why roles are
+// Without a selection, without --allow-actions or in a recording, the dashboard explains why roles are
 // unavailable and opens no dialog.
 func TestRolesCannotAlwaysBeSet(t *testing.T) {
 	for _, c := range []struct {
@@ -112,11 +111,6 @@ func TestRolesCannotAlwaysBeSet(t *testing.T) {
 	}{
 		{"3 o", "no peer or token is selected", func(*model) {}},
 		{"4 o", "no peer or token is selected", func(*model) {}},
-		{"o", "too old for roles", func(m *model) { m.snap.Self.RolesState = "" }},
-		{"/ role: enter", "too old to report roles", func(m *model) {
-			m.snap.Self.RolesState = ""
-			m.opt.ParseFilter = func(string) (Match, error) { return func(*adminpb.Peer) bool { return false }, nil }
-		}},
 		{"o", "run g2g top --allow-actions", func(m *model) { m.ui.keys = newKeys(false, nil) }},
 		{"o", "a recording is read-only", func(m *model) { m.ui.keys, m.link.replay = newKeys(false, nil), true }},
 	} {

@@ -106,7 +106,6 @@ type snapshot struct {
 	outliers      []*adminpb.Peer         // see outliersOf
 	hasRoles      bool                    // roles are in use, so the views show them
 	mixedReleases bool                    // a peer's release differs from the node's, so the table shows them
-	countsErrors  bool                    // the node reports the error rates of providers
 	provisional   bool                    // the latency groups are likely to change
 	previousStats []*adminpb.ServiceStats // of the previous snapshot
 	sincePrevious time.Duration           // 0 if there is no previous snapshot
@@ -131,7 +130,6 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 	snap.hasData = hasData(s)
 	snap.byHash = comparesHashes(s)
 	snap.outliers = outliersOf(snap)
-	snap.countsErrors = countsErrors(s.GetSelf())
 	// Alerts depend on the loss and the services, so they come after both.
 	snap.alerts = alertsOf(snap)
 	// The groups are also provisional if groupsOf has discarded the node's single initial group.
@@ -140,7 +138,7 @@ func newSnapshot(s *adminpb.Snapshot) *snapshot {
 }
 
 func mixedReleases(s *adminpb.Snapshot) bool {
-	own := health.OwnRelease(s.GetSelf())
+	own := health.WithoutCommit(s.GetSelf().GetRelease())
 	return slices.ContainsFunc(s.GetPeers(), func(p *adminpb.Peer) bool { return p.GetRelease() != own })
 }
 

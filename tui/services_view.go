@@ -42,10 +42,6 @@ func (p *snapshot) rowsOf(services []*service) (rows []listRow) {
 			errors.style = warn
 		}
 		traffic := []word{{plain, fmt.Sprint(svc.stats.calls)}, {plain, p.callRate(svc)}, errors}
-		if !p.GetSelf().GetHasRules() {
-			// The node is too old to report its calls.
-			traffic = slices.Repeat([]word{{dim, "-"}}, len(traffic))
-		}
 		var roles []string
 		for _, p := range svc.providers {
 			roles = append(roles, p.roles...)
@@ -141,16 +137,10 @@ func drawServices(a area, s *scene) {
 	list, rest := listPanels(a, s, "Services (calls through this node)", len(rows), cursor, listHeight)
 	drawServiceList(list, rows, cursor)
 
-	// caveat shows a warning on the last free line.
-	caveat := func(text string) {
-		rest.put(1, rest.h-1, warn, fit(text, rest.w-1))
-		rest = rest.at(0, 0, rest.w, rest.h-1)
-	}
 	if s.snap.GetSelf().GetPartialView() {
-		caveat("This node sees only part of the network; g2g catalog lists all providers.")
-	}
-	if !s.snap.GetSelf().GetHasRules() {
-		caveat("This node is too old to report its own services and calls.")
+		const caveat = "This node sees only part of the network; g2g catalog lists all providers."
+		rest.put(1, rest.h-1, warn, fit(caveat, rest.w-1))
+		rest = rest.at(0, 0, rest.w, rest.h-1)
 	}
 
 	switch {
@@ -159,7 +149,7 @@ func drawServices(a area, s *scene) {
 		drawService(rest, s, s.snap.services[i])
 	case s.ui.search != "":
 		list.put(margin, 1, dim, "no services match the filter")
-	case s.snap.GetSelf().GetHasRules():
+	default:
 		list.put(margin, 1, dim, s.link.advice("no services; add one with g2g route add"))
 	}
 }
@@ -213,7 +203,7 @@ func drawProviders(a area, s *scene, svc *service) {
 		// The balancer's figures replace the CALLS column.
 		header = slices.Replace(header, 2, 3, "SHARE", "RESPONSE", "FAILED", "ERRORS")
 		for i, p := range providers {
-			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2], s.snap.countsErrors)...)
+			rows[i].cells = slices.Replace(rows[i].cells, 2, 3, p.loadCells(rows[i].cells[2])...)
 		}
 
 		// Drop the tags, roles, group and RTT rather than cut the names or the health.
@@ -237,17 +227,13 @@ func compareLoad(a, b provider) int {
 
 // loadCells returns a provider's share, response time, failure rate and error rate. If the balancer has no figures for
 // it, callsCell replaces the share, because another balancer may be calling the provider.
-func (p provider) loadCells(callsCell word, countsErrors bool) []word {
+func (p provider) loadCells(callsCell word) []word {
 	unknown := word{dim, "-"}
 	if p.load == nil {
 		return []word{callsCell, unknown, unknown, unknown}
 	}
-	errors := unknown
-	if countsErrors {
-		errors = rateCell(p.load.GetErrorRate())
-	}
 	response := latency(cmp.Or(p.load.GetResponseMs(), math.NaN()))
-	return []word{{bold, percent(p.load.GetShare())}, {plain, response}, rateCell(p.load.GetFailureRate()), errors}
+	return []word{{bold, percent(p.load.GetShare())}, {plain, response}, rateCell(p.load.GetFailureRate()), rateCell(p.load.GetErrorRate())}
 }
 
 // rateCell formats a fraction of calls that went wrong, and highlights it from 1%.

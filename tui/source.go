@@ -188,7 +188,7 @@ func (l *live) watch(ctx context.Context, conn Conn, snapshots <-chan *adminpb.S
 		pending = nil
 		intervalOver = false
 		reached = true
-		due.Reset(l.every * 9 / 10) // limits only older nodes; newer ones keep to the interval themselves
+		due.Reset(l.every * 9 / 10) // shorter, so that it does not delay a node that keeps to the interval
 	}
 
 	for {

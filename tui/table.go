@@ -261,8 +261,6 @@ func drawPeers(a area, s *scene) {
 		for y, line := range wrap(strings.ReplaceAll(s.ui.filter.err.Error(), "\n", "; "), in.w-margin) {
 			in.put(margin, y+1, warn, line)
 		}
-	case len(rows) == 0 && strings.Contains(s.ui.filter.text, "role:") && s.snap.GetSelf().GetRolesState() == "":
-		in.put(margin, 1, warn, "this node is too old to report roles")
 	case len(rows) == 0 && s.ui.filter.text != "":
 		in.put(margin, 1, dim, "no peers match the filter")
 	case len(rows) == 0:

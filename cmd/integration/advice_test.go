@@ -60,7 +60,7 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 		{name: "hung", route: &rule{Reason: "check_timeout"}, want: "check its load"},
 		{name: "silent", route: &rule{Reason: "connect_timeout"}, want: "any firewall"},
 		{name: "not gRPC", route: &rule{Reason: "not_grpc"}, want: "g2g route add db --protocol tcp --replace"},
-		{name: "not gRPC in 0.6", route: &rule{Error: "error reading server preface: EOF"}, want: "--protocol tcp"},
+		{name: "not gRPC, without a reason", route: &rule{Error: "error reading server preface: EOF"}, want: "--protocol tcp"},
 		{name: "no provider", check: &check{Cause: "no_provider"}, connect: true, want: "g2g route add"},
 		{name: "tags", check: &check{Cause: "no_provider", Reason: "missing_tags"}, connect: true, want: "g2g tags set"},
 		{name: "split port", check: &check{Cause: "no_provider", Reason: "split_port"}, want: "a separate port"},
@@ -75,7 +75,6 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := ownPorts(t, clitest.FakePicture())
-			s.Self.HasRules = true
 			s.Self.Diagnosed = true
 			if c.state != "" {
 				s.Peers[0].State = c.state
@@ -124,7 +123,6 @@ func TestCommandsAgreeOnAdvice(t *testing.T) {
 func TestForwardAddWarnsOfASplitPort(t *testing.T) {
 	const address, reflection = "127.0.0.1:0", "grpc.reflection.v1.ServerReflection"
 	s := ownPorts(t, clitest.FakePicture())
-	s.Self.HasRules = true
 	s.Self.Forwards = []*adminpb.ProxyRule{
 		{Service: reflection, Address: address, Checks: []*adminpb.PathCheck{{Cause: "no_provider", Reason: "split_port"}}},
 		{Service: "bank.Api", Address: address, Providers: 1},

@@ -23,12 +23,12 @@ func (truncatingNode) Backup(_ *adminpb.BackupRequest, stream grpc.ServerStreami
 // A backup that fails does not overwrite the file, even with --force, and leaves no temporary file.
 func TestFailedBackupKeepsTheEarlierOne(t *testing.T) {
 	shows := []*adminpb.Snapshot{{Self: &adminpb.Self{}}}
-	old := clitest.ServeFake(t, &clitest.FakeNode{Shows: shows}) // FakeNode does not implement Backup
+	failing := clitest.ServeFake(t, &clitest.FakeNode{Shows: shows}) // FakeNode does not implement Backup
 	truncating := &clitest.FakeNode{Shows: shows}
 	clitest.ServeAdmin(t, truncating, truncatingNode{truncating})
 	for want, node := range map[string]*clitest.FakeNode{
-		"the running node does not support online backups": old,
-		"the archive is truncated":                         truncating,
+		"method Backup not implemented": failing,
+		"the archive is truncated":      truncating,
 	} {
 		path := filepath.Join(t.TempDir(), "backup.tar.gz")
 		if err := os.WriteFile(path, []byte("earlier"), 0o600); err != nil {
@@ -67,10 +67,8 @@ func TestBackupWarnsOfUnsavedChanges(t *testing.T) {
 		self  *adminpb.Self
 		warns bool
 	}{
-		{&adminpb.Self{Release: "v0.6.0-dev"}, false},
-		{&adminpb.Self{Release: "v0.6.0", DiskError: "no space left on device"}, true},
-		{&adminpb.Self{Release: "v0.5.0"}, true},
-		{&adminpb.Self{Version: "v0.4.0"}, true},
+		{&adminpb.Self{}, false},
+		{&adminpb.Self{DiskError: "no space left on device"}, true},
 	} {
 		node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{{Self: c.self}}}
 		clitest.ServeAdmin(t, node, archivingNode{node, archive})

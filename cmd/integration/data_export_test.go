@@ -61,11 +61,6 @@ func TestExportThatTheNodeCutsShort(t *testing.T) {
 	}
 }
 
-func TestExportFromANodeWithoutTheMethod(t *testing.T) {
-	got := runAt(t, clitest.ServeFake(t, &clitest.FakeNode{}).Dir, cli.ExitFailed, "data", "export")
-	clitest.WantContains(t, got.err, "data export: the running node does not support exporting data", "restart it")
-}
-
 // A failingOutput is a standard output whose writes fail with the result of the function.
 type failingOutput func() error
 

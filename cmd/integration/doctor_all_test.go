@@ -110,14 +110,6 @@ func TestDoctorAllAsJSON(t *testing.T) {
 	clitest.WantContains(t, got.err, "members that died or left long ago are unknown")
 }
 
-func TestDoctorAllNeedsANodeThatSupportsIt(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
-	got := run(t, "", nil, "doctor", "--all", "--dir", f.Dir)
-	if got.code != cli.ExitFailed || got.out != "" || !strings.Contains(got.err, "the running node does not support --all") {
-		t.Errorf("got %+v", got)
-	}
-}
-
 // The table of peers and the dashboard show releases only if one differs from the node's own.
 func TestReleasesAppearIfTheyDiffer(t *testing.T) {
 	for _, c := range []struct {
@@ -127,7 +119,6 @@ func TestReleasesAppearIfTheyDiffer(t *testing.T) {
 		{"v0.8.0+20270104120000.g1234567", "v0.8.0", false},
 		{"v0.8.0", "v0.8.1", true},
 		{"v0.8.0", "", true},
-		{"v0.7.0", "", false}, // the node does not know its peers' releases
 	} {
 		s := clitest.FakePicture()
 		s.Self.Release = c.own

@@ -20,6 +20,7 @@ import (
 	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // runDoctor runs g2g doctor on dir. It returns the findings, one "level check what" per line, and the exit code. It fails the
@@ -212,10 +213,10 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	p.Peers[0].Serves = []string{"a.C"}
 	p.Self.Order = []*adminpb.Place{{Position: 1, Id: p.Peers[0].Id, Name: p.Peers[0].Name}}
 	backend := ownListener(t)
-	rules := "[[route]]\nservice = \"a.A\"\nbackend = \"" + backend.Addr().String() + "\"\n[[route]]\nservice = \"a.B\"\nbackend = \"" + closedPort(t) + "\"\n" +
-		"[[forward]]\nservice = \"a.C\"\nlisten = \"127.0.0.1:0\"\n[[forward]]\nservice = \"a.D\"\nlisten = \"127.0.0.1:0\"\n"
+	p.Self.Routes = []*adminpb.ProxyRule{{Service: "a.A", Address: backend.Addr().String()}, {Service: "a.B", Address: closedPort(t)}}
+	p.Self.Forwards = []*adminpb.ProxyRule{{Service: "a.C", Providers: 1}, {Service: "a.D"}}
 	// The file disagrees with the running node about its name, seed addresses, gossip port and advertised address.
-	if err := clitest.WriteFile(f.Dir, config.FileName, "name = \"other\"\nservices = [\"x.example:1\"]\n[gossip]\nlisten = \":7401\"\nadvertise = [\"192.0.2.9:7401\"]\n[register]\nlisten = \":0\"\n"+rules); err != nil {
+	if err := clitest.WriteFile(f.Dir, config.FileName, "name = \"other\"\nseeds = [\"x.example:1\"]\n[gossip]\nlisten = \":7401\"\nadvertise = [\"192.0.2.9:7401\"]\n[register]\nlisten = \":0\"\n"); err != nil {
 		t.Fatal(err)
 	}
 	if err := clitest.SetModTime(f.Dir, config.FileName, time.Second); err != nil {
@@ -223,7 +224,7 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	}
 	found, code := runDoctor(t, f.Dir)
 	clitest.WantContains(t, found,
-		"ok route backend "+backend.Addr().String()+" for a.A is accepting connections; routes added to g2g.toml take effect on restart",
+		"ok route backend "+backend.Addr().String()+" for a.A is accepting connections",
 		"problem route cannot connect to the backend for a.B: ",
 		"ok forward 1 provider available for a.C",
 		"warning forward no available peer serves a.D",
@@ -254,8 +255,8 @@ func TestDoctorOfARunningNode(t *testing.T) {
 	}
 }
 
-// Doctor does not claim that settings it cannot query are in effect, and does not suggest SIGHUP for a value that a flag
-// overrides.
+// Doctor does not claim that settings it cannot query are in effect, and does not suggest a restart for a value that the
+// embedding program overrides.
 func TestDoctorOfSettings(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{ownPorts(t, clitest.FakePicture())}})
 	// configFindings writes g2g.toml, dates it age ago, and returns doctor's config findings. The fake node started 65
@@ -280,7 +281,7 @@ func TestDoctorOfSettings(t *testing.T) {
 	}{
 		"modified after the start":  {"[leaf]\nlife = \"2h\"\n", -time.Minute, "was modified after the node started", `"level":"problem"`},
 		"modified before the start": {"[leaf]\nlife = \"2h\"\n", time.Hour, "g2g.toml is valid", "warning"},
-		"name set by a flag":        {"name = \"b\"\n", time.Hour, "a g2g serve flag", "SIGHUP"},
+		"name set by the program":   {"name = \"b\"\n", time.Hour, "overrides the file", "restart"},
 		"no name in file":           {"", time.Hour, "g2g.toml is valid", "warning"},
 	} {
 		got := configFindings(c.text, c.age)
@@ -300,6 +301,9 @@ func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
 	alone.Peers = nil
 	isolated := ownPorts(t, clitest.FakePicture())
 	isolated.Peers, isolated.Self.Isolated = nil, true
+	isolated.Self.Findings = health.Diagnose(isolated, health.Local{})
+	isolated.Self.Findings[0].LastError = new("the link is down")
+	isolated.Self.Diagnosed = true
 	lastRunning := ownPorts(t, clitest.FakePicture())
 	lastRunning.Peers, lastRunning.Self.Isolated = lastRunning.Peers[:1], true
 	lastRunning.Peers[0].State = api.StateLeft
@@ -312,10 +316,7 @@ func TestDoctorOfANodeWithoutLivePeers(t *testing.T) {
 		"problem peers the node is isolated: 1 peer known, 0 alive":                                  onlyDeadPeer,
 		"warning network the node is not a member of a network yet":                                  {Self: &adminpb.Self{Id: clitest.FakeID(1), Name: "node-a"}},
 	} {
-		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}, EventLog: []*adminpb.Event{
-			{Kind: "isolated", Severity: "info", Detail: "a peer is reached again"},
-			{Kind: "isolated", Severity: "warning", Detail: "no peer is reached: the link is down; mend it"},
-		}})
+		f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}})
 		found, _ := runDoctor(t, f.Dir)
 		clitest.WantContains(t, found, want)
 	}

@@ -81,7 +81,6 @@ func (n *drainNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Re
 
 func (n *drainNode) Show(context.Context, *adminpb.ShowRequest) (*adminpb.Snapshot, error) {
 	s := clitest.FakePicture()
-	s.Self.HasRules = true
 	s.Self.Offers = []*adminpb.Offer{{Service: "db"}, {Service: "in.Process"}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "grpc", Health: health.Healthy}}
 	if !n.reloaded.Load() {
@@ -131,7 +130,7 @@ func TestDrainOnARunningNode(t *testing.T) {
 		}
 		return drainingWith(3)(self, polls)
 	}
-	oldRelease := status.Error(codes.Unknown, `g2g.toml:4: unknown key "route.drain"`)
+	invalid := status.Error(codes.Unknown, "g2g.toml:4: invalid")
 	for _, c := range []struct {
 		name, args string
 		node       *drainNode
@@ -151,7 +150,7 @@ func TestDrainOnARunningNode(t *testing.T) {
 		{"undo too early", "db --undo -q", &drainNode{afterReload: backendDown}, 0, false, "gets no calls until its backend is up"},
 		{"routes from a variable", "--all", &drainNode{origin: "env G2G_ROUTE"}, cli.ExitFailed, false, "come from env G2G_ROUTE"},
 		{"a Go service", "db in.Process", &drainNode{}, cli.ExitNobody, false, "is a Go service"},
-		{"an old node", "db", &drainNode{rejection: oldRelease}, cli.ExitFailed, false, "does not support draining"},
+		{"a rejected file", "db", &drainNode{rejection: invalid}, cli.ExitFailed, false, "the node rejected the change"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.node.FakeNode = new(clitest.FakeNode)

@@ -258,19 +258,16 @@ func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 	}
 }
 
-// A dry run lists the affected members and changes nothing. On an old node, which lacks Preview, it fails and also
-// changes nothing.
+// A dry run lists the affected members and changes nothing.
 func TestDryRun(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{
 		Members: []*adminpb.Admission{{Id: clitest.FakeID(3), Name: "node-c", Action: "evict"}}, MemberCount: 3,
 	})
-	for _, f.Old = range []bool{false, true} {
-		for _, line := range []string{"evict node-c", "vouch node-c", "evict --token 00000000000000aa"} {
-			got := run(t, "", nil, append(strings.Fields(line), "--dry-run", "--dir", f.Dir)...)
-			listed := strings.Contains(got.out, "evict   node-c") && strings.Contains(got.err, "omits 2 members")
-			if (got.code == cli.ExitDone) == f.Old || listed == f.Old || len(f.Evicts)+len(f.Vouches) > 0 {
-				t.Errorf("%s, old node %t: %+v", line, f.Old, got)
-			}
+	for _, line := range []string{"evict node-c", "vouch node-c", "evict --token 00000000000000aa"} {
+		got := run(t, "", nil, append(strings.Fields(line), "--dry-run", "--dir", f.Dir)...)
+		listed := strings.Contains(got.out, "evict   node-c") && strings.Contains(got.err, "omits 2 members")
+		if got.code != cli.ExitDone || !listed || len(f.Evicts)+len(f.Vouches) > 0 {
+			t.Errorf("%s: %+v", line, got)
 		}
 	}
 }
@@ -445,16 +442,4 @@ func TestExpiringMembershipIsReported(t *testing.T) {
 	// Now 61 of 150 days are left, which is more than a third.
 	p.Self.MemberUntil += 30 * 86400
 	check(cli.ExitDone, "none expiring soon")
-}
-
-// Doctor warns from 1,536 revocation records, which is three quarters of the limit.
-func TestDoctorWarnsOfManyRevocationRecords(t *testing.T) {
-	f := clitest.ServeRuler(t, nil)
-	f.RulingList = make([]*adminpb.Ruling, 1535)
-	if found, _ := runDoctor(t, f.Dir); strings.Contains(found, "rulings") {
-		t.Errorf("doctor warns below the threshold:\n%s", found)
-	}
-	f.RulingList = make([]*adminpb.Ruling, 1536)
-	found, _ := runDoctor(t, f.Dir)
-	clitest.WantContains(t, found, "warning rulings the network stores 1536 revocation records; the limit is 2048")
 }

@@ -164,7 +164,6 @@ func TestCommandsSearchBeyondTheView(t *testing.T) {
 		db := outsidePeer(20, "db")
 		db.Offers = []*adminpb.Offer{{Service: "postgres", Protocol: "tcp", Health: "unchecked"}}
 		f := serveLargeNetwork(t, db)
-		f.Shows[0].Self.HasRules = true
 		f.exhaustive, f.Trips = c.exhaustive, []*adminpb.PingResponse{{Seq: 1, RttUs: 100}}
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir)...)
 		if got.code != c.code || !strings.Contains(got.out+got.err, c.message) {
@@ -203,7 +202,7 @@ func (*slowSearch) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Rel
 func TestAddedForwardSucceedsIfItsSearchFails(t *testing.T) {
 	f := &slowSearch{}
 	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
-	f.Shows[0].Self.PartialView, f.Shows[0].Self.HasRules = true, true
+	f.Shows[0].Self.PartialView = true
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	got := run(t, "", nil, "forward", "add", "hello.Greeter", "--listen", "127.0.0.1:0", "--dir", f.Dir)
 	if got.code != cli.ExitDone || !strings.Contains(got.err, "was added, but the search for a provider failed") {

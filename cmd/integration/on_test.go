@@ -103,7 +103,7 @@ func answerWith(s *adminpb.Snapshot, events ...*adminpb.Event) func(*adminpb.Ins
 func troubledMember() *adminpb.Snapshot {
 	s := clitest.FakePicture()
 	self := s.Self
-	self.Name, self.Release, self.Pid, self.HasRules, self.Diagnosed = "w5", "v0.8.0", 1, true, true
+	self.Name, self.Release, self.Pid, self.Diagnosed = "w5", "v0.8.0", 1, true
 	self.Leaf.NotAfter = s.TimeMs/1000 - 1
 	self.Relay = &adminpb.RelayStatus{Needed: true}
 	self.Routes = []*adminpb.ProxyRule{
@@ -152,17 +152,6 @@ func TestOnUsage(t *testing.T) {
 	} {
 		if got := run(t, "", []string{"G2G_DIR=" + f.dir}, strings.Fields(line)...); got.code != cli.ExitUsage || len(f.peers) > 0 {
 			t.Errorf("%s: got %+v, want a usage error", line, got)
-		}
-	}
-}
-
-// An older local node must not describe itself in place of the member.
-func TestOnNeedsANodeThatSupportsIt(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}})
-	for _, line := range append(inspectingCommands, "events --follow", "peers --watch") {
-		got := run(t, "", []string{"G2G_DIR=" + f.Dir}, append(strings.Fields(line), "--on", "node-b")...)
-		if got.code != cli.ExitFailed || got.out != "" || !strings.Contains(got.err, "does not support --on") {
-			t.Errorf("%s: got %+v", line, got)
 		}
 	}
 }

@@ -176,19 +176,15 @@ func TestPing(t *testing.T) {
 }
 
 // If a ping fails because of an eviction, the hint points to g2g peers --evicted. The refusal can be the status of the
-// stream or the error of one round trip. A current node marks it, whatever its wording, and a released node sends only
-// the text.
+// stream or the error of one round trip. The node marks it, whatever its wording.
 func TestPingExplainsAMembershipRefusal(t *testing.T) {
-	const releasedText = "refused /g2g.gossip.v1.Gossip/Ping: not a member of this network: evicted by the founder key"
 	detailed, err := status.New(codes.Unavailable, "reworded").WithDetails(&errdetails.ErrorInfo{Domain: "g2g", Reason: "EVICTED"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, f := range map[string]*clitest.FakeNode{
-		"status":              {Unheard: detailed.Err()},
-		"round trip":          {Trips: []*adminpb.PingResponse{{Error: "reworded", NotMember: true}}},
-		"released status":     {Unheard: status.Error(codes.Unavailable, releasedText)},
-		"released round trip": {Trips: []*adminpb.PingResponse{{Error: releasedText}}},
+		"status":     {Unheard: detailed.Err()},
+		"round trip": {Trips: []*adminpb.PingResponse{{Error: "reworded", NotMember: true}}},
 	} {
 		f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
 		got := run(t, "", nil, "ping", "node-b", "--dir", clitest.ServeFake(t, f).Dir)

@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
-// pickyNode rejects every g2g.toml, like an older node that does not know one of the settings in it.
+// pickyNode rejects every g2g.toml, like a 0.8 node that does not know one of the settings in it.
 type pickyNode struct{ clitest.FakeNode }
 
 func (*pickyNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
@@ -27,13 +27,10 @@ func (*pickyNode) Reload(context.Context, *adminpb.ReloadRequest) (*adminpb.Relo
 
 // A failing command suggests a restart, once, only if the running node is an earlier release than the command.
 func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
-	for version, earlier := range map[string]bool{"(devel)": true, "v0.4.0+20260101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false, "shop 2": false} {
+	for version, earlier := range map[string]bool{"v0.8.0": true, "v0.8.0+20270101.gabc": true, cli.BuildVersion().Version: false, "v0.100.0": false} {
 		node := &pickyNode{clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}}
-		node.Shows[0].Self.Version, node.Shows[0].Self.RolesState = version, "synchronized"
-		// A program that embeds a node reports its own version, and the release of g2g separately.
-		if version == "shop 2" {
-			node.Shows[0].Self.Release = cli.BuildVersion().Version
-		}
+		node.Shows[0].Self.Release = version
+		node.Shows[0].Self.Version = "shop 2" // a program that embeds a node reports its own version
 		clitest.ServeAdmin(t, &node.FakeNode, node)
 		check := func(command string, code int) {
 			t.Helper()
@@ -50,9 +47,10 @@ func TestRestartIsSuggestedOnlyForAnEarlierRelease(t *testing.T) {
 			t.Errorf("%s: the rejected file was kept", version)
 		}
 		check("config set relay.direct false --no-reload", cli.ExitDone)
-		node.Answers = &adminpb.QueryResponse{}
-		if got := run(t, "", nil, "query", "--require-answers", "--dir", node.Dir); strings.Contains(got.err, "too old to count") != earlier {
-			t.Errorf("--require-answers on %s: %q", version, got.err)
+
+		got := run(t, "", nil, "data", "stat", "--dir", node.Dir) // FakeNode lacks DataStat
+		if strings.Contains(got.err, "the running node does not support this command") != earlier {
+			t.Errorf("g2g data stat on %s: got %q, want the missing method explained: %t", version, got.err, earlier)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func fakeAnswers() *adminpb.QueryResponse {
 			{Id: clitest.FakeID(1), Name: "node-a", Hops: 1, ElapsedUs: 15_250, Error: "no apples", Links: []*adminpb.QueryLink{link(2, 0.3), link(4, 0)}},
 			{Id: clitest.FakeID(2), Name: "node-b", Hops: 2, ElapsedUs: 81_000, Body: []byte{0xff}, Unknown: false},
 		},
-		Asked: 3, Seen: 1, Failed: 1, Instead: 2, LeftOut: 1, Short: 2,
+		Coverage: "unknown", Asked: 3, Seen: 1, Failed: 1, Instead: 2, LeftOut: 1, Short: 2,
 	}
 }
 
@@ -94,7 +94,8 @@ func TestQueryMap(t *testing.T) {
 
 // g2g query prints nothing if its flags are invalid, or if no member has a handler, like the fake's only member.
 func TestQueryRefusals(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Unknown: true}}}})
+	noHandler := []*adminpb.QueryAnswer{{Id: clitest.FakeID(1), Name: "node-a", Unknown: true}}
+	f := clitest.ServeFake(t, &clitest.FakeNode{Answers: &adminpb.QueryResponse{Answers: noHandler, Coverage: "unknown"}})
 	for line, want := range map[string]int{
 		"--fanout 0": cli.ExitUsage, "--fanout 17": cli.ExitUsage, "--timeout 0s": cli.ExitUsage, "--timeout -1s": cli.ExitUsage, "--timeout 31s": cli.ExitUsage,
 		"--require-answers --fanout 2": cli.ExitUsage, "--summary -o text": cli.ExitUsage,
@@ -129,7 +130,7 @@ func TestQueryCoverage(t *testing.T) {
 		},
 		{&adminpb.QueryResponse{Coverage: "partial", Missed: missed, MissedCount: 1}, "missed 1: node-b (timeout)\n", cli.ExitNobody, cli.ExitUnreachable},
 		{&adminpb.QueryResponse{Answers: answers, Coverage: "partial", Busy: true}, "busy with other queries", cli.ExitFailed, cli.ExitFailed},
-		{&adminpb.QueryResponse{Answers: answers}, "coverage unknown", 0, cli.ExitUnreachable}, // from an older node
+		{&adminpb.QueryResponse{Answers: answers, Coverage: "unknown"}, "coverage unknown", 0, cli.ExitUnreachable},
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
 		if got := run(t, "", nil, "query", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.message) {
@@ -196,7 +197,6 @@ func TestQueryRequireAnswers(t *testing.T) {
 		{withoutAnswers(matchingReply("timeout")), "web2 timed out\ng2g: hint: if the handler needs more time", cli.ExitNobody, cli.ExitUnreachable},
 		{inexhaustiveFailure, "2 of at least 2 matching members answered, 1 with an error, but this node", 0, cli.ExitUnreachable},
 		{inexhaustive, "1 of at least 1 matching member answered, but this node cannot tell", 0, cli.ExitUnreachable},
-		{&adminpb.QueryResponse{Answers: matchingReply().GetAnswers(), Coverage: "complete"}, "1 answer; complete", 0, cli.ExitUnreachable}, // from an older node
 	} {
 		f := clitest.ServeFake(t, &clitest.FakeNode{Answers: c.reply})
 		if got := run(t, "", nil, "query", "disk", "--dir", f.Dir); got.code != c.code || !strings.Contains(got.err, c.message) {

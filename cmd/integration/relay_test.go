@@ -23,7 +23,7 @@ func relayedSnapshot() *adminpb.Snapshot {
 		{Address: "192.0.2.2:7401", Error: "timed out", TimeMs: s.GetTimeMs() - 12_000},
 		{Address: "192.0.2.8:7401", Error: "connection refused", Relayed: true},
 	}
-	s.Self.HasRules, s.Peers[0].Offers = true, []*adminpb.Offer{{Service: "files", Protocol: "tcp", Health: "unchecked"}}
+	s.Peers[0].Offers = []*adminpb.Offer{{Service: "files", Protocol: "tcp", Health: "unchecked"}}
 	s.Peers[1].Relays = []*adminpb.Relay{vm}
 	return s
 }

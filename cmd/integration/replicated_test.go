@@ -70,20 +70,19 @@ func TestCommandsShowTheStateOfReplication(t *testing.T) {
 	full := snapshotWithVerdict("different")
 	full.Self.DataOverCapacity = true
 	dirs := map[string]string{
-		"same": serveDataNode(t, snapshotWithVerdict("same")),
-		"full": serveDataNode(t, full),
-		"old":  serveDataNode(t, clitest.FakePicture()),
+		"same":    serveDataNode(t, snapshotWithVerdict("same")),
+		"full":    serveDataNode(t, full),
+		"unknown": serveDataNode(t, clitest.FakePicture()),
 	}
 	const capacity = "capacity the network holds more samples than a node can store, so some may have no replica; raise data.capacity, back up"
 	for _, c := range []struct{ node, command, want string }{
 		{"same", "peers -o jsonl -f name:node-b", `"data_sync":"same"`},
-		{"old", "peers -o jsonl -f name:node-b", `"data_sync":"unknown"`},
+		{"unknown", "peers -o jsonl -f name:node-b", `"data_sync":"unknown"`},
 		{"full", "peers -o wide", "300ms different"},
 		{"full", "peers --sort data-sync", "DATA-SYNC"},
 		{"same", "why node-b -o jsonl", `"data_sync":"same"`},
 		{"same", "why node-b", "data same: the peer's data has the same hash"},
 		{"same", "why node-c", "data unknown: only peers that are alive are compared"},
-		{"old", "why node-b", "data unknown: the running node is too old"},
 		{"same", "status", "data hash 00000000000000aa certificate"},
 		{"full", "status", capacity},
 		{"full", "status", "health ok"},
@@ -93,7 +92,6 @@ func TestCommandsShowTheStateOfReplication(t *testing.T) {
 		{"same", "data stat -o jsonl", `"hash":"00000000000000aa","over_capacity":false}`},
 		{"full", "data stat", capacity},
 		{"full", "data stat -o jsonl", `"over_capacity":true}`},
-		{"old", "data stat -o jsonl", "warning: the running node is too old to report the hash"},
 	} {
 		got := run(t, "", nil, append(strings.Fields(c.command), "--dir", dirs[c.node])...)
 		words := strings.Join(strings.Fields(got.out+got.err), " ")

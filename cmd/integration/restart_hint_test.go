@@ -20,7 +20,7 @@ func (n *hostedNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.C
 	return &adminpb.ConfigResponse{Reloadable: !n.embedded}, nil
 }
 
-// restartStep returns what hints advise for a node that g2g serve runs with this release.
+// restartStep returns what hints advise for a node that g2g serve runs.
 func restartStep() string {
 	if runtime.GOOS == "windows" {
 		return "restart the node"
@@ -29,28 +29,16 @@ func restartStep() string {
 }
 
 func TestRestartCommandIsSuggestedOnlyWhereItWorks(t *testing.T) {
-	for _, c := range []struct {
-		version  string
-		embedded bool
-		want     string
-	}{
-		{version: "v0.8.0-dev+20270101.gabc", want: restartStep()},
-		{version: "v0.10.0", want: restartStep()},
-		{version: "v0.8.0", embedded: true, want: "restart the node"},
-		{version: "v0.7.0", want: "restart the node"},
-		{version: "(devel)", want: "restart the node"},
-		{version: "", want: "restart the node"},
-	} {
-		node := &hostedNode{FakeNode: clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}, embedded: c.embedded}
-		node.Shows[0].Self.Version = c.version
+	for embedded, want := range map[bool]string{false: restartStep(), true: "restart the node"} {
+		node := &hostedNode{embedded: embedded}
 		clitest.ServeAdmin(t, &node.FakeNode, node)
 		client, err := api.Dial(t.Context(), node.Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		if got := client.RestartHint(t.Context(), ""); got != c.want {
-			t.Errorf("version %q, embedded %t: got the hint %q, want %q", c.version, c.embedded, got, c.want)
+		if got := client.RestartHint(t.Context(), ""); got != want {
+			t.Errorf("embedded %t: got the hint %q, want %q", embedded, got, want)
 		}
 		client.Close()
 	}

@@ -28,7 +28,6 @@ type granter struct {
 func serveGranter(t *testing.T) *granter {
 	f := &granter{}
 	f.Shows = []*adminpb.Snapshot{clitest.FakePicture()}
-	f.Shows[0].Self.RolesState = "synchronized"
 	clitest.ServeAdmin(t, &f.FakeNode, f)
 	return f
 }
@@ -83,21 +82,6 @@ func TestRoleUsage(t *testing.T) {
 	} {
 		if got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...); got.code != cli.ExitUsage || !strings.Contains(got.err, want) {
 			t.Errorf("%s: exit %d (want %d), stderr %s", line, got.code, cli.ExitUsage, got.err)
-		}
-	}
-}
-
-// An older node would issue a token without its roles, and report that no one holds any.
-func TestRolesNeedANodeThatSupportsThem(t *testing.T) {
-	f := serveGranter(t)
-	f.Shows[0].Self.RolesState = ""
-	for _, line := range []string{
-		"nominate --role web", "nominate --may-grant web", "roles", "roles node-b", "roles set node-b web",
-		"peers -f role:web --allow-empty", "peers -f role:web --all", "peers -f role:web --watch", "order -f role:web",
-	} {
-		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
-		if got.code != cli.ExitFailed || got.out != "" || !strings.Contains(got.err, "does not support roles") {
-			t.Errorf("%s: got %+v, want exit %d with the expected output", line, got, cli.ExitFailed)
 		}
 	}
 }

@@ -205,24 +205,15 @@ func TestHandlerArgumentsSurviveTheFile(t *testing.T) {
 	}
 }
 
-// An oldHandlerNode applies handlers only when it starts.
-type oldHandlerNode struct{ *clitest.FakeNode }
+// A handlerNode reports one handler in its settings.
+type handlerNode struct{ *clitest.FakeNode }
 
-func (oldHandlerNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
+func (handlerNode) Config(context.Context, *adminpb.ConfigRequest) (*adminpb.ConfigResponse, error) {
 	return &adminpb.ConfigResponse{Reloadable: true, Settings: []*adminpb.Setting{{Key: "on", Value: "dead=//a", Origin: "file g2g.toml:1"}}}, nil
 }
 
-func TestOlderNodeListsHandlersButCannotChangeThem(t *testing.T) {
-	const file = "[[on]]\nevent = ['dead']\nrun = ['//a']\n"
+func TestHandlerListsTheHandlersOfTheRunningNode(t *testing.T) {
 	node := &clitest.FakeNode{Shows: []*adminpb.Snapshot{clitest.FakePicture()}}
-	node.Shows[0].Self.HasRules = true
-	clitest.ServeAdmin(t, node, oldHandlerNode{node})
-	if err := clitest.WriteFile(node.Dir, config.FileName, file); err != nil {
-		t.Fatal(err)
-	}
+	clitest.ServeAdmin(t, node, handlerNode{node})
 	clitest.WantContains(t, run(t, "", nil, "handler", "--dir", node.Dir).out, "dead   30s      *      //a")
-	clitest.WantContains(t, run(t, "", nil, "handler", "remove", "dead", "--dir", node.Dir).err, "does not support changing handlers")
-	if got, _ := os.ReadFile(filepath.Join(node.Dir, config.FileName)); string(got) != file {
-		t.Errorf("the file was changed to %q", got)
-	}
 }

@@ -14,37 +14,29 @@ import (
 // publishRecorder is an admin server that records the last published hash.
 type publishRecorder struct {
 	clitest.FakeNode
-	ignoresHash bool
-	hash        atomic.Uint64
+	hash atomic.Uint64
 }
 
 func (r *publishRecorder) PublishSignature(_ context.Context, req *adminpb.PublishSignatureRequest) (*adminpb.PublishSignatureResponse, error) {
 	r.hash.Store(req.GetHash())
-	if r.ignoresHash {
-		return &adminpb.PublishSignatureResponse{Sequence: 1}, nil
-	}
 	return &adminpb.PublishSignatureResponse{Sequence: 1, Hash: req.GetHash()}, nil
 }
 
-// g2g signature publish sends a digest of the input's hash field, or 0 if it is empty. The command fails if an older
-// node ignores a hash that was given.
+// g2g signature publish sends a digest of the input's hash field, or 0 if it is empty.
 func TestSignaturePublishSendsHash(t *testing.T) {
 	const abc = 0xba7816bf8f01cfea // start of the SHA-256 digest of "abc"
 	for _, c := range []struct {
 		name, field string
-		olderNode   bool
 		code        int
 		sent        uint64
 		message     string
 	}{
-		{"string", `, "hash": "abc"`, false, cli.ExitDone, abc, "published"},
-		{"empty", `, "hash": ""`, false, cli.ExitDone, 0, "published"},
-		{"number", `, "hash": 12`, false, cli.ExitUsage, 0, "hash must be a string"},
-		{"older node", `, "hash": "abc"`, true, cli.ExitFailed, abc, "ignored its hash"},
-		{"older node without hash", "", true, cli.ExitDone, 0, "published"},
+		{"string", `, "hash": "abc"`, cli.ExitDone, abc, "published"},
+		{"empty", `, "hash": ""`, cli.ExitDone, 0, "published"},
+		{"number", `, "hash": 12`, cli.ExitUsage, 0, "hash must be a string"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			node := &publishRecorder{ignoresHash: c.olderNode}
+			node := &publishRecorder{}
 			clitest.ServeAdmin(t, &node.FakeNode, node)
 			got := run(t, `{"mean": [1], "histogram": [1], "count": 1`+c.field+`}`, nil, "signature", "publish", "-", "--dir", node.Dir)
 			if got.code != c.code || node.hash.Load() != c.sent || !strings.Contains(got.err, c.message) {

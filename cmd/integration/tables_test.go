@@ -61,7 +61,6 @@ func serveBusyNode(t *testing.T) *busyNode {
 	self.NetworkName = busyName(1)
 	self.Groups = []*adminpb.Group{group}
 	self.Diagnosed = true
-	self.HasRules = true
 	self.RolesState = "ready"
 	self.Routes = []*adminpb.ProxyRule{{Service: "shop.v1.Inventory", Protocol: "grpc", Address: "127.0.0.1:50051", Health: "unhealthy", Allow: allow}}
 	self.Forwards = []*adminpb.ProxyRule{{

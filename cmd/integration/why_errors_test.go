@@ -13,8 +13,6 @@ import (
 
 // runnerFor returns a function that runs a command against a node that answers every request and test with s.
 func runnerFor(t *testing.T, s *adminpb.Snapshot) func(command string) call {
-	s.Self.HasRules = true
-	s.Self.Release = "v0.6.0"
 	fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
 	clitest.ServeAdmin(t, fake, checkingNode{fake})
 	return func(command string) call {

@@ -17,7 +17,6 @@ func TestForwardWhoseOpenConnectionWorks(t *testing.T) {
 	s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: "127.0.0.1:1", Checks: []*adminpb.PathCheck{
 		{Cause: string(health.CauseUnreachable), ProviderId: clitest.FakeID(2), ProviderName: "b", Message: message, OpenWorks: true},
 	}}}
-	s.Self.HasRules = true
 	fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
 	clitest.ServeAdmin(t, fake, checkingNode{fake})
 	for _, command := range []string{"why db", "status", "forward list"} {

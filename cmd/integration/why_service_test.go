@@ -186,21 +186,13 @@ func testWhyArguments(t *testing.T, caller, db string) {
 // The catalog shows a backend as down as soon as the node knows, even before the node has advertised that.
 func TestCatalogShowsOwnFailedBackend(t *testing.T) {
 	s := clitest.FakePicture()
-	s.Self.HasRules, s.Self.Offers = true, []*adminpb.Offer{{Service: "db", Protocol: "tcp", Health: health.Unchecked}}
+	s.Self.Offers = []*adminpb.Offer{{Service: "db", Protocol: "tcp", Health: health.Unchecked}}
 	s.Self.Routes = []*adminpb.ProxyRule{{Service: "db", Protocol: "tcp", Health: "failing", Error: "connection refused"}}
 	dir := serveSnapshot(t, s)
 	if got := run(t, "", nil, "catalog", "db", "--dir", dir); got.code != cli.ExitNobody {
 		t.Errorf("catalog: got %+v, want exit %d", got, cli.ExitNobody)
 	}
 	clitest.WantContains(t, run(t, "", nil, "status", "--dir", dir).out, "backend is unhealthy: db (connection refused)")
-}
-
-// FakeNode does not implement CheckService, like an older node.
-func TestWhyServiceOnOlderNode(t *testing.T) {
-	got := run(t, "", nil, "why", "--service", "db", "--dir", serveSnapshot(t, clitest.FakePicture()))
-	if got.code == 0 || !strings.Contains(got.err, "does not support tests of services") {
-		t.Errorf("got %+v, want an error that the node does not support service tests", got)
-	}
 }
 
 // A checkingNode answers every test of a service with its snapshot.
@@ -220,7 +212,6 @@ func TestWhyShowsWhereCallsGo(t *testing.T) {
 		s.Peers[0].Group, s.Peers[0].LatencyMs, s.Peers[2].Name = "B", new(0.4), "d\x1b[31m"
 		s.Self.Forwards = []*adminpb.ProxyRule{{Service: "db", Address: listen, Checks: []*adminpb.PathCheck{{ProviderId: clitest.FakeID(2)}}}}
 		s.Self.Balancers = balancers
-		s.Self.Release = "v0.6.0"
 		fake := &clitest.FakeNode{Shows: []*adminpb.Snapshot{s}}
 		clitest.ServeAdmin(t, fake, checkingNode{fake})
 		return run(t, "", nil, "why", "db", "-o", format, "--dir", fake.Dir)

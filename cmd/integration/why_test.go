@@ -59,13 +59,3 @@ func TestWhyShowsVerdict(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got.Verdict, want)
 	}
 }
-
-// An older node sends no verdict for the dead node-c, and neither does FakeNode. g2g why must say that the node is too
-// old, instead of showing zeros as the evidence.
-func TestWhyOnOlderNode(t *testing.T) {
-	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}})
-	got := run(t, "", nil, "why", "node-c", "--dir", f.Dir)
-	if got.code != 0 || !strings.Contains(got.out, "too old") || strings.Contains(got.out, "0 unanswered calls") {
-		t.Errorf("got exit %d, want success and a note that the node is too old:\n%s", got.code, got.out)
-	}
-}

@@ -3,8 +3,7 @@
 // This package is not meant for programs to import.
 //
 // The package owns the rules and texts of findings. It works on admin API messages, so that
-// commands can also diagnose recordings and nodes that run an older version. It must not do I/O or
-// import package node.
+// commands can also diagnose recordings. It must not do I/O or import package node.
 package health
 
 import (
@@ -113,14 +112,14 @@ type Local struct {
 	IsolationAdvice string // what to do about reaching no peer, once the node has warned of that
 }
 
-// Of returns the findings that the node reported in s. If the node's version does not report
+// Of returns the findings that the node reported in s. If s is from a recording that has no
 // findings, Of derives those that it can from the rest of the snapshot.
 func Of(s *adminpb.Snapshot) []*adminpb.Finding {
 	if !s.GetSelf().GetDiagnosed() {
 		return Diagnose(s, Local{})
 	}
 
-	// Commands derive their advice about a rule from the snapshot, and that of an older node must not contradict it.
+	// Commands derive their advice about a rule from the snapshot, and that of a node of another release must not contradict it.
 	findings := slices.Clone(s.GetSelf().GetFindings())
 	d := diagnosis{snapshot: s, self: s.GetSelf(), now: time.UnixMilli(s.GetTimeMs())}
 	d.backends()

@@ -113,11 +113,11 @@ func TestExpiry(t *testing.T) {
 	}
 }
 
-// Of derives the findings of a node that is too old to report them. It trusts a node that does report them, even if it
-// reports none.
-func TestOfDiagnosesOlderNodes(t *testing.T) {
+// Of derives the findings of a recording that lacks them. It trusts a node that does report them, even if it reports
+// none.
+func TestOfDiagnosesRecordingsWithoutFindings(t *testing.T) {
 	s := network("alive", "dead silent", "dead silent")
-	wantKinds(t, "older node", Of(s), true, Partitioned)
+	wantKinds(t, "recording", Of(s), true, Partitioned)
 	s.Self.Diagnosed = true
 	wantKinds(t, "the node's own result", Of(s), true)
 }

@@ -75,23 +75,12 @@ func ChecksOf(self string, forward *adminpb.ProxyRule) (checks []Check) {
 	return checks
 }
 
-// checkOf converts a check of the node whose ID is self, and fills in the fields that an older node omits.
+// checkOf converts a check of the node whose ID is self.
 func checkOf(self string, pb *adminpb.PathCheck) Check {
 	c := Check{
 		Time: time.UnixMilli(pb.GetTimeMs()).UTC(), Cause: Cause(pb.GetCause()), Provider: pb.GetProviderId(),
 		Name: pb.GetProviderName(), Message: pb.GetMessage(), RolesCommand: pb.GetRolesCommand(), OpenWorks: pb.GetOpenWorks(),
 		Reason: reason.Code(pb.GetReason()), OfferedProtocol: pb.GetOfferedProtocol(),
-	}
-
-	switch {
-	case c.Cause == CauseNoProvider && reason.MissingTags.Explains(c.Reason, c.Message):
-		c.Reason = reason.MissingTags
-	case c.Cause == CauseProtocol && reason.OtherServices.Explains(c.Reason, c.Message):
-		c.Reason = reason.OtherServices
-	case c.Cause == CauseProtocol && c.OfferedProtocol == "":
-		if args, ok := reason.Match(reason.OtherProtocolFormat, c.Message); ok {
-			c.OfferedProtocol = args[0]
-		}
 	}
 
 	// A provider's denial names the caller by its ID, which would fill the line.
@@ -201,11 +190,6 @@ func (c Check) advice(self string, forward *adminpb.ProxyRule) string {
 	case CauseBackend:
 		// Other members cannot tell a draining route from a backend that is down.
 		return fmt.Sprintf("on %s, run g2g why --service %s; the backend may be stopped, hung or drained", name, service)
-	}
-
-	// A check with a message but no cause could not test the path.
-	if c.Message != "" {
-		return "make a real call, or upgrade " + name
 	}
 	return ""
 }

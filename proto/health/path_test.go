@@ -6,13 +6,14 @@ import (
 
 	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 	mismatch := func(offered string) *adminpb.PathCheck {
 		return &adminpb.PathCheck{Cause: string(CauseProtocol), ProviderId: "peer", ProviderName: "h1", OfferedProtocol: offered}
 	}
-	otherServices := &adminpb.PathCheck{Cause: string(CauseProtocol), Message: "only calls to other services, such as a.B"}
+	otherServices := &adminpb.PathCheck{Cause: string(CauseProtocol), Reason: string(reason.OtherServices)}
 	listen := text.ShellWord("[::1]:1")
 	onlySelf := &adminpb.PathCheck{Cause: string(CauseNoProvider), ProviderId: "self"}
 	for _, test := range []struct {
@@ -27,7 +28,7 @@ func TestAdviceFitsTheProtocolAndTheLocalRoute(t *testing.T) {
 		{"db", "http-proxy", mismatch("grpc-app"), "another port with --protocol grpc-app, or change the route on h1 to --protocol tcp"},
 		{"db", "grpc-app", &adminpb.PathCheck{Cause: string(CauseDenied), ProviderId: "self", RolesCommand: "x"}, "g2g route allow db self"},
 		{"db", "tcp", &adminpb.PathCheck{Cause: string(CauseExcluded), ProviderId: "peer"}, "g2g forward allow db peer --listen " + listen},
-		{"db?name=h2", "tcp", &adminpb.PathCheck{Cause: string(CauseNoProvider), Message: "none has the tags"}, "tags set --save name=h2"},
+		{"db?name=h2", "tcp", &adminpb.PathCheck{Cause: string(CauseNoProvider), Reason: string(reason.MissingTags)}, "tags set --save name=h2"},
 		{"db", "grpc", otherServices, "g2g route add db --protocol grpc-app --replace"},
 		{"db", "grpc", otherServices, "g2g forward add db --listen " + listen + " --protocol grpc-app --replace --allow MEMBER"},
 		{"db?a=1&b=2", "tcp", onlySelf, "g2g forward add " + text.ShellWord("db?a=1&b=2") + " --listen " + listen + " --replace --local"},

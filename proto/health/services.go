@@ -14,7 +14,7 @@ const (
 	Unhealthy = "unhealthy"
 )
 
-// Offers returns the services that a peer provides. Older nodes report only their names.
+// Offers returns the services that a peer provides. The snapshot of a very large network has only their names.
 func Offers(p *adminpb.Peer) []*adminpb.Offer {
 	offers := p.GetOffers()
 	if len(offers) == 0 {

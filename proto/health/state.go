@@ -9,8 +9,8 @@ import (
 // ExplainState returns the reason for a peer's state, in full and for a narrow screen. It returns "" for a peer that has
 // left or was evicted.
 //
-// A dead peer is explained with the figures of its verdict, because its age and the thresholds have changed since. A node
-// before 0.8 reports neither those nor the threshold that made a peer late, so its peers may get no figures.
+// A dead peer is explained with the figures of its verdict, because its age and the thresholds have changed since. A
+// recording may have neither those nor the threshold that made a peer late, so its peers may get no figures.
 func ExplainState(p *adminpb.Peer) (full, brief string) {
 	age, limit := span(millis(p.GetAgeMs())), span(millis(p.GetLimitMs()))
 	hasLimit := p.GetLimitMs() > 0

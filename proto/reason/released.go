@@ -25,12 +25,6 @@ const (
 	// The statuses that end a tunnel, which g2g connect receives unchanged.
 	ProviderStoppingFormat = "the provider is stopping"
 	CallerStoppingFormat   = "this node is stopping"
-
-	// To commands, which read these only if the other process is too old to send more.
-	IsolatedFormat      = "cannot reach any peer: %s; %s" // an event; see [OfIsolation]
-	OtherProtocolFormat = "it provides the service with another protocol: %s"
-	UnknownDrainFormat  = "%sunknown%sdrain%s" // a node that cannot drain has rejected the setting
-	NoDemoNodeFormat    = "no node%s"
 )
 
 // phrases holds the text of each Code, and the fragments that identify it in the message of a released node.
@@ -104,14 +98,4 @@ func OfRefusal(message string) (reason, detail string) {
 		return "MEMBERSHIP_EXPIRED", detail
 	}
 	return "NOT_MEMBER", detail
-}
-
-// OfIsolation returns the last error and the advice in the detail of an isolated event, or "" if it reports a recovery.
-// It ignores the words before the colon of [IsolatedFormat], which differ between releases.
-func OfIsolation(detail string) (cause, advice string) {
-	_, rest, _ := strings.Cut(detail, ": ")
-	if args, ok := Match("%s; %s", rest); ok {
-		return args[0], args[1]
-	}
-	return "", ""
 }

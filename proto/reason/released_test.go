@@ -26,8 +26,6 @@ func TestMatch(t *testing.T) {
 		{ProviderStoppingFormat, "the provider is stopping", []string{}},
 		{CallerStoppingFormat, "this node is stopping", []string{}},
 		{CallerStoppingFormat, "", nil},
-		{IsolatedFormat, "cannot reach any peer: a; b; c", []string{"a; b", "c"}},
-		{OtherProtocolFormat, "it provides the service with another protocol: tcp", []string{"tcp"}},
 	} {
 		if got, ok := Match(c.format, c.message); ok != (c.want != nil) || !slices.Equal(got, c.want) {
 			t.Errorf("Match(%q, %q) = %q, %t, want %q", c.format, c.message, got, ok, c.want)

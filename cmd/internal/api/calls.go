@@ -4,10 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/g2g-net/g2g/node/admin"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -49,9 +45,7 @@ func (c *Client) Counters(ctx context.Context) ([]CounterView, error) {
 }
 
 func tripOf(p *adminpb.PingResponse) TripView {
-	t := TripView{Seq: p.GetSeq(), Error: p.GetError()}
-	// Nodes of earlier releases do not set NotMember, so also recognize their error text.
-	t.NotMember = p.GetNotMember() || admin.NotMember(status.Error(codes.Unavailable, t.Error))
+	t := TripView{Seq: p.GetSeq(), Error: p.GetError(), NotMember: p.GetNotMember()}
 	if t.Error == "" {
 		rtt := float64(p.GetRttUs()) / 1000
 		t.RttMS = &rtt

@@ -185,9 +185,6 @@ func (c Condition) evaluateHealth(p Picture, o *outcome) {
 			problems = append(problems, f.Message)
 		}
 	}
-	if !p.Self.Diagnosed {
-		problems = append(problems, "the running node is too old to check its own health; restart it with this version")
-	}
 	o.Met, o.Seen = len(problems) == 0, cmp.Or(strings.Join(problems, "; "), c.subject)
 }
 

@@ -19,9 +19,6 @@ func evaluateReplicated(p Picture, o *outcome) {
 		o.hint = "join a network with g2g join"
 	case self.Status.Evicted != "":
 		o.Seen = "no longer a member: " + self.Status.Evicted
-	case self.TooOldToCompareData():
-		o.Seen = "the running node is too old to compare data"
-		o.hint = restartAdvice
 	case self.Mode == ModeClient:
 		o.Seen = "this node does not replicate, because it is in client mode"
 		o.hint = "load the data and wait on a server-mode node"

@@ -139,10 +139,6 @@ func TestReplicated(t *testing.T) {
 			name: "client mode", snapshot: nodeWithData(SyncOff, same), edit: func(s *adminpb.Self) { s.Mode = ModeClient },
 			seen: "this node does not replicate, because it is in client mode", hint: "server-mode node",
 		},
-		{
-			name: "older node", snapshot: nodeWithData("", activePeer("b", "")),
-			seen: "the running node is too old to compare data", hint: "restart it",
-		},
 		{name: "not joined", snapshot: &adminpb.Snapshot{}, seen: "not in a network", hint: "g2g join"},
 		{
 			name: "evicted", snapshot: nodeWithData(SyncUnknown), edit: func(s *adminpb.Self) { s.Evicted = "evicted by b" },

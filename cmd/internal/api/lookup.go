@@ -26,7 +26,7 @@ func (c *Client) find(ctx context.Context, req *adminpb.FindRequest) (incomplete
 	return reply.GetIncomplete(), err
 }
 
-// cannotLookUp reports whether the node runs an older version or has not joined a network.
+// cannotLookUp reports whether the node is an inspected member, which serves no lookups, or has not joined a network.
 func cannotLookUp(err error) bool {
 	return status.Code(err) == codes.Unimplemented || status.Code(err) == codes.FailedPrecondition
 }

@@ -78,8 +78,6 @@ func (m *Member) resolve(ctx context.Context, local *Client) error {
 		m.ID = found.GetId()
 		m.Name = found.GetName()
 		return nil
-	case codes.Unimplemented:
-		return TooOld("--on")
 	case codes.DeadlineExceeded:
 		return TimeoutError(local.Dir)
 	case codes.NotFound:

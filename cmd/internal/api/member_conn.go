@@ -54,8 +54,8 @@ func (c memberConn) Invoke(ctx context.Context, method string, request, reply an
 	return err
 }
 
-// NewStream implements [grpc.ClientConnInterface]. A method that is not served fails like one that an older node lacks, which
-// commands already handle. It never reaches the local node instead.
+// NewStream implements [grpc.ClientConnInterface]. A method that is not served fails with Unimplemented, which lookups
+// treat as finding nothing. It never reaches the local node instead.
 func (c memberConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	limit, served := replyLimits[method]
 	if !served {

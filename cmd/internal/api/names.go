@@ -114,7 +114,7 @@ func noSuchMember(known []AdmissionView, text string, list AdmissionList) error 
 }
 
 // candidates returns a superset of the members that text could mean, and the list of admissions that it got from the
-// node. It adds the view and the revocation records, because an older node has no such list.
+// node. It adds the view and the revocation records, which name the members that this list may lack.
 func (c *Client) candidates(ctx context.Context, text string, purpose Purpose) (known []AdmissionView, list AdmissionList, err error) {
 	p, err := c.Picture(ctx)
 	if err != nil {

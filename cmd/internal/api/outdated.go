@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -18,13 +17,10 @@ const (
 	versionTime = 2 * time.Second
 )
 
-// releaseOf returns the version of g2g that a node runs. A program that embeds one can report its own version.
-func releaseOf(s *adminpb.Self) string { return cmp.Or(s.GetRelease(), s.GetVersion()) }
-
-// Release returns the version of g2g that the node runs, or "" if it does not answer.
+// Release returns the version of g2g that the node runs, or "" if it does not answer or report one.
 func (c *Client) Release(ctx context.Context) string {
 	s, _ := within(ctx, versionTime, c.RPC.Show, &adminpb.ShowRequest{})
-	return releaseOf(s.GetSelf())
+	return s.GetSelf().GetRelease()
 }
 
 // Outdated returns the advice to restart the node if it runs an earlier release than this binary,
@@ -56,6 +52,9 @@ func (c *Client) Explain(ctx context.Context, err error) error {
 		return err
 	}
 
+	if c.On == nil {
+		f.Why = OrTooOld(f.Why, "this command")
+	}
 	if f.Hint != "" {
 		f.Hint += "; "
 	}

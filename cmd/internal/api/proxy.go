@@ -34,8 +34,8 @@ type RouteView struct {
 	Skipped       bool     `json:"skipped,omitempty"` // g2g route drain --all has left it open
 	MostlyErrors  bool     `json:"mostly_errors"`     // over half of at least ten recent calls ended with an error
 
-	rule *adminpb.ProxyRule // nil if the node is too old to report its routes
-	pid  uint32             // of the node
+	rule *adminpb.ProxyRule
+	pid  uint32 // of the node
 }
 
 // Words that tables show in place of a health. JSON output keeps the health.
@@ -116,7 +116,7 @@ const checkTime = 90 * time.Second
 func (c *Client) CheckService(ctx context.Context, service string) (Picture, error) {
 	s, err := within(ctx, checkTime, c.RPC.CheckService, &adminpb.FindRequest{Service: service})
 	if err != nil {
-		return Picture{}, OrTooOld(err, "tests of services")
+		return Picture{}, err
 	}
 	return PictureOf(s), nil
 }

@@ -115,9 +115,6 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 		}
 		return nil
 	})
-	if status.Code(err) == codes.Unimplemented { // an older node, which has not run the query
-		result, err = c.RPC.Query(ctx, q)
-	}
 
 	switch code := status.Code(err); {
 	case result != nil:
@@ -128,8 +125,6 @@ func (c *Client) Query(ctx context.Context, q *adminpb.QueryRequest) (QueryView,
 		return cutOffView(answers), context.Cause(ctx)
 	case err == nil, code == codes.Unavailable:
 		return cutOffView(answers), c.ended(err)
-	case cli.CodeOf(err) == cli.ExitUnreachable: // the unary call has timed out
-		return cutOffView(answers), err
 	}
 	return QueryView{}, err
 }
@@ -154,7 +149,7 @@ func queryViewOf(reply *adminpb.QueryResponse) QueryView {
 	v := QueryView{
 		Answers: cli.NonNil(cli.Map(reply.GetAnswers(), answerOf)), Links: []GraphLink{}, Components: []ComponentView{},
 		LeftOut:  reply.GetLeftOut(),
-		Coverage: cmp.Or(reply.GetCoverage(), Unknown), Busy: reply.GetBusy(),
+		Coverage: reply.GetCoverage(), Busy: reply.GetBusy(),
 		Reached: membersOf(reply.GetReached()), ReachedCount: int(reply.GetReachedCount()),
 		Missed: membersOf(reply.GetMissed()), MissedCount: int(reply.GetMissedCount()),
 		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(), Short: reply.GetShort(),

@@ -163,7 +163,7 @@ func (c *Client) WrongAddresses(ctx context.Context, s StatusView) []string {
 	if len(s.Relay.Relays) == 0 || len(s.Relay.Failures) == 0 {
 		return nil
 	}
-	running, _ := c.Config(ctx) // an older node does not say which addresses are configured
+	running, _ := c.Config(ctx) // after an error, no address counts as configured
 	configured, _ := running.Setting("gossip.advertise")
 	return wrongAddresses(s, strings.Split(configured.Value, ","))
 }

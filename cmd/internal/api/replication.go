@@ -29,9 +29,6 @@ func CapacityFields(overCapacity bool) []cli.Field {
 	return []cli.Field{{Label: "capacity", Value: capacityWarning + "; " + CapacityAdvice}}
 }
 
-// TooOldToCompareData reports whether the node is a member whose version reports neither data hashes nor verdicts.
-func (s selfView) TooOldToCompareData() bool { return s.Network != "" && s.DataSync == "" }
-
 // ReplicationView holds the rates and the progress of a node's replication.
 type ReplicationView struct {
 	TakeRate    uint64 `json:"take_rate"` // recent bytes per second

@@ -3,25 +3,17 @@ package api
 import (
 	"context"
 	"runtime"
-
-	"github.com/g2g-net/g2g/proto/health"
 )
 
-// firstWithRestart is the first release whose nodes support g2g restart.
-const firstWithRestart = "v0.8.0"
-
-// CanRestart reports whether a hint may suggest g2g restart for the node. That excludes Windows, embedded nodes, earlier
-// releases and a node that does not answer.
+// CanRestart reports whether a hint may suggest g2g restart for the node. That excludes Windows, embedded nodes and a
+// node that does not answer.
 func (c *Client) CanRestart(ctx context.Context) bool {
 	if runtime.GOOS == "windows" {
 		return false
 	}
 
-	release := c.Release(ctx)
-	if release == "" || health.Before(release, firstWithRestart) {
-		return false
-	}
-
+	ctx, cancel := context.WithTimeout(ctx, versionTime)
+	defer cancel()
 	running, _ := c.Config(ctx)
 	return running.Reloadable
 }

@@ -51,7 +51,7 @@ type RevocationView struct {
 	Reason      string     `json:"reason"`
 	Time        *time.Time `json:"time"`
 	Kept        uint32     `json:"kept"`    // number of exempted admission chains
-	Status      string     `json:"status"`  // enforced or unverified; empty on an older node
+	Status      string     `json:"status"`  // enforced or unverified
 	Members     []string   `json:"members"` // the first names of those evicted with the target
 	MemberCount int        `json:"member_count"`
 
@@ -148,13 +148,7 @@ func (c *Client) Vouch(ctx context.Context, peer string, founder *pki.Identity) 
 	if err != nil {
 		return MembershipChangeView{}, err
 	}
-
-	// An older node overrides only one record at a time, so check that the peer is really reinstated.
-	p, err := c.Picture(ctx)
-	if slices.ContainsFunc(p.Peers, func(p PeerView) bool { return p.ID == peer && p.State == StateEvicted }) {
-		err = errors.New("the peer is still evicted by other revocation records; run the command again")
-	}
-	return membershipChangeOf(reply), err
+	return membershipChangeOf(reply), nil
 }
 
 // sign signs the payloads in a response with the founder key, after checking that the node asks for no more than the

@@ -68,21 +68,6 @@ func grantViews(list []*adminpb.Grant) (views []GrantView) {
 	return views
 }
 
-// RequireRoles returns an error if the node's version has no roles. Such a node ignores them in
-// requests, and reports that no member holds any.
-func (p Picture) RequireRoles() error {
-	if p.Self.Network != "" && p.Self.RolesState == "" {
-		return TooOld("roles")
-	}
-	return nil
-}
-
-// PictureForRoles is like Picture, but fails if the node's version has no roles.
-func (c *Client) PictureForRoles(ctx context.Context) (Picture, error) {
-	p, err := c.Picture(ctx)
-	return p, cmp.Or(err, p.RequireRoles())
-}
-
 // PreviewRoles returns what SetRoles would do.
 func (c *Client) PreviewRoles(ctx context.Context, req *adminpb.SetRolesRequest) (MembershipChangeView, error) {
 	req.DryRun = true

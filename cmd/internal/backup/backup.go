@@ -21,7 +21,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/store"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 // backupView is the JSON output of g2g backup.
@@ -97,14 +96,7 @@ func writeBackup(ctx context.Context, a *cli.App, dir string, w io.Writer, skipS
 	if why := p.Self.Status.DiskError; why != "" {
 		a.Warn("the backup may lack recent changes, because the node cannot save them: %s", why)
 	}
-	if err := node.Backup(ctx, w, skipSamples); err != nil {
-		return api.OrTooOld(err, "online backups")
-	}
-	if health.Before(p.Self.Status.Release, "v0.6.0") {
-		a.Warn("the backup may lack recent changes, such as members that have just joined, because the node runs " +
-			"a release that does not save them first; for a complete backup, stop the node or restart it with this version of g2g")
-	}
-	return nil
+	return node.Backup(ctx, w, skipSamples)
 }
 
 // backUpStopped writes an archive of the stopped node in dir. It fails if dir holds no node.

@@ -12,6 +12,9 @@ import (
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
+// FakeRelease is the release of every node in the fixtures. No command takes it for an outdated one.
+const FakeRelease = "v100.0.0"
+
 // FakeID returns the ID of the nth node in the fixtures.
 func FakeID(n byte) string { return pki.ID{n}.String() }
 
@@ -23,7 +26,7 @@ func FakePicture() *adminpb.Snapshot {
 			Id: FakeID(n), Name: name, Mode: "server", State: state, Reason: reason, AgeMs: ageMS, LimitMs: 10_000,
 			Addresses: []string{"192.0.2." + string('0'+rune(n)) + ":7401"}, Sequence: uint64(n) * 100, Depth: 1,
 			NominatedBy: FakeID(1), FirstSeenMs: 1_700_000_000_000, LastExchangeMs: 1_700_000_001_500,
-			Leaf: &adminpb.Leaf{Epoch: 7},
+			Leaf: &adminpb.Leaf{Epoch: 7}, Release: FakeRelease, DataSync: "unknown", MemberAddress: "127.64.0." + string('0'+rune(n)),
 			Chain: []*adminpb.ChainLink{{
 				Subject: FakeID(n), Nominator: FakeID(1), Mode: "server", Depth: 1, IssuedAt: 1_700_000_000, TokenId: "00000000000000aa", MayNominate: true,
 			}},
@@ -34,7 +37,8 @@ func FakePicture() *adminpb.Snapshot {
 		TimeMs: 1_700_000_002_000,
 		Self: &adminpb.Self{
 			Id: FakeID(1), Name: "node-a", Network: pki.NetworkID{9}.String(), NetworkName: "home", Mode: "server",
-			Version: "v1", UptimeMs: 65_000, GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",
+			Version: FakeRelease, Release: FakeRelease, RolesState: "synchronized", DataSync: "unknown",
+			UptimeMs: 65_000, GossipAddress: "127.0.0.1:7401", RegisterAddress: "127.0.0.1:7402",
 			Advertised: []string{"192.0.2.1:7401"}, LimitMs: 10_000, Active: 2,
 			Leaf:      &adminpb.Leaf{Epoch: 6, NotBefore: 1_700_000_000, NotAfter: 1_700_086_400, Fingerprint: "00112233445566778899"},
 			Signature: &adminpb.Signature{Sequence: 65, AgeMs: 400},
@@ -46,8 +50,14 @@ func FakePicture() *adminpb.Snapshot {
 
 	s.Peers[0].Leaf = &adminpb.Leaf{Epoch: 7, NotBefore: 1_700_000_000, NotAfter: 1_700_086_400, Fingerprint: "aabbccddeeff00112233"}
 	s.Peers[0].Services = []string{"g2g.example:7401"}
+	s.Peers[1].Verdict = fakeVerdict()
 	s.Peers[2].Unreachable, s.Peers[2].LastExchangeMs = true, 0
 	return s
+}
+
+// fakeVerdict returns the evidence on which node-c was declared dead.
+func fakeVerdict() *adminpb.Verdict {
+	return &adminpb.Verdict{Cause: "unanswered", TimeMs: 1_699_999_973_000, AgeMs: 11_000, LimitMs: 10_000, Failures: 3}
 }
 
 // FakeNomination returns a nomination for two uses, one of which is spent.

@@ -10,9 +10,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
+	"github.com/g2g-net/g2g/proto/health"
 )
 
 // FakeNode is an admin server with preset answers.
@@ -22,7 +24,7 @@ type FakeNode struct {
 	Shows      []*adminpb.Snapshot // Show returns the first; Watch sends all and stays open
 	EventLog   []*adminpb.Event
 	Ended      func()                   // if set, streams call it and end instead of staying open
-	Refuse     error                    // if set, Show, Nominate, Rotate, Query and the seed address calls fail with it
+	Refuse     error                    // if set, Show, Nominate, Rotate, StreamQuery and the seed address calls fail with it
 	Hangs      bool                     // those same calls block until the caller gives up
 	Asked      *adminpb.NominateRequest // the latest request to Nominate
 	Revoked    string                   // the token ID of the latest request to RevokeToken
@@ -31,8 +33,8 @@ type FakeNode struct {
 	Unheard    error              // what Ping ends with; if set, Rotate reaches no peer
 	Shared     []*adminpb.Service // the seed addresses
 	LastQuery  *adminpb.QueryRequest
-	Answers    *adminpb.QueryResponse
-	Full       bool // AddService adds nothing
+	Answers    *adminpb.QueryResponse // the result of a query, which must have a coverage
+	Full       bool                   // AddService adds nothing
 }
 
 // ServeFake serves f on an admin socket until the test ends.
@@ -73,7 +75,18 @@ func (f *FakeNode) Show(ctx context.Context, _ *adminpb.ShowRequest) (*adminpb.S
 	if len(f.Shows) == 0 {
 		return nil, status.Error(codes.Unimplemented, "the fake node has no snapshot")
 	}
-	return f.Shows[0], nil
+	return diagnosed(f.Shows[0]), nil
+}
+
+// diagnosed returns s with the findings that a real node would report, unless the test has preset them.
+func diagnosed(s *adminpb.Snapshot) *adminpb.Snapshot {
+	if s.GetSelf() == nil || s.GetSelf().GetDiagnosed() {
+		return s
+	}
+	s = proto.CloneOf(s)
+	s.Self.Findings = health.Diagnose(s, health.Local{})
+	s.Self.Diagnosed = true
+	return s
 }
 
 // Inspect rejects a request without a peer, as a real node does. It supports no other request.
@@ -87,7 +100,7 @@ func (f *FakeNode) Inspect(r *adminpb.InspectRequest, _ grpc.ServerStreamingServ
 // Watch sends all of Shows.
 func (f *FakeNode) Watch(_ *adminpb.WatchRequest, stream grpc.ServerStreamingServer[adminpb.Snapshot]) error {
 	for _, s := range f.Shows {
-		if err := stream.Send(s); err != nil {
+		if err := stream.Send(diagnosed(s)); err != nil {
 			return err
 		}
 	}
@@ -142,6 +155,11 @@ func (f *FakeNode) RevokeToken(_ context.Context, r *adminpb.RevokeTokenRequest)
 	return &adminpb.RevokeTokenResponse{Nomination: n}, nil
 }
 
+// Rulings lists no revocation records.
+func (f *FakeNode) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
+	return &adminpb.RulingsResponse{}, nil
+}
+
 // Rotate records the request and returns a fixed certificate.
 func (f *FakeNode) Rotate(ctx context.Context, r *adminpb.RotateRequest) (*adminpb.RotateResponse, error) {
 	f.LastRotate = r
@@ -168,19 +186,25 @@ func (f *FakeNode) Ping(r *adminpb.PingRequest, stream grpc.ServerStreamingServe
 	return f.Unheard
 }
 
-// Why returns RTT samples for node-d and none for other peers.
+// Why returns RTT samples for node-d and the verdict on node-c.
 func (f *FakeNode) Why(_ context.Context, r *adminpb.WhyRequest) (*adminpb.WhyResponse, error) {
 	reply := &adminpb.WhyResponse{CountsMs: 300_000, Floor: 0.1}
+	if r.GetPeer() == FakeID(3) {
+		reply.Verdict = fakeVerdict()
+	}
 	if r.GetPeer() == FakeID(4) {
 		reply.RoundTrips = []*adminpb.RoundTrip{{AgeMs: 3000, RttUs: 90_000}, {AgeMs: 2000, RttUs: 80_100}, {AgeMs: 1000, RttUs: 80_000}}
 	}
 	return reply, nil
 }
 
-// Query records the request and returns Answers.
-func (f *FakeNode) Query(ctx context.Context, r *adminpb.QueryRequest) (*adminpb.QueryResponse, error) {
+// StreamQuery records the request and sends Answers as the result.
+func (f *FakeNode) StreamQuery(r *adminpb.QueryRequest, stream grpc.ServerStreamingServer[adminpb.QueryResponse]) error {
 	f.LastQuery = r
-	return f.Answers, f.injectFault(ctx)
+	if err := f.injectFault(stream.Context()); err != nil {
+		return err
+	}
+	return stream.Send(f.Answers)
 }
 
 // Services lists Shared.

@@ -9,9 +9,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -26,7 +23,6 @@ type FakeRuler struct {
 	Previewed  *adminpb.EvictResponse
 	Payload    pki.Ruling
 	More       []pki.Ruling // what the founder key is asked to sign in addition to Payload
-	Old        bool         // whether it lacks Preview
 	Gap        string       // why the list of revocation records may be incomplete
 	Warnings   []*adminpb.LimitWarning
 
@@ -64,9 +60,6 @@ func (f *FakeRuler) Evict(_ context.Context, r *adminpb.EvictRequest) (*adminpb.
 
 // Preview returns Previewed, or else Answer.
 func (f *FakeRuler) Preview(context.Context, *adminpb.PreviewRequest) (*adminpb.EvictResponse, error) {
-	if f.Old {
-		return nil, status.Error(codes.Unimplemented, "unknown method Preview")
-	}
 	return cmp.Or(f.Previewed, f.Answer), nil
 }
 

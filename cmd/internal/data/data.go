@@ -156,10 +156,6 @@ func addReplication(ctx context.Context, a *cli.App, node nodeData, stat *dataVi
 		a.Warn("cannot show the progress of replication: %v", err)
 		return nil
 	}
-	// Without the warning, two missing hashes would look equal.
-	if stat.Count > 0 && p.Self.TooOldToCompareData() {
-		a.Warn("the running node is too old to report the hash of its samples; restart it with this version of g2g")
-	}
 	stat.ReplicationView = p.Self.Status.Data.ReplicationView
 	return append([]cli.Field{{Label: "rates", Value: stat.Rates()}}, stat.Fields(uint64(max(0, stat.Count)))...)
 }

@@ -110,7 +110,7 @@ func (c nodeData) exportError(ctx context.Context, err error) error {
 	case errors.Is(err, io.EOF), status.Code(err) == codes.Unavailable:
 		return &cli.Failure{Why: fmt.Errorf("the node in %s has stopped", c.Dir), Code: cli.ExitUnreachable}
 	}
-	return api.OrTooOld(err, "exporting data")
+	return err
 }
 
 func (c nodeData) Clear(ctx context.Context, received bool) (int, error) {
@@ -159,7 +159,7 @@ func (l *nodeLoad) send(commit bool) error {
 	if errors.Is(err, io.EOF) {
 		_, err = l.stream.CloseAndRecv()
 	}
-	return api.OrTooOld(err, "--dry-run") // the preview is the RPC that an older node lacks
+	return err
 }
 
 // Commit sends the remaining samples, asks the node to commit, and returns its result.
@@ -170,7 +170,7 @@ func (l *nodeLoad) Commit() (loadedView, error) {
 	}
 	reply, err := l.stream.CloseAndRecv()
 	if err != nil {
-		return loadedView{}, api.OrTooOld(err, "--dry-run")
+		return loadedView{}, err
 	}
 	stat := dataOf(reply.GetStat())
 	return loadedView{

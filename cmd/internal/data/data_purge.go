@@ -26,7 +26,7 @@ that arrived without one. The node must be running.`,
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
 		list, err := origins(ctx, a, node)
 		if err != nil {
-			return api.OrTooOld(err, "data origins")
+			return err
 		}
 		return cli.Listing[api.OriginView]{Columns: []cli.Column[api.OriginView]{
 			{Title: "NAME", Cell: api.OriginView.Label},
@@ -94,7 +94,7 @@ status 5 if the peer is not found.`,
 			if remaining := list.Unknown().Samples; err == nil && !*unknown && remaining > 0 {
 				a.Warn("the origin of %s is unknown, and the purge does not cover them; see --unknown", cli.Count(remaining, "sample"))
 			}
-			return api.OrTooOld(err, "data purge")
+			return err
 		})
 		if err != nil {
 			return err

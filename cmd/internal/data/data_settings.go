@@ -42,7 +42,7 @@ func whyDataStaysLocal(ctx context.Context, a *cli.App) (reasons []string, rate 
 func dataSettings(ctx context.Context, a *cli.App, dir string) (source string, rate uint64) {
 	if node, err := api.OpenDir(ctx, dir); err == nil {
 		defer node.Close()
-		if stat, err := (nodeData{node}).stat(ctx); err == nil && stat.GetSource() != "" {
+		if stat, err := (nodeData{node}).stat(ctx); err == nil {
 			return stat.GetSource(), stat.GetRate()
 		}
 	}

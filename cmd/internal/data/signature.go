@@ -173,12 +173,6 @@ application hangs.`,
 			if err != nil {
 				return err
 			}
-			if reply.GetHash() != p.Hash {
-				return &cli.Failure{
-					Why:  errors.New("the running node published the data signature but ignored its hash"),
-					Hint: `restart the node with this version of g2g, or omit "hash"`, Code: cli.ExitFailed,
-				}
-			}
 
 			a.Note("published data signature %d", reply.GetSequence())
 			return cli.WriteObject(a.Out, f.Value, struct {

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A request on the control socket is the line "VERB NODE", and the response is the line "ok" or "error TEXT".
@@ -85,10 +84,10 @@ select another, set --dir to its directory or to that of one of its nodes.`,
 }
 
 // errNoTarget means that a name matches no node of the demo.
-var errNoTarget = fmt.Errorf(reason.NoDemoNodeFormat, "")
+var errNoTarget = errors.New("no node")
 
 // The control socket answers "ok" or "error MESSAGE". For errNoTarget, a line with noTargetCode
-// follows. Older releases neither send nor read that line, and match the message instead.
+// follows.
 const noTargetCode = "NOT_FOUND"
 
 // actOn asks the demo whose control socket is at path to apply an action to the named nodes.
@@ -117,11 +116,10 @@ func actOn(ctx context.Context, path, verb, name string) error {
 	answer = strings.TrimSpace(answer)
 
 	text, failed := strings.CutPrefix(answer, "error ")
-	_, legacyNoTarget := reason.Match(reason.NoDemoNodeFormat, text)
 	switch {
 	case answer == "ok":
 		return nil
-	case failed && (strings.TrimSpace(code) == noTargetCode || legacyNoTarget):
+	case failed && strings.TrimSpace(code) == noTargetCode:
 		return &cli.Failure{Why: errors.New(text), Hint: "specify node-N, region-N or all", Code: cli.ExitNobody}
 	case failed:
 		return fmt.Errorf("%s %s: %s", verb, name, text)

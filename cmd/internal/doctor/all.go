@@ -39,7 +39,7 @@ func checkAll(ctx context.Context, a *cli.App, format string) error {
 	})
 	progress.End()
 	if err != nil {
-		return api.OrTooOld(err, "--all")
+		return err
 	}
 
 	r := newNetworkReport(survey, atDir)

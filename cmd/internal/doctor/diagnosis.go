@@ -2,12 +2,10 @@ package doctor
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/proto/health"
-	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // checkOf names the check under which each kind of finding is listed. The default is "node".
@@ -27,14 +25,14 @@ func levelOf(kind health.Kind, severity string) string {
 }
 
 // diagnosis reports the findings of the running node.
-func (d *doctor) diagnosis(ctx context.Context, node *api.Client, p api.Picture) {
+func (d *doctor) diagnosis(p api.Picture) {
 	for _, f := range p.Self.Status.Findings {
 		found := Finding{Level: levelOf(f.Kind, f.Severity), Check: cmp.Or(checkOf[f.Kind], "node"), What: f.Message, Hint: f.Advice, Kind: f.Kind}
 		if f.Kind == health.Unjoined {
 			found.Hint = "join a network with g2g join" + d.atDir()
 		}
 		if f.Kind == health.Isolated {
-			explainIsolation(ctx, node, f, &found)
+			explainIsolation(f, &found)
 		}
 		if f.Kind == health.DiskFailing { // replaces the result of doctor's own test write
 			d.found = slices.DeleteFunc(d.found, func(old Finding) bool { return old.Check == found.Check })
@@ -54,30 +52,11 @@ func (d *doctor) reportedKind(kind health.Kind) bool {
 }
 
 // explainIsolation adds the cause of an isolation and the advice for it to found.
-func explainIsolation(ctx context.Context, node *api.Client, f api.FindingView, found *Finding) {
-	var cause string
-	if f.LastError != nil {
-		cause = *f.LastError
-	} else {
-		cause, found.Hint = isolationFromEvents(ctx, node)
-	}
-
-	if cause == "" {
+func explainIsolation(f api.FindingView, found *Finding) {
+	if f.LastError == nil || *f.LastError == "" {
 		found.Hint = "check that this machine is online and can reach its peers' gossip ports; " +
 			"run g2g doctor again in 15 seconds for a more specific diagnosis"
 		return
 	}
-	found.What += "; last error: " + cause
-}
-
-// isolationFromEvents returns what the latest isolated event says, for a node that is too old to put that in its finding.
-func isolationFromEvents(ctx context.Context, node *api.Client) (cause, advice string) {
-	var latest string                                            // which may report a recovery
-	_ = node.Events(ctx, 0, false, func(e api.EventView) error { // the events check reports a failure
-		if e.Kind == "isolated" {
-			latest = e.Detail
-		}
-		return nil
-	})
-	return reason.OfIsolation(latest)
+	found.What += "; last error: " + *f.LastError
 }

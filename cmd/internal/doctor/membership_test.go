@@ -50,6 +50,7 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 			s := clitest.FakePicture()
 			s.Self.Mode = api.ModeClient // keeps doctor from dialing the fixture's ports
 			s.Self.Isolated = true
+			s.Self.Forwards = []*adminpb.ProxyRule{{Service: "a.B"}}
 			c.change(s)
 			// The fake node is isolated. It has a seed address that fails, a peer that rejects its ping, a refusal
 			// in its event log and a forward without a provider.
@@ -59,8 +60,7 @@ func TestDoctorExplainsRejectedNode(t *testing.T) {
 				Trips:    []*adminpb.PingResponse{{Error: "refused", NotMember: true}},
 				EventLog: []*adminpb.Event{{Kind: "evicted", Severity: "error", Name: "node-b", Detail: "refusal detail"}},
 			})
-			const forward = "[[forward]]\nservice = \"a.B\"\nlisten = \"127.0.0.1:0\"\n"
-			if err := clitest.WriteFile(fake.Dir, config.FileName, forward); err != nil {
+			if err := clitest.WriteFile(fake.Dir, config.FileName, ""); err != nil {
 				t.Fatal(err)
 			}
 			d := &doctor{a: &cli.App{}, dir: fake.Dir}

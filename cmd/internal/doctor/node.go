@@ -11,9 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
@@ -52,8 +49,8 @@ func (d *doctor) node(ctx context.Context, c config.Loaded, configValid bool) {
 	}
 
 	d.running(ctx, node, p)
-	d.diagnosis(ctx, node, p)
-	running, _ := node.Config(ctx) // empty if the node is too old to report its settings
+	d.diagnosis(p)
+	running, _ := node.Config(ctx) // after an error, the checks below infer what they can
 	if configValid {
 		d.settings(ctx, node, c, running, p.Self.Status)
 	}
@@ -142,8 +139,8 @@ func (d *doctor) pending(ctx context.Context, node *api.Client, running api.Conf
 	}
 }
 
-// configModified reports whether g2g.toml changed after the node last read it. It compares the file with the admin
-// socket, which is created at startup and which older nodes touch on reload.
+// configModified reports whether g2g.toml changed after the node started. It compares the file with the admin
+// socket, which is created at startup.
 func (d *doctor) configModified() bool {
 	file, err := os.Stat(filepath.Join(d.dir, config.FileName))
 	if err != nil {
@@ -153,7 +150,7 @@ func (d *doctor) configModified() bool {
 	return err == nil && file.ModTime().After(socket.ModTime())
 }
 
-// settings warns of settings in g2g.toml that are not in effect. For an older or embedded node, it
+// settings warns of settings in g2g.toml that are not in effect. For an embedded node, it
 // infers a few settings from the node's state.
 func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded, running api.ConfigView, s api.StatusView) {
 	if running.Reloadable {
@@ -162,39 +159,37 @@ func (d *doctor) settings(ctx context.Context, node *api.Client, c config.Loaded
 	}
 
 	// If the file has not changed since the node read it, only an override can explain a difference.
-	const overrideHint = "a g2g serve flag or G2G_ environment variable overrides the file; change or remove the override"
-	reloadHint, restartHint := overrideHint, overrideHint
+	hint := "the program that embeds the node overrides the file or does not read it; check that program's own configuration"
 	if d.configModified() {
-		reloadHint, restartHint = "send SIGHUP to the node to reload its configuration", "restart the node"
-		d.warn("config", "send SIGHUP to the node to reload the file; the log lists any settings that require a restart",
-			"%s was modified after the node started, so some settings may not be in effect", config.FileName)
+		hint = "restart the program that embeds the node"
+		d.warn("config", hint, "%s was modified after the node started, so some settings may not be in effect", config.FileName)
 	}
 
 	// check warns if a setting that comes from the file differs from what the node uses.
-	check := func(key, hint string, differs bool, format string, args ...any) {
+	check := func(key string, differs bool, format string, args ...any) {
 		if differs && strings.HasPrefix(c.Origin(key), "file ") {
 			d.warn("config", hint, "%s "+format, append([]any{key}, args...)...)
 		}
 	}
 
 	want := c.Config
-	check("name", reloadHint, want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
+	check("name", want.Name != s.Name, "is set to %s, but the running node is named %s", want.Name, s.Name)
 	for _, l := range []struct{ key, wanted, bound string }{
 		{"gossip.listen", want.Gossip.Listen, s.GossipAddress}, {"register.listen", want.Register.Listen, s.RegisterAddress},
 	} {
-		check(l.key, restartHint, l.bound != "" && !boundAs(l.wanted, l.bound),
+		check(l.key, l.bound != "" && !boundAs(l.wanted, l.bound),
 			"is set to %s, but the node is listening on %s", l.wanted, l.bound)
 	}
 
 	for _, address := range want.Gossip.Advertise {
 		advertised := s.Mode != api.ModeServer || slices.Contains(s.Advertised, address)
-		check("gossip.advertise", reloadHint, !advertised, "includes %s, but the node is not advertising that address", address)
+		check("gossip.advertise", !advertised, "includes %s, but the node is not advertising that address", address)
 	}
 
 	services, err := node.Services(ctx)
 	for _, address := range want.Services {
 		seed, ok := api.ServiceAt(services, address)
-		check("seeds", reloadHint, err == nil && (!ok || seed.Origin == api.OriginPeers),
+		check("seeds", err == nil && (!ok || seed.Origin == api.OriginPeers),
 			"includes %s, but the node has not loaded that seed address", address)
 	}
 }
@@ -248,9 +243,6 @@ func (d *doctor) membership(p api.Picture) {
 	}
 }
 
-// manyRevocations is three quarters of the limit on revocation records.
-const manyRevocations = 1536
-
 // limits warns if the network nears a limit on its records or on admitting members, or has lost a removal.
 func (d *doctor) limits(ctx context.Context, node *api.Client) {
 	ctx, cancel := context.WithTimeout(ctx, api.CallTimeout)
@@ -262,13 +254,8 @@ func (d *doctor) limits(ctx context.Context, node *api.Client) {
 		verified, _ := node.RPC.Rulings(ctx, &adminpb.RulingsRequest{Verify: true})
 		reply = cmp.Or(verified, reply)
 	}
-	switch stored := len(reply.GetRulings()); {
-	case status.Code(err) == codes.Unimplemented: // an older node, which d.running reports
-	case err != nil:
+	if err != nil {
 		d.warn("rulings", "", "%s", cli.Reason(err))
-	case !reply.GetLimitsChecked() && stored >= manyRevocations:
-		d.warn("rulings", "upgrade the node, so that it refuses to overflow the table",
-			"the network stores %d revocation records; the limit is %d", stored, manyRevocations/3*4)
 	}
 	for _, w := range reply.GetLimitWarnings() {
 		d.warn(w.GetCheck(), w.GetAdvice(), "%s", w.GetMessage())

@@ -149,7 +149,7 @@ func (d *doctor) viewSize(running api.ConfigView, p api.Picture) {
 	setting, _ := running.Setting("view.size")
 	size, err := strconv.Atoi(setting.Value)
 	if err != nil {
-		return // the node is too old to report its settings
+		return // the node has not answered with its settings
 	}
 
 	if size > config.Default().View.Size && p.Self.PartialView {

@@ -12,9 +12,8 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// proxy checks the node's routes and forwards. It asks the node to test them. For an older node, doctor itself
-// connects to the backends and counts the providers. If the node does not even report its routes and forwards,
-// doctor uses those in the configuration c.
+// proxy checks the node's routes and forwards. It asks the node to test them. If that node cannot, as when it is
+// evicted, doctor itself connects to the backends and counts the providers.
 func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p api.Picture) {
 	// The node's finding explains only the first backend that is down, and the others may need another fix.
 	var explained string
@@ -29,36 +28,21 @@ func (d *doctor) proxy(ctx context.Context, node *api.Client, c config.Config, p
 		d.tested = true
 	}
 
-	routes := p.Self.Routes
-	forwards := p.Self.Forwards
-	caveat := ""
-	if !p.Self.HasRules {
-		if d.configModified() {
-			caveat = "; routes added to " + config.FileName + " take effect on restart"
-		}
-		for _, r := range c.Routes {
-			routes = append(routes, api.RouteView{Service: r.Service, Backend: r.Address, Health: health.Unchecked})
-		}
-		for _, f := range c.Forwards {
-			forwards = append(forwards, api.ForwardView{Service: f.Service})
-		}
-	}
-
 	if p.Self.Mode != api.ModeServer && len(c.Routes) > 0 {
 		d.warn("route", "remove the routes, or rejoin with a server-mode token",
 			"routes have no effect because a client-mode node cannot serve calls")
 	} else {
-		d.routes(ctx, routes, explained, caveat)
+		d.routes(ctx, p.Self.Routes, explained)
 	}
 
 	if p.Self.Status.Evicted == "" { // no peer is available to a non-member
-		d.forwards(ctx, node, forwards, p)
+		d.forwards(ctx, node, p)
 	}
 }
 
 // routes reports whether the backend of each route works. It connects to the backends unless the node has just
-// tested them. It appends caveat to each finding that is ok, and skips the service explained while that is unhealthy.
-func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained, caveat string) {
+// tested them. It skips the service explained while that is unhealthy.
+func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained string) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 
@@ -89,15 +73,15 @@ func (d *doctor) routes(ctx context.Context, routes []api.RouteView, explained, 
 		case r.Error != "":
 			d.warn("route", advice, "the backend for %s failed its last health check: %s", r.Service, r.Error)
 		default:
-			d.ok("route", "backend %s for %s is accepting connections%s", r.Backend, r.Service, caveat)
+			d.ok("route", "backend %s for %s is accepting connections", r.Backend, r.Service)
 		}
 	}
 }
 
 // forwards reports whether each forward has a usable provider. It uses the result of the test by the node if there
 // is one, and otherwise counts the providers in p.
-func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.ForwardView, p api.Picture) {
-	for i, f := range forwards {
+func (d *doctor) forwards(ctx context.Context, node *api.Client, p api.Picture) {
+	for i, f := range p.Self.Forwards {
 		if _, failed := f.Failure(); api.IsWildcard(f.Service) && !failed {
 			d.ok("forward", "the HTTP proxy for %s listens on %s; g2g why SERVICE tests one service", f.Service, f.Listen)
 			continue
@@ -116,7 +100,7 @@ func (d *doctor) forwards(ctx context.Context, node *api.Client, forwards []api.
 
 		serving := len(p.Serving(f.Service))
 		usable := serving
-		// For the forwards that it reports, the node counts only the providers that it may use.
+		// The node counts only the providers that it may use. A reload during the search may have removed the forward.
 		if i < len(p.Self.Forwards) {
 			usable = int(p.Self.Forwards[i].Providers)
 		}

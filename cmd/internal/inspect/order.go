@@ -114,9 +114,6 @@ func NewOrderCommand(a *cli.App) *cobra.Command {
 		}
 
 		p, err := api.FetchServing(c.Context(), a, *service)
-		if err == nil {
-			err = peerfilter.Check(p, filters)
-		}
 		if err != nil {
 			return err
 		}

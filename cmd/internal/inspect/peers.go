@@ -225,10 +225,6 @@ func (c peerChoice) of(peers []api.PeerView) []api.PeerView {
 
 // printPeers prints the chosen peers of p in format f. It fails if there are none and choice.mustMatch is set.
 func printPeers(a *cli.App, p api.Picture, f string, choice peerChoice) error {
-	if err := peerfilter.Check(p, choice.filters); err != nil {
-		return err
-	}
-
 	peers := choice.of(p.Peers)
 	if err := choice.write(a.Out, f, p, peers); err != nil {
 		return err
@@ -267,10 +263,6 @@ func watchPeers(a *cli.App, c *cobra.Command, format string, choice peerChoice) 
 	}
 
 	printSnapshot := func(p api.Picture) error {
-		if err := peerfilter.Check(p, choice.filters); err != nil {
-			return err
-		}
-
 		peers := choice.of(p.Peers)
 		switch format {
 		case cli.AsJSON:

@@ -13,7 +13,7 @@ import (
 func printAdmitted(ctx context.Context, a *cli.App, f string) error {
 	list, err := api.Ask(ctx, a, func(node *api.Client) (api.AdmissionList, error) { return node.Admissions(ctx, "") })
 	if err != nil {
-		return api.OrTooOld(err, "--admitted")
+		return err
 	}
 	if err := api.AdmissionListing(time.Now(), false).Write(a.Out, f, list.Members); err != nil {
 		return err

@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +28,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 	var rolesUnknown []string
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {
 		p, err = node.Picture(ctx)
-		if err = cmp.Or(err, peerfilter.Check(p, choice.filters)); err == nil {
+		if err == nil {
 			members, err = node.Members(ctx, req)
 		}
 		if err == nil {
@@ -38,7 +37,7 @@ func printAllPeers(ctx context.Context, a *cli.App, f string, choice peerChoice)
 		return err
 	})
 	if err != nil {
-		return api.OrTooOld(err, "--all")
+		return err
 	}
 
 	peers := choice.of(members.Peers)

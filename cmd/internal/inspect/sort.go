@@ -54,7 +54,7 @@ func sortKey(word string) string {
 	return cmp.Or(sortAliases[name], name)
 }
 
-// compareReleases sorts the oldest release first. An unknown one is older than all others.
+// compareReleases sorts the oldest release first. An unknown one comes before all others.
 func compareReleases(a, b api.PeerView) int {
 	switch {
 	case health.Before(a.Release, b.Release):

@@ -75,10 +75,7 @@ func healthFields(p api.Picture, warnings ...string) []cli.Field {
 	}
 
 	fields = append(fields, errorFields(p)...)
-	switch {
-	case !p.Self.Diagnosed:
-		fields = append(fields, cli.Field{Label: "health", Value: "partly checked, because the node runs an older version"})
-	case len(fields) == 1: // only the "ready" row, so nothing is wrong
+	if len(fields) == 1 { // only the "ready" row, so nothing is wrong
 		fields = append(fields, cli.Field{Label: "health", Value: "ok"})
 	}
 

@@ -12,7 +12,6 @@ import (
 // A failing forward produces no finding while it is idle, but the status must not call the node healthy.
 func TestStatusShowsAnIdleForwardThatFails(t *testing.T) {
 	var p api.Picture
-	p.Self.Diagnosed = true
 	if got := fmt.Sprint(healthFields(p)); !strings.Contains(got, "health ok") {
 		t.Errorf("without forwards: got %s, want health ok", got)
 	}

@@ -304,9 +304,7 @@ func whyFields(v whyView, now time.Time) []cli.Field {
 		{Label: "data", Value: v.DataSync + ": " + v.whyData},
 	})
 
-	if v.MemberAddress != "" { // an older node has none
-		fields = slices.Insert(fields, 2, cli.Field{Label: "seen as", Value: v.MemberAddress + " by backends of routes with member_address"})
-	}
+	fields = slices.Insert(fields, 2, cli.Field{Label: "seen as", Value: v.MemberAddress + " by backends of routes with member_address"})
 	if len(v.Roles) > 0 {
 		fields = slices.Insert(fields, 2, cli.Field{Label: "roles", Value: cli.List(v.Roles)}) // after the name and the ID
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 // maxMethodRows limits the default table of a service's methods.
@@ -52,9 +51,6 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 		if !b.Idle {
 			share = percent(v.Share)
 			failed = percent(v.FailureRate)
-		}
-		reported := v.ErrorRate > 0 || countsErrors(p)
-		if !b.Idle && reported {
 			errors = percent(v.ErrorRate)
 		}
 
@@ -72,9 +68,6 @@ func writeBalancer(w io.Writer, p api.Picture, i int, b api.BalancerView) error 
 	fmt.Fprintln(w)
 	return cmp.Or(cli.Table(w, nil, fields), cli.Table(w, header, rows), writeProviderErrors(w, b.Providers))
 }
-
-// countsErrors reports whether the node's release reports error rates. Those of an earlier one would read as zero.
-func countsErrors(p api.Picture) bool { return !health.Before(p.Self.Status.Release, "v0.6.0") }
 
 func providerName(v api.ShareView) string { return cmp.Or(v.Name, cli.ShortID(v.ID)) }
 

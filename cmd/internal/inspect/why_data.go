@@ -11,8 +11,6 @@ func whyDataSync(p api.Picture, peer api.PeerView) string {
 		return "the peer's data has another hash or count than this node's"
 	case peer.DataSync == api.SyncOff:
 		return "the peer does not replicate"
-	case p.Self.TooOldToCompareData():
-		return "the running node is too old to compare data"
 	case peer.Mode == api.ModeClient:
 		return "client-mode peers do not replicate"
 	case peer.State != api.StateAlive:

@@ -134,10 +134,7 @@ func evidenceFields(v whyView, now time.Time) []cli.Field {
 	}
 
 	verdict := v.Verdict
-	switch {
-	case verdict == nil && v.Age.State == api.StateDead:
-		return []cli.Field{{Label: "evidence", Value: "the running node is too old to keep it; see g2g events"}}
-	case verdict == nil:
+	if verdict == nil {
 		return []cli.Field{{
 			Label: "evidence", Value: calls(v.Age.Failures, v.Age.Witnesses) + ", reachable: " + cli.YesNo(!v.Age.Unreachable),
 		}}

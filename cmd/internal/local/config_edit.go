@@ -56,17 +56,13 @@ func (f *ConfigFile) Settings() (config.Config, error) {
 func (f *ConfigFile) Commit(ctx context.Context, a *cli.App, node *api.Client, data []byte, key, what string) ([]api.ChangeView, error) {
 	running, err := node.Config(ctx)
 	if err != nil {
-		return nil, api.OrTooOld(err, "saving "+what)
+		return nil, err
 	}
 	if !running.Reloadable {
 		return nil, errors.New("the node is embedded in a program that does not support reloading; change the program's own configuration")
 	}
 
-	switch s, known := running.Setting(key); {
-	case !known: // the node does not report the setting, so let the reload decide
-	case !s.Reloadable:
-		return nil, api.TooOld("changing " + what + " while it runs")
-	case s.Origin != "default" && !s.FromFile():
+	if s, known := running.Setting(key); known && s.Origin != "default" && !s.FromFile() {
 		return nil, &cli.Failure{
 			Why:  fmt.Errorf("the node's %s come from %s, which overrides %s", what, s.Origin, config.FileName),
 			Hint: "change or remove that override, then stop and start the node", Code: cli.ExitFailed,

@@ -111,7 +111,7 @@ func (c Actions) RevokeToken(ctx context.Context, id string) (tui.Plan, error) {
 func (c Actions) Forget(ctx context.Context, id string) (tui.Plan, error) {
 	_, err := c.Capture(ctx, func(_ *cli.App, node *api.Client) error {
 		_, err := node.Forgettable(ctx, id)
-		return api.OrTooOld(err, "g2g forget")
+		return err
 	})
 	return orNoPlan(tui.Plan{
 		Command: "g2g forget " + id + c.DirFlag, Question: "Forget this peer?",

@@ -52,7 +52,7 @@ the command changes only its own list.`,
 func forget(ctx context.Context, a *cli.App, node *api.Client, peer, format string) error {
 	result, err := node.Forget(ctx, peer)
 	if err != nil {
-		return api.OrTooOld(err, "g2g forget")
+		return err
 	}
 	err = cli.WriteObject(a.Out, format, result, strings.Join(result.Peers, ","), []cli.Field{
 		{Label: "peer", Value: cli.List(result.Peers)},

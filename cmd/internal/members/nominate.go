@@ -99,12 +99,6 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 
 // nominate issues a token, with the founder key if it is not nil.
 func nominate(ctx context.Context, a *cli.App, node *api.Client, n api.Nomination, founder *pki.Identity) (issued api.IssuedTokenView, err error) {
-	if len(n.Roles)+len(n.MayGrant) > 0 {
-		// A node that is too old for roles would ignore them and issue the token anyway.
-		if _, err := node.PictureForRoles(ctx); err != nil {
-			return issued, err
-		}
-	}
 	if founder != nil {
 		issued, err = nominateAs(ctx, node, n, founder)
 	} else {

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -69,14 +67,7 @@ type change struct {
 // applyChange lists the members that a change affects, asks for confirmation and applies it.
 func applyChange(ctx context.Context, a *cli.App, node *api.Client, c change) (api.MembershipChangeView, error) {
 	preview, err := node.Preview(ctx, c.preview)
-	// An old node has no previews. The change can go ahead without one, unless a flag depends on it.
-	requiresPreview := c.dryRun || c.seenWithin != nil || c.preview.GetEvict().GetReinstate()
-	switch {
-	case status.Code(err) == codes.Unimplemented && requiresPreview:
-		return preview, api.TooOld("these flags")
-	case status.Code(err) == codes.Unimplemented:
-		preview.Warnings = []string{"the running node is too old to list or check absent members; restart it with this version of g2g"}
-	case err != nil:
+	if err != nil {
 		return preview, err
 	}
 	preview.Warnings = append(preview.Warnings, relayWarnings(ctx, node, preview)...)

@@ -14,7 +14,6 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/complete"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
-	"github.com/g2g-net/g2g/proto/health"
 )
 
 const rolesSetHelp = `Replaces the roles that PEER holds. The change needs no restart, and ends the calls that needed a
@@ -41,7 +40,6 @@ type roleChange struct {
 	roles, mayGrant         []string
 	keepRoles, keepMayGrant bool
 	asks                    bool // prompt if several members are affected
-	signsAgain              bool // the running node signs an unchanged grant; set by setRoles
 }
 
 func rolesSetCommand(a *cli.App) *cobra.Command {
@@ -137,12 +135,11 @@ func normalizeRoles(held, mayGrant *[]string) error {
 // setRoles looks up the peer or token in r, previews the change of roles, asks for confirmation and applies it. It
 // signs with the founder key if that is not nil.
 func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, founder *pki.Identity) (result api.MembershipChangeView, err error) {
-	p, err := node.PictureForRoles(ctx)
+	p, err := node.Picture(ctx)
 	if err != nil {
 		return result, err
 	}
 
-	r.signsAgain = !health.Before(p.Self.Status.Release, "v0.5")
 	req := &adminpb.SetRolesRequest{
 		Roles: r.roles, MayGrant: r.mayGrant, KeepRoles: r.keepRoles, KeepMayGrant: r.keepMayGrant, Founder: founder != nil,
 	}
@@ -210,8 +207,6 @@ func reportRolesSet(a *cli.App, result api.MembershipChangeView, r roleChange) {
 	switch {
 	case result.DryRun:
 		reportDryRun(a, result)
-	case result.Unchanged && !r.signsAgain:
-		a.Note("%s already %s; nothing was changed", subject, strings.Join(clauses, " and "))
 	case result.Unchanged:
 		a.Note("%s already %s; signed the grant again, in case other members hold a different one",
 			subject, strings.Join(clauses, " and "))

@@ -71,14 +71,6 @@ func UsesRoles(filters []Filter) bool {
 	return slices.ContainsFunc(filters, func(f Filter) bool { return f.Key == RoleKey })
 }
 
-// Check returns an error if the node cannot answer one of the filters, which would then match nothing.
-func Check(p api.Picture, filters []Filter) error {
-	if UsesRoles(filters) {
-		return p.RequireRoles()
-	}
-	return nil
-}
-
 // checkTagFilter validates the value of a tag filter, which is KEY=VALUE or only KEY.
 func checkTagFilter(text string) error {
 	if !strings.Contains(text, "=") {

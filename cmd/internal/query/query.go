@@ -168,12 +168,6 @@ func query(ctx context.Context, a *cli.App, node *api.Client, q *adminpb.QueryRe
 	if o.requireAll || o.requireAnswers {
 		p, _ = node.Picture(ctx) // the query reports any error
 	}
-	if o.requireAnswers && p.RequireRoles() != nil { // a node that predates roles also predates this flag
-		return api.TooOld("--require-answers") // before any handler has run
-	}
-	if o.requireAnswers && health.Before(p.Self.Status.Release, "v0.5") {
-		a.Warn("the running node is too old to count members that were stopped; restart it with this version of g2g")
-	}
 
 	v, err := awaitAnswers(ctx, a, node, q, o.format)
 	if v.CutOff {

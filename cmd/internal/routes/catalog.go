@@ -61,7 +61,7 @@ Exits with status 3 if some members could not be queried.`,
 // printCatalog prints the services that match want, with their providers. After printing, it fails if the list may
 // be incomplete, or if want names a service that has no available provider.
 func printCatalog(ctx context.Context, a *cli.App, node *api.Client, want pki.Selector, format string) error {
-	p, err := snapshotWithRules(ctx, node, "g2g catalog")
+	p, err := node.Picture(ctx)
 	if err != nil {
 		return err
 	}
@@ -208,13 +208,3 @@ func (o offer) lastError() string {
 
 // onlyOpenWorks reports whether a forward reaches the provider over an open connection, but cannot make another.
 func onlyOpenWorks(p api.ProviderView) bool { return p.LastError != nil && p.LastError.OpenWorks }
-
-// snapshotWithRules returns a snapshot of the node. If the node is too old to report its routes and forwards, it
-// fails with an error that names command.
-func snapshotWithRules(ctx context.Context, node *api.Client, command string) (api.Picture, error) {
-	p, err := node.Picture(ctx)
-	if err == nil && !p.Self.HasRules {
-		err = api.TooOld(command)
-	}
-	return p, err
-}

@@ -126,14 +126,14 @@ func openConnection(
 	_ = stream.Send(request) // Recv reports any error
 	first, err := stream.Recv()
 	if err != nil {
-		return nil, health.Check{}, api.OrTooOld(err, "g2g connect")
+		return nil, health.Check{}, err
 	}
 	return stream, p.Explain(request.GetService(), first.GetPath()), nil
 }
 
 // explainLoss returns the error for a tunnel to the provider of check that has become unavailable.
 func explainLoss(ctx context.Context, node *api.Client, check health.Check, cause error) error {
-	// A provider's status is missing if it was queued behind data, or if the provider is older. Its leave then shows the stop.
+	// A provider's status is missing if it was queued behind data. Its leave then shows the stop.
 	p, err := node.Picture(ctx)
 	left := slices.ContainsFunc(p.Peers, func(peer api.PeerView) bool { return peer.ID == check.Provider && peer.State == api.StateLeft })
 

@@ -94,8 +94,8 @@ func reportForwards(ctx context.Context, a *cli.App, node *api.Client, added []c
 			a.Warn("the forward for %s was added, but the search for a provider failed: %v", rule.Service, err)
 			continue
 		}
-		// The node remembers a failed test, so the snapshot below has the result. A node that is too old or in no
-		// network cannot test, which is not worth an error.
+		// The node remembers a failed test, so the snapshot below has the result. A node that is in no network
+		// cannot test, which is not worth an error.
 		_, _ = node.CheckService(checkCtx, rule.Service)
 	}
 
@@ -177,7 +177,7 @@ ALLOW shows members by name, or by ID with -o wide.`,
 	f := cli.Output(c)
 	complete.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
-		p, err := snapshotWithRules(ctx, node, "g2g forward")
+		p, err := node.Picture(ctx)
 		if err != nil {
 			return err
 		}

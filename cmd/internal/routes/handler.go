@@ -294,7 +294,7 @@ func handlerListCommand(a *cli.App) *cobra.Command {
 func listHandlers(ctx context.Context, a *cli.App, node *api.Client, format string) error {
 	running, err := node.Config(ctx)
 	if err != nil {
-		return api.OrTooOld(err, "g2g handler")
+		return err
 	}
 	var rows []handlerView
 	for _, s := range api.Matching(running.Settings, func(s api.SettingView) bool { return s.Key == settingOf(handlerKind) }) {

@@ -19,7 +19,6 @@ func isLogin(route config.Passage) bool {
 
 // hasBoundSession reports whether a route has an open session whose caller had no other provider, as when it named this
 // machine. That may be the session of this command. SSH_CONNECTION would not show it, because sudo removes the variable.
-// On a node that is too old to know, every session counts.
 func hasBoundSession(p api.Picture, service string) bool {
 	return slices.ContainsFunc(p.Self.ServiceStats, func(s api.ServiceStatsView) bool {
 		return s.Service == service && s.Side == api.SideServer && s.Running > s.BalancedTunnels

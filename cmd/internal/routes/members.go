@@ -30,16 +30,11 @@ func resolveAllow(ctx context.Context, a *cli.App, values []string, allowRejoine
 	}
 
 	var evicted []api.AdmissionView
-	var tooOld error
 	// An error is safe to ignore: no entry then gets an @TIME suffix, so evicted members stay refused.
 	_ = api.Call(ctx, a, func(node *api.Client) error {
-		p, err := node.Picture(ctx)
-		evicted, tooOld = node.EvictedMembers(ctx), p.RequireRoles()
-		return err
+		evicted = node.EvictedMembers(ctx)
+		return nil
 	})
-	if tooOld != nil && slices.ContainsFunc(entries, api.IsRole) {
-		return config.AllowList{}, tooOld
-	}
 
 	for _, m := range evicted {
 		switch i := slices.Index(entries, m.ID); {
@@ -75,7 +70,7 @@ func identify(ctx context.Context, a *cli.App, value string, purpose api.Purpose
 	var member api.AdmissionView
 	err := api.Call(ctx, a, func(node *api.Client) (err error) {
 		member, err = node.Member(ctx, value, purpose)
-		return api.OrTooOld(err, "names in allow lists")
+		return err
 	})
 	if errors.Is(err, api.ErrNoNode) {
 		err = &cli.Failure{

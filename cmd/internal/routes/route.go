@@ -162,7 +162,7 @@ HOLD appears if a route has --hold, and SOURCE says member if it has --member-ad
 	f := cli.Output(c)
 	complete.OnFlag(a, c)
 	c.RunE = api.Run(a, func(ctx context.Context, node *api.Client, _ []string) error {
-		p, err := snapshotWithRules(ctx, node, "g2g route")
+		p, err := node.Picture(ctx)
 		if err != nil {
 			return err
 		}

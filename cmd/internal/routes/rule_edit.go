@@ -362,9 +362,6 @@ func editRules(
 
 	intended := api.DiffAccess(before.Config, after.Config)
 	err = api.Call(ctx, a, func(node *api.Client) error {
-		if _, err := snapshotWithRules(ctx, node, "g2g "+string(kind)); err != nil {
-			return err
-		}
 		changes, err := file.Commit(ctx, a, node, data, settingOf(kind), string(kind)+"s")
 		access = node.ReportReload(ctx, a, changes, func(c api.AccessChange) bool {
 			return slices.ContainsFunc(intended, func(i api.AccessChange) bool { return i.Rule == c.Rule && i.Member == c.Member && i.Gains == c.Gains })

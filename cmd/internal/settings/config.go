@@ -95,7 +95,7 @@ func runningConfig(ctx context.Context, a *cli.App) (api.ConfigView, error) {
 	case errors.Is(err, api.ErrUnsupported):
 		return api.ConfigView{}, err
 	case err != nil && ctx.Err() == nil:
-		a.Warn("showing the settings that a node would start with: %s", cli.Reason(api.OrTooOld(err, "reporting its settings")))
+		a.Warn("showing the settings that a node would start with: %s", cli.Reason(err))
 		return api.ConfigView{}, nil
 	}
 	return running, err

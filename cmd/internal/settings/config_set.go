@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
@@ -119,9 +117,6 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	switch {
 	case errors.Is(err, api.ErrNoNode):
 		a.Note("the node is not running; the change takes effect when it starts")
-	case status.Code(err) == codes.Unimplemented:
-		a.Warn("the running node is too old to be reloaded by this command, and may not know this setting; " +
-			"restart it with this version of g2g")
 	case errors.Is(err, local.ErrRejected):
 		return v, err
 	case err != nil:

@@ -43,7 +43,7 @@ exits with status 1. Settings that require a restart cause a warning but not a f
 			if len(api.KeysWith(changes, api.ChangeRestart)) > 0 {
 				restartHint = node.RestartHint(c.Context(), a.AtDir(node.Dir))
 			}
-			return api.OrTooOld(err, "g2g reload, only SIGHUP")
+			return err
 		})
 		if err != nil {
 			return err

@@ -136,11 +136,8 @@ func joinWith(
 		return joined, nil
 	}
 	f := cli.Explain(cmp.Or(context.Cause(ctx), err))
-	switch f.Code {
-	case cli.ExitRefused:
+	if f.Code == cli.ExitRefused {
 		f.Hint = "check that --at names a server of your network, and that the key is the founder.key that g2g init created for it"
-	case cli.ExitUsage: // a node without --founder-key asks for a token
-		f.Hint = "the running node may be too old for --founder-key; restart it with this version of g2g"
 	}
 	return joined, &f
 }

@@ -100,7 +100,7 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	}
 	plan, err := node.RPC.Restart(ctx, &adminpb.RestartRequest{})
 	if err != nil {
-		return restartView{}, refusal(a, node.Dir, err)
+		return restartView{}, refusal(err)
 	}
 
 	timeout := time.Duration(plan.GetTimeoutMs()) * time.Millisecond
@@ -151,7 +151,7 @@ func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
 		a.Hint("gRPC calls and this node's g2g connect must end within stop.timeout; " +
-			"other TCP connections need the other node to respond, and to run 0.8 or later")
+			"other TCP connections need the other node to respond")
 	}
 	if n := int(r.GetUnconfirmed()); n > 0 {
 		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
@@ -174,13 +174,8 @@ func unsavedTags(ctx context.Context, node *api.Client) (keys []string) {
 }
 
 // refusal explains why a node has not accepted the restart.
-func refusal(a *cli.App, dir string, err error) error {
-	switch status.Code(err) {
-	case codes.Unimplemented:
-		hint := "run systemctl restart g2g, or without systemd, nohup sh -c '(g2g leave" + a.AtDir(dir) +
-			"; exec g2g serve" + a.AtDir(dir) + ") &' >>g2g.log 2>&1; either one ends the sessions through the node"
-		return &cli.Failure{Why: errors.New("the running node is too old for this command"), Hint: hint, Code: cli.ExitFailed, Outdated: true}
-	case codes.Unknown:
+func refusal(err error) error {
+	if status.Code(err) == codes.Unknown {
 		return &cli.Failure{Why: err, Hint: "the node keeps running as before", Code: cli.ExitFailed, Outdated: true}
 	}
 	return err

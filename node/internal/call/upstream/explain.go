@@ -74,7 +74,7 @@ func (u *Upstream) explain(p gossip.Place, chain pki.Chain, reasons provider.Rea
 		return c
 	case provider.WrongProtocol:
 		offered := provider.Protocol(u.filter.Offer(p))
-		c := checkOf(p, health.CauseProtocol, fmt.Sprintf(reason.OtherProtocolFormat, offered))
+		c := checkOf(p, health.CauseProtocol, "it provides the service with another protocol: "+offered)
 		c.OfferedProtocol = offered
 		return c
 	case provider.EvictedID:

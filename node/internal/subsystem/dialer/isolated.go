@@ -131,7 +131,7 @@ func (d *Dialer) recordCall(now time.Time, machine *gossip.Machine, err error) {
 		state.reported = text
 		d.warning.Store(new(*state))
 		d.Events.Emit(gossip.Notice{Kind: gossip.KindIsolated, Severity: gossip.Warning,
-			Detail: fmt.Sprintf(reason.IsolatedFormat, state.why, text)})
+			Detail: fmt.Sprintf("cannot reach any peer: %s; %s", state.why, text)})
 	}
 	state.why = ""
 }
