@@ -28,7 +28,7 @@ func TestOverviewExplainsDeadPeer(t *testing.T) {
 		{"silent", &adminpb.Verdict{Cause: "exited", AgeMs: 300, LimitMs: 6000}, []string{"akl-1 declared dead: its process exited"}},
 		{"silent", &adminpb.Verdict{Cause: "exited", Resumed: true, HoldMs: 18_400},
 			[]string{"akl-1 is running again; held dead for 18s more after three failures", "✗ held", "akl-1 held dead, but running again"}},
-		{"stalled", nil, []string{"akl-1 declared dead: responded, but no heartbeat\n"}}, // from a node before 0.8
+		{"stalled", nil, []string{"akl-1 declared dead: responded, but no heartbeat\n"}}, // from a recording without verdicts
 	} {
 		m := replayed(t, synthetic("well"), Size{80, 24})
 		changeSnapshot(m, func(s *adminpb.Snapshot) {

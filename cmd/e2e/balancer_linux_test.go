@@ -42,7 +42,7 @@ func TestHAProxy(t *testing.T) {
 	balancer.haproxy(seedAddress, backends)
 	began := time.Now()
 	for _, s := range sites {
-		s.start("--service", seedAddress, "--monitor", ":7403")
+		s.start("--seed", seedAddress, "--monitor", ":7403")
 	}
 	discoveryTime := startAwait(t, sites, "alive==5", clitest.Timeout)(began)
 	await(t, sites, "converged")

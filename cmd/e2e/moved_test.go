@@ -39,7 +39,7 @@ func TestAllOthersMovedProcesses(t *testing.T) {
 	moveAll(t, others)
 	gone.occupyPort()
 	seedAddress := startBalancer(t, others)
-	gone.start("--service", seedAddress)
+	gone.start("--seed", seedAddress)
 	took = await(t, sites, "alive==3")
 	t.Logf("through a seed address: converged after %s", took)
 	for _, s := range sites {

@@ -221,7 +221,7 @@ func TestDatabaseSessions(t *testing.T) {
 	fmt.Fprintln(redisClient.in, "monitor")
 	_, _ = pg.line(), redisClient.line()
 	began := time.Now()
-	far.run("evict", near.name, "--yes", near.name)
+	far.run("evict", near.name, "--yes")
 	for _, c := range []console{pg, redisClient} {
 		if line := c.line(); !strings.Contains(strings.ToLower(line), "connection") {
 			t.Errorf("after the eviction, a client printed %q", line)

@@ -332,7 +332,7 @@ func TestCompletionUsesTheRunningNode(t *testing.T) {
 		"wait --dir DIR --for rep":           "\nreplicated\n",
 		"token revoke --dir DIR _":           "00000000000000aa\tserver for b\n:4",
 		"ping --dir DIR _":                   "node-b\talive server\n",
-		"services remove --dir DIR _":        "b.example:1\tadded\nc.example:1\tadded\n:4",
+		"seeds remove --dir DIR _":           "b.example:1\tadded\nc.example:1\tadded\n:4",
 		"peers -o js":                        "json\njsonl\nname\n:4",
 		"nominate --mode c":                  "server\nclient\n:4",
 		"serve --log-format _":               "text\njson\n:4",

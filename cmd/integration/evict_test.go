@@ -30,25 +30,25 @@ func TestEvict(t *testing.T) {
 		request *adminpb.EvictRequest
 	}{
 		{
-			[]string{"node-c", "--reason", "laptop stolen", "--yes", "node-c"}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
+			[]string{"node-c", "--reason", "laptop stolen", "--yes"}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
 			"g2g: evicted node-c and 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), Reason: "laptop stolen"},
 		},
 		{
-			[]string{"node-c", "--keep-others", "--yes", clitest.FakeID(3)}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
+			[]string{"node-c", "--keep-others", "--yes"}, &adminpb.EvictResponse{Name: "node-c", Below: descendants},
 			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true, DropAbsent: true},
 		},
 		{
-			[]string{"node-b", "--yes", "node-b"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
+			[]string{"node-b", "--yes"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
 			"g2g: evicted node-b\ng2g: hint: the evicted node still has standing token 00000000000000cc; " +
 				"stop the node so that it cannot read a new token, then replace this one and evict it with g2g evict --token\n" +
 				"g2g: warning: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
 		},
 		{
-			[]string{"--token", "00000000000000aa", "--yes", "00000000000000aa"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
+			[]string{"--token", "00000000000000aa", "--yes"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
 			"g2g: evicted token 00000000000000aa and 12 members that joined with it\n", &adminpb.EvictRequest{Token: "00000000000000aa"},
 		},
 		{ // a peer that is no longer listed
-			[]string{clitest.FakeID(7), "--yes", clitest.FakeID(7)}, &adminpb.EvictResponse{}, "g2g: evicted " + clitest.FakeID(7) + "\n", &adminpb.EvictRequest{Peer: clitest.FakeID(7)},
+			[]string{clitest.FakeID(7), "--yes"}, &adminpb.EvictResponse{}, "g2g: evicted " + clitest.FakeID(7) + "\n", &adminpb.EvictRequest{Peer: clitest.FakeID(7)},
 		},
 	} {
 		f.Answer, f.Evicts = c.answer, nil
@@ -61,55 +61,45 @@ func TestEvict(t *testing.T) {
 		}
 	}
 	f.Answer = &adminpb.EvictResponse{Name: "node-c", Below: descendants}
-	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir, "-q", "-o", "json")
+	got := run(t, "", nil, "evict", "node-c", "--yes", "--dir", f.Dir, "-q", "-o", "json")
 	var view api.MembershipChangeView
 	if err := json.Unmarshal([]byte(got.out), &view); err != nil || got.err != "" || view.ID != clitest.FakeID(3) || !slices.Equal(view.Below, descendants) {
 		t.Errorf("-q -o json: got %+v (%v), want the ID and the descendants of node-c, and nothing on stderr", got, err)
 	}
 }
 
-// --yes needs no value. A name that follows it must be the target's, wherever the flag is on the command line. Each line
-// maps to its usage error, or to "" if it evicts. TOKEN is a token ID, PREFIX a prefix of node-c's ID, and EMPTY an
-// empty argument.
+// --yes takes no value, and a word that follows it never replaces or changes the target. Each line maps to its usage
+// error, or to "" if it evicts. TOKEN is a token ID, PREFIX a prefix of node-c's ID, and EMPTY an empty argument.
 func TestEvictYes(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	f.Answer = &adminpb.EvictResponse{Name: "node-c"}
-	const mismatch, required = "does not match", "--yes is required"
+	const surplus, invalid = "pass --yes without a value", `for "--yes" flag`
 	for line, refusal := range map[string]string{
-		"evict node-c --yes":                      "",
-		"evict --yes node-c":                      "",
-		"evict --yes --keep-others node-c":        "",
-		"evict node-c --yes --reason lost":        "",
-		"evict --yes -- node-c":                   "",
-		"evict --token TOKEN --yes":               "",
-		"evict --yes --token TOKEN":               "",
-		"evict node-c --yes node-c":               "",
-		"evict node-c --yes=node-c":               "",
-		"evict --yes=node-c node-c":               "",
-		"evict --yes node-c node-c":               "",
-		"evict --yes node-c --reason lost PREFIX": "",
-		"evict PREFIX --yes node-c":               "",
-		"--yes node-c evict PREFIX":               "",
-		"evict --yes node-b --yes node-c node-c":  "",
-		"evict --yes TOKEN --token TOKEN":         "",
-		"evict --token TOKEN --yes=TOKEN":         "",
-		"evict node-c --yes node-b":               mismatch,
-		"evict node-c --yes=node-b":               mismatch,
-		"evict node-c --yes=false":                mismatch,
-		"evict --yes node-b node-c":               mismatch,
-		"evict --yes PREFIX node-c":               mismatch,
-		"evict node-c --yes node-c --yes node-b":  mismatch,
-		"evict --yes node-c --token TOKEN":        mismatch,
-		"evict PREFIX --yes":                      "requires a full name or ID",
-		"evict --token 00000000 --yes":            "requires a full name or ID",
-		"evict --token EMPTY --yes node-c":        "specify either PEER or --token",
-		"evict node-c --yes=":                     required,
-		"evict node-c --yes EMPTY":                required,
-		"evict EMPTY --yes node-c":                "specify either PEER or --token",
-		"evict --yes=node-c":                      "specify either PEER or --token",
-		"evict node-c --token TOKEN --yes":        "specify either PEER or --token",
-		"evict node-c node-b --yes":               `unexpected argument "node-b"`,
-		"evict node-c --yes node-c node-b":        `unexpected argument "node-b"`,
+		"evict node-c --yes":               "",
+		"evict --yes node-c":               "",
+		"evict --yes --keep-others node-c": "",
+		"evict node-c --yes --reason lost": "",
+		"evict --yes -- node-c":            "",
+		"evict --token TOKEN --yes":        "",
+		"evict --yes --token TOKEN":        "",
+		"evict node-c --yes node-c":        surplus,
+		"evict node-c --yes node-b":        surplus,
+		"evict --yes node-b node-c":        surplus,
+		"evict PREFIX --yes node-c":        surplus,
+		"--yes node-c evict PREFIX":        surplus,
+		"evict node-c --yes EMPTY":         surplus,
+		"evict EMPTY --yes node-c":         surplus,
+		"evict --token TOKEN --yes TOKEN":  surplus,
+		"evict --token EMPTY --yes node-c": surplus,
+		"evict node-c --token TOKEN --yes": "specify either PEER or --token",
+		"evict --token EMPTY --yes":        "specify either PEER or --token",
+		"evict node-c --yes=node-c":        invalid,
+		"evict --yes=node-c":               invalid,
+		"evict node-c --yes=":              invalid,
+		"evict node-c --yes=false":         "--yes is required",
+		"evict PREFIX --yes":               "requires a full name or ID",
+		"evict --token 00000000 --yes":     "requires a full name or ID",
+		"evict node-c node-b --yes":        `unexpected argument "node-b"`,
 	} {
 		id := clitest.FakeID(3)
 		placeholders := strings.NewReplacer("TOKEN", "00000000000000aa", "PREFIX", id[:len(id)-1], "EMPTY", "", "DIR", f.Dir)
@@ -131,18 +121,17 @@ func TestEvictYes(t *testing.T) {
 func TestEvictRefuses(t *testing.T) {
 	f := clitest.ServeRuler(t, nil)
 	for line, want := range map[string]call{
-		"":                                {cli.ExitUsage, "", "specify either PEER or --token"},
-		"node-c --yes node-c --reinstate": {cli.ExitUsage, "", "require --keep-others"},
-		"node-c --yes node-c --keep-others --seen-within -1s": {cli.ExitUsage, "", "must not be negative"},
-		"node-c --token 00aa":               {cli.ExitUsage, "", "specify either PEER or --token"},
-		"node-c":                            {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes\n"},
-		"node-c --yes node-b":               {cli.ExitUsage, "", `"node-b" does not match "node-c"; nothing was evicted`},
-		"node-x --yes node-x":               {cli.ExitNobody, "", `no peer matches "node-x"`},
-		"--token 00aa --yes 00aa":           {cli.ExitNobody, "", `no token matches "00aa"`},
-		"--token 00000000 --yes 00000000":   {cli.ExitUsage, "", `"00000000" does not match "00000000000000aa"`},
-		"--token g2gs2_secret --yes secret": {cli.ExitUsage, "", "expected a token ID, not the token itself"},
-		"node-c --yes node-c --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "the maximum is 63"},
-		"node-c --yes node-c --founder-key none":                  {cli.ExitFailed, "", "read key: open none: " + syscall.ENOENT.Error()},
+		"":                         {cli.ExitUsage, "", "specify either PEER or --token"},
+		"node-c --yes --reinstate": {cli.ExitUsage, "", "require --keep-others"},
+		"node-c --yes --keep-others --seen-within -1s":     {cli.ExitUsage, "", "must not be negative"},
+		"node-c --token 00aa":                              {cli.ExitUsage, "", "specify either PEER or --token"},
+		"node-c":                                           {cli.ExitUsage, "", "hint: to confirm the eviction, add --yes\n"},
+		"node-x --yes":                                     {cli.ExitNobody, "", `no peer matches "node-x"`},
+		"--token 00aa --yes":                               {cli.ExitNobody, "", `no token matches "00aa"`},
+		"--token 00000000 --yes":                           {cli.ExitUsage, "", "if you mean this one, pass 00000000000000aa"},
+		"--token g2gs2_secret --yes":                       {cli.ExitUsage, "", "expected a token ID, not the token itself"},
+		"node-c --yes --reason " + strings.Repeat("x", 64): {cli.ExitUsage, "", "the maximum is 63"},
+		"node-c --yes --founder-key none":                  {cli.ExitFailed, "", "read key: open none: " + syscall.ENOENT.Error()},
 	} {
 		got := run(t, "", nil, append([]string{"evict", "--dir", f.Dir}, strings.Fields(line)...)...)
 		if got.code != want.code || got.out != "" || !strings.Contains(got.err, want.err) || len(f.Evicts) > 0 {
@@ -152,15 +141,15 @@ func TestEvictRefuses(t *testing.T) {
 
 	// A second peer named node-b makes the name ambiguous, although that peer is dead.
 	f.Shows[0].Peers = append(f.Shows[0].Peers, &adminpb.Peer{Id: clitest.FakeID(5), Name: "node-b", State: api.StateDead})
-	if got := run(t, "", nil, "evict", "node-b", "--yes", "node-b", "--dir", f.Dir); got.code != cli.ExitUsage || len(f.Evicts) > 0 {
+	if got := run(t, "", nil, "evict", "node-b", "--yes", "--dir", f.Dir); got.code != cli.ExitUsage || len(f.Evicts) > 0 {
 		t.Errorf("two peers with the same name: got %+v, want exit %d", got, cli.ExitUsage)
 	}
 	f.Refuse = status.Error(codes.PermissionDenied, "node-c does not stand below this node: evict it at node-a")
-	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", f.Dir)
+	got := run(t, "", nil, "evict", "node-c", "--yes", "--dir", f.Dir)
 	if got.code != cli.ExitRefused || !strings.Contains(got.err, "g2g: error: evict: node-c does not stand below this node: evict it at node-a") {
 		t.Errorf("permission denied: exit %d (want %d), stderr %q", got.code, cli.ExitRefused, got.err)
 	}
-	if got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--dir", t.TempDir()); got.code != cli.ExitUnreachable {
+	if got := run(t, "", nil, "evict", "node-c", "--yes", "--dir", t.TempDir()); got.code != cli.ExitUnreachable {
 		t.Errorf("no running node: exit %d (want %d), stderr %q", got.code, cli.ExitUnreachable, got.err)
 	}
 }
@@ -199,18 +188,18 @@ func TestFounderKeySignsOnlyTheRequestedRecord(t *testing.T) {
 		payload pki.Ruling
 		signs   bool
 	}{
-		{"evict node-c --yes node-c", evictsC, true},
-		{"evict node-c --yes node-c", evictsD, false},
-		{"evict node-c --yes node-c", evictsToken, false},
-		{"evict --token 00000000000000aa --yes 00000000000000aa", evictsToken, true},
-		{"evict --token 00000000000000aa --yes 00000000000000aa", evictsC, false},
+		{"evict node-c --yes", evictsC, true},
+		{"evict node-c --yes", evictsD, false},
+		{"evict node-c --yes", evictsToken, false},
+		{"evict --token 00000000000000aa --yes", evictsToken, true},
+		{"evict --token 00000000000000aa --yes", evictsC, false},
 		{"token revoke 00000000000000aa", evictsToken, true},
 		{"vouch node-c", pki.Ruling{Node: pki.ID{3}, Version: 1}, true},
 		{"vouch node-c", evictsDKeepingOthers, true},
 		{"vouch node-c", evictsD, false},
 		{"vouch node-c", pki.Ruling{Node: pki.ID{4}, Version: 1}, false},
-		{"evict node-d --yes node-d --keep-others", evictsDKeepingOthers, true},
-		{"evict node-d --yes node-d", evictsDKeepingOthers, false},
+		{"evict node-d --yes --keep-others", evictsDKeepingOthers, true},
+		{"evict node-d --yes", evictsDKeepingOthers, false},
 	} {
 		f.Payload, f.Evicts, f.Vouches = c.payload, nil, nil
 		got := run(t, "", nil, append(strings.Fields(c.line), "--dir", f.Dir, "--founder-key", file)...)
@@ -251,7 +240,7 @@ func TestFounderKeySignsOnlyCarriedRecords(t *testing.T) {
 	f.Payload = pki.Ruling{Node: pki.ID{4}, Out: true, Version: 1, Kept: make([]pki.ChainPin, 1)}
 	for node, want := range map[byte]int{6: cli.ExitDone, 8: cli.ExitFailed, 2: cli.ExitFailed} {
 		f.More, f.Evicts = []pki.Ruling{{Node: pki.ID{node}, Out: true, Version: 1}}, nil
-		got := run(t, "", nil, "evict", "node-d", "--yes", "node-d", "--keep-others", "--dir", f.Dir, "--founder-key", file)
+		got := run(t, "", nil, "evict", "node-d", "--yes", "--keep-others", "--dir", f.Dir, "--founder-key", file)
 		if signed := len(f.Evicts[len(f.Evicts)-1].GetMoreSealed()) == 1; got.code != want || signed != (want == cli.ExitDone) {
 			t.Errorf("a record about node %d: got %+v, want exit %d", node, got, want)
 		}
@@ -293,7 +282,7 @@ func TestEvictionWarnsOfMembersWithoutAnotherRelay(t *testing.T) {
 func TestChangesAfterThePreviewAreReported(t *testing.T) {
 	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Members: []*adminpb.Admission{{Id: clitest.FakeID(7), Name: "late", Action: "keep"}}})
 	f.Previewed = &adminpb.EvictResponse{}
-	got := run(t, "", nil, "evict", "node-c", "--yes", "node-c", "--keep-others", "-q", "--dir", f.Dir)
+	got := run(t, "", nil, "evict", "node-c", "--yes", "--keep-others", "-q", "--dir", f.Dir)
 	clitest.WantContains(t, got.err, "the network changed after the preview; also applied: keep late")
 }
 

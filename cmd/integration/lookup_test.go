@@ -105,7 +105,7 @@ func TestEvictNeverGuessesAName(t *testing.T) {
 	} {
 		f := serveLargeNetwork(t, outsidePeer(20, "db"), outsidePeer(21, "node-c"))
 		f.exhaustive = c.exhaustive
-		got := run(t, "", nil, "evict", c.peer, "--yes", c.peer, "--dir", f.Dir)
+		got := run(t, "", nil, "evict", c.peer, "--yes", "--dir", f.Dir)
 		if got.code != c.code || !strings.Contains(got.err, c.message) || (len(f.Evicts) == 1) != (c.code == cli.ExitDone) {
 			t.Errorf("%s, exhaustive %t: exit %d (want %d), %d evictions: stderr %s",
 				c.peer, c.exhaustive, got.code, c.code, len(f.Evicts), got.err)

@@ -8,12 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
 
@@ -23,18 +20,10 @@ func runLine(t *testing.T, dir, line string) call {
 	return run(t, "", nil, append(strings.Fields(line), "--dir", dir)...)
 }
 
-// Old names and bare groups behave exactly like the names that help teaches.
-func TestSameCommands(t *testing.T) {
+// A group without a subcommand behaves exactly like its list subcommand.
+func TestBareGroupsList(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shows: []*adminpb.Snapshot{nearAndFarSnapshot()}, Shared: clitest.FakeServices()})
-	pairs := map[string]string{
-		"services -o json":                     "seeds -o json",
-		"services list -o name":                "seeds list -o name",
-		"peers --sort -distance -o name":       "peers --sort -divergence -o name",
-		"events -f -o json":                    "events --follow -o json",
-		"events -qf --since -1s":               "events -q --follow --since -1s",
-		"config view --seed a:1 --service b:2": "config view --seed a:1 --seed b:2",
-		"config view --service a:1":            "config view --seed a:1",
-	}
+	pairs := map[string]string{}
 	for _, group := range []string{"cert", "forward", "route", "seeds", "tags", "token"} {
 		for _, flags := range []string{" -o name", " -o json", " --json"} {
 			pairs[group+flags] = group + " list" + flags
@@ -55,39 +44,41 @@ func TestSameCommands(t *testing.T) {
 	}
 }
 
-// Help, completion and suggestions show neither the old names of commands, flags and settings nor remarks about older
-// versions.
-func TestHelpTeachesOnlyNewNames(t *testing.T) {
-	testenv.Long(t)
-	old := regexp.MustCompile(`g2g services|(?m)^ *services\s|G2G_SERVICES|--service strings|Flag: --service|-f, --follow|` +
-		`sort.*distance|--yes [a-z0-9]+[-0-9]|(?i)older (version|node|member)|too old|g2g version that`)
-	walkTree(testRoot(), func(c *cobra.Command) {
-		path := strings.Fields(c.CommandPath())[1:]
-		// The help of the old command itself has to use its name.
-		if slices.Contains(path, "services") {
-			return
-		}
-		if found := old.FindString(run(t, "", nil, append([]string{"help"}, path...)...).out); found != "" {
-			t.Errorf("the help of %s has %q", c.CommandPath(), found)
-		}
-	})
-
-	// Each partial command line must complete to the first word, and not to the second.
-	for line, words := range map[string][2]string{
-		"se":              {"seeds", "services"},
-		"help se":         {"seeds", "services"},
-		"serve --se":      {"--seed", "--service"},
-		"config set se":   {"seeds", "services"},
-		"events -":        {"--follow", "-f"},
-		"peers --sort di": {"divergence", "distance"},
+// A spelling that was removed is a usage error.
+func TestRemovedSpellingsFail(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "n")
+	for _, c := range []struct{ variable, line, want string }{
+		{"", "services", "did you mean g2g catalog or g2g seeds?"},
+		{"", "services add a:1", `unknown command "services"`},
+		{"", "init --service a:1", "unknown flag --service"},
+		{"", "join --service a:1", "unknown flag --service"},
+		{"", "serve --service a:1", "unknown flag --service"},
+		{"", "config view --service a:1", "unknown flag --service"},
+		{"", "events -f", "unknown shorthand flag"},
+		{"", "peers --sort distance", "divergence"},
+		{"G2G_SERVICES=a:1", "init", "rename it to G2G_SEEDS"},
+		{"G2G_SERVICES=a:1", "serve", "rename it to G2G_SEEDS"},
+		{"G2G_SERVICES=a:1", "config view --offline", "rename it to G2G_SEEDS"},
 	} {
-		offered := strings.Fields(run(t, "", nil, strings.Fields("__completeNoDesc "+line)...).out)
-		if !slices.Contains(offered, words[0]) || slices.Contains(offered, words[1]) {
-			t.Errorf("%s completes to %q", line, offered)
+		got := run(t, "", []string{"G2G_DIR=" + dir, c.variable}, strings.Fields(c.line)...)
+		if got.code != cli.ExitUsage || !strings.Contains(got.err, c.want) {
+			t.Errorf("%s g2g %s: got %+v, want a usage error with %q", c.variable, c.line, got, c.want)
 		}
 	}
-	if got := run(t, "", nil, "init", "--servic", "a:1"); strings.Contains(got.err, "--service") {
-		t.Errorf("suggested an old flag: %s", got.err)
+}
+
+// Help and completion call the seed addresses seeds, although package config reports them as services.
+func TestHelpTeachesSeeds(t *testing.T) {
+	for _, topic := range []string{"config", "environment"} {
+		help := run(t, "", nil, "help", topic).out
+		if found := regexp.MustCompile(`(?m)^services$|G2G_SEEDS +services|G2G_SERVICES`).FindString(help); found != "" {
+			t.Errorf("g2g help %s has %q", topic, found)
+		}
+	}
+
+	offered := strings.Fields(run(t, "", nil, "__completeNoDesc", "config", "set", "se").out)
+	if !slices.Contains(offered, "seeds") || slices.Contains(offered, "services") {
+		t.Errorf("g2g config set se completes to %q, want seeds and not services", offered)
 	}
 }
 
@@ -115,24 +106,22 @@ func TestRootHelpListsEveryCommandOnce(t *testing.T) {
 	clitest.WantContains(t, help, "docs/README.md")
 }
 
-// The setting for seed addresses is named seeds, and was named services. g2g.toml keeps the name that matches the flag
-// given to g2g init. Output for scripts always has the old name, and tables have the new one.
+// g2g.toml and tables call the seed addresses seeds. Output for scripts has the key services, which g2g config set
+// therefore accepts too.
 func TestSeedsSetting(t *testing.T) {
-	for flag, name := range map[string]string{"--seed": "seeds", "--service": "services"} {
-		dir := filepath.Join(t.TempDir(), "n")
-		for _, step := range []struct{ line, out, file string }{
-			{"init --name a " + flag + " a:1", "", "\n" + name + ` = ["a:1"]`},
-			{"config set seeds b:2 --no-reload -o json", `"key": "services"`, "\n" + name + ` = ["b:2"]`},
-			{"config set services c:3 --no-reload", "seeds", "\n" + name + ` = ["c:3"]`},
-			{"config view --offline -o jsonl", `{"key":"services","value":"c:3"`, ""},
-			{"config view --offline -o name", "\nservices\n", ""},
-			{"config view --offline", "\nseeds ", ""},
-		} {
-			got := runLine(t, dir, step.line)
-			file, err := os.ReadFile(filepath.Join(dir, config.FileName))
-			if got.code != cli.ExitDone || !strings.Contains(got.out, step.out) || err != nil || !strings.Contains(string(file), step.file) {
-				t.Fatalf("%s: %+v, %v\n%s", step.line, got, err, file)
-			}
+	dir := filepath.Join(t.TempDir(), "n")
+	for _, step := range []struct{ line, out, file string }{
+		{"init --name a --seed a:1", "", "\n" + `seeds = ["a:1"]`},
+		{"config set seeds b:2 --no-reload -o json", `"key": "services"`, "\n" + `seeds = ["b:2"]`},
+		{"config set services c:3 --no-reload", "seeds", "\n" + `seeds = ["c:3"]`},
+		{"config view --offline -o jsonl", `{"key":"services","value":"c:3"`, ""},
+		{"config view --offline -o name", "\nservices\n", ""},
+		{"config view --offline", "\nseeds ", ""},
+	} {
+		got := runLine(t, dir, step.line)
+		file, err := os.ReadFile(filepath.Join(dir, config.FileName))
+		if got.code != cli.ExitDone || !strings.Contains(got.out, step.out) || err != nil || !strings.Contains(string(file), step.file) {
+			t.Fatalf("%s: %+v, %v\n%s", step.line, got, err, file)
 		}
 	}
 }

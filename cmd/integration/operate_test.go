@@ -87,43 +87,43 @@ func TestCertCheck(t *testing.T) {
 	}
 }
 
-// g2g services lists, adds and removes seed addresses. Only added ones can be removed: a.example:1 comes from the
+// g2g seeds lists, adds and removes seed addresses. Only added ones can be removed: a.example:1 comes from the
 // configuration, and d.example:1 from peers.
 func TestServices(t *testing.T) {
 	f := clitest.ServeFake(t, &clitest.FakeNode{Shared: clitest.FakeServices()})
 	for line, want := range map[string]call{
-		"services -o name":                 {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
-		"services list -o name":            {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
-		"services remove a.example:1":      {cli.ExitFailed, "", `seed address "a.example:1" is set in the configuration`},
-		"services remove d.example:1":      {cli.ExitFailed, "", `seed address "d.example:1" was learned from peers: node-c`},
-		"services remove e.example:1":      {cli.ExitNobody, "", `seed address "e.example:1" not found`},
-		"services remove nonsense":         {cli.ExitUsage, "", "nonsense"},
-		"services add nonsense":            {cli.ExitUsage, "", "nonsense"},
-		"services add a.example:0":         {cli.ExitUsage, "", "a.example:0"},
-		"services add":                     {cli.ExitUsage, "", "missing argument ADDRESS"},
-		"services add a.example:1 b:2":     {cli.ExitUsage, "", `unexpected argument "b:2"`},
-		"services list extra":              {cli.ExitUsage, "", `unexpected argument "extra"`},
-		"services nonsense":                {cli.ExitUsage, "", `unknown command "nonsense"`},
-		"services remove b.example:1 -o x": {cli.ExitUsage, "", "must be one of"},
+		"seeds -o name":                 {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
+		"seeds list -o name":            {cli.ExitDone, "a.example:1\nb.example:1\nc.example:1\nd.example:1\n", ""},
+		"seeds remove a.example:1":      {cli.ExitFailed, "", `seed address "a.example:1" is set in the configuration`},
+		"seeds remove d.example:1":      {cli.ExitFailed, "", `seed address "d.example:1" was learned from peers: node-c`},
+		"seeds remove e.example:1":      {cli.ExitNobody, "", `seed address "e.example:1" not found`},
+		"seeds remove nonsense":         {cli.ExitUsage, "", "nonsense"},
+		"seeds add nonsense":            {cli.ExitUsage, "", "nonsense"},
+		"seeds add a.example:0":         {cli.ExitUsage, "", "a.example:0"},
+		"seeds add":                     {cli.ExitUsage, "", "missing argument ADDRESS"},
+		"seeds add a.example:1 b:2":     {cli.ExitUsage, "", `unexpected argument "b:2"`},
+		"seeds list extra":              {cli.ExitUsage, "", `unexpected argument "extra"`},
+		"seeds nonsense":                {cli.ExitUsage, "", `unknown command "nonsense"`},
+		"seeds remove b.example:1 -o x": {cli.ExitUsage, "", "must be one of"},
 	} {
 		got := run(t, "", nil, append(strings.Fields(line), "--dir", f.Dir)...)
 		if got.code != want.code || got.out != want.out || !strings.Contains(got.err, want.err) {
 			t.Errorf("%s: exit %d (want %d), stdout %q, stderr %q", line, got.code, want.code, got.out, got.err)
 		}
 	}
-	got := run(t, "", nil, "services", "add", "z.example:1", "--dir", f.Dir, "-o", "name")
+	got := run(t, "", nil, "seeds", "add", "z.example:1", "--dir", f.Dir, "-o", "name")
 	if got.code != cli.ExitDone || got.out != "z.example:1\n" || !strings.Contains(got.err, "using seed address z.example:1 (origin: added)") {
-		t.Errorf("services add: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
+		t.Errorf("seeds add: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
-	got = run(t, "", nil, "services", "remove", "z.example:1", "--dir", f.Dir)
+	got = run(t, "", nil, "seeds", "remove", "z.example:1", "--dir", f.Dir)
 	if got.code != cli.ExitDone || got.out != "" || len(f.Shared) != 4 {
-		t.Errorf("services remove: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
+		t.Errorf("seeds remove: exit %d (want %d), stdout %q, stderr %q", got.code, cli.ExitDone, got.out, got.err)
 	}
 
 	// A node at its limit ignores the request. The command must notice that the address was not added.
 	f.Full = true
 	for _, address := range []string{"z.example:1", "d.example:1"} { // the second is listed, but as learned from peers
-		if got := run(t, "", nil, "services", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "maximum of 64 seed addresses") {
+		if got := run(t, "", nil, "seeds", "add", address, "--dir", f.Dir); got.code != cli.ExitFailed || !strings.Contains(got.err, "maximum of 64 seed addresses") {
 			t.Errorf("%s: exit %d (want %d), stderr %q", address, got.code, cli.ExitFailed, got.err)
 		}
 	}

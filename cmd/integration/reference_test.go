@@ -24,8 +24,6 @@ The same text is available from ~g2g help COMMAND~ and as man pages. Each comman
 and examples. The [flags](#shared-flags) and [notes](#shared-notes) that several commands share appear only once.
 
 %s
-See also the [old names](#old-names) that keep working.
-
 ## Shared flags
 
 Every command accepts these flags:
@@ -58,25 +56,6 @@ var referenceNotes = []referenceNote{
 	{"Samples", "A node's data is a set of samples", 2},
 	{"Demo targets", "NODE is a node name such as", 2},
 }
-
-// oldNames ends the page. It uses ~ in place of backticks, which a raw string cannot hold.
-var oldNames = strings.ReplaceAll(`
-## Old names
-
-These names keep working and print no warning. Help and completion do not show them.
-
-| Old name | Use instead |
-| --- | --- |
-| ~g2g services~ | ~g2g seeds~ |
-| ~--service~ in ~init~, ~join~, ~serve~ and ~config view~ | ~--seed~. If you pass both, the node uses all the addresses. |
-| The setting ~services~ | ~seeds~. A file must not set both. ~g2g config set~ keeps the name that the file has. |
-| ~G2G_SERVICES~ | ~G2G_SEEDS~. Setting both is an error. |
-| ~g2g evict PEER --yes NAME~ | ~--yes~ without a value. If you pass NAME, it must be the peer's name or ID, or the token ID. |
-| ~g2g events -f~ | ~--follow~ |
-| ~g2g peers --sort distance~ | ~--sort divergence~ |
-
-JSON, ~-o name~, the log and the admin API still use ~services~ for seed addresses, and ~distance~ for divergence.
-`, "~", "`")
 
 // docs/reference/cli.md matches the help text. With -update, the test rewrites the page.
 func TestCommandReference(t *testing.T) {
@@ -123,7 +102,7 @@ func commandReference(t *testing.T, root *cobra.Command) string {
 		fmt.Fprintf(&notes, "\n### %s\n\n%s\n", n.title, cli.Markdown(r.notes[n.title]))
 	}
 	return fmt.Sprintf(referenceFormat, &index, fenced(root.PersistentFlags().FlagUsages()),
-		fenced(r.shared.FlagUsages()), &notes, &sections) + oldNames
+		fenced(r.shared.FlagUsages()), &notes, &sections)
 }
 
 // visibleCommands returns the commands below c, each followed by its subcommands.

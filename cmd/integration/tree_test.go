@@ -124,7 +124,7 @@ func TestDidYouMean(t *testing.T) {
 		"wait --for replicate":  "replicated",
 		"service":               "g2g catalog",
 		"seed":                  "g2g seeds",
-		"services lst":          "g2g services list",
+		"seeds lst":             "g2g seeds list",
 		"seeds ad x:1":          "g2g seeds add",
 		"cert rotat":            "g2g cert rotate",
 		"docs mann":             "g2g docs man",

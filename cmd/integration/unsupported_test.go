@@ -112,7 +112,7 @@ var otherCommands = []string{
 
 func TestEveryCommandIsTestedWithAnUnsupportedNode(t *testing.T) {
 	walkTree(testRoot(), func(c *cobra.Command) {
-		if !c.Runnable() || c.HasSubCommands() || c.Hidden || strings.Contains(c.CommandPath(), "services") {
+		if !c.Runnable() || c.HasSubCommands() {
 			return
 		}
 		path := strings.TrimPrefix(c.CommandPath(), "g2g ") + " "

@@ -57,7 +57,7 @@ func TestKeys(t *testing.T) {
 	}
 	for path, want := range map[string][3]string{
 		"name":             {"G2G_NAME", "name", "the sanitized hostname"},
-		"services":         {"G2G_SERVICES", "service", ""},
+		"services":         {"G2G_SEEDS", "seed", ""},
 		"gossip.listen":    {"G2G_GOSSIP_LISTEN", "listen", ":7401"},
 		"gossip.advertise": {"G2G_GOSSIP_ADVERTISE", "advertise", ""},
 		"gossip.interval":  {"G2G_GOSSIP_INTERVAL", "", "1s"},

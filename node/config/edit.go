@@ -60,7 +60,7 @@ func Unset(path string) (Edit, error) {
 	case k.isTables():
 		return Edit{}, fmt.Errorf("%s consists of [[%[1]s]] tables; change them with g2g handler add and g2g handler remove", path)
 	}
-	return Edit{key: k, unset: true}, nil
+	return Edit{key: k.preferred(), unset: true}, nil
 }
 
 // Apply returns the edited contents of a configuration file, and the settings in them. It keeps
@@ -152,8 +152,7 @@ func (s statement) replace(data []byte, assignment string) []byte {
 var commentedSetting = regexp.MustCompile(`(?m)^#[ \t]*([\w.]+)[ \t]*=.*\n`)
 
 // insert adds a statement after its commented-out default if the file has one, and otherwise after the other settings
-// of its table. If the default shows a setting's original name, the file may come from a release that knows only that
-// name, so insert uses it.
+// of its table.
 func (e Edit) insert(data []byte, o outline) []byte {
 	table, key := splitPath(e.key.Path)
 	header, inTable := o.header(table)
@@ -188,9 +187,6 @@ func (e Edit) insert(data []byte, o outline) []byte {
 
 		if id == e.key.id() {
 			at = commentEnd
-			if prefix+name == id {
-				key = name
-			}
 			break
 		}
 		at = max(at, commentEnd)

@@ -30,16 +30,17 @@ var otherVariables = []Variable{
 	{"G2G_EVENT_REASON", "The cause of a member event, such as moved. g2g sets it for handlers."},
 }
 
+// removedVariable is an error unless it is empty. If it were ignored like other unknown variables, the node would start
+// without its seed addresses.
+const removedVariable = "G2G_SERVICES"
+
+var errRemovedVariable = errors.New("environment: " + removedVariable + " is no longer supported; rename it to G2G_SEEDS")
+
 // Variables returns all G2G_ environment variables that g2g reads or sets.
 func Variables() []Variable {
-	return variablesOf(spellings)
-}
-
-// variablesOf returns the variables that are not settings, followed by those of keys.
-func variablesOf(keys []Key) []Variable {
 	variables := slices.Clone(otherVariables)
-	for _, k := range keys {
-		variables = append(variables, Variable{envName(k.Path), k.Path})
+	for _, k := range table {
+		variables = append(variables, Variable{k.variable(), k.preferred().Path})
 	}
 	return variables
 }
@@ -47,14 +48,18 @@ func variablesOf(keys []Key) []Variable {
 // environmentLayer reads the variable of every setting, and omits those with an error. An empty
 // variable counts as unset, as in most shells and tools.
 func environmentLayer(getenv func(string) string) (l Layer, errs []error) {
-	for _, k := range spellings {
-		name := envName(k.Path)
+	if getenv(removedVariable) != "" {
+		errs = append(errs, errRemovedVariable)
+	}
+
+	for _, k := range table {
+		name := k.variable()
 		text := getenv(name)
 		if text == "" {
 			continue
 		}
 		origin := "environment " + name
-		if err := l.set(k, setting{texts: k.foldNames(splitList(k, text)), origin: origin}); err != nil {
+		if err := l.set(k.preferred(), setting{texts: k.foldNames(splitList(k, text)), origin: origin}); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", origin, err))
 		}
 	}
@@ -72,11 +77,17 @@ func splitList(k Key, text string) []string {
 // CheckEnvironment looks for misspelled g2g variables, which would otherwise be silently ignored.
 // Each entry of environ has the form "NAME=value", as returned by [os.Environ]. If any names look
 // misspelled, CheckEnvironment returns an error that lists them. The error omits their values,
-// which may be secret.
+// which may be secret. G2G_SERVICES is also an error, because G2G_SEEDS has replaced it.
 //
 // Call CheckEnvironment in addition to [Load], which only looks up known names.
 func CheckEnvironment(environ []string) error {
 	var errs []error
+	for _, entry := range environ {
+		if name, value, _ := strings.Cut(entry, "="); name == removedVariable && value != "" {
+			errs = append(errs, errRemovedVariable)
+		}
+	}
+
 	for _, name := range unknownNames(environ) {
 		if meant := nearVariable(name); meant != "" {
 			errs = append(errs, fmt.Errorf("environment: unknown variable %s, did you mean %q?", quoted(name), meant))
@@ -89,7 +100,6 @@ func CheckEnvironment(environ []string) error {
 // name, or "" if there is none.
 func Mistyped(environ []string, variable string) string {
 	names := unknownNames(environ)
-	variable = preferredVariable(variable)
 	i := slices.IndexFunc(names, func(name string) bool { return nearVariable(name) == variable })
 	if i < 0 {
 		return ""
@@ -120,9 +130,9 @@ func unknownNames(environ []string) (names []string) {
 // a long name, and also recognizes a name derived from a setting's flag.
 func nearVariable(name string) string {
 	word := strings.NewReplacer("-", "_", ".", "_").Replace(strings.ToUpper(strings.TrimPrefix(name, prefix)))
-	for _, k := range spellings {
+	for _, k := range table {
 		if k.Flag != "" && word == strings.ToUpper(strings.ReplaceAll(k.Flag, "-", "_")) {
-			return envName(k.preferred().Path)
+			return k.variable()
 		}
 	}
 	best, nearest := "", 3 // more than two typos make it a different name
@@ -133,15 +143,7 @@ func nearVariable(name string) string {
 			best, nearest = v.Name, distance
 		}
 	}
-	return preferredVariable(best)
-}
-
-// preferredVariable returns the name that help teaches for a variable.
-func preferredVariable(name string) string {
-	if i := slices.IndexFunc(table, func(k Key) bool { return envName(k.Path) == name }); i >= 0 {
-		return envName(table[i].preferred().Path)
-	}
-	return name
+	return best
 }
 
 // longName is the length from which a name may have two typos and still match.

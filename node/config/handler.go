@@ -237,7 +237,7 @@ func checkEvent(event string) string {
 // canonicalFilter translates an entry of an event list from Serf's spelling, if necessary.
 func canonicalFilter(event string) string {
 	if kind, name, ok := strings.Cut(event, ":"); ok && (kind == "user" || kind == broadcastKind) {
-		return broadcastKind + ":" + pki.DecodeMessageName(name) // older nodes need the escaped form
+		return broadcastKind + ":" + pki.DecodeMessageName(name) // the name may be in its escaped form
 	}
 	return cmp.Or(serfFilters[event], event)
 }

@@ -41,7 +41,7 @@ g2g reports an error if a variable looks like a misspelling of a name below. It 
 unknown variable that starts with G2G_.
 
 `)
-	for _, v := range variablesOf(preferredKeys()) {
+	for _, v := range Variables() {
 		fmt.Fprintf(&b, "%-24s%s\n", v.Name, v.Doc)
 	}
 	return b.String()

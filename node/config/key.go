@@ -51,21 +51,20 @@ type Key struct {
 	required, optional []string
 	cross              func(Key, Config) []violation // checks against other settings; called only if each is valid by itself
 
-	renamed  rename // the zero value unless the setting has new names
+	renamed  string // the new path, if the setting has one
 	original string // the original path, if Path is the new one
 }
 
 const durationUnit = "ms, s, m or h"
 
-// Keys returns a description of every setting, in a fixed order. The seed addresses appear under
-// their original names, "services", G2G_SERVICES and --service. Wherever this package accepts those,
-// it also accepts "seeds" and G2G_SEEDS.
+// Keys returns a description of every setting, in a fixed order. The seed addresses have the
+// path "services". Wherever this package accepts that path, it also accepts "seeds".
 func Keys() []Key {
 	defaults := Default()
 	keys := slices.Clone(table)
 	for i := range keys {
 		k := &keys[i]
-		k.Env = envName(k.Path)
+		k.Env = k.variable()
 		if k.Type == Duration {
 			k.Unit = durationUnit
 		}
@@ -88,7 +87,7 @@ var table = []Key{
 		field: func(c *Config) any { return &c.Name }, check: checkName,
 	},
 	{
-		Path: "services", Flag: "service", renamed: rename{"seeds", "seed"}, Type: Addresses, Live: true, most: MaxServices,
+		Path: "services", Flag: "seed", renamed: "seeds", Type: Addresses, Live: true, most: MaxServices,
 		Rule: "up to 64 host:port addresses. " + addressRule,
 		Doc: "The node's seed addresses. A seed address is an address that always leads to some member of the " +
 			"network, such as a DNS name or a load balancer. Nodes dial seed addresses to discover each other, " +

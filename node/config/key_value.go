@@ -109,7 +109,7 @@ func (k Key) clean(text string) string {
 }
 
 // foldNames returns texts in lower case if the setting holds the names of members. It is for flags, variables and edits. A
-// file must have lower case already, because older releases refuse one that does not.
+// file must have lower case already.
 func (k Key) foldNames(texts []string) []string {
 	if k.Path != "name" && k.Type != Members {
 		return texts

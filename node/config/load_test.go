@@ -17,7 +17,7 @@ func TestLoadPrecedence(t *testing.T) {
 	dir := t.TempDir()
 	file := writeConfig(t, dir, "name = 'from-file'\n\n[gossip]\nlisten = ':1'\ninterval = '2s'\n\n[register]\nlisten = ':2'\n[log]\nlevel='warn'\n")
 	env := environment{
-		"G2G_GOSSIP_LISTEN": ":11", "G2G_REGISTER_LISTEN": ":12", "G2G_SERVICES": "a:1, b:2", "G2G_LOG_LEVEL": "", // empty: unset
+		"G2G_GOSSIP_LISTEN": ":11", "G2G_REGISTER_LISTEN": ":12", "G2G_SEEDS": "a:1, b:2", "G2G_LOG_LEVEL": "", // empty: unset
 	}
 	flags := Values{"register.listen": {"127.0.0.1:22"}, "gossip.advertise": {"a:1", "[::1]:2"}}
 
@@ -27,7 +27,7 @@ func TestLoadPrecedence(t *testing.T) {
 	}
 	want := []Entry{
 		{"name", "from-file", "file " + file + ":1"},
-		{"services", "a:1,b:2", "environment G2G_SERVICES"},
+		{"services", "a:1,b:2", "environment G2G_SEEDS"},
 		{"tags", "", "default"},
 		{"gossip.listen", ":11", "environment G2G_GOSSIP_LISTEN"},
 		{"gossip.advertise", "a:1,[::1]:2", "flag --advertise"},

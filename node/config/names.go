@@ -7,21 +7,18 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
-// A renamed setting has two sets of names. Files, variables and flags accept both. Help teaches the
-// new names, while [Keys], [Loaded.Entries] and the admin API report the original ones, which
-// programs depend on.
-type rename struct{ path, flag string }
-
-// preferred returns k under the names that help teaches.
+// preferred returns k under the path that help teaches and that g2g writes. A renamed setting has two paths, and
+// g2g.toml may have either. [Keys], [Loaded.Entries] and the admin API report the original one, which programs depend on.
 func (k Key) preferred() Key {
-	if k.renamed.path != "" {
+	if k.renamed != "" {
 		k.original = k.id()
-		k.Path = k.renamed.path
-		k.Flag = k.renamed.flag
-		k.Env = envName(k.renamed.path)
+		k.Path = k.renamed
 	}
 	return k
 }
+
+// variable returns the name of the environment variable that sets k.
+func (k Key) variable() string { return envName(k.preferred().Path) }
 
 // id returns the original path of k, which identifies the setting under either name.
 func (k Key) id() string { return cmp.Or(k.original, k.Path) }
@@ -33,7 +30,7 @@ func preferredKeys() []Key { return lists.Map(Keys(), Key.preferred) }
 var spellings = func() []Key {
 	all := slices.Clone(table)
 	for _, k := range table {
-		if k.renamed.path != "" {
+		if k.renamed != "" {
 			all = append(all, k.preferred())
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// "seeds" and "services" name one setting. Either works in each source, but one source cannot set both.
+// "seeds" and "services" name one setting. A file can have either, but not both.
 func TestBothNamesOfSeeds(t *testing.T) {
 	for _, c := range []struct {
 		file         string
@@ -17,12 +17,14 @@ func TestBothNamesOfSeeds(t *testing.T) {
 		{file: "seeds = ['a:1']", origin: ":1"},
 		{file: "services = ['a:1']", origin: ":1"},
 		{file: "services = ['b:2']", env: environment{"G2G_SEEDS": "a:1"}, origin: "environment G2G_SEEDS"},
-		{file: "seeds = ['b:2']", env: environment{"G2G_SERVICES": "a:1", "G2G_SEEDS": ""}, origin: "environment G2G_SERVICES"},
-		{env: environment{"G2G_SERVICES": "b:2"}, flags: Values{"seeds": {"a:1"}}, origin: "flag --seed"},
-		{env: environment{"G2G_SEEDS": "b:2"}, flags: Values{"services": {"a:1"}}, origin: "flag --service"},
+		{file: "seeds = ['b:2']", env: environment{"G2G_SEEDS": "a:1", "G2G_SERVICES": ""}, origin: "environment G2G_SEEDS"},
+		{env: environment{"G2G_SEEDS": "b:2"}, flags: Values{"seeds": {"a:1"}}, origin: "flag --seed"},
+		{env: environment{"G2G_SEEDS": "b:2"}, flags: Values{"services": {"a:1"}}, origin: "flag --seed"},
 		{file: "services = []\nseeds = ['a:1']", fail: ":2:1: seeds and services are the same setting"},
-		{env: environment{"G2G_SEEDS": "a:1", "G2G_SERVICES": "b:2"}, fail: "already set by environment G2G_SERVICES"},
+		{env: environment{"G2G_SEEDS": "a:1", "G2G_SERVICES": "b:2"}, fail: "rename it to G2G_SEEDS"},
+		{env: environment{"G2G_SEEDS": "a"}, fail: `G2G_SEEDS: seeds[0] = "a"`},
 		{flags: Values{"seeds": {"a:1"}, "services": {"b:2"}}, fail: "already set by flag --seed"},
+		{flags: Values{"seeds": {"a"}}, fail: `--seed: seeds[0] = "a"`},
 		{file: "seeds = ['a']", fail: `:1: seeds[0] = "a"`},
 		{file: "services = ['a']", fail: `:1: services[0] = "a"`},
 		{file: "seeds = 'a:1'", fail: "seeds: found a string"},
@@ -51,33 +53,30 @@ func TestBothNamesOfSeeds(t *testing.T) {
 	}
 }
 
-// G2G_SEEDS and G2G_SERVICES are both known, and a misspelling of either gets the suggestion G2G_SEEDS.
+// G2G_SERVICES is an error that names G2G_SEEDS, unless it is empty.
 func TestSeedsVariables(t *testing.T) {
-	both := []string{"G2G_SEEDS=a:1", "G2G_SERVICES=a:1"}
-	if err := CheckEnvironment(both); err != nil || len(ForeignVariables(both)) > 0 {
-		t.Errorf("got error %v and foreign variables %q, want neither", err, ForeignVariables(both))
-	}
-	for _, name := range []string{"G2G_SEED", "G2G_SERVICE", "G2G_SERVCES"} {
-		environ := []string{name + "=a:1"}
-		if got := errorText(CheckEnvironment(environ)); !strings.Contains(got, `did you mean "G2G_SEEDS"?`) {
-			t.Errorf("%s: got %s, want the suggestion G2G_SEEDS", name, got)
-		}
-		if got := Mistyped(environ, "G2G_SERVICES"); got != name {
-			t.Errorf("Mistyped = %q, want %s", got, name)
+	for entry, want := range map[string]string{
+		"G2G_SEEDS=a:1":    "",
+		"G2G_SEED=a:1":     `environment: unknown variable "G2G_SEED", did you mean "G2G_SEEDS"?`,
+		"G2G_SERVICES=a:1": "environment: G2G_SERVICES is no longer supported; rename it to G2G_SEEDS",
+		"G2G_SERVICES=":    "",
+	} {
+		if got := errorText(CheckEnvironment([]string{entry})); got != want {
+			t.Errorf("%s: got the error %q, want %q", entry, got, want)
 		}
 	}
 }
 
-// An edit writes "seeds" only if the user typed it and the file shows no "services", or if the file sets it already.
+// An edit keeps the name of a statement that the file has, and adds one as "seeds".
 func TestEditKeepsSpelling(t *testing.T) {
 	const old, preferred = "services = [\"a:1\"]\n", "seeds = [\"a:1\"]\n"
 	for _, c := range []struct{ file, change, want string }{
 		{"services = []\n", "seeds a:1", old},
 		{"seeds = []\n", "services a:1", preferred},
-		{"#services = []\n#tags = []\n", "seeds a:1", "#services = []\n" + old + "#tags = []\n"},
-		{"#seeds = []\n#tags = []\n", "services a:1", "#seeds = []\n" + old + "#tags = []\n"},
+		{"#services = []\n#tags = []\n", "seeds a:1", "#services = []\n" + preferred + "#tags = []\n"},
+		{"#seeds = []\n#tags = []\n", "services a:1", "#seeds = []\n" + preferred + "#tags = []\n"},
 		{"#seeds = []\n#tags = []\n", "seeds a:1", "#seeds = []\n" + preferred + "#tags = []\n"},
-		{"", "services a:1", old},
+		{"", "services a:1", preferred},
 		{"", "seeds a:1", preferred},
 		{old, "seeds", ""},
 		{preferred, "services", ""},

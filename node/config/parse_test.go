@@ -298,9 +298,8 @@ func TestTemplate(t *testing.T) {
 	}
 }
 
-// A template sets only the name and the changed settings, under their original names, because released binaries must
-// be able to open a data directory that this version created.
-func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
+// A template sets only the name and the changed settings.
+func TestTemplateOmitsDefaults(t *testing.T) {
 	c := Default()
 	c.Name = "alpha"
 	c.Services = []string{"a:1"}
@@ -311,7 +310,7 @@ func TestDefaultTemplateHasOnlyFormatOneStatements(t *testing.T) {
 			got = append(got, line)
 		}
 	}
-	want := []string{`name = "alpha"`, `services = ["a:1"]`}
+	want := []string{`name = "alpha"`, `seeds = ["a:1"]`}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("statements = %q, want %q", got, want)
 	}

@@ -10,8 +10,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/base/lists"
 )
 
-// text returns p as an item of G2G_ROUTE or G2G_FORWARD. Versions of g2g that do not know an option
-// reject the address, so a rollback cannot start a route without its allow list.
+// text returns p as an item of G2G_ROUTE or G2G_FORWARD.
 func (p Passage) text() string {
 	text, separator := p.Service+"="+strings.ReplaceAll(p.Address, "?", "%3F"), "?"
 	for _, o := range p.options() {

@@ -47,7 +47,7 @@ const templateTables = `
 // g2g can change the default.
 func Template(c Config) []byte {
 	// The file has dotted keys instead of [table] headers. A line then means the same anywhere above
-	// the first table, and no release sees a table that it does not know.
+	// the first table.
 	var b strings.Builder
 	b.WriteString(templateHead + "\nname = " + tomlString(c.Name) + "\n")
 
@@ -57,10 +57,9 @@ func Template(c Config) []byte {
 		for _, path := range group.paths {
 			k, _ := lookUp(path)
 			if slices.Equal(k.texts(c), k.texts(defaults)) {
-				b.WriteString("#" + k.preferred().line(c))
-			} else {
-				b.WriteString(k.line(c)) // under its original name, which every release accepts
+				b.WriteString("#")
 			}
+			b.WriteString(k.line(c))
 		}
 		written = append(written, group.paths...)
 	}
@@ -80,7 +79,9 @@ func Template(c Config) []byte {
 }
 
 // line formats the value of k in c as a statement with a dotted key.
-func (k Key) line(c Config) string { return k.Path + " = " + k.literal(k.texts(c)) + "\n" }
+func (k Key) line(c Config) string {
+	return k.preferred().Path + " = " + k.literal(k.texts(c)) + "\n"
+}
 
 // tables returns the lines of each table of k in c.
 func (k Key) tables(c Config) [][]tableKey {

@@ -30,12 +30,6 @@ func WithNodeFlags(c *cobra.Command, except ...string) NodeFlags {
 		if key.Flag == "" || slices.Contains(except, key.Flag) {
 			continue
 		}
-		// Seed addresses have two flags: the old one, which is hidden, and --seed.
-		if key.Path == oldSeedsKey {
-			flags.add(c, key)
-			hideOldFlag(c, key.Flag)
-			key.Path, key.Flag = seedsKey, "seed"
-		}
 		flags.add(c, key)
 	}
 	return flags
@@ -78,14 +72,10 @@ func (f NodeFlags) Values() config.Values {
 			continue
 		}
 		if list, ok := flag.Value.(pflag.SliceValue); ok {
-			values[key.Path] = list.GetSlice()
+			values[SettingName(key.Path)] = list.GetSlice()
 			continue
 		}
-		values[key.Path] = []string{flag.Value.String()}
-	}
-	if old, seeds := values[oldSeedsKey], values[seedsKey]; old != nil && seeds != nil {
-		values[seedsKey] = slices.Concat(seeds, old) // like repeating one flag
-		delete(values, oldSeedsKey)
+		values[SettingName(key.Path)] = []string{flag.Value.String()}
 	}
 	return values
 }

@@ -73,11 +73,7 @@ func FlagError(c *cobra.Command, err error) error {
 		return WrongUsage(err.Error(), hint)
 	}
 	var names []string
-	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Annotations[oldName] == nil {
-			names = append(names, f.Name)
-		}
-	})
+	c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
 	if near := Nearest(unknown.GetSpecifiedName(), names); len(near) > 0 {
 		hint = DidYouMean(WithPrefix("--", near))
 	}

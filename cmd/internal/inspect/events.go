@@ -29,8 +29,7 @@ the node restarts, and exits with status 3 if the node is unavailable for a minu
 
 	var since time.Duration
 	cli.DurationFlag(c, &since, "since", 0, "show only events newer than this duration")
-	follow := c.Flags().BoolP("follow", "f", false, "stream new events as they occur")
-	cli.HideShorthand(c, "follow") // -f is --filter in other commands
+	follow := c.Flags().Bool("follow", false, "stream new events as they occur")
 	f := cli.Output(c)
 	complete.OnFlag(a, c)
 

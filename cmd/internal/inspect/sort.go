@@ -43,9 +43,8 @@ var comparers = map[string]func(a, b api.PeerView) int{
 	"via_reason":    func(a, b api.PeerView) int { return cmp.Compare(a.ViaReason, b.ViaReason) },
 }
 
-// sortAliases maps the names that help does not list to their sort keys: an old name, and an
-// abbreviated column heading.
-var sortAliases = map[string]string{"distance": "divergence", "pos": "position"}
+// sortAliases maps abbreviated column headings to their sort keys.
+var sortAliases = map[string]string{"pos": "position"}
 
 // sortKey returns the key in comparers for a word of --sort or a column's title. It ignores case and a leading
 // minus, and treats hyphens as underscores.

@@ -58,7 +58,7 @@ func writeAffected(a *cli.App, r api.MembershipChangeView) error {
 func (c Actions) Evict(ctx context.Context, id string) (tui.Plan, error) {
 	var name string
 	plan, _, err := c.plan(ctx, func(ctx context.Context, a *cli.App, node *api.Client, o changeOptions) error {
-		e := eviction{changeOptions: o, peer: id, yes: yesFlag{confirmed: true, name: id}}
+		e := eviction{changeOptions: o, peer: id, yes: true}
 		result, err := evict(ctx, a, node, e, nil)
 		if o.dryRun {
 			name = result.Name

@@ -50,7 +50,7 @@ type eviction struct {
 	changeOptions
 	peer, token           string // exactly one is set
 	reason                string
-	yes                   yesFlag
+	yes                   bool
 	keepOthers, reinstate bool
 }
 
@@ -65,24 +65,14 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
   g2g evict node-c --keep-others --yes
   g2g evict --token 93f43563e7f08a56 --reason leaked --yes
   g2g evict node-a --founder-key /media/key/founder.key`,
+		Args:              evictArguments,
 		ValidArgsFunction: complete.Peers(a),
 	}
 
 	var e eviction
-	c.Args = func(c *cobra.Command, args []string) error {
-		wantArgs := 1
-		// In --token "" --yes NAME, NAME is a confirmation and must not become the target.
-		if c.Flags().Changed("token") && (e.token != "" || len(args) < 2) {
-			wantArgs = 0
-		}
-		args = e.yes.takeName(args, wantArgs)
-		e.peer = cli.FirstArg(args)
-		return cli.ExactArgs(0, "PEER")(c, args)
-	}
-
 	c.Flags().StringVar(&e.token, "token", "", "revoke the token with this ID and evict the nodes that joined with it")
 	c.Flags().StringVar(&e.reason, "reason", "", "reason for the eviction, visible to all members")
-	e.yes.addTo(c.Flags())
+	c.Flags().BoolVar(&e.yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&e.keepOthers, "keep-others", false, "do not evict the known members that joined through the peer or with the token")
 	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
@@ -92,7 +82,8 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))
 
-	c.RunE = func(c *cobra.Command, _ []string) error {
+	c.RunE = func(c *cobra.Command, args []string) error {
+		e.peer = cli.FirstArg(args)
 		if err := finishKeepFlags(); err != nil {
 			return err
 		}
@@ -115,6 +106,24 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// evictArguments accepts at most one PEER, and none with --token. That holds even if the token ID is empty, as with a
+// variable that a script has not set, so that a word after --yes never becomes the target in its place.
+func evictArguments(c *cobra.Command, args []string) error {
+	wantArgs := 1
+	if c.Flags().Changed("token") {
+		wantArgs = 0
+	}
+	if len(args) <= wantArgs {
+		return nil
+	}
+
+	hint := "specify either PEER or --token"
+	if c.Flags().Changed("yes") {
+		hint += ", and pass --yes without a value"
+	}
+	return cli.WrongUsage(fmt.Sprintf("unexpected argument %q", args[wantArgs]), hint)
+}
+
 // check validates the flags. Unless the user can be prompted, it requires --yes.
 func (e eviction) check(canPrompt bool) error {
 	switch {
@@ -126,7 +135,7 @@ func (e eviction) check(canPrompt bool) error {
 		return cli.WrongUsage(fmt.Sprintf("--reason is %d bytes long; the maximum is %d", len(e.reason), pki.MaxReason), "")
 	case !e.keepOthers && (e.reinstate || e.seenWithin != nil):
 		return cli.WrongUsage("--reinstate and --seen-within require --keep-others", "")
-	case !e.yes.confirmed && !canPrompt && !e.dryRun:
+	case !e.yes && !canPrompt && !e.dryRun:
 		return cli.WrongUsage("--yes is required when not running in a terminal", "to confirm the eviction, add --yes")
 	}
 	return nil
@@ -150,12 +159,12 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 		req.Peer = peer.ID
 		names = []string{peer.Name, peer.ID}
 	}
-	if err == nil && e.yes.confirmed {
+	if err == nil && e.yes {
 		err = e.checkYes(names)
 	}
 
 	// A script that is repeated after a rebuild must not evict the new member that has taken over the name.
-	confirmedByName := e.yes.confirmed && e.yes.name != peer.ID && !e.dryRun && peer.State != "absent"
+	confirmedByName := e.yes && !e.dryRun && peer.State != "absent"
 	if err == nil && peer.NameReused && (confirmedByName || e.reinstate) {
 		err = cli.WrongUsage(fmt.Sprintf("%q was the name of a former member, and now selects its replacement; nothing was evicted", e.peer),
 			"to evict the replacement, pass "+peer.ID)
@@ -165,7 +174,7 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 	}
 
 	result, err = applyChange(ctx, a, node, change{
-		changeOptions: &e.changeOptions, asks: !e.yes.confirmed,
+		changeOptions: &e.changeOptions, asks: !e.yes,
 		preview: &adminpb.PreviewRequest{Request: &adminpb.PreviewRequest_Evict{Evict: req}},
 		confirm: func(api.MembershipChangeView) error { return e.confirm(ctx, a, names) },
 		apply: func(p api.MembershipChangeView) (api.MembershipChangeView, error) {
@@ -181,9 +190,6 @@ func evict(ctx context.Context, a *cli.App, node *api.Client, e eviction, founde
 // checkYes returns an error unless the command line has one of the target's names in full. A prefix is not enough,
 // because a truncated variable in a script could select another target. The last of names is the target's ID.
 func (e eviction) checkYes(names []string) error {
-	if e.yes.name != "" {
-		return e.checkConfirmation(e.yes.name, names)
-	}
 	if target := cmp.Or(e.peer, e.token); !e.isAmong(target, names) {
 		return cli.WrongUsage(fmt.Sprintf("--yes requires a full name or ID, but %q is only part of one; nothing was evicted", target),
 			"if you mean this one, pass "+names[len(names)-1])
@@ -193,7 +199,7 @@ func (e eviction) checkYes(names []string) error {
 
 // confirm asks for one of the names, unless --yes was given.
 func (e eviction) confirm(ctx context.Context, a *cli.App, names []string) error {
-	if e.yes.confirmed {
+	if e.yes {
 		return nil
 	}
 	typed, err := a.Prompt(ctx, fmt.Sprintf("Type %s to confirm the eviction: ", names[0]))

@@ -95,10 +95,11 @@ the peers.`,
 // because their arguments or effects differ.
 var otherNames = map[string][]string{
 	"broadcast": {"event"},
-	"catalog":   {"service"},
+	"catalog":   {"service", "services"},
 	"events":    {"monitor", "logs"},
 	"forget":    {"force-leave", "prune"},
 	"ping":      {"rtt"},
+	"seeds":     {"services"},
 	"serve":     {"start", "run", "up"},
 	"status":    {"info"},
 }
@@ -130,8 +131,6 @@ func (a *App) addCommands(root *cobra.Command) {
 		a.completionCommand(), a.docsCommand(), a.versionCommand(), help)
 	root.Annotations = map[string]string{commandIndex: index.String()}
 
-	// services is the old name of seeds. It keeps working, but is not in the index.
-	root.AddCommand(settings.NewServicesCommand(a.App))
 	for _, c := range root.Commands() {
 		c.SuggestFor = otherNames[c.Name()]
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,15 +24,6 @@ The ORIGIN column shows where each address came from:
   config  g2g.toml, the environment or a "g2g serve" flag
   added   "g2g seeds add"
   peers   advertised by a peer; dialed only while this node has no active peer, and for an hour after`
-
-// NewServicesCommand returns the seeds command under its old name, hidden.
-func NewServicesCommand(a *cli.App) *cobra.Command {
-	c := NewSeedsCommand(a)
-	c.Use, c.Hidden = strings.Replace(c.Use, "seeds", oldSeedsCommand, 1), true
-	return c
-}
-
-const oldSeedsCommand = "services"
 
 // NewSeedsCommand returns the seeds command.
 func NewSeedsCommand(a *cli.App) *cobra.Command {
@@ -64,9 +54,6 @@ func listSeeds(a *cli.App, c *cobra.Command, format string) error {
 		services, err := node.Services(c.Context())
 		if err != nil {
 			return err
-		}
-		if cli.IsTable(format) && strings.Contains(c.CommandPath(), oldSeedsCommand) { // the user may want gRPC or TCP services
-			defer a.Note("these are seed addresses; g2g catalog lists gRPC and TCP services")
 		}
 		return SeedListing(time.Now()).Write(a.Out, format, services)
 	})

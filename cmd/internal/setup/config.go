@@ -33,18 +33,11 @@ func isOwnAddress(address string) bool {
 // initialConfig returns the contents of a new g2g.toml. It omits advertised addresses from the
 // environment if they include one of the host's own, which in a pod changes at every start. The node
 // advertises those by default.
-//
-// config.Template writes the seed addresses under their old name, which every release accepts. A user
-// who typed the new name gets that one.
 func initialConfig(loaded config.Loaded) []byte {
 	if fromEnvironment(loaded.Origin(advertiseKey)) && slices.ContainsFunc(loaded.Config.Gossip.Advertise, isOwnAddress) {
 		loaded.Config.Gossip.Advertise = nil
 	}
-	data := config.Template(loaded.Config)
-	if cli.UsesSeedsName(loaded) {
-		return bytes.Replace(data, []byte("\nservices = "), []byte("\nseeds = "), 1)
-	}
-	return data
+	return config.Template(loaded.Config)
 }
 
 // finishConfig replaces the g2g.toml that creating a network has just written with initialConfig. If

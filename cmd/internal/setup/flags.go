@@ -30,9 +30,6 @@ func settingFlags(a *cli.App, given config.Values) (flags []settingFlag) {
 	for _, name := range cli.KeysOf(given) {
 		key := keys[slices.IndexFunc(keys, func(k config.Key) bool { return k.Path == cli.SettingKey(name) })]
 		f := settingFlag{name: "--" + key.Flag, key: key, values: given[name]}
-		if name != key.Path {
-			f.name = "--seed" // the only setting with two names
-		}
 		if len(f.values) == 0 {
 			f.values = []string{""} // how g2g config set takes an empty list
 		}

@@ -138,7 +138,7 @@ func TestRaftRefusesOthersAndReplacesEvictedLeader(t *testing.T) {
 		leader = slices.IndexFunc(c.voters, (*process).leads)
 		return leader >= 0
 	})
-	c.g2g(fmt.Sprintf("evict v%d --yes v%[1]d --dir admin", leader))
+	c.g2g(fmt.Sprintf("evict v%d --yes --dir admin", leader))
 	rest := slices.Delete(slices.Clone(c.voters), leader, leader+1)
 	await(t, "another leader", func() bool { return !c.voters[leader].leads() && slices.ContainsFunc(rest, (*process).leads) })
 	c.commits(rest...)
