@@ -167,7 +167,7 @@ func (n *Node) serve(m *membership.Member, listeners membership.Listeners) {
 	gate := transport.NewGate(transport.GateConfig{Known: n.self.KnowsHost, PacedUntil: n.opt.inherited.BacklogUntil()})
 	registerConfig := transport.ServerConfig{
 		Source: n.self, Registry: m.Registry, Log: n.log, MaxConnectionAge: cfg.Leaf.Life / 6,
-		Evicted: handler.evicted, Accepted: handler.accepted,
+		Evicted: handler.evicted, Accepted: handler.accepted, OldRelease: n.self.OldRelease,
 		Services: n.services.Registered, Limits: n.services.Limits, Calls: n.services.Calls, Rules: n.services.Rules,
 	}
 

@@ -60,7 +60,7 @@ func statusOf(err error) error {
 }
 
 // requestReasons lists the reasons that a status carries. An error can have several, such as one per address.
-var requestReasons = []reason.Code{reason.Proxy, reason.NoIPv4, reason.NAT64, reason.TokenRejected, reason.Stopped}
+var requestReasons = []reason.Code{reason.Proxy, reason.NoIPv4, reason.NAT64, reason.TokenRejected, reason.OldRelease, reason.Stopped}
 
 // withReasons adds the reasons of cause to the details of a status error.
 func withReasons(reply, cause error) error {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/call/memberaddr"
 	"github.com/g2g-net/g2g/node/internal/conn/flowctl"
 	"github.com/g2g-net/g2g/node/view"
@@ -44,6 +45,7 @@ func snapshotOf(p Picture, balancers ...*adminpb.Balancer) *adminpb.Snapshot {
 		local.InboundError = g.InboundError
 		local.Connecting = g.Relay.Starting
 		local.Missing = lossOf(p.Now, g.Missing)
+		local.OldPeers = lists.Map(g.OldPeers, func(c *view.Contact) string { return c.Name })
 		if g.TokenExpiry != 0 {
 			local.TokenExpiry = time.Unix(g.TokenExpiry, 0)
 		}

@@ -37,6 +37,9 @@ func (m *Machine) ownServers() []*view.Contact {
 // joinFormerServers joins the servers that this client had before its restart, once. It reports whether it has called any.
 func (m *Machine) joinFormerServers(now time.Time) (called bool) {
 	for _, server := range m.formerServers {
+		if !m.screenRelease(now, server, false) {
+			continue // learn would report the server, which may have been upgraded since
+		}
 		m.learn(now, server.ID, server)
 		if m.view.Get(server.ID) != nil {
 			m.join(now, server.ID)

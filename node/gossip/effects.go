@@ -23,6 +23,8 @@ type Effects struct {
 	Links   bool // the active peers have changed, or a dead peer has sent a heartbeat
 	Notices []Notice
 
+	OldEpochs bool // Machine.OldEpochs has changed
+
 	Relays   bool     // Machine.WantedRelays has changed
 	Rerouted []pki.ID // peers whose relays have changed, or that have relays and new addresses
 
@@ -144,7 +146,7 @@ const (
 	KindUnreached  Kind = "unreachable" // this node cannot connect to a live peer
 	KindNominated  Kind = "nominated"   // this node issued a token
 	KindAdmitted   Kind = "admitted"    // a node joined with a token that this node issued
-	KindRefused    Kind = "refused"     // a join request was rejected
+	KindRefused    Kind = "refused"     // a join request was rejected, or a member runs a release before 0.8
 	KindRevoked    Kind = "revoked"     // a token was revoked
 	KindRotated    Kind = "rotated"     // this node rotated its certificate
 	KindAddress    Kind = "address"     // an advertised address changed, or a public address is unusable

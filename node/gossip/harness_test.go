@@ -503,7 +503,7 @@ func (tn *testNode) fakeMember(n int) *view.Contact {
 	id := pki.ID(sha256.Sum256(fmt.Appendf(nil, "%s %d", tn.name, n)))
 	return &view.Contact{
 		ID: id, Name: fmt.Sprint("x", n), Mode: pki.Server, Sequence: 1, NotAfter: tn.nw.now.Add(72 * time.Hour).Unix(), Incarnation: 1, Period: time.Second,
-		Chain: tn.chain, Addresses: []string{fmt.Sprintf("x%d:1", n)}, Sealed: pki.Envelope{Payload: id[:]},
+		Chain: tn.chain, Addresses: []string{fmt.Sprintf("x%d:1", n)}, Features: view.Features, Sealed: pki.Envelope{Payload: id[:]},
 	}
 }
 

@@ -14,6 +14,11 @@ func (m *Machine) receiveJoin(now time.Time, from pki.ID, req JoinRequest) Messa
 		return resp // already checked; a join introduces only the caller
 	}
 
+	if req.Contact.OldRelease() {
+		m.learn(now, from, req.Contact) // only to take its revocation and report it; the transport refuses the call
+		return resp
+	}
+
 	if req.Parted && req.Contact.Mode == pki.Client {
 		resp.Contacts = m.receiveParted(now, from)
 		return resp
@@ -121,7 +126,7 @@ func (m *Machine) joined(now time.Time, c *call, resp JoinResponse) {
 	}
 
 	m.reach.observe(c.to, resp.Observed)
-	if c.bridges && resp.Active {
+	if c.bridges && resp.Active && !resp.Contact.OldRelease() {
 		m.bridged(now, c.to)
 	}
 

@@ -146,6 +146,7 @@ type Machine struct {
 	lastCall   uint64
 	cache      addressCache
 	newcomers  []newcomer
+	oldPeers   []*oldPeer
 	walk       walk
 	serverWalk serverWalk
 

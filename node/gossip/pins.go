@@ -57,6 +57,10 @@ func (m *Machine) Pin(now time.Time, c *view.Contact) {
 	}
 
 	m.records.takeRevocations(now, c.ID, c)
+	if !m.screenRelease(now, c, false) {
+		return
+	}
+
 	verdict := m.view.Judge(now, c)
 	store := verdict == view.Newer
 	if verdict == view.Full {

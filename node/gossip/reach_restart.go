@@ -58,7 +58,7 @@ func (rc *reachability) inherit(now time.Time, r *Reach) {
 	}
 	rc.relays.offered = rc.cfg.Relay.Offer && (r.Offered || rc.offersRelay())
 
-	isUnwanted := func(relay *view.Contact) bool { return !rc.cfg.Relay.allows(relay) }
+	isUnwanted := func(relay *view.Contact) bool { return !rc.cfg.Relay.allows(relay) || relay.OldRelease() }
 	if slices.ContainsFunc(r.Relays, isUnwanted) {
 		return
 	}

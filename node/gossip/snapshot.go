@@ -32,6 +32,7 @@ type Snapshot struct {
 	Published   bool                // whether this node has published a data signature
 	Peers       []Peer              // sorted by ID; omits peers with no heartbeat yet
 	Missing     []Missing           // members that went silent together and have not returned, listed or not
+	OldPeers    []*view.Contact     // members that are refused because they run a release before 0.8
 	Active      []pki.ID            // the peers with which this node gossips directly
 	Observed    []string            // this node's IP addresses as seen by peers
 	Converged   bool                // Disagree is empty and the node is not isolated
@@ -103,6 +104,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.RolesSynchronized = m.RolesSynchronized()
 	s.Evicted = m.Evicted(now)
 	s.Missing = m.absent.missing(now)
+	s.OldPeers = m.OldPeers(now)
 
 	if own := m.ownSummary.Full(); own != nil {
 		s.Signature, s.Published = own.Signature, true

@@ -140,7 +140,9 @@ func (m *Machine) drawPeer(qualifies func(*view.Entry) bool) *view.Contact {
 
 // acceptsSteps reports whether a walk may lead to a member. One behind a relay enters samples only by its own walk,
 // because relays limit the rate of handshakes.
-func acceptsSteps(c *view.Contact) bool { return canBeSampled(c) && len(c.Relays) == 0 }
+func acceptsSteps(c *view.Contact) bool {
+	return canBeSampled(c) && len(c.Relays) == 0 && !c.OldRelease()
+}
 
 // canBeSampled reports whether a member accepts the calls that a place in a sample brings.
 func canBeSampled(c *view.Contact) bool { return c.Mode == pki.Server && !c.Left && c.QuietPace() == 0 }

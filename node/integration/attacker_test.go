@@ -99,7 +99,7 @@ func (a *attacker) contact(change ...func(*view.Contact)) *view.Contact {
 	a.nw.t.Helper()
 	c := view.Contact{
 		Name: "mallory", Mode: pki.Server, Sequence: uint64(time.Now().UnixMilli()), NotAfter: time.Now().Add(time.Hour).Unix(),
-		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: a.chain,
+		Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: a.chain, Features: view.Features,
 	}
 	if !a.chain.IsZero() {
 		c.Mode = a.chain.Mode()

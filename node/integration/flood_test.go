@@ -77,7 +77,7 @@ func (a *attacker) inventedRecords(n int) (contacts []*gossippb.Envelope) {
 		}
 		c, err := wire.SealContact(identity, a.genesis.Network(), view.Contact{
 			Name: "invented", Mode: pki.Server, Sequence: uint64(now.UnixMilli() + int64(i)), NotAfter: now.Add(time.Hour).Unix(),
-			Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: chain,
+			Epoch: 1, Incarnation: 1, Anchor: view.Link{1}, Period: time.Second, Chain: chain, Features: view.Features,
 			Addresses: []string{fmt.Sprintf("10.7.%d.%d:7", key[0], key[1])}, Serves: serves,
 		})
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/refusal"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/gossippb"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // A Rule says who may call a method. Anything that no rule allows is refused.
@@ -147,6 +148,11 @@ func (a *authorizer) admitMember(ctx context.Context, rule Rule, open *connectio
 			a.Evicted(open.claims.Chain)
 		}
 		return nil, refusal.Status(codes.PermissionDenied, "refused "+rule.Method+": "+err.Error(), err)
+	}
+	// Join decides from the member record in its request, which also tells the node that the caller still runs.
+	isJoin := rule.Method == gossippb.Gossip_Join_FullMethodName
+	if !isJoin && a.OldRelease != nil && a.OldRelease(open.claims) {
+		return nil, refuse(rule.Method, "the caller "+reason.OldRelease.Error())
 	}
 	if a.Accepted != nil {
 		open.announced.Do(func() { a.Accepted(member.Chain) })

@@ -42,6 +42,9 @@ func (s *GossipService) Relay(stream gossippb.Gossip_RelayServer) error {
 	if record.ID != member.ID {
 		return status.Error(codes.InvalidArgument, "read relay request: the member record is not the caller's")
 	}
+	if err := record.CheckRelease(); err != nil {
+		return refuse(gossippb.Gossip_Relay_FullMethodName, err.Error())
+	}
 
 	open := connectionFrom(stream.Context())
 	session, err := s.Relaying.Hub.Attach(relay.Credentials{ID: member.ID, Epoch: open.claims.Epoch, Member: func() bool {

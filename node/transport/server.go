@@ -85,6 +85,10 @@ type ServerConfig struct {
 	// Accepted, if not nil, receives the admission chain at a member's first call on a connection. It
 	// must not block.
 	Accepted func(pki.Chain)
+
+	// OldRelease, if not nil, reports whether a certificate is known to belong to a node that runs a release before
+	// 0.8. It must not block.
+	OldRelease func(pki.LeafClaims) bool
 }
 
 // Limits are the sizes that apply to the calls of programs. Zero fields select the defaults.

@@ -41,6 +41,7 @@ const (
 	NoRelay        Kind = "no_relay"
 	RelayThrottled Kind = "relay_throttled"
 	GRPCVersion    Kind = "grpc_version"
+	OldRelease     Kind = "old_release"
 )
 
 // Severities of findings.
@@ -80,6 +81,7 @@ var Classes = []Class{
 	{Forward, Warning, false, "a forward is failing"},
 	{NoRelay, Warning, false, "the node has no relay"},
 	{RelayThrottled, Warning, false, "relayed traffic is throttled"},
+	{OldRelease, Warning, false, "members that run a release before 0.8 are refused"},
 	{GRPCVersion, Warning, false, "the node was built with an unsupported version of grpc-go"},
 }
 
@@ -107,6 +109,8 @@ type Local struct {
 	// Missing holds, in its field Peers, the members that went silent together and have not returned.
 	// It outlasts their listing as dead, and is nil if there are none.
 	Missing *Loss
+
+	OldPeers []string // names of the members that run a release before 0.8
 
 	DataAdvice      string // what to do about DataError, if that is known
 	IsolationAdvice string // what to do about reaching no peer, once the node has warned of that
@@ -164,6 +168,7 @@ func Diagnose(s *adminpb.Snapshot, local Local) []*adminpb.Finding {
 			d.add(Synchronizing, "allow lists cannot check roles yet", "wait; the node stops waiting for its peers 10 s after it starts")
 		}
 		d.peers()
+		d.oldPeers()
 		d.expiry()
 		d.backends()
 		d.forwards(d.findings)
@@ -275,6 +280,14 @@ func (d *diagnosis) peers() {
 		d.add(Partitioned, loss.text(), advice)
 	case loss.Outage():
 		d.add(Outage, loss.text(), advice)
+	}
+}
+
+// oldPeers reports the members that the node refuses because of their release.
+func (d *diagnosis) oldPeers() {
+	if names := slices.Sorted(slices.Values(d.local.OldPeers)); len(names) > 0 {
+		d.add(OldRelease, joinFirst(names, namesListed),
+			"upgrade each of them to 0.8 first, or evict it; until then, it may not enforce evictions and changes of roles")
 	}
 }
 

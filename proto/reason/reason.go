@@ -34,6 +34,7 @@ const (
 	NoIPv4        Code = "no_ipv4"        // neither a route nor NAT64 leads to an IPv4 address
 	NAT64         Code = "nat64"          // the dial has failed although this machine has a NAT64 gateway
 	TokenRejected Code = "token_rejected" // by a member that does not say why
+	OldRelease    Code = "old_release"    // the other node runs a release before 0.8
 	Stopped       Code = "stopped"        // the local node
 )
 

@@ -42,6 +42,7 @@ var phrases = map[Code]struct {
 	NoIPv4:         {"this machine has no IPv4 route", []string{"no IPv4 route"}},
 	NAT64:          {"NAT64", []string{"through NAT64", "only for public addresses"}},
 	TokenRejected:  {"the token is not accepted here", []string{"the token is not accepted here"}},
+	OldRelease:     {"runs a release of g2g before 0.8; upgrade that node to 0.8 first", []string{"a release of g2g before 0.8"}},
 	Stopped:        {"the node is stopped", []string{"the node is stopped"}},
 }
 

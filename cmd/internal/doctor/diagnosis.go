@@ -13,7 +13,7 @@ var checkOf = map[health.Kind]string{
 	health.Unjoined: "network", health.Evicted: "membership", health.Expiring: "membership", health.Backend: "route", health.Forward: "forward",
 	health.Stalled: "heartbeat", health.Unreachable: "ports", health.DiskFailing: "disk", health.DiskSlow: "disk",
 	health.Isolated: "peers", health.Partitioned: "peers", health.Outage: "peers", health.Alone: "peers",
-	health.NoRelay: "relay", health.RelayThrottled: "relay", health.GRPCVersion: "version",
+	health.NoRelay: "relay", health.RelayThrottled: "relay", health.GRPCVersion: "version", health.OldRelease: "version",
 }
 
 // levelOf returns the level of a node's finding.

@@ -131,6 +131,8 @@ func JoinFailure(err error) error {
 	case f.Code == cli.ExitUnreachable:
 		f.Hint = "check that the member is running and its registration port is reachable, " +
 			"or try another member with --at HOST:PORT"
+	case admin.HasReason(err, reason.OldRelease):
+		f.Hint = "the token was not used; run this command again after that upgrade"
 	case f.Code == cli.ExitRefused:
 		f.Hint = "run g2g nominate on an existing member to issue a new token"
 		if admin.HasReason(err, reason.TokenRejected) { // an unauthenticated client is not given the reason

@@ -9,6 +9,7 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/proto/reason"
 )
 
 // The hint for a failed join mentions DNS only if a name could not be resolved.
@@ -23,5 +24,12 @@ func TestJoinHintNamesDNS(t *testing.T) {
 		if strings.Contains(hint, "DNS") != want {
 			t.Errorf("%v: got hint %q, want it to mention DNS: %t", cause, hint, want)
 		}
+	}
+}
+
+func TestJoinAtOldReleaseAdvisesNoNewToken(t *testing.T) {
+	hint := cli.Explain(JoinFailure(fmt.Errorf("join: %w: web %w", node.ErrRefused, reason.OldRelease))).Hint
+	if !strings.Contains(hint, "the token was not used") {
+		t.Errorf("got the hint %q, want one that says that the token was not used", hint)
 	}
 }

@@ -58,6 +58,8 @@ type Self struct {
 	order   publishedOrder
 	silence silence
 
+	oldEpochs atomic.Pointer[map[pki.ID]uint64] // see gossip.Machine.OldEpochs
+
 	roles             atomic.Pointer[publishedRoles] // never nil
 	rolesSynchronized chan struct{}
 	hold              hold
@@ -131,10 +133,23 @@ func (s *Self) KnowsHost(a netip.Addr) bool {
 	return ok
 }
 
+// OldRelease reports whether a certificate is known to belong to a node that runs a release before 0.8.
+func (s *Self) OldRelease(certificate pki.LeafClaims) bool {
+	epochs := s.oldEpochs.Load()
+	if epochs == nil {
+		return false
+	}
+	latest, known := (*epochs)[certificate.ID]
+	return known && certificate.Epoch <= latest
+}
+
 // publish updates the snapshots after a turn.
 func (s *Self) publish(machine *gossip.Machine, effects gossip.Effects) {
 	if effects.Roles {
 		s.publishRoles(machine)
+	}
+	if effects.OldEpochs {
+		s.oldEpochs.Store(new(machine.OldEpochs()))
 	}
 	if effects.Trust {
 		s.history.Store(machine.EvictionHistory()) // first, so that no call sees new trust data with an old history

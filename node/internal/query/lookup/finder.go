@@ -316,6 +316,10 @@ func (f *Finder) target(l wire.Lookup) *target {
 	return t
 }
 
+// unresponsive returns the error for a match that was not seen to respond.
 func unresponsive(c *view.Contact) error {
+	if err := c.CheckRelease(); err != nil { // the machine has refused to pin it
+		return fmt.Errorf("%w; until then, %w", err, ErrUnresponsive)
+	}
 	return fmt.Errorf("found %s (%s) at %v, but %w", c.Name, c.ID.Short(), c.Addresses, ErrUnresponsive)
 }

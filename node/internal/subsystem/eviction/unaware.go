@@ -55,6 +55,23 @@ func warnOfUnawareOfRemoval(network *access.Network, plan access.Plan, missed []
 	return []string{"absent or cut off: " + names + "; each honors the removed roles until it reaches a member that knows of this change"}
 }
 
+// warnOfOldPeers returns a warning that names the members that run a release before 0.8, apart from those that the plan
+// evicts. It returns nil if there are none, or if the plan changes nothing.
+func warnOfOldPeers(oldPeers []*view.Contact, plan access.Plan) []string {
+	remaining := lists.Filter(oldPeers, func(c *view.Contact) bool {
+		return !slices.ContainsFunc(plan.Members, func(m access.Member) bool { return m.ID == c.ID && m.Action == access.Evict })
+	})
+	unchanged := len(plan.Rulings) == 0 && len(plan.Grants) == 0
+	if len(remaining) == 0 || unchanged {
+		return nil
+	}
+
+	names := lists.Map(remaining, func(c *view.Contact) string { return c.Name })
+	slices.Sort(names)
+	return []string{"these members run a release of g2g before 0.8, and may not enforce the change: " +
+		lists.JoinFirst(names, maxUnaware) + "; upgrade each to 0.8 first, or evict it too"}
+}
+
 // warnOfMissedRemovals returns a warning for the retirement of a member that is absent or did not answer, because this
 // node may lack removals that the member has signed. The warning also names the other members that may hold them. The
 // result is nil if the plan keeps nothing, or if the target is running and so passes its records on itself.
