@@ -123,7 +123,7 @@ func (c *Client) Members(ctx context.Context, req *adminpb.MembersRequest) (Memb
 // Gap returns why the list is not complete.
 func (v MembersView) Gap() string {
 	if v.MissedCount == 0 {
-		return "this node is isolated, some members run an older version of g2g, or the list exceeded a size limit"
+		return "this node is isolated, or the list exceeded a size limit"
 	}
 	return fmt.Sprintf("%s did not answer: %s", cli.Count(v.MissedCount, "member"), ListMissed(v.Missed))
 }

@@ -78,8 +78,7 @@ func checkForgotten(v api.ForgottenView) error {
 	case v.FailedCount > 0:
 		f.Why = fmt.Errorf("%s may still list the peer: %s", cli.Count(v.FailedCount, "member"), api.ListMissed(v.Failed))
 	case v.Coverage != api.Complete:
-		f.Why = errors.New("cannot confirm that every member was asked: this node is isolated, " +
-			"or some members run an older version of g2g")
+		f.Why = errors.New("cannot confirm that every member was asked: this node may be isolated")
 	case v.Forgot == 0:
 		return &cli.Failure{
 			Why:  fmt.Errorf("no member lists %s", cli.List(v.Peers)),

@@ -183,7 +183,7 @@ func describeCoverage(v api.QueryView, q *adminpb.QueryRequest) string {
 	case q.GetFanout() > 0:
 		return "coverage unknown: --fanout samples the network"
 	}
-	return "coverage unknown: this node is isolated or some nodes run an older version of g2g"
+	return "coverage unknown: this node may be isolated"
 }
 
 // queryError returns the error for a result that was printed, if it is a failure.
