@@ -53,4 +53,4 @@ jobs:
           sha256sum --check SHA256SUMS
           manual=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/docs
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "g2g $GITHUB_REF_NAME" \
-            --notes "See [what is new]($manual/reference/compatibility.md#releases) and [how to upgrade]($manual/upgrade.md)." ./*
+            --notes "See [what is new]($manual/changelog.md) and [how to upgrade]($manual/upgrade.md)." ./*

@@ -14,7 +14,7 @@ const (
 	maxGuideWords = 2000 // ten minutes of reading
 	releasesPage  = "docs/reference/compatibility.md"
 	upgradePage   = "docs/upgrade.md"
-	changesPage   = "docs/reference/releases.md"
+	changesPage   = "docs/changelog.md"
 	designPage    = "docs/internals/design.md"
 
 	// manualRule is from "Writing the manual" in the contributing page.
@@ -41,7 +41,8 @@ var (
 func (m manual) misplaced() (complaints []string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		words := strings.Fields(m[name])
-		if path.Dir(name) == "docs" && len(words) > maxGuideWords {
+		isGuide := path.Dir(name) == "docs" && name != changesPage
+		if isGuide && len(words) > maxGuideWords {
 			complaints = append(complaints, fmt.Sprintf("%s has %d words; %s", name, len(words), manualRule))
 		}
 
@@ -94,14 +95,15 @@ func TestManualRuleRejectsViolations(t *testing.T) {
 		designPage:            "It waits 250\nms for 4 KiB from 256 members.",
 		releasesPage:          "| 0.1 | abc1234 |\nSince def5678.",
 		upgradePage:           "Version 0.1 differs.",
-		changesPage:           "Version 0.2 differs.",
+		changesPage:           long + "Version 0.2 differs since abc5678.",
 	}.misplaced()
 	want := []string{
 		"docs/a.md has 2001 words; " + manualRule,
+		changesPage + " cites commit abc5678; name the release",
 		designPage + ` says "250 ms"; move the sentence to a comment`,
 		designPage + ` says "4 KiB"; move the sentence to a comment`,
 		"docs/reference/a.md cites commit abc1234; name the release",
-		`docs/reference/a.md says "Older nodes"; move the remark to docs/reference/releases.md`,
+		`docs/reference/a.md says "Older nodes"; move the remark to docs/changelog.md`,
 		"docs/reference/b.md cites commit 12345678; name the release",
 		"docs/reference/b.md cites commit abcd1234; name the release",
 		`docs/reference/b.md says "Release 0.4"; move the remark to ` + changesPage,
