@@ -27,7 +27,7 @@ func TestMessageNames(t *testing.T) {
 	}
 }
 
-// Every wire form passes the check of older nodes, and no wire form decodes to an invalid name.
+// Every wire form passes the check of release 0.8, and no wire form decodes to an invalid name.
 func FuzzMessageName(f *testing.F) {
 	for _, seed := range []string{"A_b:c.d", "g2g.x.a.0a", "g2g.x..24.28ls.29", "g2g.x.who", "g2g.x.", "g2g.x.a.5"} {
 		f.Add(seed)

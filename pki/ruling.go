@@ -20,12 +20,12 @@ const (
 // [Chain.Hash].
 type ChainPin [16]byte
 
-// expiryMarker encodes Ruling.KeepsExpiry as the last entry of the kept list. Older nodes reject a
-// record with an additional field, but they ignore an entry that matches no chain.
+// expiryMarker encodes Ruling.KeepsExpiry as the last entry of the kept list. The format has no field
+// for it, and the entry matches no chain.
 var expiryMarker = ChainPin([]byte("g2g/keeps-expiry"))
 
 // confinedMarker encodes Ruling.Confined in the kept list, where it follows the vouches. It includes the
-// record's version, because older nodes copy the entries that they do not know into their next record.
+// record's version, because a stored record of an older release may hold a marker copied from its predecessor.
 func confinedMarker(version uint64) ChainPin {
 	return ChainPin(binary.BigEndian.AppendUint64([]byte("g2g/only"), version))
 }

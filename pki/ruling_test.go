@@ -345,7 +345,7 @@ func TestNextRevocationVersionIncreases(t *testing.T) {
 	}
 }
 
-// KeepsExpiry is encoded as one more entry in the kept list, so older nodes accept the record.
+// KeepsExpiry is encoded as one more entry in the kept list.
 func TestKeepsExpiryEncoding(t *testing.T) {
 	r := Ruling{Token: TokenID{1}, Out: true, Version: 1, Kept: make([]ChainPin, MaxKept-1), KeepsExpiry: true}
 	withMarker := Ruling{Token: r.Token, Out: true, Version: 1, Kept: append(make([]ChainPin, MaxKept-1), ChainPin([]byte("g2g/keeps-expiry")))}

@@ -41,7 +41,6 @@ func (a Admission) token() TokenID {
 }
 
 // ErrBeyondToken indicates that an admission chain violates the restrictions of its standing token.
-// Older versions of g2g accept such chains and relay them to their peers.
 var ErrBeyondToken = errors.New("admission chain violates the restrictions of its standing token")
 
 // A beyondToken is an error that matches ErrBeyondToken but has its own text.

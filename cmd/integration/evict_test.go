@@ -38,10 +38,9 @@ func TestEvict(t *testing.T) {
 			"g2g: evicted node-c; kept 2 members that joined through it: node-d, node-e\n", &adminpb.EvictRequest{Peer: clitest.FakeID(3), KeepOthers: true, DropAbsent: true},
 		},
 		{
-			[]string{"node-b", "--yes"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc", Old: []string{"node-d"}},
+			[]string{"node-b", "--yes"}, &adminpb.EvictResponse{Name: "node-b", TokenId: "00000000000000cc"},
 			"g2g: evicted node-b\ng2g: hint: the evicted node still has standing token 00000000000000cc; " +
-				"stop the node so that it cannot read a new token, then replace this one and evict it with g2g evict --token\n" +
-				"g2g: warning: these peers run an older version of g2g and will ignore the eviction: node-d\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
+				"stop the node so that it cannot read a new token, then replace this one and evict it with g2g evict --token\n", &adminpb.EvictRequest{Peer: clitest.FakeID(2)},
 		},
 		{
 			[]string{"--token", "00000000000000aa", "--yes"}, &adminpb.EvictResponse{TokenId: "00000000000000aa", Below: make([]string, 12)},
@@ -302,15 +301,14 @@ func TestFounderKeyAtAnEvictedNodeWarns(t *testing.T) {
 // With --founder-key, the command issues a standing token itself, and prints it only if the node accepts the signed
 // record that announces it.
 func TestStandingTokenOfTheFounderKey(t *testing.T) {
-	f := clitest.ServeRuler(t, &adminpb.EvictResponse{Old: []string{"node-d"}})
+	f := clitest.ServeRuler(t, &adminpb.EvictResponse{})
 	file, key := f.FounderKey(t)
 	got := run(t, "", nil, "nominate", "--standing", "--label", "web", "--founder-key", file, "--dir", f.Dir)
 	token, err := pki.ParseToken(strings.TrimSpace(got.out))
 	if err != nil || !token.Standing() || token.Nominator != key.ID().Pin() || !slices.Equal(token.Addresses, []string{"192.0.2.1:7402"}) {
 		t.Fatalf("want a standing token of the founder key with the node's address, got %+v (%v)", got, err)
 	}
-	want := "g2g: issued standing token " + token.ID().String() + ": the token expires in 90d, and memberships expire in 120d\n" +
-		"g2g: hint: these peers run an older version of g2g that does not enforce membership expiry: node-d\n"
+	want := "g2g: issued standing token " + token.ID().String() + ": the token expires in 90d, and memberships expire in 120d\n"
 	if got.code != cli.ExitDone || got.err != want {
 		t.Errorf("got exit %d and %q, want exit %d and %q", got.code, got.err, cli.ExitDone, want)
 	}
@@ -374,10 +372,9 @@ func TestPeersEvicted(t *testing.T) {
 		&adminpb.Ruling{Peer: clitest.FakeID(5), Name: "ops", By: clitest.FakeID(2), ByName: "b", Out: true, Status: "void", WhyVoid: "why"},
 		&adminpb.Ruling{TokenId: "cc", Name: "jobs", Out: true, Status: "void", WhyVoid: api.SignerEvicted, Members: []string{"pod"}},
 		&adminpb.Ruling{Peer: clitest.FakeID(6), Out: true, Status: "superseded"})
-	f.Shows[0].Self.Evicted, f.Answer = "evicted by a", &adminpb.EvictResponse{Old: []string{"old"}}
+	f.Shows[0].Self.Evicted = "evicted by a"
 	got := run(t, "", nil, "peers", "--evicted", "-o", "wide", "--dir", f.Dir)
 	clitest.WantContains(t, got.err, "the list may be out of date")
-	clitest.WantContains(t, got.err, "will ignore the eviction: old")
 	want := "NAME    TARGET                  BY               REASON         WHEN                  STATUS    ALSO EVICTS\n" +
 		"node-h  node " + cli.ShortID(clitest.FakeID(8)) + "     node-a           laptop stolen  2023-11-14T22:13:21Z  enforced  x,y and 18 more\n" +
 		"web     token 00000000000000bb  the founder key  leaked         2023-11-14T22:13:20Z  -         -\n"

@@ -69,10 +69,7 @@ func TestPeerRelays(t *testing.T) {
 func TestRelayStatus(t *testing.T) {
 	const register = "b:2" // only reported, never bound
 	p := newWorld(t).picture(t)
-	// Neither peer supports relays, but only the live one is listed in OldPeers.
-	old, dead := serverPeer(2, "old", view.Alive, false), serverPeer(3, "dead", view.Dead, false)
-	old.Features, dead.Features = view.FeatureRulings, 0
-	p.Gossip.Peers = []gossip.Peer{serverPeer(1, "vm", view.Alive, true), old, dead}
+	p.Gossip.Peers = []gossip.Peer{serverPeer(1, "vm", view.Alive, true), serverPeer(2, "edge", view.Alive, false)}
 	p.Gossip.Relay = gossip.RelayStatus{
 		Use: []string{"auto"}, Needed: true, Witness: pki.ID{1}, WitnessName: "vm", Error: "no other relay",
 		Failures: []gossip.DialFailure{{Address: "a:1", Error: "refused"}},
@@ -81,13 +78,13 @@ func TestRelayStatus(t *testing.T) {
 	p.Relaying = Relaying{Edges: []pki.ID{{2}}, Connections: 1, Bytes: 2, Rate: 3, Limit: 4, Waited: time.Second, Throttled: true, Full: true}
 	vm := pki.ID{1}.String()
 	wantMessage(t, snapshotOf(p).GetSelf().GetRelay(), &adminpb.RelayStatus{
-		Use: []string{"auto"}, Needed: true, Witness: vm, WitnessName: "vm", Error: "no other relay", OldPeers: []string{"old"},
+		Use: []string{"auto"}, Needed: true, Witness: vm, WitnessName: "vm", Error: "no other relay",
 		Failures: []*adminpb.DialFailure{{Address: "a:1", Error: "refused"}},
 		Relays: []*adminpb.Relay{
 			{Id: vm, Name: "vm", Addresses: []string{"b:1"}, RegisterAddress: register, Throttled: true, SinceMs: noonMs},
 		},
 		Relaying: &adminpb.Relaying{
-			Members: []string{"old"}, Connections: 1, Bytes: 2, Rate: 3, Limit: 4, WaitedMs: 1000, Throttled: true, Full: true,
+			Members: []string{"edge"}, Connections: 1, Bytes: 2, Rate: 3, Limit: 4, WaitedMs: 1000, Throttled: true, Full: true,
 		},
 	})
 

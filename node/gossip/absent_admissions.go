@@ -29,7 +29,7 @@ func (am *absentMembers) openAdmissions(now time.Time, saved Saved) {
 	newestFirst := slices.SortedFunc(slices.Values(saved.Claims), func(a, b tokens.ClaimRecord) int {
 		return cmp.Compare(b.At, a.At)
 	})
-	// The claims name members that the table may lack, because an older version may have run since it was saved.
+	// The claims name members that the table may lack, because it was lost or is younger than they are.
 	for _, c := range newestFirst[:min(len(newestFirst), admissions.Max/2)] {
 		if chain, err := pki.VerifyChainKnowing(c.Chain, am.cfg.Genesis, admissions.Trusted{}); err == nil {
 			am.recordAdmission(admissions.Record{Chain: chain, Seen: c.At * 1000, Witnessed: true})

@@ -25,8 +25,8 @@ func TestClientStaysListedAcrossRestarts(t *testing.T) {
 	for seed, servers := range []int{4, 10, 10, 30} { // the last network is larger than the view
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			nw := newLargeNetwork(t, uint64(seed), servers, nil)
-			client := nw.add(pki.Client, false)
+			nw := newLargeNetwork(t, uint64(seed), servers)
+			client := nw.add(pki.Client)
 			nw.advance(time.Minute)
 
 			for range 6 {
@@ -53,8 +53,8 @@ func TestClientStaysListedAcrossRestarts(t *testing.T) {
 
 // No server notices the restart of a client, even if that is repeated before the client has made a call.
 func TestRestartedClientKeepsItsServers(t *testing.T) {
-	nw := newLargeNetwork(t, 1, 10, nil)
-	client := nw.add(pki.Client, false)
+	nw := newLargeNetwork(t, 1, 10)
+	client := nw.add(pki.Client)
 	nw.advance(time.Minute)
 	before := slices.Clone(client.active.ids)
 	for _, tn := range nw.nodes {
@@ -76,8 +76,8 @@ func TestRestartedClientKeepsItsServers(t *testing.T) {
 
 // A server that never lists a client, as when it has too many, gets a limited number of joins from it.
 func TestRejoinsAreLimited(t *testing.T) {
-	nw := newLargeNetwork(t, 1, 1, nil)
-	client := nw.add(pki.Client, false)
+	nw := newLargeNetwork(t, 1, 1)
+	client := nw.add(pki.Client)
 	nw.advance(10 * time.Second)
 	nw.onResponse = func(_, _ *testNode, _, resp Message) Message {
 		if exchange, ok := resp.(ExchangeResponse); ok {

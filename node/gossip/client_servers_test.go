@@ -15,10 +15,10 @@ import (
 func TestClientsSpreadOverServers(t *testing.T) {
 	t.Parallel()
 	const servers, clients = 40, 24
-	nw := newLargeNetwork(t, 4, servers, nil)
+	nw := newLargeNetwork(t, 4, servers)
 	nw.latency = func(r *rand.Rand) time.Duration { return time.Duration(1+r.IntN(50)) * time.Millisecond }
 	for range clients {
-		nw.add(pki.Client, false)
+		nw.add(pki.Client)
 	}
 	nw.advance(time.Minute)
 
@@ -43,22 +43,18 @@ func TestClientsSpreadOverServers(t *testing.T) {
 	}
 }
 
-// A client keeps its servers if it can reach no others, or if they are released and would miss its calls.
+// A client keeps its servers if it can reach no others.
 func TestClientKeepsServersThatItCannotReplace(t *testing.T) {
 	t.Parallel()
-	for _, released := range []bool{false, true} {
-		nw := newLargeNetwork(t, 5, 25, func(int) bool { return released })
-		client := nw.add(pki.Client, false)
-		nw.advance(time.Second)
-		first := slices.Clone(client.active.ids)
-		if !released {
-			nw.partitioned = func(a, b *testNode) bool { return a == client && !slices.Contains(first, b.identity.ID()) }
-		}
+	nw := newLargeNetwork(t, 5, 25)
+	client := nw.add(pki.Client)
+	nw.advance(time.Second)
+	first := slices.Clone(client.active.ids)
+	nw.partitioned = func(a, b *testNode) bool { return a == client && !slices.Contains(first, b.identity.ID()) }
 
-		nw.advance(30 * time.Second)
-		if !slices.Equal(client.active.ids, first) {
-			t.Errorf("released: %t: the client changed its %d servers, and has %d", released, len(first), len(client.active.ids))
-		}
+	nw.advance(30 * time.Second)
+	if !slices.Equal(client.active.ids, first) {
+		t.Errorf("the client changed its %d servers, and has %d", len(first), len(client.active.ids))
 	}
 }
 

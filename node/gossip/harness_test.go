@@ -213,9 +213,6 @@ func (s randomReader) Read(b []byte) (int, error) {
 func (tn *testNode) sign(c view.Contact) (*view.Contact, error) {
 	c.ID, c.Key = tn.identity.ID(), tn.identity.Key()
 	c.Features &^= tn.lacks
-	if tn.released() {
-		c.LeaveProof = view.Link{}
-	}
 	c.Sealed = pki.Envelope{Key: c.Key, Payload: fmt.Appendf(nil, "%s %d %d %x %t", c.ID, c.Sequence, c.Incarnation, c.Anchor, c.Left)}
 	return &c, nil
 }

@@ -12,23 +12,22 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// A largeNetwork is a test network with more servers than fit a view. Some members can behave like a released version,
-// which ignores leave notices and passes on member records.
+// A largeNetwork is a test network with more servers than fit a view.
 type largeNetwork struct {
 	*testNetwork
 	pushedRecords int               // of leaves, other than by the member itself
 	notices       map[*testNode]int // sent in pushes and responses
 }
 
-// newLargeNetwork starts servers with views of 20, and lets them settle. released selects members by their index.
-func newLargeNetwork(t *testing.T, seed uint64, servers int, released func(index int) bool) *largeNetwork {
+// newLargeNetwork starts servers with views of 20, and lets them settle.
+func newLargeNetwork(t *testing.T, seed uint64, servers int) *largeNetwork {
 	t.Helper()
 	nw := &largeNetwork{testNetwork: newNetwork(t, seed), notices: map[*testNode]int{}}
 	nw.viewSize = 20
-	nw.onEffects = nw.filterRequests
-	nw.onResponse = nw.filterResponse
-	for i := range servers {
-		nw.add(pki.Server, released != nil && released(i))
+	nw.onEffects = nw.countRequests
+	nw.onResponse = nw.countResponse
+	for range servers {
+		nw.add(pki.Server)
 		nw.advance(100 * time.Millisecond)
 	}
 	nw.advance(20 * time.Second)
@@ -36,57 +35,29 @@ func newLargeNetwork(t *testing.T, seed uint64, servers int, released func(index
 }
 
 // add starts a member that joins through the first.
-func (nw *largeNetwork) add(mode pki.Mode, released bool) *testNode {
+func (nw *largeNetwork) add(mode pki.Mode) *testNode {
 	root := nw.firstNode()
 	tn := nw.addNode(fmt.Sprint("n", len(nw.nodes)), root, mode)
-	if released {
-		tn.lacks = view.FeatureLeaveNotices
-		tn.kill()
-		tn.start()
-		tn.leaves.fullUntil = nw.now.Add(time.Hour)
-		tn.leaves.announced = tn.leaves.fullUntil
-	}
 	if root != nil {
 		tn.step(func() { tn.Introduce(nw.now, root.ID(), root.Introduction(tn.ID())) })
 	}
 	return tn
 }
 
-func (tn *testNode) released() bool { return tn.lacks&view.FeatureLeaveNotices != 0 }
-
-// filterRequests removes what a released node would not send, and counts the rest.
-func (nw *largeNetwork) filterRequests(tn *testNode, e Effects) {
-	for i, s := range e.Sends {
-		push, ok := s.Request.(PushRequest)
-		if !ok {
-			continue
+// countRequests counts the leaves that a node pushes.
+func (nw *largeNetwork) countRequests(tn *testNode, e Effects) {
+	for _, s := range e.Sends {
+		if push, ok := s.Request.(PushRequest); ok {
+			nw.notices[tn] += len(push.LeaveNotices)
+			nw.pushedRecords += lists.Count(push.Contacts, func(c *view.Contact) bool { return c.Left && c.ID != tn.ID() })
 		}
-		if tn.released() || nw.byID[s.To].released() {
-			push.LeaveNotices = nil
-			push.FullLeaves = 0
-			e.Sends[i].Request = push
-		}
-		nw.notices[tn] += len(push.LeaveNotices)
-		nw.pushedRecords += lists.Count(push.Contacts, func(c *view.Contact) bool { return c.Left && c.ID != tn.ID() })
 	}
 }
 
-// filterResponse is filterRequests for a response.
-func (nw *largeNetwork) filterResponse(caller, callee *testNode, _, resp Message) Message {
-	released := caller.released() || callee.released()
-	switch resp := resp.(type) {
-	case ExchangeResponse:
-		if released {
-			resp.LeaveNotices = nil
-			resp.FullLeaves = 0
-		}
+// countResponse counts the notices in a response.
+func (nw *largeNetwork) countResponse(_, callee *testNode, _, resp Message) Message {
+	if resp, ok := resp.(ExchangeResponse); ok {
 		nw.notices[callee] += len(resp.LeaveNotices)
-		return resp
-	case HintResponse:
-		if released {
-			resp.LeaveNotices = nil
-		}
-		return resp
 	}
 	return resp
 }
@@ -129,58 +100,53 @@ func (nw *largeNetwork) expectLeave(leaver *testNode) {
 	}
 }
 
-// Every server and client that lists a member reports its leave, whatever versions the network mixes. Only a network
-// with a released member passes on member records.
+// Every server and client that lists a member reports its leave. Member records are passed on only during a fallback.
 func TestEveryLeaveIsReported(t *testing.T) {
 	const servers = 45
-	for name, c := range map[string]struct {
-		releasedServers func(index int) bool
-		releasedClient  bool
-	}{
-		"no released member":  {},
-		"one released server": {releasedServers: func(i int) bool { return i == 30 }},
-		"one released client": {releasedClient: true},
-		"half are released":   {releasedServers: func(i int) bool { return i%2 == 0 }},
-	} {
+	for name, fallback := range map[string]bool{"notices": false, "fallback": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := range testenv.ByTier[uint64](1, 1, 10) {
-				nw := newLargeNetwork(t, seed, servers, c.releasedServers)
-				nw.add(pki.Client, false)
-				nw.add(pki.Client, c.releasedClient)
+				nw := newLargeNetwork(t, seed, servers)
+				nw.add(pki.Client)
+				nw.add(pki.Client)
 				nw.advance(10 * time.Second)
+				if fallback {
+					nw.nodes[30].startFallback()
+				}
 
 				for _, index := range []int{3, 8, 41} { // old members, which most views list, and a recent one
 					nw.expectLeave(nw.nodes[index])
 				}
-				mixed := c.releasedServers != nil || c.releasedClient
-				if got := nw.pushedRecords > 0; got != mixed {
-					t.Errorf("seed %d: %d records of leaves were passed on, want some: %t", seed, nw.pushedRecords, mixed)
+				if got := nw.pushedRecords > 0; got != fallback {
+					t.Errorf("seed %d: %d records of leaves were passed on, want some: %t", seed, nw.pushedRecords, fallback)
 				}
 			}
 		})
 	}
 }
 
-// The fallback to member records lasts as long as a released member runs, and then ends on every node.
-func TestFallbackEndsAfterAnUpgrade(t *testing.T) {
+// startFallback makes the node fall back to member records, as too many notices do.
+func (tn *testNode) startFallback() {
+	tn.step(func() { tn.leaves.fallBack(tn.nw.now, MaxFullLeaves) })
+}
+
+// One node's fallback to member records reaches every node, and ends on all of them.
+func TestFallbackSpreadsAndEnds(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	nw := newLargeNetwork(t, 1, 30, nil)
-	client := nw.add(pki.Client, true)
+	nw := newLargeNetwork(t, 1, 30)
 	inFallback := func() int {
-		return lists.Count(nw.nodes[:30], func(tn *testNode) bool { return nw.now.Before(tn.leaves.fullUntil) })
+		return lists.Count(nw.nodes, func(tn *testNode) bool { return nw.now.Before(tn.leaves.fullUntil) })
 	}
 
+	nw.nodes[7].startFallback()
 	nw.advance(10 * time.Second)
-	for end := nw.now.Add(MaxFullLeaves + time.Minute); nw.now.Before(end); nw.advance(time.Second) {
-		if got := inFallback(); got != 30 {
-			t.Fatalf("%d of 30 servers pass on member records while a released client runs", got)
-		}
+	if got := inFallback(); got != 30 {
+		t.Fatalf("%d of 30 servers pass on member records", got)
 	}
 
-	client.leave()
-	nw.advance(MaxFullLeaves + time.Second)
+	nw.advance(MaxFullLeaves)
 	if got := inFallback(); got > 0 {
 		t.Errorf("%d servers still pass on member records", got)
 	}
@@ -192,8 +158,8 @@ func TestFloodOfLeaveNotices(t *testing.T) {
 	for _, perSecond := range []int{noticeRate - 2, 2000} {
 		t.Run(fmt.Sprint(perSecond), func(t *testing.T) {
 			t.Parallel()
-			nw := newLargeNetwork(t, 2, 30, nil)
-			nw.add(pki.Client, false)
+			nw := newLargeNetwork(t, 2, 30)
+			nw.add(pki.Client)
 			flooder := nw.nodes[20]
 			began := nw.now
 			nw.flood(flooder, perSecond)
@@ -239,9 +205,6 @@ func fullPair(t *testing.T) (nw *testNetwork, holder, peer *testNode, notice vie
 	t.Helper()
 	nw, holder, peer = convergedPair(t)
 	holder.fillView()
-	for _, e := range holder.view.Entries() {
-		e.Features = view.Features
-	}
 	holder.crowded = nw.now
 	notice = view.LeaveNotice{Prefix: peer.ID().Prefix(), Sequence: uint32(peer.Contact().Sequence + 1), Secret: peer.leaveSecret}
 	return nw, holder, peer, notice
@@ -329,7 +292,7 @@ func TestLeavesOfAStrangerAreRateLimited(t *testing.T) {
 // A leave does not end the calm of a full view, and its slot is filled without fetching many records.
 func TestLeaveKeepsAViewCalm(t *testing.T) {
 	t.Parallel()
-	nw := newLargeNetwork(t, 3, 45, nil)
+	nw := newLargeNetwork(t, 3, 45)
 	leaver := nw.nodes[5]
 	holders := lists.Filter(nw.listing(leaver), func(tn *testNode) bool { return tn.calm(nw.now) })
 	if len(holders) == 0 {

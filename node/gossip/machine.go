@@ -213,7 +213,6 @@ func New(cfg Config, now time.Time, saved Saved) (*Machine, error) {
 		Self: m.id, View: m.view, Node: detectorHost{m}, Random: cfg.Random, Period: cfg.Period, Strict: cfg.Strict, Silent: m.mode() == pki.Client,
 	}, now)
 	m.detector.Recipients = m.successorFirst
-	m.detector.Backlogged = m.backlogged
 
 	revocationRecords := rulings.New(cfg.Identity.Key(), saved.Rulings)
 	m.absent = newAbsentMembers(newPart[absentHost](m, partHost{m}), revocationRecords, now, saved)

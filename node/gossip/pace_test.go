@@ -71,10 +71,10 @@ func TestWhichMembersPreventIdling(t *testing.T) {
 			tn.cfg.Period = slowPace
 			tn.step(func() { testutil.NoError(nw.t, tn.publish(nw.now)) })
 		}, true},
-		"a slow server":   {func(nw *testNetwork) { nw.addMember(pki.Server, 3*time.Second, 0) }, false},
-		"an older server": {func(nw *testNetwork) { nw.addMember(pki.Server, 0, view.FeatureIdle) }, false},
-		"an older client": {func(nw *testNetwork) { nw.addMember(pki.Client, 0, view.FeatureIdle) }, false},
-		"a strict server": {func(nw *testNetwork) { nw.nodes[0].cfg.Strict = true }, false},
+		"a slow server":             {func(nw *testNetwork) { nw.addMember(pki.Server, 3*time.Second, 0) }, false},
+		"a server that cannot idle": {func(nw *testNetwork) { nw.addMember(pki.Server, 0, view.FeatureIdle) }, false},
+		"a client that cannot idle": {func(nw *testNetwork) { nw.addMember(pki.Client, 0, view.FeatureIdle) }, false},
+		"a strict server":           {func(nw *testNetwork) { nw.nodes[0].cfg.Strict = true }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nw := convergedNetwork(t, 1, 8, untilIdle)

@@ -172,7 +172,7 @@ func TestSecondVouchRevivesNoDiscardedGrant(t *testing.T) {
 	}
 }
 
-// An issuer finds that a token with an expiring grant has been used, as after a rollback or a restore. It makes the
+// An issuer finds that a token with an expiring grant has been used, as after a restore. It makes the
 // grant permanent.
 func TestIssuerKeepsTheGrantOfAUsedToken(t *testing.T) {
 	nw, a, b := convergedPair(t)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/roles"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -118,49 +117,5 @@ func TestOffersDoNotCountTowardCatchingUp(t *testing.T) {
 	a.nw.advance(catchUpLimit - time.Second)
 	if a.rolesOf(b) != web || a.RolesSynchronized() {
 		t.Errorf("got the roles %q and synchronized %t, want %q and false", a.rolesOf(b), a.RolesSynchronized(), web)
-	}
-}
-
-// A client does not offer its grants to a server whose version does not accept offers, so that server stays without
-// them.
-func TestOlderServerGetsNoOffer(t *testing.T) {
-	hub, _ := restoredHub(t, Grants, 1)
-	hub.lacks = view.FeatureRecordOffers
-	hub.loseTables()
-	hub.nw.advance(time.Minute)
-	if len(hub.records.grants.All()) > 0 {
-		t.Error("the client has made an offer")
-	}
-}
-
-// Requirement B9: a new grant, which could be a removal, reaches a member whose active peers all have a version without grants.
-func TestGrantsBypassOlderPeers(t *testing.T) {
-	for _, mode := range []pki.Mode{pki.Client, pki.Server} {
-		nw := convergedNetwork(t, 2, 1+ClientServers, 10*time.Second)
-		root := nw.nodes[0]
-		// Every server but the root acts as an older version, which neither advertises nor pulls grants.
-		for _, old := range nw.nodes[1:] {
-			old.kill()
-			old.lacks = view.FeatureGrants | view.FeatureRecordOffers
-			old.start()
-			old.records.tables[Grants].shouldPull = func(time.Time, *view.Entry, uint64) (Records, bool) { return Records{}, false }
-		}
-		member := root.admitMember("member", mode)
-		for _, old := range nw.nodes[1 : 1+ClientServers] {
-			member.activate(old.ID())
-		}
-		member.deactivate(root.ID())
-		limit := 3 * time.Second
-		if mode == pki.Server { // as if neither had a free slot
-			root.deactivate(member.ID())
-			root.peerState(member.ID()).next = nw.now.Add(time.Hour)
-			member.peerState(root.ID()).next = nw.now.Add(time.Hour)
-			limit += crossCheckEvery
-		}
-		root.grantRoles(root, web)
-		nw.advance(limit)
-		if member.rolesOf(root) != web {
-			t.Errorf("a member in %s mode lacks the grant after %s", mode, limit)
-		}
 	}
 }

@@ -129,16 +129,13 @@ type partialRetirement struct {
 	all, part                     []rulings.Sealed
 }
 
-// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew. The
-// peer's version omits the feature flags in peerLacks. If reinstate is set, the retirement is meant to readmit stolen.
+// newPartialRetirement signs the retirement of a member that has evicted stolen, on a clock that is off by skew. If
+// reinstate is set, the retirement is meant to readmit stolen.
 // Otherwise, the test fails after any step in which member admits stolen.
-func newPartialRetirement(t *testing.T, peerLacks uint32, skew time.Duration, reinstate bool) partialRetirement {
+func newPartialRetirement(t *testing.T, skew time.Duration, reinstate bool) partialRetirement {
 	nw := convergedNetwork(t, 1, 4, 5*time.Second)
 	root := nw.nodes[0]
 	r := partialRetirement{nw: nw, retired: nw.nodes[1], peer: nw.nodes[2], member: nw.nodes[3]}
-	r.peer.kill()
-	r.peer.lacks = peerLacks
-	r.peer.start()
 	kept := r.retired.admitMember("kept", pki.Server)
 	r.stolen = kept.admitMember("stolen", pki.Server)
 	nw.advance(time.Minute)
@@ -167,48 +164,15 @@ func (r partialRetirement) mustApplyWithin(t *testing.T, d time.Duration) {
 	}
 }
 
-// Version 0.4 pushes and applies the records of a retirement in parts, and in any order. A node that gets only the
-// last part from such a peer waits for the rest, and meanwhile does not readmit the evicted member. If there is no
-// rest, it applies the retirement after retirementSpread.
-func TestPartOfRetirementFromOlderPeer(t *testing.T) {
-	for name, c := range map[string]struct {
-		peerHasAll bool // when the member pulls; otherwise, the peer gets the rest a second later
-		reinstate  bool
-		skew       time.Duration // of the signer's clock
-		within     time.Duration // until the retirement must have been applied
-	}{
-		"the peer pushes a part":          {peerHasAll: true, within: time.Second},
-		"the peer holds only a part":      {within: retirementSpread / 2},
-		"the signer's clock is behind":    {skew: -30 * time.Second, within: retirementSpread / 2},
-		"the signer's clock is ahead":     {skew: 30 * time.Second, within: retirementSpread / 2},
-		"the retirement has no remainder": {reinstate: true, within: retirementSpread + 2*syncSpacing},
-	} {
-		t.Run(name, func(t *testing.T) {
-			r := newPartialRetirement(t, view.FeatureRecordOffers, c.skew, c.reinstate)
-			r.peer.records.rulings.Take(r.nw.now, r.part)
-			r.member.receiveRulings(r.peer, r.part...)
-			if !c.peerHasAll {
-				r.nw.advance(time.Second)
-			}
-			r.peer.records.rulings.Take(r.nw.now, r.all)
-			r.mustApplyWithin(t, c.within)
-		})
-	}
-}
-
 // Pushes can be lost or overtake each other, and the node cannot ask a sender behind a firewall for the rest. The node
 // holds the part that it has, and applies it as soon as the rest is pushed, or after retirementSpread if there is no
 // rest.
 func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
-	for _, lacks := range []uint32{0, view.FeatureRecordOffers} {
+	for _, skew := range []time.Duration{0, -30 * time.Second, 30 * time.Second} { // of the signer's clock
 		for _, reinstate := range []bool{false, true} {
-			t.Run(fmt.Sprint(lacks, "/", reinstate), func(t *testing.T) {
-				r := newPartialRetirement(t, lacks, 0, reinstate)
-				r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-				r.nw.advance(2 * CallTimeout)
-				if !r.member.records.needsOffers(r.peer.ID()) {
-					t.Fatal("the member believes that it can call the peer")
-				}
+			t.Run(fmt.Sprint(skew, "/", reinstate), func(t *testing.T) {
+				r := newPartialRetirement(t, skew, reinstate)
+				r.partition(t)
 				r.member.receiveRulings(r.peer, r.part...)
 				r.nw.advance(retirementSpread - time.Second)
 				if reinstate {
@@ -222,82 +186,38 @@ func TestPartOfRetirementFromUnreachablePeer(t *testing.T) {
 	}
 }
 
-// Version 0.4 makes no offers, so behind a firewall its push can be the only way in which records arrive. In each
-// case, the node must apply a retirement that such a peer has pushed, although it cannot pull from that peer.
-func TestRetirementPushedByOlderPeerIsKept(t *testing.T) {
-	t.Run("the pull fails", func(t *testing.T) {
-		for _, reinstate := range []bool{false, true} {
-			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, reinstate)
-			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-			r.member.receiveRulings(r.peer, r.part...)
-			r.member.receiveRulings(r.peer, r.all[:len(r.all)-1]...)
-			r.mustApplyWithin(t, retirementSpread+2*time.Second)
-		}
-	})
-	t.Run("the node restarts", func(t *testing.T) {
-		for _, cutFor := range []time.Duration{0, 2 * CallTimeout} {
-			r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-			r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-			r.nw.advance(cutFor)
-			r.member.receiveRulings(r.peer, r.part...)
-			r.member.restart()
-			r.mustApplyWithin(t, 0)
-		}
-	})
-	t.Run("the node is stopping", func(t *testing.T) {
-		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-		r.member.step(func() { r.member.Leave(r.nw.now) })
-		r.member.receiveRulings(r.peer, r.part...)
-		r.member.restart()
-		r.mustApplyWithin(t, 0)
-	})
-	t.Run("the node is catching up and cannot wait", func(t *testing.T) {
-		r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
-		r.nw.partitioned = func(*testNode, *testNode) bool { return true }
-		// The node resumed so long ago that a retirement has no time left to wait.
-		r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
-		r.member.receiveRulings(r.peer, r.part...)
-		r.mustApplyWithin(t, 0)
-	})
-	t.Run("a pull of grants fails", func(t *testing.T) {
-		nw, retired, kept, plan := newRetirementWithRole(t)
-		root, peer, member, other := nw.nodes[0], nw.nodes[2], nw.nodes[3], nw.nodes[4]
-		peer.kill()
-		peer.lacks = view.FeatureRecordOffers
-		peer.start()
-		nw.advance(time.Minute)
-		nw.partitioned = func(*testNode, *testNode) bool { return true }
-		// The first push waits for grants. The second adds an eviction of other, which must not be lost either.
-		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]))
-		member.receiveRulings(peer, root.signRuling(plan.Rulings[0]), root.signRuling(pki.Ruling{Node: other.ID(), Version: 1, Out: true}))
-		nw.advance(2 * CallTimeout)
-		for tn, want := range map[*testNode]bool{retired: false, other: false, kept: true} {
-			if got := member.records.checkChain(nw.now, tn.chain) == nil; got != want {
-				t.Errorf("%s is admitted: got %t, want %t", tn.name, got, want)
-			}
-		}
-	})
+// partition cuts all connections, and waits until the member knows that it cannot call the peer.
+func (r partialRetirement) partition(t *testing.T) {
+	t.Helper()
+	r.nw.partitioned = func(*testNode, *testNode) bool { return true }
+	r.nw.advance(2 * CallTimeout)
+	if !r.member.records.needsOffers(r.peer.ID()) {
+		t.Fatal("the member believes that it can call the peer")
+	}
 }
 
-// A node does not apply a partial retirement at a restart if the peer answers pulls or makes offers, because it will
-// get the whole retirement afterward. newPartialRetirement fails the test if the node ever readmits the evicted member.
+// unlistedSender returns a sender that is in no view, so that no node can pull from it.
+func unlistedSender() *testNode { return &testNode{Machine: &Machine{id: unknownID(0)}} }
+
+// A node that resumed so long ago that a retirement has no time left to wait applies it at once.
+func TestRetirementDoesNotWaitLateInCatchUp(t *testing.T) {
+	r := newPartialRetirement(t, 0, true)
+	r.partition(t)
+	r.member.records.catchUp.resumed = r.nw.now.Add(-catchUpLimit / 2)
+	r.member.receiveRulings(r.peer, r.part...)
+	r.mustApplyWithin(t, 0)
+}
+
+// A node does not apply a partial retirement at a restart, because it will get the whole retirement afterward.
+// newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestRestartAppliesNoPartOfRetirement(t *testing.T) {
-	for name, c := range map[string]struct {
-		lacks   uint32 // the feature flags that the peer omits
-		cut     bool   // the network is partitioned
-		unknown bool   // the push comes from an ID that is not in the view
-	}{
-		"the peer makes offers":       {cut: true},
-		"the peer answers pulls":      {lacks: view.FeatureRecordOffers},
-		"the peer is not in the view": {unknown: true},
-	} {
+	for name, listed := range map[string]bool{"the sender is unreachable": true, "the sender is not in the view": false} {
 		t.Run(name, func(t *testing.T) {
-			r := newPartialRetirement(t, c.lacks, 0, false)
-			r.nw.partitioned = func(*testNode, *testNode) bool { return c.cut }
-			r.nw.advance(2 * CallTimeout)
-			if c.unknown {
-				r.peer = &testNode{Machine: &Machine{id: unknownID(0)}}
+			r := newPartialRetirement(t, 0, false)
+			if listed {
+				r.partition(t)
+			} else {
+				r.peer = unlistedSender()
 			}
 			r.member.receiveRulings(r.peer, r.part...)
 			r.nw.advance(time.Second)
@@ -325,8 +245,8 @@ func (tn *testNode) restart() {
 // A waiting retirement is not applied at its deadline while a pull that brings the rest is in progress.
 // newPartialRetirement fails the test if the node ever readmits the evicted member.
 func TestWaitingRetirementYieldsToPull(t *testing.T) {
-	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, false)
-	r.member.receiveRulings(r.peer, r.part...)
+	r := newPartialRetirement(t, 0, false)
+	r.member.receiveRulings(unlistedSender(), r.part...)
 	r.nw.advance(retirementSpread - 100*time.Millisecond)
 	// Just before the deadline, another push starts a slow pull, which ends after the deadline.
 	r.nw.latency = func(*rand.Rand) time.Duration { return 700 * time.Millisecond }
@@ -349,7 +269,7 @@ func TestPartOfRetirementAboutUnknownMember(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newPartialRetirement(t, 0, 0, false)
+			r := newPartialRetirement(t, 0, false)
 			prepare(r)
 			r.member.forgetAdmission(r.stolen)
 			r.peer.records.rulings.Take(r.nw.now, r.all)
@@ -368,35 +288,40 @@ func (tn *testNode) forgetAdmission(member *testNode) {
 	tn.absent.table = admissions.New(admissions.Log{Records: others})
 }
 
-// A returning node whose peers run 0.4 applies a reinstating retirement before it releases calls.
+// A returning node applies a waiting retirement before it releases calls.
 func TestWaitingRetirementAppliesDuringCatchUp(t *testing.T) {
-	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r := newPartialRetirement(t, 0, true)
 	r.member.kill()
-	r.peer.records.rulings.Take(r.nw.now, r.all)
 	r.member.start()
+	r.nw.advance(time.Second)
+	r.member.receiveRulings(unlistedSender(), r.part...)
+	if len(r.member.records.staged.in(awaitingReplacements)) == 0 {
+		t.Fatal("the retirement does not wait")
+	}
 	r.nw.afterStep = func(*testNode) {
 		if r.member.RolesSynchronized() && r.member.records.isNewRetirement(r.part[0]) {
 			t.Fatal("calls are released before the retirement applies")
 		}
 	}
-	r.mustApplyWithin(t, catchUpLimit-time.Second)
+	r.mustApplyWithin(t, catchUpLimit-2*time.Second)
 }
 
 // An eviction that a node receives together with the retirement that voids it has never been in force there. The node
 // therefore applies the retirement at once, without waiting for a replacement.
 func TestNewNodeDelaysNoRetirement(t *testing.T) {
-	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r := newPartialRetirement(t, 0, true)
 	r.peer.records.rulings.Take(r.nw.now, r.all)
 	r.member.loseTables()
 	r.member.forgetAdmission(r.stolen)
-	r.mustApplyWithin(t, time.Second)
+	r.member.receiveRulings(unlistedSender(), r.peer.records.rulings.All()...)
+	r.mustApplyWithin(t, 0)
 }
 
 // A peer that fills the queue of waiting retirements blocks no eviction, and other retirements never wait.
 func TestWaitingRetirementsAreLimited(t *testing.T) {
-	r := newPartialRetirement(t, view.FeatureRecordOffers, 0, true)
+	r := newPartialRetirement(t, 0, true)
 	root := r.nw.nodes[0]
-	unknown := &testNode{Machine: &Machine{id: unknownID(0)}} // a sender that the member cannot pull from
+	unknown := unlistedSender()
 	retirement := r.part[0].Ruling
 
 	// The first retirement waits. That of r.peer voids no eviction, so it applies at once.

@@ -16,7 +16,6 @@ import (
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/testenv"
-	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -94,7 +93,7 @@ func (nw *replayNetwork) addMember() {
 	}
 }
 
-// add starts a member at a random site. Some members run a version without offers of records.
+// add starts a member at a random site.
 func (nw *replayNetwork) add(nominator *testNode, mode pki.Mode) {
 	tn := nw.addNode(fmt.Sprint("n", len(nw.nodes)), nominator, mode)
 	if nominator == nil {
@@ -102,9 +101,6 @@ func (nw *replayNetwork) add(nominator *testNode, mode pki.Mode) {
 		return
 	}
 	nw.sites[tn] = max(0, nw.random.IntN(5)-2)
-	if nw.random.IntN(4) == 0 {
-		tn.lacks = view.FeatureRecordOffers
-	}
 	if len(nw.tokens) > 0 && mode == pki.Server {
 		token := nw.tokens[nw.random.IntN(len(nw.tokens))]
 		if chain, err := token.Admit(nw.genesis, tn.identity.Key(), nw.now); err == nil {

@@ -231,28 +231,12 @@ func TestTimersCoalesceWithHeartbeat(t *testing.T) {
 	}
 }
 
-// A data signature with many dimensions is not sent to a node of an older version. That node would reject the whole
-// message, and so declare its sender dead.
-func TestWideSignaturesAreNotSentToOldNodes(t *testing.T) {
-	nw := newNetwork(t, 13)
-	nw.startServers(3)
-	nw.waitFor(10*time.Second, nw.allAlive)
-	a, b, old := nw.nodes[0], nw.nodes[1], nw.nodes[2]
-	// Make a believe that old advertises no features.
-	e := a.view.Get(old.ID())
-	contact := *e.Contact
-	contact.Features = 0
-	e.Contact = &contact
+func TestWideSignatureIsSentInShortForm(t *testing.T) {
+	nw, a, b := convergedPair(t)
 	a.publishManually()
 	a.mustPublish(t, signatureOf(make([]float64, 1536)...))
 	nw.advance(12 * time.Second)
 	if s := b.view.Get(a.ID()).Summary; s == nil || s.Dimension != 1536 || !s.IsShort() {
-		t.Errorf("the current node has the signature %+v, want the short form of dimension 1536", s)
-	}
-	if s := old.view.Get(a.ID()).Summary; s != nil {
-		t.Errorf("the old node has the signature %+v, want none", s)
-	}
-	if s := a.Receive(nw.now, old.ID(), SignatureRequest{}).(SignatureResponse); s.Full != nil {
-		t.Error("the old node got the full signature on request")
+		t.Errorf("the peer has the signature %+v, want the short form of dimension 1536", s)
 	}
 }

@@ -156,7 +156,7 @@ func (m *Machine) receiveStep(now time.Time, caller *view.Contact, verdict view.
 	if verdict == view.Full {
 		m.sampleCaller(now, caller)
 	}
-	return m.nextStep(now, caller.ID, acceptsSteps)
+	return m.nextStep(now, caller.ID)
 }
 
 // sampleCaller adds a caller to the sample, within the rate limit of its branch. Only a caller that enters counts
@@ -193,8 +193,10 @@ func branchOf(chain, own pki.Chain) (branch pki.Key) {
 }
 
 // nextStep returns the record of a random active peer that accepts the caller's next step, if there is one.
-func (m *Machine) nextStep(now time.Time, caller pki.ID, accepts func(*view.Contact) bool) []*view.Contact {
-	next := m.drawPeer(func(e *view.Entry) bool { return e.Active && e.ID != caller && e.Current(now) && accepts(e.Contact) })
+func (m *Machine) nextStep(now time.Time, caller pki.ID) []*view.Contact {
+	next := m.drawPeer(func(e *view.Entry) bool {
+		return e.Active && e.ID != caller && e.Current(now) && acceptsSteps(e.Contact)
+	})
 	if next == nil {
 		return nil
 	}

@@ -44,6 +44,8 @@ const (
 type Node interface {
 	// Active returns the active peers.
 	Active() []pki.ID
+	// Backlogged reports whether a peer's unfinished handshakes postpone its probes.
+	Backlogged(now time.Time, id pki.ID) bool
 	// Probe asks a peer for its latest heartbeat. failed is set if a call to it has just failed.
 	Probe(now time.Time, e *view.Entry, failed bool)
 	// Suspect reports suspected peers to a member.
@@ -87,10 +89,9 @@ type Config struct {
 // only while [Health] says that they can be trusted.
 type Detector struct {
 	Health
-	Recipients func(active []pki.ID) []pki.ID      // if set, orders or extends the peers that may receive a report
-	Backlogged func(now time.Time, id pki.ID) bool // if set, reports whether a peer's unfinished handshakes postpone its probes
-	Quiet      time.Duration                       // the time between this node's routine calls if it is quiet, or 0
-	Partial    bool                                // the network is larger than the view
+	Recipients func(active []pki.ID) []pki.ID // if set, orders or extends the peers that may receive a report
+	Quiet      time.Duration                  // the time between this node's routine calls if it is quiet, or 0
+	Partial    bool                           // the network is larger than the view
 
 	cfg         Config
 	detector    *stale.Detector

@@ -278,7 +278,7 @@ func (j *Detector) probeNext(now time.Time, sampled bool) {
 			continue
 		}
 		silence := min(e.Age(now), now.Sub(e.Direct.Met))
-		due := silence >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil && !j.backlogged(now, e.ID)
+		due := silence >= wait+j.slackOf(e) && j.suspicion(e.ID) == nil && !j.cfg.Node.Backlogged(now, e.ID)
 		if due && (next == nil || e.Direct.Met.Before(next.Direct.Met)) {
 			next = e
 		}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/g2g-net/g2g/pki"
 )
 
 // runLate simulates some seconds in which the driver is late once a second, by the given delay. A delay that is long enough
@@ -132,7 +131,7 @@ func TestBackloggedSuspectIsSpared(t *testing.T) {
 			w.runLate(10, lateness)
 			spared, other := w.peers[0], w.peers[1]
 			w.actions = nil
-			w.detector.Backlogged = func(_ time.Time, id pki.ID) bool { return id == spared.id }
+			w.backlogged = spared.id
 			spared.stalls()
 			w.runLate(10, lateness)
 			other.stops()

@@ -33,7 +33,8 @@ type world struct {
 	noNetwork   bool          // every call fails instantly, as on a host without a network
 	actions     []string      // the detector's actions, in order: "suspect p0 to p3", "refute p0 to p3", "dead p0", ...
 	probes      int
-	turn        int // selects the next peer to exchange with
+	backlogged  pki.ID // the peer whose handshakes are unfinished, if any
+	turn        int    // selects the next peer to exchange with
 	nextCheck   time.Time
 }
 
@@ -304,6 +305,8 @@ func (w *world) Active() (ids []pki.ID) {
 	}
 	return ids
 }
+
+func (w *world) Backlogged(_ time.Time, id pki.ID) bool { return id == w.backlogged }
 
 func (w *world) Probe(_ time.Time, e *view.Entry, failed bool) {
 	w.probes++

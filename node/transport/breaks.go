@@ -54,7 +54,7 @@ func (r *Registry) noteFIN(c *connection) {
 		return
 	}
 	for _, s := range r.resumables(c.claims.ID) {
-		// A released relay also closes a leg after a reset, which must not shorten the wait of a direct carrier.
+		// A relay can also close a leg after a reset, which must not shorten the wait of a direct carrier.
 		if !c.relayed() || s.entry.onPath().relayed() {
 			s.lastFIN.Store(time.Now().UnixNano())
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// resumeProtocol is the ALPN name of HTTP/2 on a resumable connection. Released nodes do not select it.
+	// resumeProtocol is the ALPN name of HTTP/2 on a resumable connection.
 	resumeProtocol = "g2g-resume1"
 
 	// attachMarker is offered beside it, and never selected. It says that a hello follows the handshake.

@@ -85,7 +85,7 @@ func (c *Channel) usesFormerRelay(stream context.Context) bool {
 }
 
 // AskInspect calls an admin method of the peer on conn, and passes the parts of its replies to take. It fails if the peer
-// goes silent. The peer must have view.FeatureInspection, because any other closes the connection.
+// goes silent.
 //
 // It also fails if the peer leaves the call's relay. A relay that stops or restarts waits for the calls through it, and would
 // wait in vain for one that follows the peer's state. Its caller reconnects through another.

@@ -21,7 +21,7 @@ func (f failures) Unwrap() []error { return f }
 // First tries the addresses in order and returns the first success. It starts the next attempt as
 // soon as one fails, or after dialStagger. It cancels the other attempts, and passes any late
 // successes to drop. If all fail, it returns all of their errors.
-func First[T any](ctx context.Context, addresses []string, try func(context.Context, string) (T, error), drop func(T)) (T, error) {
+func First[A, T any](ctx context.Context, addresses []A, try func(context.Context, A) (T, error), drop func(T)) (T, error) {
 	type outcome struct {
 		made T
 		err  error
@@ -31,7 +31,7 @@ func First[T any](ctx context.Context, addresses []string, try func(context.Cont
 	defer cancel()
 
 	outcomes := make(chan outcome)
-	attempt := func(address string) {
+	attempt := func(address A) {
 		made, err := try(ctx, address)
 		select {
 		case outcomes <- outcome{made, err}:

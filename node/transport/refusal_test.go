@@ -19,8 +19,8 @@ func (n *testNode) learnEviction(peer *testNode) {
 	n.trust.Store(&pki.Trust{Genesis: n.nw.genesis, Rulings: pki.NewRulings([]pki.Ruling{eviction})})
 }
 
-// Rejected recognizes an eviction by the status detail alone, and by the message alone, which is all that older nodes
-// send.
+// Rejected recognizes an eviction by the status detail alone, and by the message alone, which is all that gRPC keeps
+// of some errors of a handshake.
 func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		nw := newNetwork(t)
@@ -30,7 +30,7 @@ func TestEvictionIsRecognisedByDetailOrByMessage(t *testing.T) {
 		refusal := status.Convert(callJoin(evicted.gossipClient(server)))
 		if refusal.Code() != codes.PermissionDenied ||
 			!strings.Contains(refusal.Message(), "not a member of this network: evicted by") {
-			t.Errorf("older nodes would not recognize %v as an eviction", refusal)
+			t.Errorf("the message of %v does not identify an eviction", refusal)
 		}
 		reworded := refusal.Proto()
 		reworded.Message = "reworded"

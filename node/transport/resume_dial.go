@@ -142,7 +142,7 @@ func (s *resumable) dialPath(ctx context.Context, path string, limit time.Durati
 // attach moves the connection to a carrier that has completed its handshake.
 func (s *resumable) attach(next *carrier) error {
 	if !resumes(next.entry.info.State) {
-		return resume.ErrEnded // the peer has restarted without routes, or in an older version
+		return resume.ErrEnded // the peer has restarted without routes
 	}
 
 	defer s.beginAttach()()

@@ -23,8 +23,8 @@ const (
 
 	OfferConnections OfferFlags = 32 // the gRPC route also accepts whole connections; package wire uses 16
 
-	// OfferApplication marks a route to all services of a gRPC server. It comes with OfferTCP, because only then do
-	// older members accept a name with hyphens. They see a TCP service that refuses tunnels.
+	// OfferApplication marks a route to all services of a gRPC server. It comes with OfferTCP, because only then does
+	// release 0.8 accept a name with hyphens.
 	OfferApplication OfferFlags = 64
 )
 

@@ -66,7 +66,7 @@ func hintBytes(hints []gossip.Hint) []byte {
 	return b
 }
 
-// exitedBits encodes the Exited flags of hints. They have a field of their own because older nodes
+// exitedBits encodes the Exited flags of hints. They have a field of their own because nodes
 // reject a message with an unknown kind of hint.
 func exitedBits(hints []gossip.Hint) (bits uint64) {
 	const _ uint64 = 1 << (gossip.MaxHints - 1) // every hint must have a bit

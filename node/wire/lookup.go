@@ -33,7 +33,7 @@ const (
 type Lookup struct {
 	Peer    string // a name, an ID or an ID prefix
 	Service string
-	Role    string    // only in a search; an older node ignores it
+	Role    string    // only in a search
 	Tags    []string  // key=value, sorted by key
 	Known   []Version // only newer records of these members match
 	Signed  bool      // records must be signed

@@ -110,7 +110,7 @@ func TestHyphenatedServicesInLookups(t *testing.T) {
 	}
 }
 
-// Every valid name has one wire form, which passes the check of older nodes, and nothing else decodes.
+// Every valid name has one wire form, which passes the check of release 0.8, and nothing else decodes.
 func FuzzServiceName(f *testing.F) {
 	for _, seed := range []string{"a-b", "a_-_0.b--c", "a-b?c=d", "g2g_x.a__b", "g2g_x.a___b", "_-" + strings.Repeat("_", 58)} {
 		f.Add(seed)

@@ -949,16 +949,14 @@ type RelayStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Use   []string               `protobuf:"bytes,1,rep,name=use,proto3" json:"use,omitempty"` // The relay.use setting: "auto", or names and IDs. Empty for none.
 	// True while the node is finding out whether it needs relays, or is connecting to its first one.
-	Pending     bool           `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
-	Needed      bool           `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`  // True if a peer cannot connect to this node directly.
-	Witness     string         `protobuf:"bytes,4,opt,name=witness,proto3" json:"witness,omitempty"` // ID of that peer.
-	WitnessName string         `protobuf:"bytes,5,opt,name=witness_name,json=witnessName,proto3" json:"witness_name,omitempty"`
-	Failures    []*DialFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"` // That peer's error for each of this node's addresses.
-	Relays      []*Relay       `protobuf:"bytes,7,rep,name=relays,proto3" json:"relays,omitempty"`     // The relays in use, at most two.
-	Error       string         `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`       // Why the node has fewer relays than it wants.
-	// Names of the live peers whose g2g version cannot connect through a relay. Empty if relays is.
-	OldPeers      []string  `protobuf:"bytes,9,rep,name=old_peers,json=oldPeers,proto3" json:"old_peers,omitempty"`
-	Relaying      *Relaying `protobuf:"bytes,10,opt,name=relaying,proto3" json:"relaying,omitempty"`
+	Pending       bool           `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	Needed        bool           `protobuf:"varint,3,opt,name=needed,proto3" json:"needed,omitempty"`  // True if a peer cannot connect to this node directly.
+	Witness       string         `protobuf:"bytes,4,opt,name=witness,proto3" json:"witness,omitempty"` // ID of that peer.
+	WitnessName   string         `protobuf:"bytes,5,opt,name=witness_name,json=witnessName,proto3" json:"witness_name,omitempty"`
+	Failures      []*DialFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"` // That peer's error for each of this node's addresses.
+	Relays        []*Relay       `protobuf:"bytes,7,rep,name=relays,proto3" json:"relays,omitempty"`     // The relays in use, at most two.
+	Error         string         `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`       // Why the node has fewer relays than it wants.
+	Relaying      *Relaying      `protobuf:"bytes,10,opt,name=relaying,proto3" json:"relaying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,13 +1045,6 @@ func (x *RelayStatus) GetError() string {
 		return x.Error
 	}
 	return ""
-}
-
-func (x *RelayStatus) GetOldPeers() []string {
-	if x != nil {
-		return x.OldPeers
-	}
-	return nil
 }
 
 func (x *RelayStatus) GetRelaying() *Relaying {
@@ -3434,11 +3425,9 @@ func (x *NominateRequest) GetMayGrant() []string {
 }
 
 type NominateResponse struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Token      string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"` // The secret token. It is not stored and cannot be retrieved later.
-	Nomination *Nomination            `protobuf:"bytes,2,opt,name=nomination,proto3" json:"nomination,omitempty"`
-	// For a standing token, the names of peers whose g2g version does not enforce membership expiry.
-	Old           []string `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"` // The secret token. It is not stored and cannot be retrieved later.
+	Nomination    *Nomination            `protobuf:"bytes,2,opt,name=nomination,proto3" json:"nomination,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3483,13 +3472,6 @@ func (x *NominateResponse) GetToken() string {
 func (x *NominateResponse) GetNomination() *Nomination {
 	if x != nil {
 		return x.Nomination
-	}
-	return nil
-}
-
-func (x *NominateResponse) GetOld() []string {
-	if x != nil {
-		return x.Old
 	}
 	return nil
 }
@@ -4699,8 +4681,6 @@ type EvictResponse struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // Name of the target.
 	// Names of the target's descendants, which are either evicted with it or kept.
 	Below []string `protobuf:"bytes,2,rep,name=below,proto3" json:"below,omitempty"`
-	// Names of peers whose g2g version does not support eviction. They continue to accept the target.
-	Old []string `protobuf:"bytes,3,rep,name=old,proto3" json:"old,omitempty"`
 	// ID of the evicted token, or of the standing token that the target joined with and still holds.
 	TokenId      string   `protobuf:"bytes,4,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	Payload      []byte   `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`                               // The bytes to sign with the founder key, in the domain g2g/ruling/v1.
@@ -4760,13 +4740,6 @@ func (x *EvictResponse) GetName() string {
 func (x *EvictResponse) GetBelow() []string {
 	if x != nil {
 		return x.Below
-	}
-	return nil
-}
-
-func (x *EvictResponse) GetOld() []string {
-	if x != nil {
-		return x.Old
 	}
 	return nil
 }
@@ -4895,7 +4868,6 @@ func (x *RulingsRequest) GetVerify() bool {
 type RulingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rulings       []*Ruling              `protobuf:"bytes,1,rep,name=rulings,proto3" json:"rulings,omitempty"` // Newest first.
-	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`         // Names of peers whose g2g version does not support eviction.
 	Gap           string                 `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`         // With verify, why not every record could be checked with all members.
 	LimitWarnings []*LimitWarning        `protobuf:"bytes,4,rep,name=limit_warnings,json=limitWarnings,proto3" json:"limit_warnings,omitempty"`
 	LimitsChecked bool                   `protobuf:"varint,5,opt,name=limits_checked,json=limitsChecked,proto3" json:"limits_checked,omitempty"` // False if the node's version does not send limit_warnings.
@@ -4936,13 +4908,6 @@ func (*RulingsResponse) Descriptor() ([]byte, []int) {
 func (x *RulingsResponse) GetRulings() []*Ruling {
 	if x != nil {
 		return x.Rulings
-	}
-	return nil
-}
-
-func (x *RulingsResponse) GetOld() []string {
-	if x != nil {
-		return x.Old
 	}
 	return nil
 }
@@ -6613,7 +6578,6 @@ func (x *PurgeDataRequest) GetUnknown() bool {
 type PurgeDataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Removed       uint32                 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"` // Number of samples removed from this node.
-	Old           []string               `protobuf:"bytes,2,rep,name=old,proto3" json:"old,omitempty"`          // Names of the peers whose g2g version does not record origins.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6653,13 +6617,6 @@ func (x *PurgeDataResponse) GetRemoved() uint32 {
 		return x.Removed
 	}
 	return 0
-}
-
-func (x *PurgeDataResponse) GetOld() []string {
-	if x != nil {
-		return x.Old
-	}
-	return nil
 }
 
 type DataOriginsRequest struct {
@@ -10245,7 +10202,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aservice\x18\x04 \x01(\tR\aservice\x12\x1a\n" +
 	"\bsessions\x18\x05 \x01(\rR\bsessions\x12\x1b\n" +
 	"\tsilent_ms\x18\x06 \x01(\x03R\bsilentMs\x12\x17\n" +
-	"\aleft_ms\x18\a \x01(\x03R\x06leftMs\"\xd9\x02\n" +
+	"\aleft_ms\x18\a \x01(\x03R\x06leftMs\"\xcd\x02\n" +
 	"\vRelayStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x03(\tR\x03use\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12\x16\n" +
@@ -10254,10 +10211,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\fwitness_name\x18\x05 \x01(\tR\vwitnessName\x125\n" +
 	"\bfailures\x18\x06 \x03(\v2\x19.g2g.admin.v1.DialFailureR\bfailures\x12+\n" +
 	"\x06relays\x18\a \x03(\v2\x13.g2g.admin.v1.RelayR\x06relays\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05error\x12\x1b\n" +
-	"\told_peers\x18\t \x03(\tR\boldPeers\x122\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x122\n" +
 	"\brelaying\x18\n" +
-	" \x01(\v2\x16.g2g.admin.v1.RelayingR\brelaying\"\xad\x01\n" +
+	" \x01(\v2\x16.g2g.admin.v1.RelayingR\brelayingJ\x04\b\t\x10\n" +
+	"R\told_peers\"\xad\x01\n" +
 	"\x05Relay\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -10510,13 +10467,12 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\bstanding\x18\b \x01(\bR\bstanding\x12\x14\n" +
 	"\x05roles\x18\t \x03(\tR\x05roles\x12\x1b\n" +
 	"\tmay_grant\x18\n" +
-	" \x03(\tR\bmayGrant\"t\n" +
+	" \x03(\tR\bmayGrant\"m\n" +
 	"\x10NominateResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x128\n" +
 	"\n" +
 	"nomination\x18\x02 \x01(\v2\x18.g2g.admin.v1.NominationR\n" +
-	"nomination\x12\x10\n" +
-	"\x03old\x18\x03 \x03(\tR\x03old\"\x0f\n" +
+	"nominationJ\x04\b\x03\x10\x04R\x03old\"\x0f\n" +
 	"\rTokensRequest\"L\n" +
 	"\x0eTokensResponse\x12:\n" +
 	"\vnominations\x18\x01 \x03(\v2\x18.g2g.admin.v1.NominationR\vnominations\"\xdf\x03\n" +
@@ -10630,11 +10586,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tmay_grant\x18\x06 \x03(\tR\bmayGrant\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12\x1f\n" +
 	"\vwhy_limited\x18\b \x01(\tR\n" +
-	"whyLimited\"\xc8\x03\n" +
+	"whyLimited\"\xc1\x03\n" +
 	"\rEvictResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05below\x18\x02 \x03(\tR\x05below\x12\x10\n" +
-	"\x03old\x18\x03 \x03(\tR\x03old\x12\x19\n" +
+	"\x05below\x18\x02 \x03(\tR\x05below\x12\x19\n" +
 	"\btoken_id\x18\x04 \x01(\tR\atokenId\x12\x18\n" +
 	"\apayload\x18\x05 \x01(\fR\apayload\x12\x18\n" +
 	"\anetwork\x18\x06 \x01(\tR\anetwork\x12#\n" +
@@ -10646,15 +10601,14 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\tunchanged\x18\v \x01(\bR\tunchanged\x12+\n" +
 	"\x06grants\x18\f \x03(\v2\x13.g2g.admin.v1.GrantR\x06grants\x12%\n" +
 	"\x0egrant_payloads\x18\r \x03(\fR\rgrantPayloads\x12#\n" +
-	"\rsubject_chain\x18\x0e \x01(\fR\fsubjectChain\"(\n" +
+	"\rsubject_chain\x18\x0e \x01(\fR\fsubjectChainJ\x04\b\x03\x10\x04R\x03old\"(\n" +
 	"\x0eRulingsRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\"\xcf\x01\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"\xc8\x01\n" +
 	"\x0fRulingsResponse\x12.\n" +
 	"\arulings\x18\x01 \x03(\v2\x14.g2g.admin.v1.RulingR\arulings\x12\x10\n" +
-	"\x03old\x18\x02 \x03(\tR\x03old\x12\x10\n" +
 	"\x03gap\x18\x03 \x01(\tR\x03gap\x12A\n" +
 	"\x0elimit_warnings\x18\x04 \x03(\v2\x1a.g2g.admin.v1.LimitWarningR\rlimitWarnings\x12%\n" +
-	"\x0elimits_checked\x18\x05 \x01(\bR\rlimitsChecked\"V\n" +
+	"\x0elimits_checked\x18\x05 \x01(\bR\rlimitsCheckedJ\x04\b\x02\x10\x03R\x03old\"V\n" +
 	"\fLimitWarning\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\tR\x05check\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
@@ -10776,10 +10730,9 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x01(\rR\aremoved\"D\n" +
 	"\x10PurgeDataRequest\x12\x16\n" +
 	"\x06origin\x18\x01 \x01(\tR\x06origin\x12\x18\n" +
-	"\aunknown\x18\x02 \x01(\bR\aunknown\"?\n" +
+	"\aunknown\x18\x02 \x01(\bR\aunknown\"8\n" +
 	"\x11PurgeDataResponse\x12\x18\n" +
-	"\aremoved\x18\x01 \x01(\rR\aremoved\x12\x10\n" +
-	"\x03old\x18\x02 \x03(\tR\x03old\"\x14\n" +
+	"\aremoved\x18\x01 \x01(\rR\aremovedJ\x04\b\x02\x10\x03R\x03old\"\x14\n" +
 	"\x12DataOriginsRequest\"2\n" +
 	"\n" +
 	"DataOrigin\x12\x0e\n" +

@@ -2,7 +2,7 @@
 // This package is not meant for programs to import.
 //
 // A [Code] travels in the chain of an error within a process, and in a field or a status detail over the admin API.
-// released.go holds the phrases that released versions send or match instead. The package must stay pure, because the
+// released.go holds the phrases that nodes send or match instead. The package must stay pure, because the
 // state machine imports it.
 package reason
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Released nodes and commands send or match every phrase in this file, so none of them may change.
+// Nodes and commands of release 0.8 send or match every phrase in this file, so none of them may change.
 
 // The formats of messages that have no [Code]. Their producers pass them to package fmt, and their readers to [Match].
 const (
@@ -27,7 +27,7 @@ const (
 	CallerStoppingFormat   = "this node is stopping"
 )
 
-// phrases holds the text of each Code, and the fragments that identify it in the message of a released node.
+// phrases holds the text of each Code, and the fragments that identify it in a message.
 var phrases = map[Code]struct {
 	text      string
 	fragments []string
@@ -46,11 +46,11 @@ var phrases = map[Code]struct {
 	Stopped:        {"the node is stopped", []string{"the node is stopped"}},
 }
 
-// Error returns the phrase by which released commands recognize c.
+// Error returns the phrase that identifies c in a message.
 func (c Code) Error() string { return cmp.Or(phrases[c].text, string(c)) }
 
 // Explains reports whether c is the reason for a failure that came with the given code and message. The message counts
-// only without a code, which is how released nodes send it.
+// only without a code.
 func (c Code) Explains(sent Code, message string) bool {
 	if sent != "" {
 		return sent == c

@@ -7,7 +7,7 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// The messages are those of release 0.6, so this test also fails if a format changes.
+// The messages are those of release 0.8, so this test also fails if a format changes.
 func TestMatch(t *testing.T) {
 	for _, c := range []struct {
 		format, message string
@@ -37,7 +37,7 @@ func TestCodeOutranksItsPhrase(t *testing.T) {
 	for code := range phrases {
 		message := "dial through " + code.Error()
 		if !code.Explains("", message) {
-			t.Errorf("%q lacks the phrase that released commands match", message)
+			t.Errorf("%q lacks the phrase that identifies it", message)
 		}
 		if !code.Explains(code, "reworded") || code.Explains("newer", message) {
 			t.Errorf("%s: the message decided although a code came with it", string(code))

@@ -124,8 +124,6 @@ type Nomination struct {
 type IssuedTokenView struct {
 	Token string `json:"token"`
 	NominationView
-
-	Old []string `json:"-"` // names of peers that do not enforce membership expiry
 }
 
 // Nominate issues a token. The node does not store it, so it cannot be shown again.
@@ -138,7 +136,7 @@ func (c *Client) Nominate(ctx context.Context, n Nomination) (IssuedTokenView, e
 	if err != nil {
 		return IssuedTokenView{}, err
 	}
-	return IssuedTokenView{Token: reply.GetToken(), NominationView: NominationOf(reply.GetNomination()), Old: reply.GetOld()}, nil
+	return IssuedTokenView{Token: reply.GetToken(), NominationView: NominationOf(reply.GetNomination())}, nil
 }
 
 // Nominations lists the tokens that the node knows.

@@ -157,7 +157,7 @@ var stringRules = func() map[string]stringRule {
 		"Self.release", "Self.data_hash", "Self.data_sync",
 		"Peer.name", "Peer.mode", "Peer.state", "Peer.reason", "Peer.group", "Peer.roles", "Peer.data_sync", "Peer.release", "Peer.member_address",
 		"Member.name", "Place.name", "Place.group", "Group.letter", "Leaf.fingerprint", "ChainLink.mode", "ChainLink.token_id", "Tag.origin",
-		"Relay.name", "RelayStatus.use", "RelayStatus.witness_name", "RelayStatus.old_peers", "Relaying.members", "DialFailure.reason",
+		"Relay.name", "RelayStatus.use", "RelayStatus.witness_name", "Relaying.members", "DialFailure.reason",
 		"WaitingSessions.name", "WaitingSessions.side", "Offer.protocol", "Offer.health", "ServiceStats.side", "MethodCalls.code",
 		"ProxyRule.protocol", "ProxyRule.allow", "ProxyRule.health", "ProxyRule.pick", "ProxyRule.socket_mode", "ProxyRule.balance", "ProxyRule.reason",
 		"Balancer.pick", "Balancer.overflow_cause", "Balancer.Provider.condition",

@@ -35,7 +35,6 @@ type RelayUseView struct {
 	Failures    []DialFailureView `json:"failures"`
 	Relays      []RelayView       `json:"relays"`
 	Error       string            `json:"error"`
-	OldPeers    []string          `json:"old_peers"`
 }
 
 // RelayingView describes a node's work as a relay.
@@ -99,7 +98,7 @@ func relayUseOf(r *adminpb.RelayStatus) RelayUseView {
 	return RelayUseView{
 		Use: cli.NonNil(r.GetUse()), Pending: r.GetPending(), Needed: r.GetNeeded(),
 		Witness: r.GetWitness(), WitnessName: r.GetWitnessName(), Failures: viewsOf(r.GetFailures(), dialFailureOf),
-		Relays: viewsOf(r.GetRelays(), relayOf), Error: r.GetError(), OldPeers: cli.NonNil(r.GetOldPeers()),
+		Relays: viewsOf(r.GetRelays(), relayOf), Error: r.GetError(),
 	}
 }
 

@@ -17,8 +17,7 @@ type MembershipChangeView struct {
 	ID      string   `json:"id"`   // of the peer; empty for a token
 	Name    string   `json:"name"` // empty for a token
 	TokenID string   `json:"token_id"`
-	Below   []string `json:"below"`     // the members that joined through the peer or with the token
-	Old     []string `json:"old_peers"` // the peers that ignore the change
+	Below   []string `json:"below"` // the members that joined through the peer or with the token
 	EffectView
 }
 
@@ -67,7 +66,7 @@ func (r RevocationView) Evicts() bool { return r.Out && r.Status != Void && r.St
 
 func membershipChangeOf(reply *adminpb.EvictResponse) MembershipChangeView {
 	return MembershipChangeView{
-		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()), Old: cli.NonNil(reply.GetOld()),
+		Name: reply.GetName(), TokenID: reply.GetTokenId(), Below: cli.NonNil(reply.GetBelow()),
 		EffectView: EffectView{
 			Members: viewsOf(reply.GetMembers(), admissionOf), MemberCount: int(reply.GetMemberCount()),
 			Warnings: cli.NonNil(reply.GetWarnings()), Unchanged: reply.GetUnchanged(), Grants: grantViews(reply.GetGrants()),
@@ -216,8 +215,7 @@ func (c *Client) Revocations(ctx context.Context) ([]RevocationView, error) {
 // RevocationList holds the revocation records and the limits of their statuses.
 type RevocationList struct {
 	Records []RevocationView
-	Old     []string // the peers that ignore evictions
-	Gap     string   // why not every record could be checked with all members
+	Gap     string // why not every record could be checked with all members
 
 	// Warnings are those of g2g doctor about revocation records, each with its advice.
 	Warnings []string
@@ -239,18 +237,11 @@ func (c *Client) revocations(ctx context.Context, verify bool) (RevocationList, 
 			Members: cli.NonNil(r.GetMembers()), MemberCount: int(r.GetMemberCount()),
 		})
 	}
-	list := RevocationList{Records: views, Old: reply.GetOld(), Gap: reply.GetGap()}
+	list := RevocationList{Records: views, Gap: reply.GetGap()}
 	for _, w := range reply.GetLimitWarnings() {
 		if w.GetCheck() == "rulings" {
 			list.Warnings = append(list.Warnings, w.GetMessage()+"; "+w.GetAdvice())
 		}
 	}
 	return list, err
-}
-
-// WarnOldPeers warns about the peers that ignore evictions.
-func WarnOldPeers(a *cli.App, old []string) {
-	if len(old) > 0 {
-		a.Warn("these peers run an older version of g2g and will ignore the eviction: %s", cli.ListFirst(old))
-	}
 }

@@ -48,7 +48,7 @@ func ServeRuler(t *testing.T, answer *adminpb.EvictResponse) *FakeRuler {
 
 // Rulings lists RulingList.
 func (f *FakeRuler) Rulings(context.Context, *adminpb.RulingsRequest) (*adminpb.RulingsResponse, error) {
-	return &adminpb.RulingsResponse{Rulings: f.RulingList, Old: f.Answer.GetOld(), Gap: f.Gap, LimitWarnings: f.Warnings}, nil
+	return &adminpb.RulingsResponse{Rulings: f.RulingList, Gap: f.Gap, LimitWarnings: f.Warnings}, nil
 }
 
 // Evict records the request and returns Answer, or Payload for the founder key to sign.

@@ -40,10 +40,9 @@ that arrived without one. The node must be running.`,
 
 // A purgedView is the result of a purge.
 type purgedView struct {
-	ID      string   `json:"id"` // empty for --unknown
-	Name    string   `json:"name"`
-	Removed int      `json:"removed"` // on this node
-	Old     []string `json:"old"`     // peers that do not record origins
+	ID      string `json:"id"` // empty for --unknown
+	Name    string `json:"name"`
+	Removed int    `json:"removed"` // on this node
 }
 
 func dataPurgeCommand(a *cli.App) *cobra.Command {
@@ -137,7 +136,7 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 		return purgedView{}, err
 	}
 
-	purged := purgedView{ID: target.ID, Name: target.Name, Removed: int(reply.GetRemoved()), Old: cli.NonNil(reply.GetOld())}
+	purged := purgedView{ID: target.ID, Name: target.Name, Removed: int(reply.GetRemoved())}
 	if purged.Removed > 0 {
 		a.Note("%s removed here; peers remove theirs as they replicate", cli.Count(purged.Removed, "sample"))
 	} else {
@@ -154,10 +153,6 @@ func purge(ctx context.Context, a *cli.App, node *api.Client, target api.OriginV
 		return purged, nil
 	}
 
-	if len(purged.Old) > 0 {
-		a.Warn("these peers run an older version of g2g and delete only the samples that a newer peer also had: %s",
-			cli.ListFirst(purged.Old))
-	}
 	if target.State == "absent" {
 		a.Note("%s is not evicted, so its samples return if it starts again", target.Label())
 	}

@@ -47,11 +47,6 @@ func (d *doctor) relays(s api.StatusView) {
 			"%s cannot connect to this node, which has no relay because relay.use is empty", cmp.Or(r.WitnessName, "a peer"))
 	}
 
-	if len(r.OldPeers) > 0 {
-		d.warn("relay", "upgrade g2g on these peers",
-			"these peers run an older version of g2g that cannot call this node through a relay: %s", cli.ListFirst(r.OldPeers))
-	}
-
 	switch members := cli.Count(len(s.Relaying.Members), "member"); {
 	case s.Relaying.Full:
 		d.warn("relay", addRelayHint, "this node relays for %s and accepts no more", members)

@@ -9,7 +9,7 @@ import (
 	"github.com/g2g-net/g2g/proto/health"
 )
 
-// Doctor lists the node's relays. It warns of relays on one host, of peers too old for relays, of a node that
+// Doctor lists the node's relays. It warns of relays on one host, of a node that
 // needs a relay but has them disabled, and of a relay that is at capacity.
 func TestRelays(t *testing.T) {
 	relay := func(name string, addresses ...string) api.RelayView {
@@ -20,8 +20,6 @@ func TestRelays(t *testing.T) {
 	}
 	// a and b share only a container bridge's address, which does not put them on one host.
 	a, b := relay("a", "192.0.2.1:7401", "172.17.0.1:7401"), relay("b", "192.0.2.2:7401", "172.17.0.1:7401")
-	old := using(a, b)
-	old.Relay.OldPeers = []string{"x", "y"}
 	disabled := api.RelayUseView{Needed: true, WitnessName: "x"}
 	for name, c := range map[string]struct {
 		status api.StatusView
@@ -33,10 +31,6 @@ func TestRelays(t *testing.T) {
 		"one host": {
 			using(a, relay("c", "192.0.2.1:7501")),
 			"ok: reached through a, c\nwarning: both relays are on host 192.0.2.1, so they can fail together\n",
-		},
-		"old peers": {
-			old, "ok: reached through a, b\n" +
-				"warning: these peers run an older version of g2g that cannot call this node through a relay: x, y\n",
 		},
 		"disabled": {
 			api.StatusView{Relay: disabled}, "warning: x cannot connect to this node, which has no relay because relay.use is empty\n",

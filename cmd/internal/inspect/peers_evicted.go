@@ -33,9 +33,6 @@ func printEvicted(ctx context.Context, a *cli.App, f string) error {
 		a.Warn("cannot rule out that a listed node regains access: %s", list.Gap)
 	}
 
-	if slices.ContainsFunc(all, api.RevocationView.Evicts) {
-		api.WarnOldPeers(a, list.Old)
-	}
 	for _, r := range all {
 		if r.Status == api.Void {
 			a.Warn("%s has access although %s evicted it: %s", withAccess(r), signerOf(r), r.WhyVoid)

@@ -267,8 +267,6 @@ func reportEvicted(a *cli.App, r api.MembershipChangeView, e eviction) {
 		a.Hint("the members of a standing token regain access, also in allow lists, when they load a valid token; " +
 			"to keep one out, evict it by its ID")
 	}
-
-	api.WarnOldPeers(a, r.Old)
 }
 
 // reportNotKept names the members that lost access although others were kept.

@@ -140,10 +140,6 @@ func reportIssued(a *cli.App, n api.Nomination, issued api.IssuedTokenView) {
 	}
 	a.Note("issued standing token %s: the token expires in %s, and memberships expire in %s%s", issued.TokenID,
 		cli.InDays(n.TTL), cli.InDays(membershipTTL), roles)
-	if len(issued.Old) > 0 {
-		a.Hint("these peers run an older version of g2g that does not enforce membership expiry: %s",
-			cli.ListFirst(issued.Old))
-	}
 }
 
 // printToken prints only the token, unless the format is JSON.

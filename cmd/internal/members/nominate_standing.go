@@ -98,12 +98,12 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}
 
 	// The Evict call publishes any signed revocation record, including this one, which only announces the token.
-	reply, err := c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
+	_, err = c.RPC.Evict(ctx, &adminpb.EvictRequest{Sealed: signed.AppendBinary(nil)})
 	if err != nil {
 		return fail(err)
 	}
 
-	return api.IssuedTokenView{Token: token.Reveal(), Old: reply.GetOld(), NominationView: api.NominationView{
+	return api.IssuedTokenView{Token: token.Reveal(), NominationView: api.NominationView{
 		TokenID: token.ID().String(), Nominator: founder.ID().String(), Mode: n.Mode, Label: n.Label, Users: []api.UseView{}, Standing: true,
 		NotBefore: api.AtSecond(time.Now().Unix()), NotAfter: api.AtSecond(token.NotAfter), Ends: api.AtSecond(token.Ends()),
 		RolesView: api.NewRolesView(n.Roles, nil),

@@ -150,9 +150,6 @@ func showPreview(a *cli.App, preview api.MembershipChangeView, c change) error {
 	for _, warning := range preview.Warnings {
 		a.Warn("%s", warning)
 	}
-	if len(preview.Old) > 0 && c.dryRun && changesMembership {
-		api.WarnOldPeers(a, preview.Old)
-	}
 	return nil
 }
 

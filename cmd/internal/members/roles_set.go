@@ -170,9 +170,6 @@ func setRoles(ctx context.Context, a *cli.App, node *api.Client, r *roleChange, 
 	if err != nil {
 		return result, err
 	}
-	if len(r.mayGrant) > 0 && slices.Contains(preview.Old, peer.Name) {
-		preview.Warnings = append(preview.Warnings, peer.Name+" runs an older version of g2g, and cannot grant roles until it is upgraded")
-	}
 
 	question := fmt.Sprintf("Change the roles of %s?", cli.Count(preview.MemberCount, "member"))
 	result, err = applyPreviewed(a, preview, change{

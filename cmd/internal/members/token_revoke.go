@@ -147,7 +147,6 @@ func reportRevoked(a *cli.App, token api.NominationView, r api.MembershipChangeV
 	}
 	reportNotKept(a, r)
 	reportRoleEffects(a, r)
-	api.WarnOldPeers(a, r.Old)
 }
 
 // withIssuerHint adds a hint on where to revoke a token that this node did not issue.

@@ -67,6 +67,7 @@ func Of(err error) (why Reason, detail string) {
 			return Reason(info.GetReason()), cmp.Or(info.GetMetadata()[detailKey], s.Message())
 		}
 	}
-	legacy, detail := reason.OfRefusal(s.Message())
-	return Reason(legacy), detail
+	// gRPC reduces some errors of a handshake to their text.
+	code, detail := reason.OfRefusal(s.Message())
+	return Reason(code), detail
 }

@@ -10,11 +10,11 @@ import (
 )
 
 // ReasonDomain is the domain of a google.rpc.ErrorInfo that holds a [reason.Code]. It differs from that of package
-// refusal, in which released commands take every reason for a membership refusal.
+// refusal, in which commands take every reason for a membership refusal.
 const ReasonDomain = "g2g.admin"
 
 // HasReason reports whether code is among the reasons for err. It also works on the status errors that clients of the
-// admin API receive, including those of older nodes.
+// admin API receive.
 func HasReason(err error, code reason.Code) bool {
 	if err == nil {
 		return false

@@ -13,7 +13,6 @@ import (
 
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/chans"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/conn/outbound"
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
@@ -307,10 +306,8 @@ func (e *Enroller) checkGossipPorts(ctx context.Context, out transport.Outcome, 
 
 	pool := transport.PoolConfig{Source: e.Self, Registry: e.Self.Member().Registry, Dial: e.Dialer.Dial}
 	members := append([]*view.Contact{out.Acceptor}, out.Contacts...)
-	ids := lists.Map(members, func(c *view.Contact) string { return c.ID.String() })
-	// Try every path of every member. First takes strings, so the members are passed by ID.
-	_, err := transport.First(limited, ids, func(ctx context.Context, id string) (bool, error) {
-		c := members[slices.Index(ids, id)]
+	// Try every path of every member.
+	_, err := transport.First(limited, members, func(ctx context.Context, c *view.Contact) (bool, error) {
 		return transport.First(ctx, c.Paths(), func(ctx context.Context, path string) (bool, error) {
 			return true, transport.Found(ctx, pool, path, c.ID)
 		}, func(bool) {})

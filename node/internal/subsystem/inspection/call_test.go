@@ -11,20 +11,18 @@ import (
 	"github.com/g2g-net/g2g/node/view"
 )
 
-// A member that may not know the method is never called. One that is dead is, because a stalled node still answers.
+// A member that has left or was evicted is never called. One that is dead is, because a stalled node still answers.
 func TestCheckTarget(t *testing.T) {
 	for _, c := range []struct {
 		state    view.State
-		features uint32
 		callable bool
 	}{
-		{view.Alive, view.Features, true},
-		{view.Dead, view.Features, true},
-		{view.Alive, view.Features &^ view.FeatureInspection, false},
-		{view.Left, view.Features, false},
-		{view.Evicted, view.Features, false},
+		{view.Alive, true},
+		{view.Dead, true},
+		{view.Left, false},
+		{view.Evicted, false},
 	} {
-		err := checkTarget(&view.Entry{Contact: &view.Contact{Features: c.features}, State: c.state})
+		err := checkTarget(&view.Entry{Contact: &view.Contact{}, State: c.state})
 		if (err == nil) != c.callable {
 			t.Errorf("%+v: got %v", c, err)
 		}

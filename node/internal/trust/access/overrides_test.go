@@ -142,49 +142,6 @@ func TestOlderKeepRetainsItsMeaning(t *testing.T) {
 	}
 }
 
-// Older peers accept the pod. Commands and the audit say so until the keep is repeated.
-func TestOlderPeersAreReported(t *testing.T) {
-	eachConflict(t, func(t *testing.T, c conflict) {
-		c.OlderPeers = []string{"db"}
-		const warning = "(db) let a higher signer's keep undo an eviction, so they accept pod (evicted by ops)"
-		c.wantOverridden(warning)
-		c.wantWarning(c.do(c.ops, Request{Token: c.token.ID().String()}), warning)
-		c.do(c.root, revoke(c.token))
-		c.wantOverridden("")
-		if n := New(c.Facts); n.allows(n.asOlderPeersDecide(), n.current(c.pod.ID())) {
-			t.Error("older peers accept the pod after the revocation was repeated, want it evicted")
-		}
-	})
-
-	// Without a known conflict, only a keep that could override another signer needs a warning.
-	w, root, ops, _ := delegation(t)
-	w.OlderPeers = []string{"db"}
-	token := w.standing(ops)
-	w.pod(token, "pod")
-	if plan := w.do(ops, revoke(token)); len(plan.Warnings) > 0 {
-		t.Errorf("the issuer's revocation has the warnings %q, want none", plan.Warnings)
-	}
-	w.wantWarning(w.do(root, revoke(token)), "older version of g2g")
-}
-
-// An absent member may be an older peer, so an eviction that such a peer would ignore names it.
-func TestAbsentMembersMayBeOlderPeers(t *testing.T) {
-	for _, absent := range []bool{false, true} {
-		w, root, ops, host := delegation(t)
-		token := w.standing(ops)
-		pod := w.pod(token, "pod")
-		w.do(root, revoke(token))
-		if absent {
-			w.stop(host, 0)
-		}
-		warnings := fmt.Sprint(w.do(ops, evict(pod)).Warnings)
-		const text = "(host) runs an older version of g2g, it will still accept pod (evicted by ops)"
-		if got := strings.Contains(warnings, text); got != absent {
-			t.Errorf("host is absent: %t; got the warnings %s, want %q only then", absent, warnings, text)
-		}
-	}
-}
-
 // Whatever an older version has signed, an upgraded signer's plans do what they report, and lock out no kept member.
 func TestPlansAfterOlderRecords(t *testing.T) {
 	for seed := range testenv.ByTier[uint64](3, 20, 200) {
