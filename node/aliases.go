@@ -131,7 +131,6 @@ type Service = gossip.Service
 //
 //	RequireAll     bool // fail with ErrIncomplete unless every member is reached and no handler fails
 //	RequireAnswers bool // fail with ErrIncomplete unless every member that matches Tags answers
-//	Signed         bool // keep the signature through older nodes, which then do not answer
 //
 // For example, to run the "stock" handler on the nodes in one zone:
 //
@@ -182,7 +181,6 @@ type Answer = fanout.Answer
 //	Seen    int      // number of queried peers that had already received the query
 //	Failed  int      // number of queried peers that failed or timed out
 //	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
-//	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
 //
 //	Coverage fanout.Coverage // fanout.Complete, fanout.Partial or fanout.Unknown
 //	Reached  []fanout.Member // members that processed the query, with or without a handler

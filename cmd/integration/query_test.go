@@ -28,7 +28,7 @@ func fakeAnswers() *adminpb.QueryResponse {
 			{Id: clitest.FakeID(1), Name: "node-a", Hops: 1, ElapsedUs: 15_250, Error: "no apples", Links: []*adminpb.QueryLink{link(2, 0.3), link(4, 0)}},
 			{Id: clitest.FakeID(2), Name: "node-b", Hops: 2, ElapsedUs: 81_000, Body: []byte{0xff}, Unknown: false},
 		},
-		Coverage: "unknown", Asked: 3, Seen: 1, Failed: 1, Instead: 2, LeftOut: 1, Short: 2,
+		Coverage: "unknown", Asked: 3, Seen: 1, Failed: 1, Instead: 2, LeftOut: 1,
 	}
 }
 
@@ -52,7 +52,7 @@ func TestQueryCommand(t *testing.T) {
 		t.Errorf("the request does not match the flags: %v", q)
 	}
 	const note = "g2g: 3 answers (1 error); coverage unknown: --fanout samples the network; " +
-		"1 answer omitted because of the size limit; skipped 2 older peers that cannot accept payloads over 4 KiB; " +
+		"1 answer omitted because of the size limit; " +
 		"queried 3 peers directly (1 already had the query, 1 failed, 2 used as fallback)\n"
 	if got.err != note {
 		t.Errorf("stderr %q, want %q", got.err, note)

@@ -300,7 +300,7 @@ func (f *fakeNode) Query(_ context.Context, q fanout.Query) (fanout.Result, erro
 	f.text = fmt.Sprintf("%s %q %d %s %t", q.Name, q.Question, q.Fanout, q.Budget, q.Links)
 	return fanout.Result{
 		Answers: []fanout.Answer{{ID: f.picture.ID, Name: "ada", Hops: 1, Elapsed: 1500 * time.Microsecond, Body: []byte("\xff"), Error: "a\xffb", Links: []fanout.Link{{Peer: [8]byte{1}, Latency: time.Millisecond}}}},
-		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5, Short: 6,
+		LeftOut: 1, Asked: 2, Seen: 3, Failed: 4, Instead: 5,
 	}, f.err
 }
 

@@ -56,7 +56,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 
 	r, err := s.node.Query(ctx, fanout.Query{
 		Name: pb.GetName(), Question: pb.GetQuestion(), Fanout: int(pb.GetFanout()), Links: pb.GetLinks(), Tags: pb.GetTags(),
-		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, Signed: pb.GetSigned(), RequireAnswers: pb.GetMatching(),
+		Budget: time.Duration(pb.GetTimeoutMs()) * time.Millisecond, RequireAnswers: pb.GetMatching(),
 	})
 	// A partial result is still a response, and its coverage shows what is missing.
 	busy := errors.Is(err, fanout.ErrBusy) && r.Coverage == fanout.Partial
@@ -78,7 +78,7 @@ func (s *service) Query(ctx context.Context, pb *adminpb.QueryRequest) (*adminpb
 func resultOf(r fanout.Result) *adminpb.QueryResponse {
 	out := &adminpb.QueryResponse{
 		LeftOut: count(r.LeftOut), Asked: count(r.Asked), Seen: count(r.Seen), Failed: count(r.Failed),
-		Instead: count(r.Instead), Short: count(r.Short), Coverage: r.Coverage.String(),
+		Instead: count(r.Instead), Coverage: r.Coverage.String(),
 	}
 
 	const header, frame = 128, 8 // bytes allowed for the fixed fields, and for the tag and length of an answer

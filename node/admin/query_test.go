@@ -26,8 +26,8 @@ func TestQuery(t *testing.T) {
 	if answer.GetElapsedUs() != 1500 || answer.GetHops() != 1 || answer.GetError() != "a\uFFFDb" || string(answer.GetBody()) != "\xff" || answer.GetLinks()[0].GetLatencyMs() != 1 {
 		t.Errorf("the answer was not converted correctly: %v", r)
 	}
-	if r.GetLeftOut() != 1 || r.GetAsked() != 2 || r.GetSeen() != 3 || r.GetFailed() != 4 || r.GetInstead() != 5 || r.GetShort() != 6 {
-		t.Errorf("got %v, want the counters 1 to 6", r)
+	if r.GetLeftOut() != 1 || r.GetAsked() != 2 || r.GetSeen() != 3 || r.GetFailed() != 4 || r.GetInstead() != 5 {
+		t.Errorf("got %v, want the counters 1 to 5", r)
 	}
 	for _, ms := range []int64{-1, 30_001, 1 << 62} { // fanout.MaxBudget is 30 s
 		if _, err := s.Query(context.Background(), &adminpb.QueryRequest{TimeoutMs: ms}); status.Code(statusOf(err)) != codes.InvalidArgument {

@@ -16,7 +16,7 @@ type Coverage uint8
 // The values of [Coverage].
 const (
 	// Unknown means that no member is known to be missing, but some may be. The query had an
-	// explicit fan-out, passed through an older node, or started on an isolated node.
+	// explicit fan-out, or started on an isolated node.
 	Unknown Coverage = iota
 
 	// Complete means that every member processed the query and that no answer was dropped.
@@ -158,7 +158,7 @@ func (r *roster) split() (reached, missed []Member) {
 		case m.Reason == 0:
 			reached = append(reached, m)
 		case m.Reason == Lost && r.opaque:
-			// An older relay does not list the nodes that had no answer, so this member may have been
+			// A sampling relay does not list the nodes that had no answer, so this member may have been
 			// reached. It goes in neither list.
 		default:
 			missed = append(missed, m)

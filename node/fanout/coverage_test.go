@@ -30,7 +30,7 @@ type faults struct {
 	crashes float64 // forwards the query and then never responds
 	slow    float64 // its handler misses the deadline
 	loss    float64 // of calls in one direction of a link
-	older   float64 // runs a version that can only sample
+	samples float64 // its carrier is not an Overlay
 	stale   float64 // of the peers that are not active, absent from a view
 	late    float64 // of the entries of a view
 }
@@ -41,23 +41,24 @@ type network struct {
 	views   map[pki.ID]*overlayNode
 	side    map[pki.ID]int
 	hung    map[pki.ID]bool
+	samples map[pki.ID]bool
 	handles map[pki.ID]*atomic.Int64 // calls of the handler; absent for a node without one
 }
 
 // newNetwork builds a network of size nodes, divided into the given number of sides, with faults drawn from f. A view
 // lists at most viewSize peers, plus active ones. The first node is the asker: it is on side 0, and never hangs,
-// crashes or runs an older version. Most nodes have a handler for "ask".
+// crashes or samples. Most nodes have a handler for "ask".
 func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f faults) *network {
 	n := &network{
 		world: newWorld(size, 0, random, func(a, b pki.ID) time.Duration { return time.Duration(1+(a[2]^b[2])%20) * time.Millisecond }),
-		views: map[pki.ID]*overlayNode{}, side: map[pki.ID]int{}, hung: map[pki.ID]bool{}, handles: map[pki.ID]*atomic.Int64{},
+		views: map[pki.ID]*overlayNode{}, side: map[pki.ID]int{}, hung: map[pki.ID]bool{},
+		samples: map[pki.ID]bool{}, handles: map[pki.ID]*atomic.Int64{},
 	}
 	active, lossy := map[[2]pki.ID]bool{}, map[[2]pki.ID]bool{}
 	for i, id := range n.ids {
-		a := n.nodes[id]
 		n.side[id] = i % sides
 		n.hung[id] = i > 0 && random.Float64() < f.hung
-		a.samples = i > 0 && random.Float64() < f.older
+		n.samples[id] = i > 0 && random.Float64() < f.samples
 		// Link the node to up to three earlier nodes of its side, so that each side is connected.
 		for range min(3, i/sides) {
 			other := n.ids[i-sides*(1+random.IntN(i/sides))]
@@ -74,7 +75,7 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 			if other.id == id || (!active[link] && !listed) {
 				continue
 			}
-			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Long: true, Active: active[link], All: !other.samples}
+			p := Peer{ID: other.id, Name: other.Name(), Distance: 2 * n.oneWay(id, other.id), Active: active[link]}
 			if random.Float64() < f.late {
 				p.Skip = Late
 			} else {
@@ -86,7 +87,7 @@ func newNetwork(t *testing.T, random *rand.Rand, size, viewSize, sides int, f fa
 		a.lost = func(to pki.ID) bool { return n.hung[to] || lossy[[2]pki.ID{id, to}] }
 		a.crashes = i > 0 && random.Float64() < f.crashes
 		n.views[id] = a
-		if !a.samples {
+		if !n.samples[id] {
 			// Only a carrier that is an Overlay lets the engine query all members.
 			a.engine.cfg.Carrier = a
 		}
@@ -132,7 +133,7 @@ func TestCompleteMeansEveryMember(t *testing.T) {
 			sometimes := func() float64 { return []float64{0, 0, 0, 0, 1 / float64(size), 0.2}[random.IntN(6)] }
 			f := faults{
 				hung: sometimes(), crashes: sometimes(), slow: sometimes(), loss: sometimes(),
-				older: sometimes(), stale: 3 * sometimes(), late: sometimes(),
+				samples: sometimes(), stale: 3 * sometimes(), late: sometimes(),
 			}
 			viewSize := []int{8, 256}[random.IntN(2)]
 			sides := 1 + random.IntN(4)/3 // one network in four is partitioned
@@ -161,14 +162,14 @@ func (n *network) violations(r Result, f faults) (out []string) {
 		answered := slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.ID == id })
 		reachable := n.side[id] == 0 && !n.hung[id]
 		for text, violated := range map[string]bool{
-			"is missing":                      r.Coverage == Complete && reachable && !reached,
-			"is both reached and missed":      reached && missed,
-			"cannot have been reached":        reached && !reachable,
-			"was reached without its answer":  reached && calls != nil && !answered && !n.nodes[id].samples,
-			"answered without being reached":  answered && !reached,
-			"ran its handler twice":           calls != nil && calls.Load() > 1,
-			"is unaccounted for":              n.side[id] == 0 && !reached && !missed && f == faults{slow: f.slow, stale: f.stale},
-			"runs an older version, unproven": r.Coverage == Complete && reachable && n.nodes[id].samples,
+			"is missing":                     r.Coverage == Complete && reachable && !reached,
+			"is both reached and missed":     reached && missed,
+			"cannot have been reached":       reached && !reachable,
+			"was reached without its answer": reached && calls != nil && !answered,
+			"answered without being reached": answered && !reached,
+			"ran its handler twice":          calls != nil && calls.Load() > 1,
+			"is unaccounted for":             n.side[id] == 0 && !reached && !missed && f == faults{slow: f.slow, stale: f.stale},
+			"only sampled its neighbors":     r.Coverage == Complete && reachable && n.samples[id],
 		} {
 			if violated {
 				out = append(out, name+" "+text)

@@ -194,8 +194,7 @@ func (e *Engine) Serve(ctx context.Context, from pki.ID, r Request, accepted fun
 	if err := accepted(false); err != nil {
 		return Response{}, err
 	}
-	_, capacity := r.bounds()
-	w.answers = answerSet{maxCount: r.maxAnswers(), maxBytes: capacity}
+	w.answers = answerSet{maxCount: r.maxAnswers(), maxBytes: r.Room}
 	w.run()
 	if ctx.Done() == nil { // ctx can never end, so waiting for it would leak the reservation
 		w.free()

@@ -7,7 +7,7 @@ import (
 )
 
 // A query reaches the handler of its own name, or else the fallback handler. That includes names that must be escaped
-// to pass the name check of older relays. Reserved and malformed names never reach the fallback.
+// to pass the name check of a request. Reserved and malformed names never reach the fallback.
 func TestFallbackHandlerAndEscapedNames(t *testing.T) {
 	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()

@@ -121,10 +121,9 @@ func (g *Gathering) reserve(bytes int) (fits bool, err error) {
 // count adds received bytes to the size of the response, and returns an error if it exceeds the
 // request's limit.
 func (g *Gathering) count(bytes int) error {
-	_, maxTotalBytes := g.to.bounds()
 	g.size += bytes
-	if g.size > maxTotalBytes {
-		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, maxTotalBytes)
+	if g.size > g.to.Room {
+		return fmt.Errorf("response is too large: %d bytes (limit %d)", g.size, g.to.Room)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 // Check refuses a request with any one field out of range. The keys are the expected errors, and the empty key is the
 // unchanged, valid request.
 func TestRequestRefusals(t *testing.T) {
-	good := Request{Query: Query{Name: "who", Fanout: 3, Budget: time.Second}, Hops: 1}
+	good := Request{Query: Query{Name: "who", Fanout: 3, Budget: time.Second}, Hops: 1, Room: MaxRoom}
 	for want, change := range map[string]func(*Request){
 		"": func(*Request) {},
 		"hop count 2147483647 is out of range (1 to 16)":                      func(r *Request) { r.Hops = math.MaxInt32 },
@@ -26,7 +26,8 @@ func TestRequestRefusals(t *testing.T) {
 		"timeout 720h0m0s is out of range (must be positive and at most 30s)": func(r *Request) { r.Budget = 720 * time.Hour },
 		"fan-out 0 is out of range (1 to 16)":                                 func(r *Request) { r.Fanout = 0 },
 		"fan-out 2147483647 is out of range (1 to 16)":                        func(r *Request) { r.Fanout = math.MaxInt32 },
-		"response size limit 4194305 is out of range (0 to 4194304 bytes)":    func(r *Request) { r.Room = MaxRoom + 1 },
+		"response size limit 4194305 is out of range (1 to 4194304 bytes)":    func(r *Request) { r.Room = MaxRoom + 1 },
+		"response size limit 0 is out of range (1 to 4194304 bytes)":          func(r *Request) { r.Room = 0 },
 		`query name "": must be 1 to 63 characters long`:                      func(r *Request) { r.Name = "" },
 	} {
 		r := good
@@ -74,7 +75,7 @@ func TestForgedAnswers(t *testing.T) {
 			inWorld(t, layout{nodes: 2, viewSize: 1, oneWay: time.Millisecond}, func(w *world) {
 				asker, forger := w.nodes[w.ids[0]], w.nodes[w.ids[1]]
 				forger.forges = func(_ Request, r Response) Response { return c.forge(asker, r) }
-				r, err := asker.engine.Query(context.Background(), Query{Budget: 100 * time.Millisecond})
+				r, err := asker.engine.Query(context.Background(), Query{Fanout: 1, Budget: 100 * time.Millisecond})
 				if err != nil || len(r.Answers) != 1+c.others || r.Failed != c.failed {
 					t.Fatalf("got %v with %d answers in %+v, want %d answers and %d failed",
 						err, len(r.Answers), r, 1+c.others, c.failed)
@@ -103,13 +104,13 @@ func TestFirsthandAnswerOverridesRelayedOnes(t *testing.T) {
 
 // Whatever answers arrive in whatever order, a response stays within its size limit, and dropped answers are counted.
 func TestResponsesAreBounded(t *testing.T) {
-	set := answerSet{maxCount: MaxAnswers, maxBytes: MaxBytes} // the limits for a request without Room
+	set := answerSet{maxCount: MaxAnswers, maxBytes: MaxBytes}
 	for i := range 3000 {
 		a := Answer{ID: pki.ID{2, byte(i >> 8), byte(i)}, Name: "x", Hops: 1, Body: make([]byte, (i*37)%200)}
 		set.add(a, relayed)
 		if i%3 == 0 {
 			// Replace every third answer with a larger one of higher rank.
-			a.Body = make([]byte, ShortAnswer)
+			a.Body = make([]byte, 4<<10)
 			set.add(a, firsthand)
 		}
 		total := 0
@@ -121,7 +122,7 @@ func TestResponsesAreBounded(t *testing.T) {
 		}
 	}
 	r := Response{Answers: set.answers, LeftOut: set.leftOut}
-	if err := r.Check(Request{Hops: 1}); err != nil || r.LeftOut == 0 || len(r.Answers) == 0 {
+	if err := r.Check(Request{Hops: 1, Room: MaxBytes}); err != nil || r.LeftOut == 0 || len(r.Answers) == 0 {
 		t.Errorf("got %v with %d answers and %d left out, want a valid response with some of each", err, len(r.Answers), r.LeftOut)
 	}
 }
@@ -137,7 +138,7 @@ func TestFlood(t *testing.T) {
 		}
 		id := func(i int) ID { return ID{byte(i >> 8), byte(i)} }
 		serve := func(from pki.ID, i int, name string) (seen bool, err error) {
-			r := Request{Query: Query{Name: name, Fanout: 3, Budget: 10 * time.Second}, ID: id(i), Hops: 1}
+			r := Request{Query: Query{Name: name, Fanout: 3, Budget: 10 * time.Second}, ID: id(i), Hops: 1, Room: MaxRoom}
 			_, err = e.Serve(context.Background(), from, r, func(s bool) error { seen = s; return nil })
 			return seen, err
 		}
@@ -202,7 +203,7 @@ func TestLoop(t *testing.T) {
 				err, r, a.calls.Load(), b.calls.Load())
 		}
 		// A new query that reaches b at its last hop must not go on to a.
-		last := Request{Query: Query{Name: Who, Fanout: 3, Budget: time.Second}, ID: ID{1}, Hops: MaxHops}
+		last := Request{Query: Query{Name: Who, Fanout: 3, Budget: time.Second}, ID: ID{1}, Hops: MaxHops, Room: MaxRoom}
 		out, err := b.engine.Serve(context.Background(), pki.ID{5}, last, func(bool) error { return nil })
 		if err != nil || len(out.Answers) != 1 || a.calls.Load() != 0 {
 			t.Errorf("at the last hop: got %v, %+v; want one answer and no forwarding", err, out)

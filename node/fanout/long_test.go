@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +17,7 @@ func (w *world) chain() (nodes []*node) {
 		a := w.nodes[id]
 		a.peers = nil
 		if i+1 < len(w.ids) {
-			a.peers = []Peer{{ID: w.ids[i+1], Distance: 2 * time.Millisecond, P99: 2 * time.Millisecond, Long: true}}
+			a.peers = []Peer{{ID: w.ids[i+1], Distance: 2 * time.Millisecond, P99: 2 * time.Millisecond}}
 		}
 		nodes = append(nodes, a)
 	}
@@ -48,7 +47,7 @@ func TestLongQueries(t *testing.T) {
 		}
 		question := bytes.Repeat([]byte("1234"), 1536)
 		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "nearest", Question: question})
-		if err != nil || len(r.Answers) != 3 || r.LeftOut != 0 || r.Short != 0 {
+		if err != nil || len(r.Answers) != 3 || r.LeftOut != 0 {
 			t.Fatalf("error %v: got %d answers and %d left out, want 3 and 0", err, len(r.Answers), r.LeftOut)
 		}
 		for i, a := range r.Answers {
@@ -61,37 +60,6 @@ func TestLongQueries(t *testing.T) {
 			if n := a.engine.heldBytes(); n != 0 {
 				t.Errorf("%s holds %d bytes at the end, want 0", a.Name(), n)
 			}
-		}
-	})
-}
-
-// An older node gets only short payloads, and can relay only short answers. The result reports both limits.
-func TestOldNodeBetween(t *testing.T) {
-	inWorld(t, layout{nodes: 4, viewSize: 3, oneWay: time.Millisecond}, func(w *world) {
-		nodes := w.chain()
-		old := nodes[1]
-		old.old = true
-		nodes[0].peers[0].Long = false
-		// The old node has no handler. Of the two nodes behind it, only n3 has an answer within ShortAnswer.
-		nodes[0].answerFindWith(t, 100_000)
-		nodes[2].answerFindWith(t, 5000)
-		nodes[3].answerFindWith(t, 4000)
-		r, err := nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion)})
-		if err != nil || len(r.Answers) != 3 || r.Failed != 0 || r.Short != 0 {
-			t.Fatalf("error %v: got %d answers, %d failed, %d short; want 3, 0, 0", err, len(r.Answers), r.Failed, r.Short)
-		}
-		var got string
-		for _, a := range r.Answers {
-			got += fmt.Sprintf("%s %d %s\n", a.Name, len(a.Body), a.Error)
-		}
-		if want := "n0 100000 \nn2 0 answer is too large to return through a node that runs an older g2g version\nn3 4000 \n"; got != want {
-			t.Errorf("got\n%swant\n%s", got, want)
-		}
-		// A payload above ShortQuestion is not sent to the old node, so only the asker answers.
-		r, err = nodes[0].engine.Query(context.Background(), Query{Name: "find", Question: make([]byte, ShortQuestion+1)})
-		if err != nil || len(r.Answers) != 1 || r.Asked != 0 || r.Short != 1 {
-			t.Errorf("long payload: error %v: got %d answers, %d asked, %d short; want 1, 0, 1",
-				err, len(r.Answers), r.Asked, r.Short)
 		}
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Names of the built-in queries that look up members. Older nodes relay them without answering.
+// Names of the built-in queries that look up members.
 const (
 	findQuery = "g2g.find"
 	listQuery = "g2g.list"

@@ -15,7 +15,6 @@ type Result struct {
 	Seen    int      // number of queried peers that had already received the query
 	Failed  int      // number of queried peers that failed or timed out
 	Instead int      // number of peers queried as a fallback after a duplicate, failure or delay
-	Short   int      // number of peers skipped because their older version limits payloads to 4 KiB
 
 	Coverage Coverage // Complete, Partial or Unknown
 	Reached  []Member // members that processed the query, with or without a handler; sorted by name

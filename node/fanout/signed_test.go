@@ -22,20 +22,24 @@ func (needsProof) Admit(ctx context.Context, d Delivery) (context.Context, error
 	return ctx, nil
 }
 
-// A query goes from n0 through n1, which does not support proofs, to n2, which requires one. By default, n1 gets no
-// proof and n2 refuses. With Query.Signed, the proof travels inside the payload, and n2 answers.
-func TestProofAndOlderRelays(t *testing.T) {
+// A query goes from n0 through n1 to n2, which requires a proof. The proof arrives in the request's field, and also in the
+// wrapper that release 0.8 sends.
+func TestProofSurvivesARelay(t *testing.T) {
 	inWorld(t, layout{nodes: 3, viewSize: 2, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
-		for _, a := range []*node{nodes[0], nodes[2]} {
-			a.engine.cfg.Authenticator = needsProof{}
-		}
-		nodes[1].peers[0].Signed = true // n2 supports proofs, whereas n0's entry for n1 says that n1 does not
+		nodes[2].engine.cfg.Authenticator = needsProof{}
 		testutil.NoError(t, nodes[2].engine.Handle("echo", func(_ context.Context, q []byte) ([]byte, error) { return q, nil }))
-		for signed, want := range map[bool]string{false: "refused: the query is not signed", true: "a\nb"} {
-			r := testutil.Must(nodes[0].engine.Query(context.Background(), Query{Name: "echo", Question: []byte("a\nb"), Fanout: 1, Signed: signed}))
-			if len(r.Answers) != 1 || !strings.HasPrefix(string(r.Answers[0].Body)+r.Answers[0].Error, want) {
-				t.Errorf("signed=%t: got %+v, want one answer that starts with %q", signed, r.Answers, want)
+
+		for _, c := range []struct{ name, payload, proof, want string }{
+			{name: "echo", payload: "a\nb", want: "refused: the query is not signed"},
+			{name: "echo", payload: "a\nb", proof: "proof", want: "a\nb"},
+			{name: signed, payload: "\x00\x05proofecho\na\nb", want: "a\nb"},
+			{name: signed, payload: "\x00\x05wrongecho\na\nb", proof: "proof", want: "refused: the query is not signed"},
+		} {
+			query := Query{Name: c.name, Question: []byte(c.payload), Fanout: 1, Budget: time.Second}
+			r := testutil.Must(nodes[0].engine.start(context.Background(), Request{Query: query, Room: MaxRoom, Proof: []byte(c.proof)}))
+			if len(r.Answers) != 1 || string(r.Answers[0].Body)+r.Answers[0].Error != c.want {
+				t.Errorf("%+v: got the answers %+v", c, r.Answers)
 			}
 		}
 	})
@@ -63,7 +67,7 @@ func TestMalformedProofs(t *testing.T) {
 			t.Errorf("%q runs the handler %q", payload, got.Name)
 		}
 	}
-	r := Request{Query: Query{Name: "a", Fanout: 1, Budget: time.Second}, Hops: 1, Proof: make([]byte, MaxProof+1)}
+	r := Request{Query: Query{Name: "a", Fanout: 1, Budget: time.Second}, Hops: 1, Room: MaxRoom, Proof: make([]byte, MaxProof+1)}
 	if r.Check() == nil {
 		t.Error("accepted an oversized proof")
 	}

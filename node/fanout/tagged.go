@@ -8,8 +8,7 @@ import (
 )
 
 // tagged is the wire name of a query with tags. Its payload is a URL-escaped line
-// NAME?KEY=VALUE&KEY=VALUE, followed by the real payload. A node without tag support has no handler
-// of this name, so it forwards the query without answering.
+// NAME?KEY=VALUE&KEY=VALUE, followed by the real payload.
 const tagged = "g2g.tagged"
 
 // wrapped returns the wire form of a query with tags.

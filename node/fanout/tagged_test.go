@@ -13,7 +13,7 @@ type fixedTags map[string]string
 func (h fixedTags) Tags() map[string]string { return h }
 
 // Only nodes with matching tags answer, and their handlers get the original payload. Other nodes forward the query,
-// including one whose version has no tags.
+// including one without a source of tags.
 func TestQueryWithTags(t *testing.T) {
 	inWorld(t, layout{nodes: 5, viewSize: 4, oneWay: time.Millisecond}, func(w *world) {
 		nodes := w.chain()
@@ -21,7 +21,7 @@ func TestQueryWithTags(t *testing.T) {
 			tags := map[string]string{"zone": []string{"us", "eu", "eu", "", "e u&x"}[i], "n": "1"}
 			a.engine.cfg.Tagged = fixedTags(tags)
 			if i == 3 {
-				a.engine.cfg.Tagged = nil // a version without tags
+				a.engine.cfg.Tagged = nil
 			}
 			if err := a.engine.Handle("load", func(_ context.Context, q []byte) ([]byte, error) { return append(q, '!'), nil }); err != nil {
 				t.Fatal(err)

@@ -38,9 +38,7 @@ type node struct {
 	calls  atomic.Int64                     // queries received from peers, without duplicates
 	lost   func(to pki.ID) bool             // reports whether its messages to a peer are dropped
 	forges func(Request, Response) Response // if set, alters each of its responses
-	old    bool                             // an older version, limited to short payloads and answers
 
-	samples bool // it knows nothing of Request.All
 	crashes bool // it accepts and forwards queries, but its responses never arrive
 }
 
@@ -63,7 +61,7 @@ func newWorld(n, viewSize int, random *rand.Rand, oneWay func(a, b pki.ID) time.
 		for _, i := range random.Perm(n) {
 			if id := w.ids[i]; id != a.id && len(a.peers) < viewSize {
 				d := 2 * oneWay(a.id, id)
-				a.peers = append(a.peers, Peer{ID: id, Rank: i % 3, Distance: d, P99: d + d/10, Long: true})
+				a.peers = append(a.peers, Peer{ID: id, Name: w.nodes[id].Name(), Rank: i % 3, Distance: d, P99: d + d/10})
 			}
 		}
 	}
@@ -109,15 +107,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 		<-ctx.Done()
 		return Response{}, ctx.Err()
 	}
-	// An older peer ignores the fields that it does not know.
-	received := r
-	if peer.old {
-		received.Room = 0
-	}
-	if peer.samples {
-		received.All, received.Direct = false, nil
-	}
-	if err := received.Check(); err != nil || (peer.old && len(r.Question) > ShortQuestion) {
+	if err := r.Check(); err != nil {
 		return Response{}, fmt.Errorf("refused: %w", err)
 	}
 	if !sleep(ctx, delay) {
@@ -126,7 +116,7 @@ func (a *node) Ask(ctx context.Context, to pki.ID, r Request, accepted func(bool
 	acks, responses := make(chan arrival[bool], 1), make(chan arrival[Response], 1)
 	refused := make(chan arrival[Response], 1)
 	go func() {
-		out, err := peer.engine.Serve(ctx, a.id, received, func(seen bool) error {
+		out, err := peer.engine.Serve(ctx, a.id, r, func(seen bool) error {
 			if !seen {
 				w.mu.Lock()
 				w.received(peer)

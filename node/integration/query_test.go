@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -95,8 +94,7 @@ func TestQuery(t *testing.T) {
 }
 
 // Large payloads (an embedding of 1,536 numbers, and the maximum) and answers of 200 KiB pass over two hops, even
-// through nodes without application services. A request without a Room field, as from an older version, gets one
-// message with only the short answers.
+// through nodes without application services.
 func TestLongQueries(t *testing.T) {
 	testenv.Long(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
@@ -106,11 +104,8 @@ func TestLongQueries(t *testing.T) {
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, 6)
 		const size = 200 << 10
-		for i, a := range nodes {
+		for _, a := range nodes {
 			if err := a.HandleQuery("nearest", func(_ context.Context, q []byte) ([]byte, error) {
-				if i == 6 { // n6 gives the only short answer
-					return q[:1000], nil
-				}
 				return bytes.Repeat(q[:1024], size/1024), nil
 			}); err != nil {
 				t.Fatal(err)
@@ -119,34 +114,14 @@ func TestLongQueries(t *testing.T) {
 		question := bytes.Repeat([]byte{1, 2, 3, byte(len(nodes))}, 1536)
 		for _, q := range [][]byte{question, make([]byte, fanout.MaxQuestion)} {
 			r, err := nodes[1].Query(context.Background(), fanout.Query{Name: "nearest", Question: q, Fanout: 3})
-			if err != nil || len(r.Answers) != 7 || r.LeftOut != 0 || r.Short != 0 || r.Answers[6].Hops < 2 {
-				t.Fatalf("got %v and %d answers, %d left out, %d short; want 7 whole answers over at least two hops",
-					err, len(r.Answers), r.LeftOut, r.Short)
+			if err != nil || len(r.Answers) != 7 || r.LeftOut != 0 || r.Answers[6].Hops < 2 {
+				t.Fatalf("got %v and %d answers, %d left out; want 7 whole answers over at least two hops",
+					err, len(r.Answers), r.LeftOut)
 			}
 			for _, a := range r.Answers {
-				if want := bytes.Repeat(q[:1024], size/1024); a.Name != "n6" && !bytes.Equal(a.Body, want) {
+				if want := bytes.Repeat(q[:1024], size/1024); !bytes.Equal(a.Body, want) {
 					t.Errorf("answer of %s: got %d bytes and error %q, want %d bytes", a.Name, len(a.Body), a.Error, size)
 				}
-			}
-		}
-
-		// A request without Room, as an older version sends it.
-		oldRequest := &gossippb.QueryRequest{Id: make([]byte, 16), Name: "nearest", Question: question[:4096], Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
-		stream, err := gossippb.NewGossipClient(nodes[1].dialPeer("n0")).Query(context.Background(), oldRequest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = stream.Recv() // the acceptance
-		step, err := stream.Recv()
-		if _, endErr := stream.Recv(); err != nil || !errors.Is(endErr, io.EOF) || len(step.GetAnswers().GetAnswers()) != 7 {
-			t.Errorf("got %v, then %v, with %d answers; want one message with 7 answers, then EOF",
-				err, endErr, len(step.GetAnswers().GetAnswers()))
-		}
-		for _, a := range step.GetAnswers().GetAnswers() {
-			got := fmt.Sprintf("%d %s", len(a.GetBody()), a.GetError())
-			want := "0 answer is too large to return through a node that runs an older g2g version"
-			if got != want && (a.GetName() != "n6" || got != "1000 ") { // the short answer of n6 fits
-				t.Errorf("answer of %s: got %q, want %q", a.GetName(), got, want)
 			}
 		}
 		stopAll(nodes)
@@ -193,7 +168,7 @@ func TestHostileQueries(t *testing.T) {
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
 		good := func() *gossippb.QueryRequest {
-			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
+			return &gossippb.QueryRequest{Id: make([]byte, 16), Name: "who", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: fanout.MaxRoom}
 		}
 		for want, change := range map[string]func(*gossippb.QueryRequest){
 			"InvalidArgument read query: hop count 4294967295 is out of range (1 to 16)":                func(q *gossippb.QueryRequest) { q.Hops = math.MaxUint32 },
@@ -205,7 +180,8 @@ func TestHostileQueries(t *testing.T) {
 			"InvalidArgument read query: payload is too large: 65537 bytes (limit 65536)":                                 func(q *gossippb.QueryRequest) { q.Question = make([]byte, 65537) },
 			"InvalidArgument read query: query ID is 15 bytes long, expected 16":                                          func(q *gossippb.QueryRequest) { q.Id = q.Id[1:] },
 			`InvalidArgument read query: query name "a b": must contain only lowercase letters, digits, hyphens and dots`: func(q *gossippb.QueryRequest) { q.Name = "a b" },
-			"ResourceExhausted grpc: received message larger than max (1000035 vs. 73728)":                                func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
+			"ResourceExhausted grpc: received message larger than max (1000040 vs. 73728)":                                func(q *gossippb.QueryRequest) { q.Question = make([]byte, 1_000_000) },
+			"InvalidArgument read query: response size limit 0 is out of range (1 to 4194304 bytes)":                      func(q *gossippb.QueryRequest) { q.Room = 0 },
 			"OK ": func(*gossippb.QueryRequest) {},
 		} {
 			q := good()
@@ -245,7 +221,7 @@ func TestFloodOfQueries(t *testing.T) {
 		const sent = 2 * fanout.MaxRunningPeer
 		for i := range sent {
 			go func() {
-				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1}
+				q := &gossippb.QueryRequest{Id: []byte(fmt.Sprintf("%016d", i)), Name: "hang", Fanout: 3, BudgetUs: 1_000_000, Hops: 1, Room: fanout.MaxRoom}
 				stream, err := gossippb.NewGossipClient(n1.dialPeer("n0")).Query(context.Background(), q)
 				for err == nil {
 					_, err = stream.Recv()

@@ -3,10 +3,11 @@ package integration
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/internal/trust/replay"
 	"github.com/g2g-net/g2g/node/store"
@@ -34,11 +34,21 @@ func whoAsks(ctx context.Context, _ []byte) ([]byte, error) {
 
 // signed returns a query that the node signed at the given time, in the form in which a relay passes it on.
 func (tn *testNode) signed(name string, at time.Time) fanout.Request {
-	r := fanout.Request{Query: fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}, Hops: fanout.MaxHops}
+	query := fanout.Query{Name: name, Question: []byte("now"), Fanout: 1, Budget: 4 * time.Second}
+	r := fanout.Request{Query: query, Hops: fanout.MaxHops, Room: fanout.MaxRoom}
 	_, _ = rand.Read(r.ID[:])
 	m := tn.parts.Self.Member()
 	q := pki.Query{ID: r.ID, Time: at.UnixMilli(), Name: r.Name, Payload: r.Question}
 	r.Proof = testutil.Must(q.Sign(tn.parts.Self.Identity, m.Genesis.Network(), m.Chain())).Bytes()
+	return r
+}
+
+// wrapped returns a signed request in the form that release 0.8 uses for g2g query --signed and g2g forget.
+func wrapped(r fanout.Request) fanout.Request {
+	size := binary.BigEndian.AppendUint16(nil, uint16(len(r.Proof)))
+	r.Question = slices.Concat(size, r.Proof, []byte(r.Name+"\n"), r.Question)
+	r.Name = "g2g.signed"
+	r.Proof = nil
 	return r
 }
 
@@ -85,7 +95,12 @@ func TestSignedQueries(t *testing.T) {
 			r := ops.signed("restart", time.Now())
 			c.change(&r)
 			expectContains(t, what, relay.relayQuery(r, web), c.want)
+
+			r = ops.signed("restart", time.Now())
+			c.change(&r)
+			expectContains(t, what+", wrapped", relay.relayQuery(wrapped(r), web), c.want)
 		}
+		expectContains(t, "wrapped", relay.relayQuery(wrapped(ops.signed("restart", time.Now())), web), ops.ID().String())
 
 		// A copy without the signature must not make the genuine query look like a replay.
 		stripped := genuine
@@ -118,6 +133,7 @@ func TestSignedQueries(t *testing.T) {
 		root.evictAndWait(ops, web)
 		for _, name := range []string{"restart", "open"} {
 			expectContains(t, "evicted", relay.relayQuery(ops.signed(name, time.Now()), web), "no longer a member")
+			expectContains(t, "evicted, wrapped", relay.relayQuery(wrapped(ops.signed(name, time.Now())), web), "no longer a member")
 		}
 		stopAll(nodes)
 	})
@@ -152,7 +168,7 @@ func TestReplacedQueryHandlers(t *testing.T) {
 	})
 }
 
-// Every handler learns who started a query, whether the query is complete or sampled, sets Signed or has tags.
+// Every handler learns who started a query, whether the query is complete or sampled, or has tags.
 func TestQueryNamesItsSender(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -163,54 +179,18 @@ func TestQueryNamesItsSender(t *testing.T) {
 		}
 		nw.advance(5 * time.Second)
 		for _, q := range []node.Query{
-			{Question: make([]byte, fanout.MaxQuestion)}, {Fanout: 1}, {Fanout: 1, Signed: true},
-			{Fanout: 1, Signed: true, Tags: map[string]string{"zone": "eu"}},
+			{Question: make([]byte, fanout.MaxQuestion)}, {Fanout: 1},
+			{Fanout: 1, Tags: map[string]string{"zone": "eu"}},
 		} {
 			q.Name = "whoami"
 			result := testutil.Must(nodes[1].Query(context.Background(), q))
 			if len(result.Answers) < 3 {
-				t.Errorf("fan-out %d, signed %t: got %d answers, want at least 3", q.Fanout, q.Signed, len(result.Answers))
+				t.Errorf("fan-out %d, tags %v: got %d answers, want at least 3", q.Fanout, q.Tags, len(result.Answers))
 			}
 			for _, a := range result.Answers {
 				expectContains(t, a.Name, string(a.Body)+a.Error, nodes[1].ID().String())
 			}
 		}
-		tooLarge := node.Query{Signed: true, Question: make([]byte, fanout.MaxQuestion)}
-		if _, err := nodes[1].Query(context.Background(), tooLarge); !errors.Is(err, node.ErrInvalid) {
-			t.Errorf("a payload that leaves no space for the signature: got %v, want ErrInvalid", err)
-		}
-		stopAll(nodes)
-	})
-}
-
-// A node of an older version ignores evictions, and would pass on the queries of evicted nodes without their signature.
-// Once there is an eviction, peers refuse the unsigned queries that such a node relays, but still answer its own.
-func TestUnsignedQueryThroughAnOldNode(t *testing.T) {
-	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		nodes := nw.startServers(4)
-		root, stolen, old, web := nodes[0], nodes[1], nodes[2], nodes[3]
-		testutil.NoError(t, web.HandleQuery("open", whoAsks))
-
-		// Make web take one peer for an older version.
-		testutil.NoError(t, web.parts.Loop.Do(context.Background(), func(_ time.Time, m *gossip.Machine) {
-			oldRecord := *m.Held(old.ID()).Contact
-			oldRecord.Features &^= view.FeatureRulings
-			m.Held(old.ID()).Contact = &oldRecord
-		}))
-		// With one hop, a query counts as the relaying node's own.
-		unsigned := func(hops int) fanout.Request {
-			r := stolen.signed("open", time.Now())
-			r.Proof, r.Hops = nil, hops
-			return r
-		}
-		expectContains(t, "before any eviction", old.relayQuery(unsigned(2), web), "unknown")
-		root.evictAndWait(stolen, web)
-		testutil.NoError(t, root.HandleQuery("open", whoAsks))
-		response := testutil.Must(old.parts.Queries.Ask(context.Background(), web.ID(), unsigned(2), func(bool) {}))
-		if len(response.Answers) != 1 || !strings.Contains(response.Answers[0].Error, "does not enforce evictions") {
-			t.Errorf("the query was answered or relayed: %+v", response.Answers)
-		}
-		expectContains(t, "the old node's own query", old.relayQuery(unsigned(1), web), old.ID().String())
 		stopAll(nodes)
 	})
 }

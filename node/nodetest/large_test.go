@@ -404,7 +404,7 @@ func (f *fleet) forget(from, gone *node.Node) {
 		f.Fatal("no node lists the member that left")
 	}
 	id := gone.ID()
-	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:], Signed: true, RequireAll: true})
+	r, err := from.Query(f.Context(), node.Query{Name: fanout.Forget, Question: id[:], RequireAll: true})
 	if err != nil || len(r.Answers) != len(f.nodes) || listed() {
 		f.Errorf("forget: %d of %d answered, error %v, still listed: %t", len(r.Answers), len(f.nodes), err, listed())
 	}

@@ -24,8 +24,8 @@ func (nw *testNetwork) verify(e pki.Envelope) (*view.Contact, error) {
 	return nw.gate.Contact(now, Envelope(e))
 }
 
-// A valid lookup survives a round trip. Even with MaxKnown records or MaxSubjects subjects, it fits into a query that the
-// oldest nodes relay. EncodeLookup rejects malformed and oversized fields.
+// A valid lookup survives a round trip. Even with MaxKnown records or MaxSubjects subjects, it fits into a
+// query. EncodeLookup rejects malformed and oversized fields.
 func TestLookupRoundTrip(t *testing.T) {
 	known := slices.Repeat([]Version{{1 << 63, 1 << 62}}, MaxKnown)
 	for _, l := range []Lookup{
@@ -35,8 +35,8 @@ func TestLookupRoundTrip(t *testing.T) {
 		{Admissions: true, Subjects: make([]uint64, MaxSubjects)},
 	} {
 		payload := testutil.Must(EncodeLookup(l))
-		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.ShortQuestion {
-			t.Errorf("round trip of %d bytes (maximum ShortQuestion): error %v, got %+v, want %+v", len(payload), err, got, l)
+		if got, err := ParseLookup(payload); err != nil || !reflect.DeepEqual(got, l) || len(payload) > fanout.MaxQuestion {
+			t.Errorf("round trip of %d bytes (maximum MaxQuestion): error %v, got %+v, want %+v", len(payload), err, got, l)
 		}
 	}
 	for _, l := range []Lookup{

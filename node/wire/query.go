@@ -100,8 +100,8 @@ func addAnswer(pb *gossippb.QueryAnswer, into *fanout.Gathering) error {
 	return into.Add(a)
 }
 
-// EncodeQueryAnswers returns the messages of a response. There is only one if all answers fit, as
-// they do when the request's Room is 0. An answer that does not fit continues in the next message.
+// EncodeQueryAnswers returns the messages of a response. There is only one if all answers fit. An answer
+// that does not fit continues in the next message.
 func EncodeQueryAnswers(r fanout.Response) iter.Seq[*gossippb.QueryAnswers] {
 	return func(yield func(*gossippb.QueryAnswers) bool) {
 		pb := &gossippb.QueryAnswers{LeftOut: uint32(r.LeftOut)} //nolint:gosec // bounded

@@ -110,18 +110,19 @@ func TestQueryRefusals(t *testing.T) {
 	}
 }
 
-// If the caller does not set Room, every response within the limits of package fanout fits in one message. Larger responses
-// are split into several and reassembled.
+// The response to a request with a Room of MaxBytes, such as a search, fits in one message. Larger responses are
+// split into several and reassembled.
 func TestLargestAnswersFit(t *testing.T) {
+	const shortBody = 4 << 10
 	for name, a := range map[string]fanout.Answer{
 		"small": {ID: pki.ID{1}, Name: "a", Hops: 16, Elapsed: 30 * time.Second},
 		"named": {ID: pki.ID{1}, Name: strings.Repeat("a", 63), Hops: 16, Elapsed: 30 * time.Second, Links: make([]fanout.Link, 32), Unknown: true},
-		"large": {ID: pki.ID{1}, Name: "a", Hops: 16, Body: bytes.Repeat([]byte{1}, fanout.ShortAnswer), Error: strings.Repeat("a", fanout.MaxError)},
+		"large": {ID: pki.ID{1}, Name: "a", Hops: 16, Body: bytes.Repeat([]byte{1}, shortBody), Error: strings.Repeat("a", fanout.MaxError)},
 		"long":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: bytes.Repeat([]byte("0123456789"), 20_000), Error: strings.Repeat("a", fanout.MaxError)},
 		"full":  {ID: pki.ID{1}, Name: "a", Hops: 16, Body: make([]byte, fanout.MaxAnswer)},
 	} {
-		request := fanout.Request{Hops: 1}
-		if len(a.Body) > fanout.ShortAnswer {
+		request := fanout.Request{Hops: 1, Room: fanout.MaxBytes}
+		if len(a.Body) > shortBody {
 			request.Room = fanout.MaxRoom
 		}
 		// Start with the maximum number of copies of the answer, and remove some until the response is within the limits.
@@ -140,10 +141,10 @@ func TestLargestAnswersFit(t *testing.T) {
 			largest = max(largest, proto.Size(&gossippb.QueryResponse{Step: &gossippb.QueryResponse_Answers{Answers: pb}}))
 		}
 		t.Logf("%s: %d answers in %d messages, of at most %d bytes", name, len(r.Answers), messages, largest)
-		splitWithoutRoom := request.Room == 0 && messages != 1
+		splitNeedlessly := request.Room == fanout.MaxBytes && messages != 1
 		tooFewAnswers := len(r.Answers) < 3 // for a meaningful test
-		if largest >= MaxMessage || tooFewAnswers || splitWithoutRoom {
-			t.Errorf("%s: got %d answers in %d messages of at most %d bytes, want 3 or more, below MaxMessage, split only with Room",
+		if largest >= MaxMessage || tooFewAnswers || splitNeedlessly {
+			t.Errorf("%s: got %d answers in %d messages of at most %d bytes, want 3 or more, below MaxMessage, split only above MaxBytes",
 				name, len(r.Answers), messages, largest)
 		}
 		if got, err := read(request, EncodeQueryAnswers(r)); err != nil || !reflect.DeepEqual(got, r) {

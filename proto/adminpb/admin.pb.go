@@ -8847,8 +8847,6 @@ type QueryRequest struct {
 	TimeoutMs int64             `protobuf:"varint,4,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                                               // Defaults to 2000.
 	Links     bool              `protobuf:"varint,5,opt,name=links,proto3" json:"links,omitempty"`                                                                        // Asks each node to list the peers that it is connected to.
 	Tags      map[string]string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Only nodes that have all of these tags answer.
-	// Keeps the query signed when older nodes relay it. Those nodes then do not answer it.
-	Signed bool `protobuf:"varint,7,opt,name=signed,proto3" json:"signed,omitempty"`
 	// Also finds the members that match the tags, and sets QueryResponse.matching. This costs a second
 	// query, and cannot be combined with fanout.
 	Matching      bool `protobuf:"varint,8,opt,name=matching,proto3" json:"matching,omitempty"`
@@ -8928,13 +8926,6 @@ func (x *QueryRequest) GetTags() map[string]string {
 	return nil
 }
 
-func (x *QueryRequest) GetSigned() bool {
-	if x != nil {
-		return x.Signed
-	}
-	return false
-}
-
 func (x *QueryRequest) GetMatching() bool {
 	if x != nil {
 		return x.Matching
@@ -8953,10 +8944,7 @@ type QueryResponse struct {
 	// How many of the asked peers were fallbacks, which replaced another peer or were queried in
 	// parallel with a slow peer.
 	Instead uint32 `protobuf:"varint,6,opt,name=instead,proto3" json:"instead,omitempty"`
-	// Number of peers in the query order that were skipped because their g2g version does not accept
-	// a payload this large.
-	Short uint32 `protobuf:"varint,7,opt,name=short,proto3" json:"short,omitempty"`
-	// "complete", "partial" or "unknown". Older nodes leave it empty. See docs/reference/queries.md.
+	// "complete", "partial" or "unknown". See docs/reference/queries.md.
 	Coverage string         `protobuf:"bytes,8,opt,name=coverage,proto3" json:"coverage,omitempty"`
 	Reached  []*QueryMember `protobuf:"bytes,9,rep,name=reached,proto3" json:"reached,omitempty"` // Members that processed the query, sorted by name.
 	Missed   []*QueryMember `protobuf:"bytes,10,rep,name=missed,proto3" json:"missed,omitempty"`  // Members that did not, sorted by name.
@@ -9037,13 +9025,6 @@ func (x *QueryResponse) GetFailed() uint32 {
 func (x *QueryResponse) GetInstead() uint32 {
 	if x != nil {
 		return x.Instead
-	}
-	return 0
-}
-
-func (x *QueryResponse) GetShort() uint32 {
-	if x != nil {
-		return x.Short
 	}
 	return 0
 }
@@ -9572,8 +9553,8 @@ type Diagnosis struct {
 	Mode  string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
 	Self  bool                   `protobuf:"varint,4,opt,name=self,proto3" json:"self,omitempty"`
 	Dead  string                 `protobuf:"bytes,5,opt,name=dead,proto3" json:"dead,omitempty"` // "stalled" or "silent" if the member is dead.
-	// Why any other member was not checked: "old" if it runs a release before 0.8, "absent" if only its
-	// admission is known, "no answer", or a reason of QueryMember.
+	// Why any other member was not checked: "absent" if only its admission is known, "no answer",
+	// or a reason of QueryMember.
 	Unchecked          string   `protobuf:"bytes,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
 	Findings           []string `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`                                                // Their kinds, as in Finding.
 	CertificateOverdue bool     `protobuf:"varint,8,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"` // Less than a quarter of its certificate's lifetime remains.
@@ -10885,7 +10866,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\aCounter\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\x04R\x05value\"\xb2\x02\n" +
+	"\x05value\x18\x03 \x01(\x04R\x05value\"\xa8\x02\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bquestion\x18\x02 \x01(\fR\bquestion\x12\x16\n" +
@@ -10893,20 +10874,18 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\x12\x14\n" +
 	"\x05links\x18\x05 \x01(\bR\x05links\x128\n" +
-	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x12\x16\n" +
-	"\x06signed\x18\a \x01(\bR\x06signed\x12\x1a\n" +
+	"\x04tags\x18\x06 \x03(\v2$.g2g.admin.v1.QueryRequest.TagsEntryR\x04tags\x12\x1a\n" +
 	"\bmatching\x18\b \x01(\bR\bmatching\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\a\x10\bR\x06signed\"\xe1\x03\n" +
 	"\rQueryResponse\x123\n" +
 	"\aanswers\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryAnswerR\aanswers\x12\x19\n" +
 	"\bleft_out\x18\x02 \x01(\rR\aleftOut\x12\x14\n" +
 	"\x05asked\x18\x03 \x01(\rR\x05asked\x12\x12\n" +
 	"\x04seen\x18\x04 \x01(\rR\x04seen\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\rR\x06failed\x12\x18\n" +
-	"\ainstead\x18\x06 \x01(\rR\ainstead\x12\x14\n" +
-	"\x05short\x18\a \x01(\rR\x05short\x12\x1a\n" +
+	"\ainstead\x18\x06 \x01(\rR\ainstead\x12\x1a\n" +
 	"\bcoverage\x18\b \x01(\tR\bcoverage\x123\n" +
 	"\areached\x18\t \x03(\v2\x19.g2g.admin.v1.QueryMemberR\areached\x121\n" +
 	"\x06missed\x18\n" +
@@ -10914,7 +10893,7 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\rreached_count\x18\v \x01(\rR\freachedCount\x12!\n" +
 	"\fmissed_count\x18\f \x01(\rR\vmissedCount\x12\x12\n" +
 	"\x04busy\x18\r \x01(\bR\x04busy\x127\n" +
-	"\bmatching\x18\x0e \x01(\v2\x1b.g2g.admin.v1.QueryMatchingR\bmatching\"\x95\x01\n" +
+	"\bmatching\x18\x0e \x01(\v2\x1b.g2g.admin.v1.QueryMatchingR\bmatchingJ\x04\b\a\x10\bR\x05short\"\x95\x01\n" +
 	"\rQueryMatching\x129\n" +
 	"\n" +
 	"unanswered\x18\x01 \x03(\v2\x19.g2g.admin.v1.QueryMemberR\n" +

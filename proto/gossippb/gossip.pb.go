@@ -3834,8 +3834,8 @@ type QueryRequest struct {
 	Hops uint32 `protobuf:"varint,6,opt,name=hops,proto3" json:"hops,omitempty"`
 	// Asks each node to include its connected peers in its answer.
 	Links bool `protobuf:"varint,7,opt,name=links,proto3" json:"links,omitempty"`
-	// The maximum total size of the answers in bytes, up to 4 MiB, forwarded unchanged. If it is 0, the
-	// limits are 56 KiB in total and 4 KiB per answer.
+	// The maximum total size of the answers in bytes, up to 4 MiB, forwarded unchanged. It must be
+	// positive.
 	Room uint32 `protobuf:"varint,8,opt,name=room,proto3" json:"room,omitempty"`
 	// Asks the responder to forward the query to all active peers. See "Complete queries".
 	All bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`

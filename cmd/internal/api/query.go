@@ -51,7 +51,7 @@ type QueryView struct {
 	Busy    bool `json:"-"` // the result is partial because of overload
 	CutOff  bool `json:"-"` // the node's result did not arrive, so only the answers so far are known
 
-	Asked, Seen, Failed, Instead, Short uint32 `json:"-"`
+	Asked, Seen, Failed, Instead uint32 `json:"-"`
 }
 
 // Values of QueryView.Coverage.
@@ -152,7 +152,7 @@ func queryViewOf(reply *adminpb.QueryResponse) QueryView {
 		Coverage: reply.GetCoverage(), Busy: reply.GetBusy(),
 		Reached: membersOf(reply.GetReached()), ReachedCount: int(reply.GetReachedCount()),
 		Missed: membersOf(reply.GetMissed()), MissedCount: int(reply.GetMissedCount()),
-		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(), Short: reply.GetShort(),
+		Asked: reply.GetAsked(), Seen: reply.GetSeen(), Failed: reply.GetFailed(), Instead: reply.GetInstead(),
 	}
 	matching := reply.GetMatching()
 	v.Counted = matching != nil

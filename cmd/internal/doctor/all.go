@@ -176,11 +176,7 @@ func findingOfKind(kind health.Kind, hint string) Finding {
 func (r *networkReport) notChecked(m *adminpb.Diagnosis, label string) Finding {
 	reason := m.GetUnchecked()
 	f := Finding{Level: LevelWarning, Check: "unchecked", What: "not checked: " + reason, Hint: "try again, or run g2g why " + label + r.atDir}
-	switch reason {
-	case "old":
-		f.What = "not checked: release before 0.8"
-		f.Hint = "upgrade g2g on " + label + ", or run g2g doctor there"
-	case "absent":
+	if reason == "absent" {
 		f.What = "not checked: absent, and known only from its admission"
 		f.Hint = r.absenceHint(m, label)
 	}

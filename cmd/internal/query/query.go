@@ -80,8 +80,6 @@ func NewQueryCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&o.requireAll, "require-all", false, "fail unless every live member is reached and no handler fails")
 	c.Flags().BoolVar(&o.requireAnswers, "require-answers", false, "fail unless every matching member answers successfully")
 	c.Flags().BoolVar(&o.summary, "summary", false, "also print the members without a successful answer on standard output")
-	c.Flags().BoolVar(&q.Signed, "signed", false,
-		"keep the signature even through nodes that cannot check it; they do not answer")
 	var timeout time.Duration
 	cli.DurationFlag(c, &timeout, "timeout", fanout.DefaultBudget,
 		fmt.Sprintf("how long to wait for answers (at most %s)", fanout.MaxBudget))

@@ -93,9 +93,6 @@ func describeQuery(v api.QueryView, q *adminpb.QueryRequest) string {
 	if v.LeftOut > 0 {
 		parts = append(parts, cli.Count(int(v.LeftOut), "answer")+" omitted because of the size limit")
 	}
-	if v.Short > 0 {
-		parts = append(parts, fmt.Sprintf("skipped %s that cannot accept payloads over 4 KiB", cli.Count(int(v.Short), "older peer")))
-	}
 	if q.GetFanout() > 0 {
 		parts = append(parts, fmt.Sprintf("queried %s directly (%d already had the query, %d failed, %d used as fallback)",
 			cli.Count(int(v.Asked), "peer"), v.Seen, v.Failed, v.Instead))

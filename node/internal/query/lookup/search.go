@@ -166,7 +166,7 @@ func searchError(silent *view.Contact, coverage fanout.Coverage) error {
 	case coverage == fanout.Partial:
 		return errThrottled
 	case coverage == fanout.Unknown:
-		return fmt.Errorf("%w because this node is isolated or some members run an older version", ErrInconclusive)
+		return fmt.Errorf("%w because this node is isolated", ErrInconclusive)
 	}
 	return ErrNotFound
 }

@@ -34,7 +34,6 @@ const (
 	healthy    condition = iota
 	diskFull             // it has a finding
 	clockAhead           // by skew
-	oldRelease           // it answers, but without a diagnosis
 	failing              // its examination fails
 	garbled              // its own record is invalid
 	hung                 // its peers consider it alive, but it does not respond
@@ -68,9 +67,6 @@ func newFleet(size int, random *rand.Rand, conditionOf func() condition) *fleet 
 		m := &fleetMember{fleet: f, contact: c, snapshot: &overlay.Snapshot{Self: overlay.Entry{Contact: c, State: view.Alive}}}
 		if i > 0 {
 			m.condition = conditionOf()
-		}
-		if m.condition == oldRelease {
-			c.Release = ""
 		}
 
 		m.directory = NewDirectory(m, nil, nil)
@@ -116,7 +112,7 @@ func (m *fleetMember) list(peer *fleetMember) {
 	case left:
 		e.State = view.Left
 	default:
-		s.Peers = append(s.Peers, fanout.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true, All: true, Long: true})
+		s.Peers = append(s.Peers, fanout.Peer{ID: id, Name: peer.contact.Name, Distance: 2 * oneWay, Active: true})
 	}
 	s.Entries = append(s.Entries, e)
 	slices.SortFunc(s.Entries, func(a, b overlay.Entry) int { return a.ID.Compare(b.ID) })
@@ -126,7 +122,7 @@ func (m *fleetMember) examine(context.Context) (Examination, error) {
 	switch m.condition {
 	case diskFull:
 		return Examination{Findings: []string{"disk_failing"}}, nil
-	case failing, oldRelease:
+	case failing:
 		return Examination{}, errors.New("no examination")
 	case garbled:
 		return Examination{Findings: []string{"\x1b"}}, nil
@@ -192,8 +188,6 @@ func (m *fleetMember) finder() *Finder { return NewFinder(m.directory, m.engine,
 // expectedOf returns what a survey must say about a member, apart from its identity and the details of its diagnosis.
 func expectedOf(c condition) (m Surveyed, diagnosed bool) {
 	switch c {
-	case oldRelease:
-		return Surveyed{Unchecked: uncheckedOld}, false
 	case failing, garbled:
 		return Surveyed{Unchecked: uncheckedNoAnswer}, false
 	case hung:

@@ -26,7 +26,7 @@ const (
 
 // Forget asks every server-mode member to stop listing those of the peers that are dead or left.
 func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten, error) {
-	query := fanout.Query{Name: fanout.Forget, Budget: forgetBudget, Signed: true}
+	query := fanout.Query{Name: fanout.Forget, Budget: forgetBudget}
 	for _, id := range peers {
 		query.Question = append(query.Question, id[:]...)
 	}
@@ -36,9 +36,7 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten,
 	}
 
 	result := report.Forgotten{Coverage: r.Coverage}
-	answered := map[pki.ID]bool{}
 	for _, a := range r.Answers {
-		answered[a.ID] = true
 		switch {
 		case a.Error != "":
 			result.Failed = append(result.Failed, report.Holdout{ID: a.ID, Name: a.Name, Reason: a.Error})
@@ -54,12 +52,6 @@ func (q *Queries) Forget(ctx context.Context, peers []pki.ID) (report.Forgotten,
 		result.Clients = result.Clients || a.Body[0]&clientsFlag != 0
 	}
 
-	// A member that was reached but has no answer does not know the forget query.
-	for _, m := range r.Reached {
-		if !answered[m.ID] {
-			result.Failed = append(result.Failed, report.Holdout{ID: m.ID, Name: m.Name, Reason: "older version of g2g"})
-		}
-	}
 	for _, m := range r.Missed {
 		result.Failed = append(result.Failed, report.Holdout{ID: m.ID, Name: m.Name, Reason: m.Reason.String()})
 	}
