@@ -15,7 +15,6 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
-	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transfers"
 	"github.com/g2g-net/g2g/node/transport"
@@ -192,14 +191,10 @@ func TestBulkRequestLimits(t *testing.T) {
 		founder := nw.startFounder()
 		founder.loadLarge(1200)
 		member := nw.admittedAttacker("10.0.9.1", founder, pki.Server)
-		have, err := founder.parts.Dir.Samples().Request(time.Now(), &store.Pull{Legacy: true}, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
 
-		// Edit the encoded request so that it asks for all samples.
-		have = have[:39]   // drop the names of the samples that the requester has
-		clear(have[13:21]) // extend the range to the last key
+		// A request of kind 2 whose other fields are zero asks for all samples.
+		have := make([]byte, 39)
+		have[0] = 2
 		// ask requests the largest possible batch, and reads the first message of the response.
 		ask := func() (gossippb.Gossip_TransferClient, *gossippb.TransferResponse, error) {
 			stream, err := member.gossip(founder).Transfer(context.Background())

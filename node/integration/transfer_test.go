@@ -145,22 +145,22 @@ func (tn *testNode) givers() (ids []pki.ID) {
 	return ids
 }
 
-// An older version, simulated by data.rate = 0, does not advertise that it sends data. No node fetches from it, and it
+// A node with data.rate = 0 does not advertise that it sends data. No node fetches from it, and it
 // stays alive.
-func TestOldNodesAreNotAsked(t *testing.T) {
+func TestNodesWithoutRateAreNotAsked(t *testing.T) {
 	testenv.Medium(t)
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
 		f := nw.startFounder()
-		old, n := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 }), nw.joinServer(2, f)
-		nodes := []*testNode{f, old, n}
+		silent, n := nw.joinServer(1, f, func(tn *testNode) { tn.cfg.Data.Rate = 0 }), nw.joinServer(2, f)
+		nodes := []*testNode{f, silent, n}
 		nw.waitForAlivePeers(time.Minute, nodes, 2)
-		old.loadSamples(1, 50, 3)
+		silent.loadSamples(1, 50, 3)
 		f.loadSamples(2, 50, 0)
 		nw.waitForSamples(time.Minute, []*testNode{f, n}, 50)
 		nw.advance(time.Minute)
 		for _, a := range []*testNode{f, n} {
-			if slices.Contains(a.givers(), old.ID()) {
-				t.Errorf("%s would fetch from the old node", a.name)
+			if slices.Contains(a.givers(), silent.ID()) {
+				t.Errorf("%s would fetch from the node without a rate", a.name)
 			}
 		}
 		nw.waitForAlivePeers(time.Second, nodes, 2)

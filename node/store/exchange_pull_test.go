@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"testing"
@@ -42,7 +41,7 @@ func replicatedPair(t *testing.T, n int) (origin, replica *Samples) {
 	t.Helper()
 	origin, replica = emptyStore(t), emptyStore(t)
 	addSeries(t, origin, 0, n)
-	measureRound(t, &Pull{Buckets: true}, replica, origin, 1<<20)
+	measureRound(t, &Pull{}, replica, origin, 1<<20)
 	pull(t, origin, replica)
 	return origin, replica
 }
@@ -57,15 +56,19 @@ func addSeries(t *testing.T, s *Samples, from, n int) {
 // The traffic for one new sample hardly depends on how many the nodes share, in either direction. Use -v for the figures.
 func TestCostFollowsTheChange(t *testing.T) {
 	testenv.Long(t)
-	costAmong := func(n int, buckets bool) int {
+	costAmong := func(n int, compares bool) int {
 		origin, replica := replicatedPair(t, n)
+		if !compares {
+			origin.limits.uncompared = MaxCapacity
+			replica.limits.uncompared = MaxCapacity
+		}
 		addSeries(t, origin, n, 1)
-		backward := measureRound(t, &Pull{Buckets: buckets}, origin, replica, 56<<10)
-		forward := measureRound(t, &Pull{Buckets: buckets}, replica, origin, 56<<10)
+		backward := measureRound(t, &Pull{}, origin, replica, 56<<10)
+		forward := measureRound(t, &Pull{}, replica, origin, 56<<10)
 		if forward.fresh != 1 || replica.Hash() != origin.Hash() {
 			t.Fatalf("among %d samples, the round fetched %d, want 1 and equal hashes", n, forward.fresh)
 		}
-		t.Logf("one sample among %d, comparing ranges %v: %d bytes", n, buckets, backward.bytes+forward.bytes)
+		t.Logf("one sample among %d, comparing ranges %v: %d bytes", n, compares, backward.bytes+forward.bytes)
 		return backward.bytes + forward.bytes
 	}
 	small, large := costAmong(9_000, true), costAmong(90_000, true)
@@ -84,20 +87,18 @@ func TestRequestsOfARound(t *testing.T) {
 		name   string
 		shared int
 		change func(origin, replica *Samples)
-		old    bool // the origin does not compare ranges
 		want   []byte
 	}{
-		{"no change", shared, func(_, _ *Samples) {}, false, []byte{requestManifests}},
-		{"a first copy", 0, func(o, _ *Samples) { addSeries(t, o, 0, shared) }, false, []byte{requestManifests, requestSamples}},
-		{"a small store", 10, func(o, _ *Samples) { addSeries(t, o, 10, 1) }, false, []byte{requestManifests, requestSamples}},
-		{"an older peer", shared, func(o, _ *Samples) { addSeries(t, o, shared, 1) }, true, []byte{requestManifests, requestSamples}},
-		{"a load of duplicates", shared, func(o, _ *Samples) { addSeries(t, o, 0, 5) }, false, []byte{requestManifests}},
+		{"no change", shared, func(_, _ *Samples) {}, []byte{requestManifests}},
+		{"a first copy", 0, func(o, _ *Samples) { addSeries(t, o, 0, shared) }, []byte{requestManifests, requestSamples}},
+		{"a small store", 10, func(o, _ *Samples) { addSeries(t, o, 10, 1) }, []byte{requestManifests, requestSamples}},
+		{"a load of duplicates", shared, func(o, _ *Samples) { addSeries(t, o, 0, 5) }, []byte{requestManifests}},
 		{
-			"new samples", shared, func(o, _ *Samples) { addSeries(t, o, shared, 500) }, false,
+			"new samples", shared, func(o, _ *Samples) { addSeries(t, o, shared, 500) },
 			[]byte{requestManifests, requestCompare, requestRanges},
 		},
 		{
-			"most ranges differ", shared, func(o, _ *Samples) { addSeries(t, o, shared, 2*numRanges) }, false,
+			"most ranges differ", shared, func(o, _ *Samples) { addSeries(t, o, shared, 2*numRanges) },
 			[]byte{requestManifests, requestCompare, requestSamples},
 		},
 		{
@@ -105,14 +106,14 @@ func TestRequestsOfARound(t *testing.T) {
 			"a sample without a label", shared, func(o, r *Samples) {
 				offer(t, r, series(shared, 1, 1))
 				addSeries(t, o, shared, 1)
-			}, false, []byte{requestManifests, requestSamples},
+			}, []byte{requestManifests, requestSamples},
 		},
 	}
 	for _, test := range tests {
 		origin, replica := replicatedPair(t, test.shared)
 		test.change(origin, replica)
 		// The small limit spreads the comparison and the samples over several answers.
-		cost := measureRound(t, &Pull{Buckets: !test.old}, replica, origin, 2<<10)
+		cost := measureRound(t, &Pull{}, replica, origin, 2<<10)
 		if kinds := slices.Compact(cost.kinds); !slices.Equal(kinds, test.want) {
 			t.Errorf("%s: got requests of kinds %v, want %v", test.name, kinds, test.want)
 		}
@@ -128,28 +129,21 @@ func exchangeOnce(p *Pull, caller, responder *Samples) (kind byte, took Accepted
 	return request[0], testutil.Must(caller.Accept(sampleTime, p, testutil.Must(responder.Answer(sampleTime, request, 2<<10))))
 }
 
-// A round brings every sample, whatever happens after any of its requests.
+// A round brings every sample, even if the origin loads more after any of its requests.
 func TestInterruptedRounds(t *testing.T) {
 	const shared = 2 * maxUncompared
-	for name, interrupt := range map[string]func(p *Pull, origin *Samples){
-		"the origin loads more":     func(_ *Pull, origin *Samples) { addSeries(t, origin, 9000, 50) },
-		"the origin is rolled back": func(p *Pull, _ *Samples) { p.Buckets = false },
-	} {
-		for _, after := range []byte{requestManifests, requestCompare, requestRanges} {
-			origin, replica := replicatedPair(t, shared)
-			addSeries(t, origin, shared, 60)
-			p := &Pull{Buckets: true}
-			for kind := byte(0); kind != after; {
-				kind, _ = exchangeOnce(p, replica, origin)
-			}
-			interrupt(p, origin)
-			cost := measureRound(t, p, replica, origin, 2<<10)
-			if replica.Hash() != origin.Hash() {
-				t.Errorf("%s after a request of kind %d: the hashes differ after the round", name, after)
-			}
-			if !p.Buckets && slices.Max(cost.kinds) > requestManifests {
-				t.Errorf("%s after a request of kind %d: it got requests of kinds %v", name, after, cost.kinds)
-			}
+	for _, after := range []byte{requestManifests, requestCompare, requestRanges} {
+		origin, replica := replicatedPair(t, shared)
+		addSeries(t, origin, shared, 60)
+		p := &Pull{}
+		for kind := byte(0); kind != after; {
+			kind, _ = exchangeOnce(p, replica, origin)
+		}
+
+		addSeries(t, origin, 9000, 50)
+		measureRound(t, p, replica, origin, 2<<10)
+		if replica.Hash() != origin.Hash() {
+			t.Errorf("with a load after a request of kind %d, the hashes differ after the round", after)
 		}
 	}
 }
@@ -158,7 +152,7 @@ func TestInterruptedRounds(t *testing.T) {
 func TestRoundsEndEarly(t *testing.T) {
 	origin, replica := replicatedPair(t, 2*maxUncompared)
 	addSeries(t, origin, 0, 1) // a duplicate, which changes only the manifest
-	if _, took := exchangeOnce(&Pull{Buckets: true}, origin, replica); took.More || took.SameManifests || !took.SameSamples {
+	if _, took := exchangeOnce(&Pull{}, origin, replica); took.More || took.SameManifests || !took.SameSamples {
 		t.Errorf("got %+v, want the end of the round, with the same samples and other manifests", took)
 	}
 
@@ -196,7 +190,7 @@ func TestRangeHashesAreRebuilt(t *testing.T) {
 func TestEmptyRangesAreNotScanned(t *testing.T) {
 	ahead, behind := emptyStore(t), emptyStore(t)
 	addSeries(t, ahead, 0, 2*numRanges)
-	cost := measureRound(t, &Pull{Buckets: true}, ahead, behind, 56<<10)
+	cost := measureRound(t, &Pull{}, ahead, behind, 56<<10)
 	if want := []byte{requestManifests, requestCompare}; !slices.Equal(cost.kinds, want) {
 		t.Errorf("got requests of kinds %v, want %v", cost.kinds, want)
 	}
@@ -205,7 +199,7 @@ func TestEmptyRangesAreNotScanned(t *testing.T) {
 // Commits update the hashes of the ranges, so that only the first comparison has to read all keys.
 func TestRangeHashesAreNotRebuilt(t *testing.T) {
 	origin, replica := replicatedPair(t, 2*maxUncompared)
-	p := &Pull{Buckets: true}
+	p := &Pull{}
 	addSeries(t, origin, 5000, 1)
 	stepsBefore := origin.steps.Load()
 	measureRound(t, p, replica, origin, 56<<10)
@@ -273,7 +267,7 @@ func TestMalformedComparisonsAreRefused(t *testing.T) {
 
 // comparingPull returns a pull of s that has just sent a requestCompare.
 func comparingPull(s *Samples) *Pull {
-	p := &Pull{Buckets: true, phase: phaseCompare, differing: &rangeSet{}}
+	p := &Pull{phase: phaseCompare, differing: &rangeSet{}}
 	testutil.Must(s.Request(sampleTime, p, maxRequest))
 	return p
 }
@@ -289,7 +283,7 @@ func fuzzStore(f *testing.F) *Samples {
 // Any request is either refused, or gets a well-formed answer within the limit.
 func FuzzSampleRequest(f *testing.F) {
 	s := fuzzStore(f)
-	for _, kind := range []byte{requestLegacy, requestSamples, requestManifests} {
+	for _, kind := range []byte{requestSamples, requestManifests} {
 		f.Add(requestOf(kind, 8))
 	}
 	f.Add(requestOf(requestCompare, 4*numGroups))
@@ -316,11 +310,11 @@ func FuzzSampleRequest(f *testing.F) {
 // Any answer to a comparison is either refused, or leads to a valid next request. The store stays intact.
 func FuzzComparisonAnswer(f *testing.F) {
 	s := fuzzStore(f)
-	end := ending{Hash: 1}.encode(requestCompare)
-	paged := ending{Cursor: groupStart(9), Hash: 1}.encode(requestCompare)
+	end := ending{Hash: 1}.encode()
+	paged := ending{Cursor: groupStart(9), Hash: 1}.encode()
 	f.Add(groupItem(0), groupItem(255), end)
 	f.Add(groupItem(7), groupItem(8), paged)
-	f.Add(groupItem(7), itemFor(1, 0.5), binary.BigEndian.AppendUint64([]byte{itemLegacyEnd}, 1))
+	f.Add(groupItem(7), itemFor(1, 0.5), ending{Cursor: 1}.encode())
 	f.Fuzz(func(t *testing.T, first, second, third []byte) {
 		p := comparingPull(s)
 		if _, err := s.Accept(sampleTime, p, [][]byte{first, second, third}); err != nil && !errors.Is(err, ErrItems) {

@@ -159,14 +159,14 @@ func TestOwnSamplesSurviveOthersDeletions(t *testing.T) {
 	}
 	_, err := a.Clear(sampleTime, ownSamples)
 	testutil.NoError(t, err)
-	pullWith(t, &Pull{Legacy: true}, b, a) // b also keeps its samples if the deletion arrives as tombstones
+	// b also keeps its samples if a peer sends it tombstones for them.
+	testutil.Must(b.Accept(sampleTime, &Pull{}, tombstonesFor(randomSamples(1, 30))))
 	expectSampleCount(t, 30, b)
-	pullWith(t, &Pull{Legacy: true}, a, b)
+	pull(t, a, b)
 	expectSampleCount(t, 30, a)
 	// The samples disappear once b has deleted them too.
 	_, err = b.Clear(sampleTime, ownSamples)
 	testutil.NoError(t, err)
-	pullWith(t, &Pull{Legacy: true}, a, b)
 	replicateInRing(t, a, b, c)
 	expectSampleCount(t, 0, a, b, c)
 }
@@ -208,6 +208,15 @@ func offer(t *testing.T, s *Samples, all [][]float32) (fresh int) {
 	took, err := s.Accept(sampleTime, &Pull{}, items)
 	testutil.NoError(t, err)
 	return took.Fresh
+}
+
+// tombstonesFor returns the items that delete the first version of each sample.
+func tombstonesFor(all [][]float32) (items [][]byte) {
+	for _, sample := range all {
+		key := sha256.Sum256(itemFor(1, sample...)[3:])
+		items = append(items, entry{key: key[:], version: 2}.encode())
+	}
+	return items
 }
 
 // itemFor encodes a sample as a replication item.
@@ -273,8 +282,8 @@ func TestFullSetIsUniform(t *testing.T) {
 		responder := openDir(t, t.TempDir()).Samples()
 		_, _, err = loadSamples(responder, series(1, offered, 1))
 		testutil.NoError(t, err)
-		pullWith(t, &Pull{Buckets: true}, s, responder) // fetches the labels
-		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{Buckets: true, phase: phaseSamples}, 4096)), 1<<20)
+		pullWith(t, &Pull{}, s, responder) // fetches the labels
+		items, err := responder.Answer(sampleTime, testutil.Must(s.Request(sampleTime, &Pull{phase: phaseSamples}, 4096)), 1<<20)
 		if err != nil || len(items) != 1 {
 			t.Errorf("a peer sent %d samples that the full store would not keep (error %v), want 0", len(items)-1, err)
 		}
@@ -403,7 +412,7 @@ func TestMalformedItemsAreRefused(t *testing.T) {
 		"a sample or":                   itemFor(2, make([]float32, 20)...),                   // a sample with an even version
 		"or a deletion":                 append([]byte{itemTombstone, 0, 3}, deletion[3:]...), // a tombstone with an odd version
 		"item 2: not a":                 deletion[:38],                                        // a truncated tombstone
-		"item 2: not a sample or a del": {itemLegacyEnd, 1, 2, 3},                             // a truncated end marker
+		"item 2: not a sample or a del": {itemEnd, 1, 2, 3},                                   // a truncated end marker
 	} {
 		took, err := s.Accept(sampleTime, &Pull{}, [][]byte{good, item})
 		if !errors.Is(err, ErrItems) || !strings.Contains(err.Error(), wantText) || took.Fresh != 0 {
@@ -422,7 +431,7 @@ func TestMalformedItemsAreRefused(t *testing.T) {
 // A malformed request is refused. The response to a request with any range fits in the given size limit.
 func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 	s := storeWithSamples(t, 1, 3000)
-	good, err := s.Request(sampleTime, &Pull{Legacy: true}, 4096)
+	good, err := s.Request(sampleTime, &Pull{phase: phaseSamples}, 4096)
 	testutil.NoError(t, err)
 	for _, bad := range [][]byte{
 		nil,
@@ -431,6 +440,7 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 		good[:len(good)-1], // a truncated name
 		append(append([]byte{}, good...), 1, 2, 3, 4),     // one name added to a full request
 		append([]byte{requestInventory + 1}, good[1:]...), // an unknown kind
+		append([]byte{requestSamples - 1}, good[1:]...),   // the reserved kind
 	} {
 		if _, err := s.Answer(sampleTime, bad, 1000); !errors.Is(err, ErrItems) {
 			t.Errorf("malformed request of %d bytes: got %v, want ErrItems", len(bad), err)
@@ -438,18 +448,18 @@ func TestMalformedSampleRequestsAreRefused(t *testing.T) {
 	}
 	// The range of this request starts at the highest key prefix and ends at 1.
 	backwards := make([]byte, requestHead)
-	backwards[0] = requestLegacy
+	backwards[0] = requestSamples
 	copy(backwards[5:], "\xff\xff\xff\xff\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x01")
 	for _, limit := range []int{-5, 0, 20, 1000, 56 << 10} {
-		for _, request := range [][]byte{backwards, append([]byte{requestLegacy}, make([]byte, requestHead-1)...)} {
+		for _, request := range [][]byte{backwards, append([]byte{requestSamples}, make([]byte, requestHead-1)...)} {
 			items, err := s.Answer(sampleTime, request, limit)
 			testutil.NoError(t, err)
 			size := 0
 			for _, item := range items {
 				size += len(item) + ItemFrame
 			}
-			// The end marker, which has 9 bytes, is sent even if it exceeds the limit.
-			if size > max(limit, 9+ItemFrame) {
+			// The end marker is sent even if it exceeds the limit.
+			if size > max(limit, endingSize+ItemFrame) {
 				t.Errorf("the response has %d bytes, but the limit is %d", size, limit)
 			}
 		}
@@ -463,9 +473,9 @@ func TestAnswersAreBounded(t *testing.T) {
 	_, _, err := loadSamples(s, series(0, maxWalk+2000, 1))
 	testutil.NoError(t, err)
 	request := make([]byte, requestHead)
-	// Set the last byte of the salt of the ranks, and leave the highest accepted rank at 0. The caller then appears to
-	// be full and wants no sample, so only maxWalk limits the scan.
-	request[0], request[5+2*8+7] = requestLegacy, 1
+	// A caller with samples of another dimension wants none of these, so only maxWalk limits the scan.
+	request[0] = requestSamples
+	request[requestHead-1] = 20
 	requests := 0
 	for cursor := uint64(1); cursor != 0; requests++ {
 		items, err := s.Answer(sampleTime, request, 56<<10)
@@ -479,18 +489,14 @@ func TestAnswersAreBounded(t *testing.T) {
 	if requests != 2 {
 		t.Errorf("the scan took %d requests, want 2", requests)
 	}
-	// This caller's sample has dimension 20, and those of s have dimension 1.
-	if items, err := s.Answer(sampleTime, testutil.Must(storeWithSamples(t, 1, 1).Request(sampleTime, &Pull{Legacy: true}, 4096)), 56<<10); err != nil || len(items) != 1 || items[0][0] != itemLegacyEnd {
-		t.Errorf("caller with another dimension: got %d items, %v; want only the end marker", len(items), err)
-	}
 }
 
 // Tombstones that a peer invents or echoes stay within the limit, and do not displace those that
 // the node still has to deliver.
 func TestRelayedTombstonesDisplaceNone(t *testing.T) {
-	s, legacyPeer := storeWithSamples(t, 1, 100), emptyStore(t)
+	s, unlabeled := storeWithSamples(t, 1, 100), emptyStore(t)
 	s.limits.tombstones = 150
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
+	offer(t, unlabeled, randomSamples(1, 100)) // only tombstones can delete these copies
 	// flood sends s 200 tombstones for samples that do not exist, dated far in the future.
 	flood := func(from int) {
 		var items [][]byte
@@ -498,7 +504,7 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 			key := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(from+i)))
 			items = append(items, entry{key: key[:], version: 2, day: math.MaxUint32}.encode())
 		}
-		if took := testutil.Must(s.Accept(sampleTime, &Pull{Legacy: true}, items)); took.Fresh != 0 {
+		if took := testutil.Must(s.Accept(sampleTime, &Pull{}, items)); took.Fresh != 0 {
 			t.Errorf("fabricated tombstones changed %d samples, want 0", took.Fresh)
 		}
 	}
@@ -518,9 +524,9 @@ func TestRelayedTombstonesDisplaceNone(t *testing.T) {
 		}
 		return nil
 	}))
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
+	pull(t, unlabeled, s)
 	// All 100 real tombstones survived and reached the peer.
-	expectSampleCount(t, 0, s, legacyPeer)
+	expectSampleCount(t, 0, s, unlabeled)
 }
 
 // A replacing load deletes the node's previous samples everywhere. It keeps the samples from peers, and may include some of

@@ -233,7 +233,6 @@ func (m *sampleModel) transfer(n, peer *modelNode, limit int) (Accepted, error) 
 	if n.pulls[peer] == nil {
 		n.pulls[peer] = &Pull{}
 	}
-	n.pulls[peer].Buckets = m.random.IntN(10) > 0 // the peer may be upgraded or rolled back at any time
 	request, err := n.dir.Samples().Request(m.now, n.pulls[peer], limit)
 	if err != nil {
 		return Accepted{}, err

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -151,11 +150,10 @@ func TestRestoreLosesNothing(t *testing.T) {
 func TestOriginOverridesPurges(t *testing.T) {
 	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 	replicateInRing(t, a, b)
-	// b ignores a purge with the highest version, and a tombstone that does not come from the origin.
+	// b ignores a purge with the highest version, and tombstones for labeled samples, even from their origin.
 	highestPurge := append([]byte{itemManifest}, manifest.Purge(idOf(a), 1<<63-1).Encoded...)
 	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{highestPurge}))
-	key := sha256.Sum256(itemFor(1, randomSamples(1, 1)[0]...)[3:])
-	testutil.Must(b.Accept(sampleTime, &Pull{}, [][]byte{entry{key: key[:], version: 2}.encode()}))
+	testutil.Must(b.Accept(sampleTime, &Pull{Peer: idOf(a)}, tombstonesFor(randomSamples(1, 1))))
 	expectSampleCount(t, 10, b)
 	// A regular purge takes effect, until the origin learns of it and overrides it.
 	if n := testutil.Must(b.Purge(sampleTime.Add(time.Hour), idOf(a))); n != 10 {
@@ -168,15 +166,15 @@ func TestOriginOverridesPurges(t *testing.T) {
 	expectSampleCount(t, 10, a, b)
 }
 
-// A peer without manifests learns of a purge, and cannot bring the samples back.
-func TestPurgeReachesOlderPeers(t *testing.T) {
-	retired, s, legacyPeer := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
+// A purge also deletes the copies without labels that a peer holds, and they cannot bring the samples back.
+func TestPurgeReachesUnlabeledCopies(t *testing.T) {
+	retired, s, unlabeled := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
 	pull(t, s, retired)
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, retired)
+	offer(t, unlabeled, randomSamples(1, 10))
 	testutil.Must(s.Purge(sampleTime.Add(time.Second), idOf(retired)))
-	pullWith(t, &Pull{Legacy: true}, s, legacyPeer)
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, s)
-	expectSampleCount(t, 0, s, legacyPeer)
+	pull(t, s, unlabeled)
+	pull(t, unlabeled, s)
+	expectSampleCount(t, 0, s, unlabeled)
 }
 
 // When the space for manifests runs out, a store forgets those of origins without samples. If it can forget none, it
@@ -210,7 +208,7 @@ func TestManifestsAreBounded(t *testing.T) {
 	}
 }
 
-// invalidateIndex has the effect of any change by an earlier g2g version.
+// invalidateIndex makes the next use of the file rebuild its index.
 func invalidateIndex(t *testing.T, s *Samples) {
 	t.Helper()
 	testutil.NoError(t, s.inner.update("invalidate", func(tx *bbolt.Tx) error {
@@ -218,7 +216,7 @@ func invalidateIndex(t *testing.T, s *Samples) {
 	}))
 }
 
-// Neither a backup from before the upgrade nor a later rollback deletes what was loaded since.
+// Neither a backup from before the upgrade nor rebuilding the index again deletes what was loaded since.
 func TestRestoreAcrossVersionsLosesNothing(t *testing.T) {
 	a, b := storeWithSamples(t, 1, 10), emptyStore(t)
 	downgrade(t, a)
@@ -229,37 +227,43 @@ func TestRestoreAcrossVersionsLosesNothing(t *testing.T) {
 	testutil.Must(restored.Origins(sampleTime.Add(2 * time.Hour)))
 	replicateInRing(t, restored, b)
 	expectSampleCount(t, 30, restored, b)
-	// An earlier version changes the file, so the node rebuilds its index again.
 	invalidateIndex(t, restored)
 	testutil.Must(restored.Origins(sampleTime.Add(3 * time.Hour)))
 	replicateInRing(t, restored, b)
 	expectSampleCount(t, 30, restored, b)
 }
 
-// The deletions of an origin that can only send tombstones reach nodes that are not its peers.
-func TestRolledBackOriginDeletes(t *testing.T) {
-	origin, near, far := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
-	replicateInRing(t, origin, near, far)
-	// The origin keeps 4 of its 10 samples. From here on, it exchanges only legacy requests, and only with near.
-	loadAt(t, origin, 0, LoadOptions{Replace: true}, randomSamples(1, 4))
-	for range 2 {
-		pullWith(t, &Pull{Legacy: true, Peer: idOf(origin)}, near, origin)
-		replicateInRing(t, near, far)
-		pullWith(t, &Pull{Legacy: true}, origin, near)
+// An origin is restored from a backup that has tombstones for samples which it loaded again later. Those tombstones delete
+// nothing, even if the backup is from before samples had labels.
+func TestRestoredTombstonesDeleteNothing(t *testing.T) {
+	for _, unlabeled := range []bool{false, true} {
+		origin, peer := storeWithSamples(t, 1, 10), emptyStore(t)
+		loadAt(t, origin, time.Minute, LoadOptions{Replace: true}, randomSamples(1, 4))
+		if unlabeled {
+			downgrade(t, origin)
+		}
+		restored := rollback{[]string{IdentityFile, SamplesFile}, true}.copyOf(t, origin)
+
+		loadAt(t, origin, time.Hour, LoadOptions{}, randomSamples(1, 10))
+		replicateInRing(t, origin, peer)
+		testutil.Must(restored.Origins(sampleTime.Add(2 * time.Hour)))
+		pullWith(t, &Pull{Peer: idOf(restored)}, peer, restored)
+		replicateInRing(t, restored, peer)
+		expectSampleCount(t, 10, restored, peer)
 	}
-	expectSampleCount(t, 4, origin, near, far)
 }
 
-// An older peer gets the samples back after an overridden purge, even if it only knows a relay.
-func TestOlderPeerRecoversThroughRelay(t *testing.T) {
-	origin, relay, legacyPeer := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
+// A peer whose unlabeled copies were deleted by a purge gets the samples back through a relay once the origin overrides it.
+func TestUnlabeledCopiesRecoverThroughRelay(t *testing.T) {
+	origin, relay, unlabeled := storeWithSamples(t, 1, 10), emptyStore(t), emptyStore(t)
 	replicateInRing(t, origin, relay)
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
+	offer(t, unlabeled, randomSamples(1, 10))
 	testutil.Must(relay.Purge(sampleTime.Add(time.Second), idOf(origin)))
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
-	expectSampleCount(t, 0, legacyPeer)
+	pull(t, unlabeled, relay)
+	expectSampleCount(t, 0, unlabeled)
+
 	// The origin learns of the purge and overrides it.
 	replicateInRing(t, origin, relay)
-	pullWith(t, &Pull{Legacy: true}, legacyPeer, relay)
-	expectSampleCount(t, 10, origin, relay, legacyPeer)
+	pull(t, unlabeled, relay)
+	expectSampleCount(t, 10, origin, relay, unlabeled)
 }

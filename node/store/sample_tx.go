@@ -173,8 +173,7 @@ func (t *sampleTx) bucket(name string) *bbolt.Bucket { return t.Bucket([]byte(na
 // holds reports whether a sample is stored and belongs to a committed load.
 func (t *sampleTx) holds(key []byte) bool { return committed(t.bucket(bucketSamples).Get(key), t.load) }
 
-// rank returns the value by which releases before 0.8 order the received samples of a full store. They discard the
-// highest rank first, and ask their peers to omit the samples that they would discard.
+// rank returns the prefix of a sample's key in bucketReceived. It has no other use, but stored keys depend on it.
 func rank(salt uint64, key []byte) uint64 { return signature.Mix(salt ^ binary.BigEndian.Uint64(key)) }
 
 // rankedKey returns a sample's key in bucketReceived.

@@ -109,7 +109,7 @@ func (nw *shareNetwork) membersFor(n *sharer) (members Members) {
 // transfer runs one request of n's pull from peer if that could achieve anything, and reports whether it did.
 func (nw *shareNetwork) transfer(n, peer *sharer, limit int) (asked bool) {
 	if n.pulls[peer] == nil {
-		n.pulls[peer] = &Pull{Peer: peer.id, Buckets: true, Shares: true, Confirms: true, OverCapacity: true}
+		n.pulls[peer] = &Pull{Peer: peer.id, Shares: true, Confirms: true, OverCapacity: true}
 	}
 	p := n.pulls[peer]
 	p.PeerHash = peer.Hash()
@@ -376,17 +376,5 @@ func TestInventoriesAreChecked(t *testing.T) {
 	}
 	if all.runs != maxCachedRuns || all.byOrigin[pki.ID{2}].serials != nil {
 		t.Errorf("the inventories hold %d runs, want the limit of %d", all.runs, maxCachedRuns)
-	}
-}
-
-// A full store of a release before 0.8 receives only the samples that its ranks accept.
-func TestRanksOfReleasedNodesAreHonored(t *testing.T) {
-	const offered = 1000
-	r := request{kind: requestSamples, ranks: 1, highest: math.MaxUint64 / 4}
-	items := testutil.Must(storeWithSamples(t, 1, offered).Answer(sampleTime, r.encode(), 1<<20))
-	entries := testutil.Must(parseAnswer(items)).entries
-	unwanted := func(e entry) bool { return rank(r.ranks, e.key) > r.highest }
-	if len(entries) < offered/5 || slices.ContainsFunc(entries, unwanted) {
-		t.Errorf("got %d of %d samples, want the quarter with the lowest ranks", len(entries), offered)
 	}
 }

@@ -7,11 +7,9 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/g2g-net/g2g/pki"
 )
 
-// Tombstones delete samples that have no label, and all samples on peers that do not know manifests.
+// Tombstones delete the copies that have no label, which a store can hold since releases 0.1 and 0.2.
 // A sample's version is odd while it exists and even once it is deleted. The higher version wins.
 
 const lastVersion = math.MaxUint16
@@ -155,15 +153,12 @@ func (t *sampleTx) rebuildQueue() error {
 
 // acceptTombstone applies a peer's tombstone and reports whether a sample changed. A sample that
 // was loaded here stays and gets the next version. Only a manifest deletes other labeled samples.
-//
-// An origin that was rolled back to an earlier g2g version cannot sign a manifest for its deletions.
-// Its tombstone therefore purges its labeled samples, and it restores the others without labels.
-func (t *sampleTx) acceptTombstone(now time.Time, from pki.ID, e entry) (changed bool, err error) {
+func (t *sampleTx) acceptTombstone(e entry) (changed bool, err error) {
 	if e.version <= t.version(e.key) {
 		return false, nil
 	}
 	day := min(e.day, t.day)
-	l, labeled := t.label(e.key)
+	_, labeled := t.label(e.key)
 	switch {
 	// A tombstone that would only be relayed must not displace others from a full queue.
 	case !t.holds(e.key) && t.index.Queued >= int64(t.s.limits.tombstones):
@@ -172,8 +167,6 @@ func (t *sampleTx) acceptTombstone(now time.Time, from pki.ID, e entry) (changed
 		return false, t.addTombstone(e.key, e.version, day, priorityRelayed)
 	case !t.isReceived(e.key):
 		return true, t.setVersion(e.key, e.version+1, 0)
-	case labeled && l.origin == from:
-		return false, t.purge(now, from)
 	case labeled:
 		return false, nil
 	}

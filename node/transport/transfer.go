@@ -128,8 +128,7 @@ func sendBulk(stream gossippb.Gossip_TransferServer, items [][]byte) (err error)
 }
 
 // AskTransfer pulls up to limit bytes of items from the peer on conn, and passes them to take. If
-// take succeeds, it acknowledges the items to the peer. A limit above MaxRoom needs a peer with
-// view.FeatureBulk.
+// take succeeds, it acknowledges the items to the peer.
 func AskTransfer(ctx context.Context, conn grpc.ClientConnInterface, have []byte, limit int, take func(items [][]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
