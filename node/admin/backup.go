@@ -13,14 +13,11 @@ import (
 const backupChunk = 256 << 10
 
 // BackupOptions select what a backup contains.
-type BackupOptions struct{ SkipSamples, SkipGrants bool }
+type BackupOptions struct{ SkipSamples bool }
 
 // Backup streams an archive of the data directory.
 func (s *service) Backup(pb *adminpb.BackupRequest, stream grpc.ServerStreamingServer[adminpb.BackupResponse]) error {
-	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{
-		SkipSamples: pb.GetSkipSamples(),
-		SkipGrants:  pb.GetMaxFormat() < 2, // archive format 1 cannot hold grants.db
-	})
+	return s.node.Backup(stream.Context(), backupWriter{stream}, BackupOptions{SkipSamples: pb.GetSkipSamples()})
 }
 
 // A backupWriter sends the bytes that are written to it to a client, in chunks.

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -215,18 +213,5 @@ func TestBackupOnAFullDisk(t *testing.T) {
 			t.Errorf("after a backup with free space: got the disk error %q, want none", got)
 		}
 		founder.stop()
-	})
-}
-
-// Saving the state for a backup creates no file for grants, which would keep a reader of format 1 from restoring it.
-func TestOnlineBackupWithoutRolesHasNoGrants(t *testing.T) {
-	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		founder := nw.startFounder()
-		archive := founder.onlineBackup()
-		founder.kill()
-		founder.restore(archive)
-		if _, err := os.Stat(filepath.Join(founder.dir, store.GrantsFile)); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("looking for %s after the restore: got the error %v, want no such file", store.GrantsFile, err)
-		}
 	})
 }

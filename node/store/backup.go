@@ -25,7 +25,6 @@ const maxLeftOut = 100
 // BackupOptions select what a backup contains.
 type BackupOptions struct {
 	SkipSamples bool
-	SkipGrants  bool // for a reader of format 1; the manifest lists the file as left out
 }
 
 // Backup writes an archive of the directory to w. It fails if [Restore] would refuse the result.
@@ -57,9 +56,6 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	if err != nil {
 		return err
 	}
-	if opt.SkipGrants {
-		delete(files, GrantsFile)
-	}
 
 	sources := map[string]io.Reader{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -79,9 +75,6 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 		}
 	}
 
-	if !m.Has(GrantsFile) {
-		m.Format = 1 // which earlier versions can restore
-	}
 	if err := m.check(); err != nil {
 		return err
 	}

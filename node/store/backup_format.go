@@ -18,7 +18,7 @@ import (
 // A backup is a gzip-compressed tar archive of regular files in backupPrefix: the manifest, the
 // files that it lists, in that order, and the checksums of all of these in the format of sha256sum.
 const (
-	backupFormat    = 2 // adds GrantsFile; a backup without that file has format 1
+	backupFormat    = 2 // format 1 is the same, but never holds GrantsFile
 	backupPrefix    = "g2g-backup/"
 	backupManifest  = "manifest.json"
 	backupChecksums = "SHA256SUMS"

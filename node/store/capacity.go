@@ -9,11 +9,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// The schema versions of samples.db. Their layout is the same. Releases before 0.8 would call a file with more than
-// MaxSamples samples damaged, and advise discarding it. They refuse largeSchema as unsupported instead.
+// The schema versions of samples.db. Their layout is the same, but schema 1 holds at most MaxSamples samples. Every write
+// sets samplesSchema.
 const (
-	samplesSchema = 1
-	largeSchema   = 2
+	oldestSamplesSchema = 1
+	samplesSchema       = 2
 )
 
 // SetCapacity sets how many samples the store holds at most, up to MaxCapacity. Zero selects MaxSamples. It does not
@@ -106,16 +106,7 @@ func (s *Samples) trimBatch(now time.Time) (dropped int, err error) {
 	return dropped, err
 }
 
-// saveSchema marks the file as large only while it is, or while a decided load can make it so. A rollback to an
-// earlier release thus works again once the store has shrunk.
+// saveSchema stores the current schema version.
 func (t *sampleTx) saveSchema() error {
-	finalCount, err := number(t.Tx, keyFinalCount)
-	if err != nil {
-		return err
-	}
-	version := uint32(samplesSchema)
-	if t.stat.Count > MaxSamples || finalCount > MaxSamples {
-		version = largeSchema
-	}
-	return put(t.Tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, version))
+	return put(t.Tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, samplesSchema))
 }

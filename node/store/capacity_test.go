@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 )
@@ -18,30 +20,32 @@ func schemaOf(t *testing.T, s *Samples) (version uint32) {
 	return version
 }
 
-// A file has the schema that earlier releases refuse only while it holds more samples than they accept.
-func TestSchemaFollowsTheCount(t *testing.T) {
-	testenv.Medium(t)
-	path := t.TempDir()
-	dir := openDir(t, path)
-	s := dir.Samples()
-	s.SetCapacity(MaxCapacity)
-	expect := func(count int, schema uint32) {
-		t.Helper()
-		if got := schemaOf(t, s); got != schema || stat(t, s).Count != count {
-			t.Errorf("got schema %d with %d samples, want %d with %d", got, stat(t, s).Count, schema, count)
-		}
-	}
+// A file of schema 1 opens, and has the current schema after its next change.
+func TestSchemaIsUpgraded(t *testing.T) {
+	s := storeWithSamples(t, 1, 10)
+	testutil.NoError(t, s.inner.update("set schema", func(tx *bbolt.Tx) error {
+		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, oldestSamplesSchema))
+	}))
 
-	addSeries(t, s, 0, MaxSamples)
-	expect(MaxSamples, samplesSchema)
-	addSeries(t, s, MaxSamples, 1)
-	expect(MaxSamples+1, largeSchema)
-
-	testutil.NoError(t, dir.Close())
-	s = openDir(t, path).Samples() // with the default capacity
-	expect(MaxSamples+1, largeSchema)
+	s = reopen(t, s)
+	expectSampleCount(t, 10, s)
 	testutil.Must(s.Clear(sampleTime, ownSamples))
-	expect(0, samplesSchema)
+	if got := schemaOf(t, s); got != samplesSchema {
+		t.Errorf("got schema %d, want %d", got, samplesSchema)
+	}
+}
+
+// A file with more samples than the default capacity opens whole with that capacity.
+func TestLargeFileOpensWithDefaultCapacity(t *testing.T) {
+	testenv.Medium(t)
+	s := emptyStore(t)
+	s.SetCapacity(MaxCapacity)
+	addSeries(t, s, 0, MaxSamples+1)
+
+	s = reopen(t, s)
+	expectSampleCount(t, MaxSamples+1, s)
+	testutil.Must(s.Clear(sampleTime, ownSamples))
+	expectSampleCount(t, 0, s)
 }
 
 // A lower capacity drops replicas, but neither the node's own samples nor the last copies of an absent origin's.

@@ -10,7 +10,7 @@ import (
 )
 
 // ColumnsFile holds the column names of the samples loaded from files, as a JSON array. A second
-// array, which release 0.4 neither reads nor writes, holds one of those samples.
+// array, which the files of release 0.4 lack, holds one of those samples.
 const ColumnsFile = "columns"
 
 const maxColumnsFile = 4 << 20
@@ -22,8 +22,8 @@ func ReadColumns(path string) (names []string) { return ReadHeader(path).Names }
 // A Header is the contents of [ColumnsFile].
 type Header struct {
 	Names []string
-	// Sample was loaded under the names, which are stale once it is gone. Earlier releases and the
-	// admin API replace samples without updating the file. It is nil if release 0.4 wrote the file.
+	// Sample was loaded under the names, which are stale once it is gone. The admin API
+	// replaces samples without updating the file. It is nil if release 0.4 wrote the file.
 	Sample []float32
 }
 

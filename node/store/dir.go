@@ -40,7 +40,7 @@ const (
 	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
 	AdmissionsFile  = "admissions.db"  // the members that the node has seen
 	QueriesFile     = "queries"        // the latest signed queries
-	GrantsFile      = "grants.db"      // grants of roles; created with the first one
+	GrantsFile      = "grants.db"      // grants of roles
 	RulingsFile     = "rulings.db"     // revocation records; created with the first one
 )
 

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"testing"
 
 	"github.com/g2g-net/g2g/node/gossip"
@@ -24,24 +23,20 @@ func saveGrants(t *testing.T, d *Dir, version uint64) {
 	testutil.NoError(t, d.Save(save))
 }
 
-// A backup has format 2 only if it contains grants. A restore installs the backup's grants, unless the directory has
-// newer ones.
+// A backup has format 2 with or without grants. A restore installs the backup's grants, unless the directory has newer
+// ones.
 func TestGrantsInBackups(t *testing.T) {
 	d := foundedDir(t)
 	genesis, _, _, _ := d.Membership()
 	withoutGrants := backupOf(t, d, BackupOptions{})
 	saveGrants(t, d, 1)
 	withGrants := backupOf(t, d, BackupOptions{})
-	skipped := testutil.Must(VerifyBackup(bytes.NewReader(backupOf(t, d, BackupOptions{SkipGrants: true}))))
-	if skipped.Format != 1 || !slices.Contains(skipped.LeftOut, GrantsFile) {
-		t.Errorf("manifest without grants = %+v, want format 1 and the grants file left out", skipped)
-	}
 	// The directory gets version 2 of the grants, while the backup has version 1.
 	saveGrants(t, d, 2)
 	testutil.NoError(t, d.Close())
 	for i, archive := range [][]byte{withoutGrants, withGrants} {
-		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != 1+i {
-			t.Errorf("backup %d has format %d, want %d", i, format, 1+i)
+		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != backupFormat {
+			t.Errorf("backup %d has format %d, want %d", i, format, backupFormat)
 		}
 	}
 	for _, c := range []struct {

@@ -13,8 +13,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An index holds the totals of the labels, manifests and tombstone queue. Earlier g2g versions
-// change the samples without maintaining any of these, which Check reveals.
+// An index holds the totals of the labels, manifests and tombstone queue. Releases 0.1 and 0.2
+// changed the samples without maintaining any of these, which Check reveals.
 type index struct {
 	Check         [sha256.Size]byte
 	Owner         pki.ID // the origin of the samples that were loaded here

@@ -14,7 +14,7 @@ import (
 // A load gives new labels to stored samples in two cases: it claims received ones, and it renumbers those that its
 // manifest has no space for. The labels must change if and only if the load is decided. For a few, the deciding
 // transaction does that. Too many would not fit in its memory, so the load stages them in bucketRelabels, and settle
-// applies them in batches. Such a store has largeSchema, so no release that ignores the bucket opens it meanwhile.
+// applies them in batches.
 
 // A keptSample is a sample of the input that an earlier load added too.
 type keptSample struct {

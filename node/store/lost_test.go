@@ -33,7 +33,7 @@ func TestTablesAreRepairedFromTheirCopies(t *testing.T) {
 				size, len(got.Rulings), want, warnings)
 		}
 	}
-	// A release that does not write the second copy leaves it stale. That copy must be updated from the first.
+	// A crash between the two writes leaves the second copy stale. That copy must be updated from the first.
 	stale := gossip.Tables{Rulings: testutil.Must(d.Rulings(genesis))[1:]}
 	testutil.NoError(t, d.saveRecords(rulingsFile.secondCopy(), rulingsFile.encode(stale)))
 	got := d.Tables(genesis, func(err error) { t.Error(err) })

@@ -23,7 +23,7 @@ import (
 
 // Limits on a node's samples.
 const (
-	// MaxSamples is the default capacity of a store, and the only one of releases before 0.8.
+	// MaxSamples is the default capacity of a store.
 	MaxSamples = 100_000
 	// MaxCapacity is the highest capacity. Beyond it, a load's index of keys would not fit a small heap, and the limit
 	// on a manifest would make most scattered deletions renumber and resend the surviving samples.
@@ -39,7 +39,7 @@ const (
 	passBytes   = 256 << 10 // of values that one Pass reads
 )
 
-// The buckets and keys of samples.db. Earlier g2g versions ignore those that they do not know.
+// The buckets and keys of samples.db. A file of an earlier release lacks some of them.
 const (
 	bucketSamples   = "samples"   // SHA-256 of the values -> number of the load, values
 	bucketReceived  = "received"  // rank, hash -> nothing, for the samples that came from peers
@@ -264,9 +264,9 @@ func checkSamples(tx *bbolt.Tx) error {
 		return err
 	case len(b) != 4:
 		return damaged(bucketMeta, keySchema, "value is %d bytes long, expected 4", len(b))
-	case binary.BigEndian.Uint32(b) != samplesSchema && binary.BigEndian.Uint32(b) != largeSchema:
+	case binary.BigEndian.Uint32(b) < oldestSamplesSchema || binary.BigEndian.Uint32(b) > samplesSchema:
 		return fmt.Errorf("unsupported schema version %d (expected at most %d); "+
-			"use the g2g version that wrote the file, or a newer one", binary.BigEndian.Uint32(b), largeSchema)
+			"use the g2g version that wrote the file, or a newer one", binary.BigEndian.Uint32(b), samplesSchema)
 	case tx.Bucket([]byte(bucketSamples)) == nil:
 		return fmt.Errorf("%w: bucket %s is missing", ErrDamaged, bucketSamples)
 	}

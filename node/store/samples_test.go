@@ -314,7 +314,7 @@ func TestSamplesFileIsDamaged(t *testing.T) {
 	_, _, err := loadSamples(d.Samples(), series(0, 5, 2))
 	testutil.NoError(t, err)
 	testutil.NoError(t, d.Samples().inner.update("harm", func(tx *bbolt.Tx) error {
-		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, largeSchema+1))
+		return put(tx, bucketMeta, keySchema, binary.BigEndian.AppendUint32(nil, samplesSchema+1))
 	}))
 	testutil.NoError(t, d.Close())
 	if _, err := openDir(t, path).Samples().Begin(sampleTime, LoadOptions{}); err == nil || !strings.Contains(err.Error(), "unsupported schema version 3 (expected at most 2)") {

@@ -114,11 +114,6 @@ func (f tableFile) secondCopy() recordFormat {
 // saveTable writes one of tableFiles, and then its second copy.
 func (d *Dir) saveTable(f tableFile, t gossip.Tables) error {
 	records := f.encode(t)
-	// A network without roles gets no file for grants, so that its backups keep format 1.
-	noGrants := f.kind == gossip.Grants && len(records) == 0
-	if noGrants && !d.has(f.name) && !d.has(f.secondCopy().name) {
-		return nil
-	}
 	if err := d.saveRecords(f.recordFormat, records); err != nil {
 		return err
 	}

@@ -7694,7 +7694,7 @@ func (x *RoundTrip) GetRttUs() int64 {
 type BackupRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	SkipSamples bool                   `protobuf:"varint,1,opt,name=skip_samples,json=skipSamples,proto3" json:"skip_samples,omitempty"` // Leaves samples.db out of the archive.
-	// The newest archive format that the caller reads; 0 means 1. Format 1 lists grants.db as left out.
+	// Set it to 2, or a node of release 0.8 leaves grants.db out. Later releases always write format 2.
 	MaxFormat     uint32 `protobuf:"varint,2,opt,name=max_format,json=maxFormat,proto3" json:"max_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
