@@ -73,8 +73,7 @@ func TestCallsToAFrozenApplicationEnd(t *testing.T) {
 	})
 }
 
-// A backend that is silent for another reason keeps its calls, as does any backend of a route that did not end them in
-// earlier releases.
+// A backend that is silent for another reason keeps its calls, as does any backend of a route without health checks.
 func TestCallsToASilentBackendContinue(t *testing.T) {
 	cases := map[string]func(p *proxyFixture, frozen, busy *atomic.Bool) (start func()){
 		"its only worker is busy": func(_ *proxyFixture, _, busy *atomic.Bool) func() {

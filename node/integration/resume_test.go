@@ -24,7 +24,7 @@ import (
 	"github.com/g2g-net/g2g/node/testenv"
 )
 
-// unresumable makes a node's connections end with their sockets, like those of release 0.6. It must follow patient.
+// unresumable makes a node's connections end with their sockets. It must follow patient.
 func unresumable(tn *testNode) {
 	edit := tn.editOptions
 	tn.editOptions = func(o *openOptions) {
@@ -35,8 +35,8 @@ func unresumable(tn *testNode) {
 	}
 }
 
-// withAndWithoutResume runs f as two subtests, whose version configures a caller. The second stands for released nodes.
-func withAndWithoutResume(t *testing.T, name string, f func(t *testing.T, version func(*testNode))) {
+// withAndWithoutResume runs f as two subtests, whose argument configure sets up a caller. In the second, it cannot resume.
+func withAndWithoutResume(t *testing.T, name string, f func(t *testing.T, configure func(*testNode))) {
 	t.Run(name, func(t *testing.T) { f(t, func(*testNode) {}) })
 	t.Run(name+" unresumable", func(t *testing.T) { f(t, unresumable) })
 }
@@ -184,9 +184,9 @@ func TestResumptionDoesNotDelayFailover(t *testing.T) {
 				own := new(sockets) // a provider behind a relay opens them all, so no verdict says that it has exited
 				n.provider = n.addProvider(n.behindFounder, own.attach)
 				n.caller = n.addCaller()
-				released := n.addCaller(unresumable)
+				unresumed := n.addCaller(unresumable)
 				n.converge()
-				resumable, control := n.open("resumable", n.tunnels(n.caller)["forward"], time.Second), n.open("control", n.tunnels(released)["forward"], time.Second)
+				resumable, control := n.open("resumable", n.tunnels(n.caller)["forward"], time.Second), n.open("control", n.tunnels(unresumed)["forward"], time.Second)
 				n.addProvider()
 				n.converge()
 

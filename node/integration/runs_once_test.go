@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -99,35 +100,28 @@ func TestNothingThatAHandlerReturnsRepeatsItsCall(t *testing.T) {
 	})
 }
 
-// A handler's own calls do not show it the trailer that released callers would believe if it were passed on. Its
-// context still works with the functions of gRPC that need the real stream.
-func TestGatewayDoesNotSeeThatItsCallWasUnsent(t *testing.T) {
+// A handler that passes on the trailers of a call that was refused does not make its own call look unsent. Its context
+// still works with the functions of gRPC that need the real stream.
+func TestGatewayMayPassOnTrailers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		strict := nw.startFounder(payWith(nil), func(tn *testNode) {
 			tn.editOptions = func(o *openOptions) { o.Allow = map[string]node.AllowList{payService: node.Allow()} }
 		})
 		gateway := nw.joinServer(1, strict, payWith(func(tn *testNode, s grpc.ServerStream) error {
-			ctx := s.Context()
-			balanced := tn.newClient(payService)
-			defer balanced.Close()
-			for _, conn := range []grpc.ClientConnInterface{balanced, tn.dialPeer("n0")} {
-				var ofUnary, ofOption metadata.MD
-				_, err := ask(ctx, conn, payMethod, "", grpc.Trailer(&ofUnary))
-				nw.expectCode("the gateway's call", err, codes.PermissionDenied)
-				ofStream, _ := payAsStream(ctx, conn, grpc.Trailer(&ofOption))
-				if all := metadata.Join(ofUnary, ofOption, ofStream); all[inflight.Unsent] != nil {
-					t.Errorf("the gateway got the trailers %v", all)
-				}
+			trailer, err := payAsStream(s.Context(), tn.dialPeer("n0"))
+			if !inflight.IsUnsent(trailer) {
+				t.Errorf("the gateway's call ended with the trailers %v, want those of an unsent call", trailer)
 			}
-			if err := grpc.SetSendCompressor(ctx, "identity"); err != nil {
-				return err
-			}
-			return s.SendMsg(text("paid"))
+			s.SetTrailer(trailer)
+			return cmp.Or(grpc.SetSendCompressor(s.Context(), "identity"), err)
 		}))
 		nw.waitForAlivePeers(20*time.Second, []*testNode{strict, gateway}, 1)
 		nw.settle()
-		if got, err := ask(context.Background(), strict.dialPeer("n1"), payMethod, ""); got != "paid" {
-			t.Errorf("got %q, %v; want paid", got, err)
+
+		trailer, err := payAsStream(context.Background(), strict.dialPeer("n1"))
+		nw.expectCode("the call to the gateway", err, codes.PermissionDenied)
+		if inflight.IsUnsent(trailer) {
+			t.Errorf("the trailers %v say that the gateway's handler has not run", trailer)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Whenever either end announces its restart, even before its first write, the other learns of it exactly once. The other
-// frames stay intact, and a released caller, which watches only for drains, notices nothing.
+// frames stay intact, and a reader that watches only for drains notices nothing.
 func TestPeerLearnsOfARestartOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		for seed := range uint64(200) {

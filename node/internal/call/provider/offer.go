@@ -46,7 +46,7 @@ func PlaceOf(c *view.Contact) gossip.Place {
 	}
 }
 
-// IncludesSelf reports whether a forward uses the node's own route. The older protocols need a setting for that, because
+// IncludesSelf reports whether a forward uses the node's own route. The protocols grpc and tcp need a setting for that, because
 // a peer-to-peer program may rely on reaching another member.
 func IncludesSelf(rule config.Passage) bool {
 	return rule.Local || rule.Protocol == config.ProtocolGRPCApp || rule.Protocol == config.ProtocolHTTPProxy

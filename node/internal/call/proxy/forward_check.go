@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -45,8 +44,7 @@ func (f *Forwards) Refusals(rule config.Passage) []health.Check {
 	return nil
 }
 
-// probe makes the call that tests a path, and returns nil if the provider accepts it. An older provider treats it
-// as a normal call: it opens a tunnel, which probe closes without data, or passes on a method that no backend has.
+// probe makes the call that tests a path, and returns nil if the provider accepts it.
 func probe(ctx context.Context, conn *grpc.ClientConn, service, protocol string) error {
 	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, metadata.Pairs(checkKey, "true")))
 	defer cancel()
@@ -60,22 +58,12 @@ func probe(ctx context.Context, conn *grpc.ClientConn, service, protocol string)
 		return err
 	}
 
-	if protocol == config.ProtocolTCP {
-		_ = out.SendMsg(new(frame)) // a half-close; RecvMsg reports any error
-	} else {
-		_ = out.CloseSend()
-	}
-
-	header, _ := out.Header()
-	if header != nil {
-		// The backend is connected. Wait briefly for a normal end, because the provider counts a cancellation as an error.
-		defer time.AfterFunc(lastRead, cancel).Stop()
-	}
-
+	// The provider answers with only a status.
+	_ = out.CloseSend() // RecvMsg reports any error
 	for f := new(frame); err == nil; f.free() {
 		err = out.RecvMsg(f)
 	}
-	if header != nil || errors.Is(err, io.EOF) {
+	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	return err

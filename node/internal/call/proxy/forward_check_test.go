@@ -22,33 +22,30 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// Providers of earlier releases handle a connectivity check like any other call. The forward infers the cause from
-// their response to that one call.
-func TestCheckOfOlderProvider(t *testing.T) {
-	// fail returns an error as a backend or a Go service does. refuse adds the trailer with which a node reports that
-	// it did not pass the call on. tunnel accepts a tunnel.
+// A forward tests a provider with one call, and infers the cause of a failure from its status.
+func TestCheckClassifiesTheAnswer(t *testing.T) {
+	// fail returns a plain error. refuse adds the trailer with which a node reports that it did not pass a call on.
 	fail := func(code codes.Code) grpc.StreamHandler {
 		return func(any, grpc.ServerStream) error { return status.Error(code, "no") }
 	}
 	refuse := func(code codes.Code) grpc.StreamHandler {
 		return func(_ any, in grpc.ServerStream) error { return unsent(in, status.Error(code, "no")) }
 	}
-	tunnel := func(_ any, in grpc.ServerStream) error { return in.SendHeader(nil) }
+	accept := func(any, grpc.ServerStream) error { return nil }
 	for _, c := range []struct {
-		name     string
-		flags    view.OfferFlags
-		handle   grpc.StreamHandler
-		want     health.Cause // empty if the check passes
-		untested bool         // the check passes with a message that the allow list was not tested
+		name   string
+		flags  view.OfferFlags
+		handle grpc.StreamHandler
+		want   health.Cause // empty if the check passes
 	}{
-		{name: "tunnel", flags: view.OfferTCP, handle: tunnel},
+		{name: "tunnel", flags: view.OfferTCP, handle: accept},
 		{name: "tunnel denied", flags: view.OfferTCP, handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
 		{name: "tunnel without backend", flags: view.OfferTCP, handle: refuse(codes.Unavailable), want: health.CauseBackend},
-		{name: "route", flags: view.OfferChecked, handle: fail(codes.Unimplemented)},
-		{name: "backend with its own authorization", flags: view.OfferChecked, handle: fail(codes.PermissionDenied)},
+		{name: "route", flags: view.OfferChecked, handle: accept},
 		{name: "route removed", flags: view.OfferChecked, handle: refuse(codes.Unimplemented), want: health.CauseBackend},
-		{name: "route without the trailer", handle: fail(codes.Unavailable), want: health.CauseBackend},
-		{name: "Go service", handle: fail(codes.Unimplemented), untested: true},
+		{name: "Go service", handle: accept},
+		{name: "Go service denied", handle: refuse(codes.PermissionDenied), want: health.CauseDenied},
+		{name: "Go service removed", handle: fail(codes.Unimplemented), want: health.CauseBackend},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var calls atomic.Int32
@@ -58,8 +55,8 @@ func TestCheckOfOlderProvider(t *testing.T) {
 			}
 			network := &roundRobin{peers: []fakePeer{grpcPeer(t, first, &calls, c.handle)}, flags: c.flags}
 			got := NewForwards(ForwardsConfig{Network: network, Calls: inflight.NewTracker(inflight.Config{})}).Check(t.Context(), rule)[0]
-			if got.Cause != c.want || (got.Cause == "" && got.Message != "") != c.untested || calls.Load() != 1 {
-				t.Errorf("got %+v after %d calls, want cause %q and untested=%t after 1", got, calls.Load(), c.want, c.untested)
+			if got.Cause != c.want || (got.Message == "") != (c.want == "") || calls.Load() != 1 {
+				t.Errorf("got %+v after %d calls, want cause %q after 1", got, calls.Load(), c.want)
 			}
 		})
 	}

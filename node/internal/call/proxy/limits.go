@@ -83,9 +83,9 @@ func (l limits) explainStatus(err error, trailer metadata.MD, fromBackend bool) 
 		return err
 	}
 
-	// Older routes add the hint themselves. A status with details is not gRPC's own, and the new error would lose them.
+	// A status with details is not gRPC's own, and the new error would lose them.
 	s := status.Convert(err)
-	if _, explained := reason.Match(reason.TooLargeFormat, s.Message()); explained || len(s.Details()) > 0 {
+	if len(s.Details()) > 0 {
 		return err
 	}
 	return status.Errorf(codes.ResourceExhausted, reason.TooLargeFormat, s.Message()+" on the provider's g2g node")

@@ -12,8 +12,7 @@ import (
 	"github.com/g2g-net/g2g/proto/reason"
 )
 
-// checkKey is the request header that marks a call as a test of the path. A node that does not know
-// the key handles the call like any other.
+// checkKey is the request header that marks a call as a test of the path.
 const checkKey = reservedPrefix + "check"
 
 // maxChecks limits the concurrent tests of one backend.

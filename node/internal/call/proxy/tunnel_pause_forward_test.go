@@ -28,9 +28,9 @@ func wantReset(t *testing.T, name string, conn net.Conn) {
 	}
 }
 
-// A provider that is rolled back during a pause takes the request to continue for a new tunnel. The client must not end
-// up in that other session.
-func TestReleasedProviderResetsAPausedClient(t *testing.T) {
+// A provider may answer the request to continue as if it were a new tunnel. The client must not end up in that other
+// session.
+func TestUnconfirmedContinuationResetsTheClient(t *testing.T) {
 	restarting, restart := context.WithCancel(t.Context())
 	defer restart()
 	requests := make(chan metadata.MD, 2)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -181,21 +180,5 @@ func TestFailedCallEndsOpenWorks(t *testing.T) {
 	dispatch(t, u, findNoConnection)
 	if got := (*u.Failure())[0]; got.OpenWorks || got.Cause != health.CauseUnreachable {
 		t.Errorf("got %+v, want a plain failure", got)
-	}
-}
-
-// The Go service of an older provider applies its allow list only to real calls, so a test cannot disprove a recent denial.
-func TestRecentDenialOutlastsATest(t *testing.T) {
-	for age, want := range map[time.Duration]health.Cause{time.Second: health.CauseDenied, denialLife: ""} {
-		n := &fakeNode{order: []gossip.Place{member(1, "", 0)}}
-		u := n.upstream(t, config.Passage{Service: "db"})
-		u.config.Probe = func(ctx context.Context, _ *grpc.ClientConn, _, _ string) error {
-			answer(ctx, nil)
-			return status.Error(codes.Unimplemented, "unknown method")
-		}
-		u.failure.Store(&[]health.Check{{Time: time.Now().Add(-age), Cause: health.CauseDenied, Provider: pki.ID{1}.String(), Message: "denied"}})
-		if got := u.Check(t.Context())[0]; got.Cause != want || got.Message == "" {
-			t.Errorf("a denial %s ago: got %+v, want the cause %q and a message", age, got, want)
-		}
 	}
 }

@@ -158,7 +158,7 @@ func (s *Session) sendOffer(w io.Writer) error {
 	if state = s.manager.start(s, state, s.origin.Caller); state != Trying {
 		ownAddress = netip.AddrPort{}
 	}
-	// Older callers retry only after Failed, and ignore its address. The port holds the seconds of the backoff.
+	// The protocol encodes Stalled as Failed, with the seconds of the backoff in place of the port.
 	if state == Stalled {
 		state = Failed
 		seconds := max(time.Until(s.retryAt), 0)/time.Second + 1

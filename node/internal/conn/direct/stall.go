@@ -8,7 +8,7 @@ import (
 )
 
 // This file detects that a direct connection has stalled: its flow is dropped, in one direction or both, although the
-// peer can still be reached. Each end decides for itself, so that it works if the other runs an older version.
+// peer can still be reached. Each end decides for itself.
 //
 // A firewall can let the hellos through, and drop the flow a few kilobytes later. Every attempt then succeeds, and
 // every connection dies. A stall closes nothing: open calls keep the limits of package patience, so a wrong verdict

@@ -2,8 +2,8 @@ package patience
 
 import "time"
 
-// outlasted reports whether the silence has been too long for a connection that ends with its socket, as those with
-// released peers do.
+// outlasted reports whether the silence has been too long for a connection that ends with its socket, as one that is
+// not resumable does.
 func (s *silence) outlasted(now time.Time) bool {
 	switch {
 	case now.Sub(s.began) >= Ping+ResumeLimit: // even without calls

@@ -42,8 +42,8 @@ func TestOtherErrorsHaveNoReason(t *testing.T) {
 	}
 }
 
-// Released nodes send exactly these messages. Do not reword them.
-func TestRefusalsFromReleasedNodes(t *testing.T) {
+// A refusal is recognized by its text if it has no details, as when gRPC reports a failed handshake.
+func TestRefusalsWithoutDetails(t *testing.T) {
 	const prefix = "refused /g2g.gossip.v1.Gossip/Exchange: not a member of this network: "
 	for text, want := range map[string]Reason{
 		"evicted by the founder key":                                               Evicted,
@@ -58,8 +58,8 @@ func TestRefusalsFromReleasedNodes(t *testing.T) {
 	}
 }
 
-// Released nodes search refusals for these strings. Do not reword them.
-func TestRefusalsKeepTheStringsThatReleasedNodesMatch(t *testing.T) {
+// Nodes, including those of release 0.8, search refusals for these strings. Do not reword them.
+func TestRefusalsKeepTheStringsThatNodesMatch(t *testing.T) {
 	byToken := pki.Ruling{Token: pki.TokenID{1}}
 	for err, want := range map[error]string{
 		pki.ErrStranger:                            "not a member of this network",

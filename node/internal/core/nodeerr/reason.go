@@ -10,7 +10,7 @@ import (
 )
 
 // ReasonDomain is the domain of a google.rpc.ErrorInfo that holds a [reason.Code]. It differs from that of package
-// refusal, in which commands take every reason for a membership refusal.
+// refusal, in which every reason means a membership refusal.
 const ReasonDomain = "g2g.admin"
 
 // HasReason reports whether code is among the reasons for err. It also works on the status errors that clients of the

@@ -40,7 +40,7 @@ const (
 
 const clockAdvice = "check this machine's clock and keep it synchronized with NTP"
 
-// advice is the text of each remedy. Released versions of g2g doctor split the event's detail at its last
+// advice is the text of each remedy. The command g2g doctor splits the event's detail at its last
 // semicolon, so the text must not contain one.
 var advice = [remedyCount]string{
 	remedyEvicted:  "if the eviction was a mistake, run g2g vouch on the node that evicted this one",
