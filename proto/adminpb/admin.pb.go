@@ -1247,7 +1247,7 @@ type DialFailure struct {
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	Relayed       bool                   `protobuf:"varint,3,opt,name=relayed,proto3" json:"relayed,omitempty"`             // True if the address belongs to one of the member's relays.
 	TimeMs        int64                  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // Unix milliseconds; 0 if unknown.
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                // "proxy", "no_ipv4" or "nat64"; empty for any other error, and from older nodes.
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`                // "proxy", "no_ipv4" or "nat64"; empty for any other error.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1351,7 +1351,7 @@ type ProxyRule struct {
 	MostlyErrors  bool `protobuf:"varint,21,opt,name=mostly_errors,json=mostlyErrors,proto3" json:"mostly_errors,omitempty"`
 	MemberAddress bool `protobuf:"varint,22,opt,name=member_address,json=memberAddress,proto3" json:"member_address,omitempty"` // A TCP route connects to its backend from the caller's Peer.member_address.
 	// Classifies error: "not_serving", "check_timeout", "connect_timeout" or "not_grpc". It is empty for
-	// any other error, and from older nodes.
+	// any other error.
 	Reason        string `protobuf:"bytes,23,opt,name=reason,proto3" json:"reason,omitempty"`
 	HoldMs        int64  `protobuf:"varint,24,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // How long the sessions of a TCP route outlast silence; 0 for the default of 70 s.
 	unknownFields protoimpl.UnknownFields
@@ -1688,10 +1688,10 @@ type PathCheck struct {
 	// same test over the connection that the forward already has, which also carries new calls.
 	OpenWorks bool `protobuf:"varint,7,opt,name=open_works,json=openWorks,proto3" json:"open_works,omitempty"`
 	// Refines the cause: "missing_tags" or "split_port" for "no_provider", or "other_services" or "node_limit"
-	// for "protocol". It is empty otherwise, and from older nodes. A check with "node_limit" describes a
+	// for "protocol". It is empty otherwise. A check with "node_limit" describes a
 	// request that was recently refused. It follows the checks of the providers, and fails no test.
 	Reason          string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	OfferedProtocol string `protobuf:"bytes,9,opt,name=offered_protocol,json=offeredProtocol,proto3" json:"offered_protocol,omitempty"` // With the cause "protocol", that of the provider. Older nodes omit it.
+	OfferedProtocol string `protobuf:"bytes,9,opt,name=offered_protocol,json=offeredProtocol,proto3" json:"offered_protocol,omitempty"` // With the cause "protocol", that of the provider.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2165,7 +2165,7 @@ type Finding struct {
 	Detail   string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`     // The evidence.
 	Advice   string                 `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`     // What to do about it.
 	Unready  bool                   `protobuf:"varint,6,opt,name=unready,proto3" json:"unready,omitempty"`  // True if the problem makes the node fail its readiness check.
-	// For "isolated", the error that the advice rests on; empty until the node has chosen one. Older nodes omit it.
+	// For "isolated", the error that the advice rests on; empty until the node has chosen one.
 	LastError     *string `protobuf:"bytes,7,opt,name=last_error,json=lastError,proto3,oneof" json:"last_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6208,7 +6208,7 @@ func (x *PublishSignatureRequest) GetHash() uint64 {
 type PublishSignatureResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// The hash from the request. An older node ignores the hash and returns 0.
+	// The hash from the request.
 	Hash          uint64 `protobuf:"fixed64,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6750,7 +6750,7 @@ type DataStatResponse struct {
 	Bytes     int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`       // Total size of the sample values.
 	Received  uint32                 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"` // How many of the samples came from peers.
 	// The node's signature.source and data.rate settings, which determine whether samples replicate.
-	// Only DataStat sets them. Older nodes leave source empty.
+	// Only DataStat sets them.
 	Source string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
 	Rate   uint64 `protobuf:"varint,6,opt,name=rate,proto3" json:"rate,omitempty"`
 	// The hash of the samples, as opaque text; empty if there is none. Only DataStat sets it.
@@ -7095,7 +7095,7 @@ type ItemsAnswer struct {
 	Fresh  uint32                 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`   // For "accept": the number of items that were new.
 	Error  string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`    // Set if the task failed. For "accept", an error rejects all the items.
 	// Set together with error if the failure is temporary and not the peer's fault. The node then tries
-	// again within seconds. Older nodes ignore it.
+	// again within seconds.
 	Busy          bool `protobuf:"varint,6,opt,name=busy,proto3" json:"busy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8952,7 +8952,7 @@ type QueryResponse struct {
 	ReachedCount  uint32         `protobuf:"varint,11,opt,name=reached_count,json=reachedCount,proto3" json:"reached_count,omitempty"`
 	MissedCount   uint32         `protobuf:"varint,12,opt,name=missed_count,json=missedCount,proto3" json:"missed_count,omitempty"`
 	Busy          bool           `protobuf:"varint,13,opt,name=busy,proto3" json:"busy,omitempty"`        // True if the result is partial because a node was overloaded.
-	Matching      *QueryMatching `protobuf:"bytes,14,opt,name=matching,proto3" json:"matching,omitempty"` // Set if the request asked for it, except by older nodes.
+	Matching      *QueryMatching `protobuf:"bytes,14,opt,name=matching,proto3" json:"matching,omitempty"` // Set if the request asked for it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
