@@ -88,14 +88,18 @@ func (c *supportedConn) check(ctx context.Context) error {
 		var snapshot *adminpb.Snapshot
 		snapshot, err = node.Show(ctx, &adminpb.ShowRequest{})
 		release := snapshot.GetSelf().GetRelease()
-		tooOld := release == "" || health.Before(release, oldestSupported)
-		if tooOld && answered(err) {
+		if isUnsupported(release) && answered(err) {
 			return unsupported(c.dir, release)
 		}
 	}
 
 	c.passed.Store(answered(err))
 	return nil
+}
+
+// isUnsupported reports whether a node's release, which is empty if it reports none, is before 0.8.
+func isUnsupported(release string) bool {
+	return release == "" || health.Before(release, oldestSupported)
 }
 
 // answered reports whether a call that ended with err, which may be nil, got a reply from the node.
@@ -105,7 +109,7 @@ func answered(err error) bool {
 }
 
 // unsupported returns the refusal of the node in dir. Its release is empty if it reports none.
-func unsupported(dir, release string) error {
+func unsupported(dir, release string) *cli.Failure {
 	runs := "a release of g2g before 0.8"
 	if release != "" {
 		runs = "g2g " + health.WithoutCommit(release)

@@ -96,6 +96,10 @@ func checkStart(ctx context.Context, a *cli.App, o serveOptions, request checkRe
 		return errors.New("the new binary cannot take over from the running release; stop the node and start it again")
 	}
 
+	if err := api.CheckUpgrade(ctx, o.dir); err != nil {
+		return err
+	}
+
 	loaded, err := a.Load(o.dir, o.flags)
 	if err != nil {
 		return err

@@ -17,7 +17,6 @@ import (
 
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
-	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
 )
 
@@ -169,78 +168,4 @@ func settingNote(s api.SettingView) string {
 		return fmt.Sprintf("overrides %q in %s", *s.Overridden, config.FileName)
 	}
 	return ""
-}
-
-func configCheckCommand(a *cli.App) *cobra.Command {
-	c := &cobra.Command{
-		Use:   "check [FILE]",
-		Short: "Validate a configuration file",
-		Long: `Validates a configuration file and reports each error with its line and column. FILE defaults to
-g2g.toml in the data directory. Exits with status 1 if the file is invalid or cannot be read, or if
-the node could not start with it. To check another file for a particular node, pass --dir.
-
-The command ignores environment variables and the state of this machine, such as ports that other
-programs use. "g2g doctor" checks those.`,
-		Example: "  g2g config check ./g2g.toml",
-		Args:    cli.ExactArgs(0, "FILE"),
-	}
-
-	c.RunE = func(c *cobra.Command, args []string) error {
-		file, err := configFile(a, args)
-		if err != nil {
-			return err
-		}
-
-		loaded, err := cli.Await(c.Context(), func() (config.Loaded, error) { return config.LoadFile(file) })
-		if errors.Is(err, cli.ErrInterrupted) {
-			return err
-		}
-		if err != nil {
-			return &cli.Failure{Why: err, Hint: "run g2g help config for a list of settings", Code: cli.ExitFailed}
-		}
-
-		// Check the file for the node in the data directory if --dir names that node or the file is its own.
-		var member local.Membership
-		if dir, err := a.Dir(); err == nil && (a.DirFlag != "" || sameFile(file, filepath.Join(dir, config.FileName))) {
-			member = local.StartingMembership(c.Context(), dir)
-		}
-
-		if dir, err := a.Dir(); err == nil && sameFile(file, filepath.Join(dir, config.FileName)) {
-			if err := a.CheckConfigLoss(dir); err != nil {
-				return err
-			}
-		}
-
-		memberWarning, err := member.CheckConfig(loaded.Config)
-		if err != nil {
-			return fmt.Errorf("%s: %w", file, err)
-		}
-
-		a.Note("%s is valid", file)
-		for _, warning := range append(loaded.Config.Warnings(), memberWarning) {
-			if warning != "" {
-				a.Warn("%s", warning)
-			}
-		}
-		return nil
-	}
-	return c
-}
-
-func sameFile(a, b string) bool {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
-}
-
-// configFile returns the file in args, or else the g2g.toml in the data directory.
-func configFile(a *cli.App, args []string) (string, error) {
-	if len(args) == 1 {
-		return args[0], nil
-	}
-	dir, err := a.Dir()
-	if err != nil {
-		return "", err
-	}
-	return filepath.Join(dir, config.FileName), nil
 }
