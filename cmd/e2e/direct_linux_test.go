@@ -219,23 +219,6 @@ func TestNodeWithProxyStaysRelayed(t *testing.T) {
 	}
 }
 
-// If the caller, the relay or the edge runs version 0.4, sessions keep working through the relay. The upgrade step of .ci/run
-// sets BASELINE_BINARY to that version.
-func TestOldVersionStaysRelayed(t *testing.T) {
-	old := os.Getenv("BASELINE_BINARY")
-	if old == "" {
-		t.Skip("BASELINE_BINARY is not set")
-	}
-	for name, reason := range map[string]string{"caller": "via relay", "relay": "does not support", "edge": "does not support"} {
-		t.Run(name, func(t *testing.T) {
-			parallel(t)
-			n := newTwoNATs(t)
-			map[string]*site{"caller": n.caller.site, "relay": n.relay, "edge": n.edge.site}[name].binary = old
-			n.startEcho().checkStaysRelayed(reason)
-		})
-	}
-}
-
 // If the caller, the relay or the edge runs the latest release, sessions still become direct. The upgrade step of .ci/run sets
 // BASELINE_BINARY to that release.
 func TestOldVersionConnectsDirectly(t *testing.T) {

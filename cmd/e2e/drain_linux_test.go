@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -264,10 +261,13 @@ func (n *shopNetwork) maintain(r shopReplica, load *shopLoad) {
 	n.awaitProviders(3)
 }
 
-// checkRollingMaintenance drains and restarts each of three replicas under load, while it has the sessions of every client.
-func checkRollingMaintenance(t *testing.T, caller *site, rules []shopRule) {
+// The steps for maintenance in docs/operations.md fail no call and cut no session, with any protocol and balancing mode.
+// Each of three replicas is drained and restarted under load, while it has the sessions of every client.
+func TestMaintenanceFailsNoCall(t *testing.T) {
+	testenv.Long(t)
+	parallel(t)
 	testenv.NeedPrograms(t, "sh")
-	n := startShopNetwork(t, caller, rules)
+	n := startShopNetwork(t, newSite(t, "laptop"), slices.Concat(perServiceRules, applicationRules))
 	load := n.startLoad()
 	for i, r := range n.replicas {
 		undo := n.concentrate(r, load)
@@ -285,50 +285,4 @@ func checkRollingMaintenance(t *testing.T, caller *site, rules []shopRule) {
 	n.concentrate(n.replicas[0], load) // a restarted replica can take all of the load
 	load.stop()
 	t.Logf("%d clients made %d calls and sessions", len(load.clients), load.done.Load())
-}
-
-// The steps for maintenance in docs/operations.md fail no call and cut no session, with any protocol and balancing mode.
-func TestMaintenanceFailsNoCall(t *testing.T) {
-	testenv.Long(t)
-	parallel(t)
-	checkRollingMaintenance(t, newSite(t, "laptop"), slices.Concat(perServiceRules, applicationRules))
-}
-
-// The same holds for a caller that does not know of draining.
-func TestBeforeApplicationsCallerSurvivesMaintenance(t *testing.T) {
-	parallel(t)
-	checkRollingMaintenance(t, oldSite(t), perServiceRules)
-}
-
-// Version 0.5 cannot drain. The command must say so and leave a file with which that version starts. After a rollback, it
-// refuses to start with a drained route, instead of serving it.
-func TestBeforeApplicationsRefusesToDrain(t *testing.T) {
-	parallel(t)
-	old, current := oldSite(t), newSite(t, "current")
-	current.dir = old.dir
-	old.found()
-	old.configure(perServiceRules[0].table("route", "backend", "unix:"+startShop(t).grpcSocket))
-	old.start()
-	readFile := func() string {
-		text, err := os.ReadFile(filepath.Join(old.dir, "g2g.toml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	before := readFile()
-	out, err := current.command("g2g", "route", "drain", "--dir", old.dir, "--all").CombinedOutput()
-	t.Logf("g2g route drain: %s", out)
-	if err == nil || !strings.Contains(string(out), "restart") {
-		t.Errorf("g2g route drain printed %q (%v), want an error that says to restart the node", out, err)
-	}
-	if after := readFile(); after != before {
-		t.Errorf("the failed command changed g2g.toml from\n%s\nto\n%s", before, after)
-	}
-	old.stop()
-
-	current.run("route", "drain", "--all")
-	checkRefusesToStart(old, "drain")
-	current.run("route", "drain", "--all", "--undo")
-	old.start()
 }

@@ -241,3 +241,16 @@ func TestReloadSaysWhatItUndid(t *testing.T) {
 		n.wantMessages(s, requested)
 	}
 }
+
+// runVerbose is like run, but also returns stderr. The arguments start with the command and its subcommand.
+func (s *site) runVerbose(args ...string) (stdout, stderr string) {
+	s.t.Helper()
+	c := s.command("g2g", append(args, "--dir", s.dir)...)
+	var messages strings.Builder
+	c.Stderr = &messages
+	out, err := c.Output()
+	if err != nil {
+		s.t.Fatalf("%s: g2g %q: %v: %s", s.name, args, err, &messages)
+	}
+	return strings.TrimSpace(string(out)), messages.String()
+}

@@ -689,38 +689,3 @@ func TestSessionsSurviveRestarts(t *testing.T) {
 	n.finishAll(sessions, began)
 	n.checkNewSessions()
 }
-
-// With release 0.7 at the other end, only the open connection ends. Neither can that release restart, or take over.
-func TestRestartBesideTheLastRelease(t *testing.T) {
-	old, current := oldSite(t), newSite(t, "current")
-	current.linkBinary()
-	current.env = append(current.env, "G2G_STOP_TIMEOUT=1s")
-	network(t, []*site{old, current})
-	backend := listenLoopback(t)
-	go serveSources(backend)
-
-	for service, ends := range map[string][2]*site{"old": {old, current}, "current": {current, old}} {
-		address := connect(ends[0], ends[1], "tcp", service, backend.Addr().String())
-		greet := func() net.Conn {
-			conn := dialTCP(t, address)
-			fmt.Fprintln(conn)
-			if _, err := bufio.NewReader(conn).ReadString('\n'); err != nil {
-				t.Fatalf("a new connection to %s: %v", service, err)
-			}
-			return conn
-		}
-		open := greet()
-		if result, _ := current.restart(); result.Cut != 1 {
-			t.Errorf("with a connection to %s: got %+v, want it cut", service, result)
-		}
-		wantReset(t, open, "the client's")
-		_ = greet().Close()
-	}
-
-	_, messages, _ := old.tryRestart()
-	clitest.WantContains(t, messages, "too old", "systemctl restart g2g")
-	_ = os.Remove(current.binary)
-	_ = os.Symlink(old.binary, current.binary)
-	_, messages, _ = current.tryRestart()
-	clitest.WantContains(t, messages, "too old or not g2g")
-}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -25,7 +24,7 @@ import (
 )
 
 // TestUpgradeAndRollbackBehindNAT combines overflow, a quiet device and a new root with an upgrade from
-// BASELINE_BINARY, which must be version 0.4 or later, a rollback and a second upgrade.
+// BASELINE_BINARY, a rollback and a second upgrade.
 func TestUpgradeAndRollbackBehindNAT(t *testing.T) {
 	old := os.Getenv("BASELINE_BINARY")
 	if old == "" || !testenv.ByTier(false, false, true) {
@@ -107,7 +106,7 @@ func startSites(t *testing.T, binary string) *natSites {
 		n.serveWork(s.name, workers)
 		return rule(route, s.name, loadService, "grpc", "app")
 	}
-	n.serveEcho()
+	go echoConnections(n.listen("echo"))
 	// near has one worker and the distant replicas have four each, so that concurrent calls overflow from near.
 	admit(n.relay, "work", work(n.relay, 4))
 	admit(n.far, "work", work(n.far, 4))
@@ -128,18 +127,6 @@ func (n *natSites) listen(name string) net.Listener {
 	}
 	n.t.Cleanup(func() { _ = l.Close() })
 	return l
-}
-
-func (n *natSites) serveEcho() {
-	l := n.listen("echo")
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			go func() {
-				defer conn.Close()
-				_, _ = io.Copy(conn, conn)
-			}()
-		}
-	}()
 }
 
 // serveWork starts a backend whose calls queue for a worker, and reply with the backend's name.
