@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/types"
 	"slices"
+	"strings"
 )
 
 // A comparison collects the incompatible changes from the declarations of an old tree, which its
@@ -11,27 +12,29 @@ import (
 type comparison struct {
 	module  string
 	current *tree
+	manual  manual
 	seen    map[types.Object]bool
 	hidden  map[*types.Named]*types.Named // the successor of each type that programs cannot name
-	changes []string
+	changes []change
 }
 
-func newComparison(module string, current *tree) *comparison {
-	return &comparison{module: module, current: current, seen: map[types.Object]bool{}, hidden: map[*types.Named]*types.Named{}}
+// A change is an incompatibility of one name, such as node.Options.Log.
+type change struct{ name, what string }
+
+func (c change) String() string { return c.name + " " + c.what }
+
+func newComparison(module string, current *tree, m manual) *comparison {
+	return &comparison{module: module, current: current, manual: m, seen: map[types.Object]bool{}, hidden: map[*types.Named]*types.Named{}}
 }
 
-func (c *comparison) reportf(format string, args ...any) {
-	c.changes = append(c.changes, fmt.Sprintf(format, args...))
+func (c *comparison) reportf(name, format string, args ...any) {
+	c.changes = append(c.changes, change{name: name, what: fmt.Sprintf(format, args...)})
 }
 
 func qualified(o types.Object) string { return o.Pkg().Name() + "." + o.Name() }
 
-// pkg compares all exported names of a package.
+// pkg compares the documented names of a package.
 func (c *comparison) pkg(was *types.Package) {
-	if now := c.current.checked[was.Path()]; now == nil || now.Name() != was.Name() {
-		c.reportf("package %s is gone", was.Path())
-		return
-	}
 	for _, name := range was.Scope().Names() {
 		c.object(was.Scope().Lookup(name))
 	}
@@ -39,23 +42,23 @@ func (c *comparison) pkg(was *types.Package) {
 
 // object compares a package-level name once, if it is in the module and programs can use it.
 func (c *comparison) object(was types.Object) {
-	if !c.ours(was) || !nameable(was) || c.seen[was] {
+	if !c.ours(was) || !c.nameable(was) || c.seen[was] {
 		return
 	}
 	c.seen[was] = true
 	name, now := qualified(was), c.current.lookup(was)
 	if now == nil {
-		c.reportf("%s is gone", name)
+		c.reportf(name, "is gone")
 		return
 	}
 	if !sameKind(was, now) {
-		c.reportf("%s is %s, was %s", name, now, was)
+		c.reportf(name, "is %s, was %s", now, was)
 		return
 	}
 	switch was := was.(type) {
 	case *types.Const:
-		if value := now.(*types.Const).Val(); value.ExactString() != was.Val().ExactString() && differs[name] == "" {
-			c.reportf("%s is %s, was %s", name, value.ExactString(), was.Val().ExactString())
+		if value := now.(*types.Const).Val(); value.ExactString() != was.Val().ExactString() {
+			c.reportf(name, "is %s, was %s", value.ExactString(), was.Val().ExactString())
 		}
 	case *types.Func:
 		c.constraints(name, was.Type(), now.Type())
@@ -72,7 +75,7 @@ func (c *comparison) object(was types.Object) {
 
 func (c *comparison) requireSame(name string, was, now types.Type) {
 	if !c.same(was, now) {
-		c.reportf("%s is %s, was %s", name, types.TypeString(now, (*types.Package).Name), types.TypeString(was, (*types.Package).Name))
+		c.reportf(name, "is %s, was %s", types.TypeString(now, (*types.Package).Name), types.TypeString(was, (*types.Package).Name))
 	}
 }
 
@@ -90,12 +93,14 @@ func (c *comparison) constraints(name string, was, now types.Type) {
 	type generic interface{ TypeParams() *types.TypeParamList }
 	before, after := was.(generic).TypeParams(), now.(generic).TypeParams()
 	if before.Len() != after.Len() {
-		c.reportf("%s has %d type parameters, had %d", name, after.Len(), before.Len())
+		c.reportf(name, "has %d type parameters, had %d", after.Len(), before.Len())
 		return
 	}
 	for p := range before.TypeParams() {
-		if constraint := after.At(p.Index()).Constraint(); !constraint.Underlying().(*types.Interface).Empty() {
-			c.requireSame(fmt.Sprintf("the constraint of %s in %s", p, name), p.Constraint(), constraint)
+		constraint := after.At(p.Index()).Constraint()
+		isAny := constraint.Underlying().(*types.Interface).Empty()
+		if !isAny && !c.same(p.Constraint(), constraint) {
+			c.reportf(name, "has another constraint on %s", p)
 		}
 	}
 }
@@ -114,7 +119,7 @@ func (c *comparison) definition(name string, was, now types.Type) {
 		c.requireSame(name, before, after)
 	}
 	if types.Comparable(was) && !types.Comparable(now) {
-		c.reportf("%s is no longer comparable", name)
+		c.reportf(name, "is no longer comparable")
 	}
 	c.methods(name, was, now)
 }
@@ -132,14 +137,15 @@ func (c *comparison) fields(typeName string, was, now types.Type) {
 		name, before, after := typeName+"."+selector, selectField(was, selector), selectField(now, selector)
 		switch {
 		case before == nil: // ambiguous, or shadowed by a method
+		case !c.manual.showsMember(selector):
 		case after == nil:
-			c.reportf("%s is gone", name)
+			c.reportf(name, "is gone")
 		case after.promoted && !before.promoted:
-			c.reportf("%s is promoted, so a literal can no longer set it", name)
+			c.reportf(name, "is promoted, so a literal can no longer set it")
 		case after.tag != before.tag:
-			c.reportf("the tag of %s is %s, was %s", name, after.tag, before.tag)
+			c.reportf(name, "has the tag %s, had %s", after.tag, before.tag)
 		case after.Embedded() != before.Embedded():
-			c.reportf("whether %s is embedded is %t, was %t", name, after.Embedded(), before.Embedded())
+			c.reportf(name, "has changed whether it is embedded")
 		default:
 			c.requireSame(name, before.Type(), after.Type())
 		}
@@ -194,8 +200,13 @@ func selectField(t types.Type, name string) *field {
 }
 
 // growth checks that an interface has gained no method, which would break its implementations. It
-// skips an interface with an unexported method, since no other package can implement that.
+// skips an interface with an unexported method, since no other package can implement that, and a generated
+// gRPC client, which programs get from its constructor.
 func (c *comparison) growth(name string, was, now *types.Interface) {
+	if strings.Contains(name, "pb.") && strings.HasSuffix(name, "Client") {
+		return
+	}
+
 	had := map[string]bool{}
 	for m := range was.Methods() {
 		if !m.Exported() {
@@ -204,8 +215,8 @@ func (c *comparison) growth(name string, was, now *types.Interface) {
 		had[m.Name()] = true
 	}
 	for m := range now.Methods() {
-		if !had[m.Name()] && differs[name] == "" {
-			c.reportf("%s has gained the method %s", name, m.Name())
+		if !had[m.Name()] {
+			c.reportf(name, "has gained the method %s", m.Name())
 		}
 	}
 }
@@ -218,11 +229,11 @@ func (c *comparison) methods(typeName string, was, now types.Type) {
 		m := before.Obj()
 		name, after := typeName+"."+m.Name(), nowAll.Lookup(nil, m.Name())
 		switch {
-		case !m.Exported():
+		case !m.Exported() || !c.manual.showsMember(m.Name()):
 		case after == nil:
-			c.reportf("%s is gone", name)
+			c.reportf(name, "is gone")
 		case wasOfValue.Lookup(nil, m.Name()) != nil && nowOfValue.Lookup(nil, m.Name()) == nil:
-			c.reportf("%s needs a pointer receiver now", name)
+			c.reportf(name, "needs a pointer receiver now")
 		default:
 			c.requireSame(name, before.Type(), after.Type())
 		}

@@ -22,7 +22,7 @@ import (
 // the build cache, which all versions share.
 type tree struct {
 	module     string
-	importable []string // the paths of the requested packages that another module can import
+	importable []string // the paths of the packages that another module can import
 	fset       *token.FileSet
 	checked    map[string]*types.Package
 	compiled   types.Importer
@@ -34,17 +34,16 @@ type listing struct {
 	GoFiles, Deps                 []string
 	DepOnly                       bool
 	Module                        struct {
-		Path    string
-		Main    bool
-		Replace *struct{}
+		Path string
+		Main bool
 	}
 }
 
 func internal(path string) bool { return strings.Contains(path+"/", "/internal/") }
 
-// load reads the importable packages that match the patterns. It fails if there are none.
-func load(dir string, patterns ...string) (*tree, error) {
-	all, err := list(dir, append([]string{"-deps", "-json=ImportPath,Name,Dir,GoFiles,Deps,DepOnly,Module"}, patterns...))
+// load reads the importable packages of the module in dir.
+func load(dir string) (*tree, error) {
+	all, err := list(dir, []string{"-deps", "-json=ImportPath,Name,Dir,GoFiles,Deps,DepOnly,Module", "./..."})
 	if err != nil {
 		return nil, err
 	}
@@ -56,14 +55,11 @@ func load(dir string, patterns ...string) (*tree, error) {
 			needed = append(append(needed, p.ImportPath), p.Deps...)
 		}
 	}
-	if len(t.importable) == 0 {
-		return nil, fmt.Errorf("no importable package in %s matches %v", dir, patterns)
-	}
 	var own []listing
 	for _, p := range all {
 		switch {
 		case !slices.Contains(needed, p.ImportPath):
-		case p.Module.Main || p.Module.Replace != nil:
+		case p.Module.Main:
 			own = append(own, p)
 		default:
 			dependencies = append(dependencies, p.ImportPath)

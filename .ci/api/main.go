@@ -1,61 +1,52 @@
-// Command api checks that a module's API stays compatible. It compares every exported name in the
-// importable packages of an earlier tree with the current tree, and every type of the module that
-// those names expose. It prints the changes that can break a program.
+// Command api checks that a program that follows the manual of an earlier tree still compiles with the current tree. It
+// compares the Go names that this manual shows, and prints the changes that the current changelog does not name.
 //
-// A type that programs can name may move behind an alias. An internal or unexported type may be
-// moved or renamed freely, but must keep its exported fields and methods.
+// A type that the manual does not name may be moved or renamed freely, even if a documented name exposes it. It must
+// keep the fields and methods that the manual shows.
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
-	"strings"
+	"slices"
 )
 
-// differs lists the constants that may change their value and the interfaces that may gain methods,
-// with the reasons.
-var differs = map[string]string{
-	"pki.MaxToken":                "a bound that may rise",
-	"fanout.MaxQuestion":          "a bound that may rise",
-	"fanout.MaxAnswer":            "a bound that may rise",
-	"view.Features":               "has the flag of every feature that this version supports",
-	"sim.Language":                "is help text, which describes every statement that this version supports",
-	"adminpb.AdminClient":         "has every call of the service; programs get theirs from NewAdminClient",
-	"gossippb.GossipClient":       "has every call of the service; programs get theirs from NewGossipClient",
-	"gossippb.RegistrationClient": "has every call of the service; programs get theirs from NewRegistrationClient",
-}
-
 func main() {
-	if len(os.Args) < 4 {
-		fmt.Fprintln(os.Stderr, "usage: api OLD-TREE NEW-TREE PATTERN...")
+	if len(os.Args) != 3 {
+		fmt.Fprintln(os.Stderr, "usage: api OLD-TREE NEW-TREE")
 		os.Exit(2)
 	}
-	packages, changes, err := check(os.Args[1], os.Args[2], os.Args[3:])
+
+	changes, err := check(os.Args[1], os.Args[2])
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "api:", err)
 		os.Exit(1)
 	}
+	for _, c := range changes {
+		fmt.Printf("%s; keep it, or name `%s` in %s\n", c, lastTwo(c.name), changelogFile)
+	}
 	if len(changes) > 0 {
-		fmt.Println(strings.Join(changes, "\n"))
 		os.Exit(1)
 	}
-	fmt.Println("compatible packages:", packages)
 }
 
-// check compares the importable packages that match the patterns in the old tree. It returns their
-// number and their incompatible changes.
-func check(oldDir, newDir string, patterns []string) (packages int, changes []string, err error) {
-	was, err := load(oldDir, patterns...)
-	if err != nil {
-		return 0, nil, err
+// check returns the incompatible changes to documented names that the changelog does not name.
+func check(oldDir, newDir string) ([]change, error) {
+	was, wasErr := load(oldDir)
+	now, nowErr := load(newDir)
+	shown, manualErr := readManual(oldDir)
+	named, changelogErr := readChangelog(newDir)
+	if err := errors.Join(wasErr, nowErr, manualErr, changelogErr); err != nil {
+		return nil, err
 	}
-	now, err := load(newDir, "./...")
-	if err != nil {
-		return 0, nil, err
-	}
-	c := newComparison(was.module, now)
+
+	c := newComparison(was.module, now, shown)
 	for _, path := range was.importable {
 		c.pkg(was.checked[path])
 	}
-	return len(was.importable), c.changes, nil
+	if len(c.seen) == 0 {
+		return nil, fmt.Errorf("the manual in %s shows no Go name", oldDir)
+	}
+	return slices.DeleteFunc(c.changes, func(c change) bool { return named[lastTwo(c.name)] }), nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -102,6 +103,27 @@ type part struct{ Weight int }
 func Private() {}
 `
 
+const beforeNode = `package node
+
+type Shell struct{ Pearl, Unshown int }
+
+func (Shell) Quiet() {}
+
+func Bare() Shell { return Shell{} }
+
+func Sample() {}
+
+func Secret() {}
+`
+
+const readme = "Secret is prose, but `Bare` and `Pearl` are code.\n"
+
+const guide = "```go\n" + `
+p.Bound p.Kind p.Word p.Fault p.Options p.Inner p.Store p.Set p.Open p.Merge p.Sum p.Hook inner.Place inner.Unreached
+q.Stats q.Car q.Take q.Give q.Start
+Name Depth Valid Get Keys Has X Y Far Wheels Honk ID Calls Log Next Speed Parts First Weight
+` + "```\n"
+
 var module = map[string]string{
 	"go.mod":                    "module example.com/m\n\ngo 1.26\n",
 	"main.go":                   "package main\n\nfunc Private() {}\n\nfunc main() {}\n",
@@ -109,11 +131,16 @@ var module = map[string]string{
 	"inner/inner.go":            beforeInner,
 	"q/q.go":                    beforeQ,
 	"internal/engine/engine.go": beforeEngine,
-	"effect/effect.go":          "package effect\n",
+	"node/node.go":              beforeNode,
+	"README.md":                 readme,
+	"docs/guide.md":             guide,
+	"docs/internals/design.md":  "`node.Secret` is not for users.\n",
+	"docs/changelog.md":         "# Changelog\n\n## 2\n\nSoon\n\n## 1\n\nEarlier\n",
+	"node/example/a/main.go":    "package main\n\n// node.Sample\nfunc main() {}\n",
 	"tests/only_test.go":        "package tests\n",
 }
 
-// Whatever would break a program is named; what leaves programs alone is not.
+// A change is reported if it breaks a program that follows the manual, unless the changelog names it.
 func TestChanges(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -141,11 +168,11 @@ func TestChanges(t *testing.T) {
 			"p.Set.Keys is map[K]string", "p.Open is func", "p.Merge is func", "inner.Place.Y is gone", "inner.Place.Far is gone",
 		}},
 		{"values", []string{"= 8", "= 9", `"kind"`, `"sort"`, `json:"name"`, `json:"title"`, "\tInner\n", "\tInner Inner\n"}, []string{
-			"p.Bound is 9, was 8", `p.Kind is "sort", was "kind"`, `p.Options.Name is json:"title", was json:"name"`, "whether p.Options.Inner is embedded is false, was true",
+			"p.Bound is 9, was 8", `p.Kind is "sort", was "kind"`, `p.Options.Name has the tag json:"title", had json:"name"`, "p.Options.Inner has changed whether",
 			"p.Options.Depth is gone",
 		}},
 		{"kinds", []string{"Bound      = 8", "Bound int = 8", "var Fault error", "type Fault = error", "~int | ~uint", "~int"}, []string{
-			"p.Bound is int, was untyped int", "p.Fault is type", "the constraint of N in p.Sum",
+			"p.Bound is int, was untyped int", "p.Fault is type", "p.Sum has another constraint on N",
 		}},
 		{"promoted field", []string{"\tPlace inner.Place\n", "", "Depth int", "Depth int; Place inner.Place"}, []string{"p.Options.Place is promoted"}},
 		{"channel", []string{"chan bool", "<-chan bool"}, []string{"p.Hook is"}},
@@ -154,9 +181,13 @@ func TestChanges(t *testing.T) {
 		{"unnamed interface", []string{"Stop()", "Halt()"}, []string{"p.Hook is"}},
 		{"type argument", []string{"Set[int]", "Set[uint]"}, []string{"p.Hook is"}},
 		{"type of another module", []string{"time.Duration", "time.Month"}, []string{"p.Hook is"}},
-		{"every package", []string{"Unreached", "unreached", "effect/", "internal/effect/"}, []string{
-			"inner.Unreached is gone", "package example.com/m/effect is gone",
-		}},
+		{"another package", []string{"Unreached", "unreached"}, []string{"inner.Unreached is gone"}},
+		{"package moves", []string{"node/", "internal/node/"}, []string{"node.Bare is gone", "node.Sample is gone"}},
+		{"undocumented", []string{"Secret", "Other", "Unshown", "Renamed", "Quiet()", "Quiet(int)", "Shell", "Case"}, nil},
+		{"member of an undocumented type", []string{"Pearl", "Sand"}, []string{"node.Shell.Pearl is gone"}},
+		{"named in the changelog", []string{"Bare", "Plain", "Pearl", "Sand", "Soon", "`node.Bare` and `Shell.Pearl` are gone"}, nil},
+		{"named vaguely", []string{"Bare", "Plain", "Soon", "node.Bare, `Bare` and `node.Barely` are gone"}, []string{"node.Bare is gone"}},
+		{"named for an earlier release", []string{"Bare", "Plain", "Earlier", "`node.Bare` is gone"}, []string{"node.Bare is gone"}},
 		{"hidden types move", []string{
 			"internal/engine", "internal/sub/engine", "Motor", "Drive", "handle", "Handle", "base", "chassis", "box", "crate", "Private", "private",
 		}, nil},
@@ -164,7 +195,7 @@ func TestChanges(t *testing.T) {
 			"internal/engine", "internal/sub/engine", "Wheels", "wheels", "Honk", "honk", "ID int", "ID []int", `"calls"`, `"n"`,
 			"Log()", "Log(); Flush()", "Speed int", "Speed uint", "First E", "Last E", "Weight", "Mass",
 		}, []string{
-			"q.Car.Wheels is gone", "q.Car.Honk is gone", "q.handle.ID is []int", "q.handle is no longer comparable", "the tag of engine.Counts.Calls",
+			"q.Car.Wheels is gone", "q.Car.Honk is gone", "q.handle.ID is []int", "q.handle is no longer comparable", "engine.Counts.Calls has the tag",
 			"engine.Logger has gained the method Flush", "engine.Motor.Speed is uint", "engine.box.First is gone", "engine.part.Weight is gone",
 		}},
 		{"hidden method", []string{"Parts()", "Parts(int)"}, []string{"engine.Motor.Parts is func(int)"}},
@@ -172,30 +203,25 @@ func TestChanges(t *testing.T) {
 		{"hidden type splits", []string{"func Give(handle)", "type other handle\n\nfunc Give(other)"}, []string{"q.Take is func"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			expect(t, "./...", c.edits, c.want)
+			expect(t, c.edits, c.want)
 		})
 	}
 }
 
-func TestPatternCoversOnlyWhatItsPackagesExpose(t *testing.T) {
-	expect(t, "./p", []string{"Unreached", "unreached", "Take", "take", "Far", "Near"}, []string{"inner.Place.Far is gone"})
-}
-
 func TestCheckingNothingIsAnError(t *testing.T) {
-	dir := edited(t)
-	if _, _, err := check(dir, dir, []string{"./internal/..."}); err == nil {
-		t.Error("no error without an importable package")
+	if _, err := check(edited(t, readme, "", guide, "", "node.Sample", ""), edited(t)); err == nil {
+		t.Error("got no error for a manual that shows no name")
 	}
 }
 
 // expect checks that editing the module causes exactly the wanted reports.
-func expect(t *testing.T, pattern string, edits, want []string) {
+func expect(t *testing.T, edits, want []string) {
 	t.Helper()
-	_, changes, err := check(edited(t), edited(t, edits...), []string{pattern})
+	changes, err := check(edited(t), edited(t, edits...))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := strings.Join(changes, "\n")
+	got := fmt.Sprint(changes)
 	if len(changes) != len(want) {
 		t.Errorf("want %d changes, got\n%s", len(want), got)
 	}

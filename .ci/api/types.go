@@ -80,14 +80,14 @@ func (c *comparison) sameNamed(was *types.Named, now types.Type) bool {
 	}
 	c.object(o)
 	successor := c.current.lookup(o)
-	if successor != nil && nameable(o) && was.TypeArgs().Len() == 0 {
+	if successor != nil && c.nameable(o) && was.TypeArgs().Len() == 0 {
 		return types.Identical(successor.Type(), now) // it may have become an alias of any type
 	}
 	named, ok := now.(*types.Named)
 	if !ok || !pairwise(was.TypeArgs().Types(), named.TypeArgs().Types(), c.same) {
 		return false
 	}
-	if !nameable(o) {
+	if !c.nameable(o) {
 		return c.sameHidden(was.Origin(), named.Origin())
 	}
 	if successor == nil {
@@ -113,8 +113,11 @@ func (c *comparison) ours(o types.Object) bool {
 	return o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path()+"/", c.module+"/")
 }
 
-// nameable reports whether another module can refer to a package-level object.
-func nameable(o types.Object) bool { return o.Exported() && !internal(o.Pkg().Path()) }
+// nameable reports whether a program that follows the manual can refer to a package-level object.
+func (c *comparison) nameable(o types.Object) bool {
+	importable := o.Exported() && !internal(o.Pkg().Path())
+	return importable && (!c.ours(o) || c.manual.shows(o))
+}
 
 func sameKind(a, b any) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
 
