@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
 )
 
 // runLate simulates some seconds in which the driver is late once a second, by the given delay. A delay that is long enough
