@@ -11,7 +11,7 @@ import (
 
 // Limits for one message. Package wire rejects more, and the machine never sends more.
 const (
-	MaxDigest       = view.MaxLongDigest
+	MaxDigest       = view.MaxDigest
 	MaxBeats        = 64                // per response, request or push
 	MaxContacts     = 64                // per response
 	MaxPushed       = 64                // per push

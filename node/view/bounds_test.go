@@ -39,8 +39,9 @@ func checkBounds(t *testing.T, v *View) {
 			t.Fatal("a tombstone queue lists an ID that has no tombstone")
 		}
 	}
-	if digest, held, _ := v.Digest(0, &Contact{}, 0, MaxDigest, nil, nil); len(digest) > MaxDigest || len(digest) != len(held) {
-		t.Fatalf("the digest has %d versions and %d entries, want equal numbers of at most MaxDigest", len(digest), len(held))
+	const limit = 1 + MaxServers + MaxFallen
+	if digest, held, _ := v.Digest(0, &Contact{}, 0, limit, nil, nil); len(digest) > limit || len(digest) != len(held) {
+		t.Fatalf("the digest has %d versions and %d entries, want equal numbers of at most %d", len(digest), len(held), limit)
 	}
 }
 

@@ -123,7 +123,7 @@ func (x *index) slot(digest []Version, hash uint32) *uint16 {
 
 // fill indexes digest. If a hash repeats, the last occurrence wins.
 func (x *index) fill(digest []Version) {
-	digest = digest[:min(len(digest), MaxLongDigest)]
+	digest = digest[:min(len(digest), MaxDigest)]
 	size := 2 << bits.Len(uint(len(digest))) // a power of two, more than twice the number of hashes
 	x.slots = sized(x.slots, max(1024, size))
 	clear(x.slots)
@@ -142,7 +142,7 @@ func (v *View) Read(salt uint64, digest []Version) *Reader {
 	r.v = v
 	r.salt = salt
 	r.digest = digest
-	r.limit = MaxLongDigest
+	r.limit = MaxDigest
 	r.index.keys = 0
 	r.positions = r.positions[:0]
 	r.index.fill(digest)

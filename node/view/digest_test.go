@@ -403,7 +403,7 @@ func TestCollidingDigestHashesHaveBoundedCost(t *testing.T) {
 	v := New(pki.ID{})
 	// The first spacing is odd, which spreads the hashes over all slots. The second is the number of slots.
 	for _, apart := range []uint32{2654435761, 1 << 13} {
-		digest := make([]Version, MaxLongDigest)
+		digest := make([]Version, MaxDigest)
 		for i := range digest {
 			digest[i].Hash = uint32(i) * apart
 		}

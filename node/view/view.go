@@ -17,10 +17,8 @@ const (
 	MaxClients    = 1024 // client-mode members of this node that have not fallen
 	MaxFallen     = 256  // dead, left and evicted peers whose records are kept
 	MaxTombstones = 4096 // dropped peers whose versions are remembered
-	// MaxDigest bounds a digest for a peer without FeatureDigests. It covers the local node, its
-	// peers and those that fell recently. MaxLongDigest is the bound for other peers.
-	MaxDigest     = 1 + MaxServers + MaxFallen
-	MaxLongDigest = 1 + MostServers + MaxFallen
+	// MaxDigest bounds a digest. It covers the local node, its peers and those that fell recently.
+	MaxDigest = 1 + MostServers + MaxFallen
 
 	// Forget is how long the record of a dead or left peer is kept, unless Keep extends that for a
 	// dead one. The peer can be unlisted earlier.
