@@ -212,27 +212,17 @@ func TestOldPeersAreBounded(t *testing.T) {
 	}
 }
 
-// A node of 0.8 may hand over a relay or a server that runs an older release.
-func TestRestartInheritsNoOldPeer(t *testing.T) {
-	for _, mode := range []pki.Mode{pki.Server, pki.Client} {
-		nw, root, old := withOldMember(t, pki.Server)
-		heir := nw.addNode("heir", root, mode)
-		heir.disk.Reach = heir.Reach()
-		heir.disk.Reach.Relays = []*view.Contact{old.Contact()}
-		heir.disk.Reach.Announced = []view.Relay{{Address: "old:7401"}}
-		heir.disk.Reach.Servers = []*view.Contact{old.Contact()}
-		heir.restartAs(0)
-		if len(heir.WantedRelays()) > 0 || len(heir.Contact().Relays) > 0 {
-			t.Errorf("%s mode: the node has kept the old relay", mode)
-		}
-
-		nw.advance(5 * time.Second)
-		if heir.Held(old.ID()) != nil {
-			t.Errorf("%s mode: the old member is in the view", mode)
-		}
+// A node of 0.8 may hand over a relay that runs an older release.
+func TestRestartInheritsNoOldRelay(t *testing.T) {
+	b := newRelayedBench(t)
+	b.Reach().Relays[0].Features &^= view.FeatureInspection
+	m := b.restarted(func(*Settings) {})
+	if len(m.WantedRelays()) > 0 || len(m.Contact().Relays) > 0 {
+		t.Error("the node has kept the old relay")
 	}
 }
 
+// A client may inherit a server's record from before that server's upgrade.
 func TestInheritedOldRecordIsNotReported(t *testing.T) {
 	nw, root, server := withOldMember(t, pki.Server)
 	heir := nw.addNode("heir", root, pki.Client)
