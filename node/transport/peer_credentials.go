@@ -31,7 +31,7 @@ type peerCredentials struct {
 	owner  patience.Owner        // nil unless the caller is patient
 	result *handshakeResult      // receives the outcome of each handshake; may be nil
 
-	pool     *Pool // if set with owner, the connection is resumable unless the peer is too old
+	pool     *Pool // if set with owner, the connection is resumable unless the peer serves no applications
 	attaches bool  // the connection is a later carrier
 }
 

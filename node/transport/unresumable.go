@@ -7,8 +7,8 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// This file limits the silence of connections that end with their sockets: those of gossip, and of callers that are not
-// patient.
+// This file limits the silence of connections that end with their sockets: those of gossip, of callers that are not
+// patient, and to peers that serve no applications.
 
 // closeAbandoned closes the inbound connections that have not answered gRPC's ping by patience.Limit. It spares
 // those of a caller that has been heard long after they fell silent, because TCP may still be backing off

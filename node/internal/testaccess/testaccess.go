@@ -40,7 +40,7 @@ type Overrides struct {
 	DialFrom direct.Dialer
 	HasRoute func(netip.Addr) bool
 
-	NoResume   bool // connections end with their sockets
+	NoResume   bool // connections end with their sockets, like those to a peer that serves no applications
 	TableLimit int  // lowers the capacity of the tables of revocation records and grants
 }
 

@@ -8,8 +8,8 @@ package patience
 import "time"
 
 const (
-	// Limit is how long a peer may be silent if its callers have no alternative. Providers of all releases
-	// close a silent connection then. TCP's backoff can double an outage, so this covers one of 30 s.
+	// Limit is how long a peer may be silent if its callers have no alternative. Providers close a silent
+	// connection then. TCP's backoff can double an outage, so this covers one of 30 s.
 	Limit = 70 * time.Second
 
 	// ResumeLimit replaces Limit once the two nodes have heard from each other again. It allows for the time that

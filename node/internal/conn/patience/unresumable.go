@@ -2,8 +2,8 @@ package patience
 
 import "time"
 
-// outlasted reports whether the silence has been too long for a connection that ends with its socket, as one that is
-// not resumable does.
+// outlasted reports whether the silence has been too long for a connection that ends with its socket. A patient caller
+// gets such a connection if it dials a peer by name or ID that has no services, routes or listeners.
 func (s *silence) outlasted(now time.Time) bool {
 	switch {
 	case now.Sub(s.began) >= Ping+ResumeLimit: // even without calls
