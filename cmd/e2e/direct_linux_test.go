@@ -219,7 +219,7 @@ func TestNodeWithProxyStaysRelayed(t *testing.T) {
 	}
 }
 
-// If the caller, the relay or the edge runs the latest release, sessions still become direct. The upgrade step of .ci/run sets
+// If the caller, the relay or the edge runs the previous release, sessions still become direct. The upgrade step of .ci/run sets
 // BASELINE_BINARY to that release.
 func TestOldVersionConnectsDirectly(t *testing.T) {
 	old := os.Getenv("BASELINE_BINARY")

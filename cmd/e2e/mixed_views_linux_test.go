@@ -14,7 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/clitest"
 )
 
-// A network larger than the view, in which every other member runs the latest release, stays connected when its oldest
+// A network larger than the view, in which every other member runs the previous release, stays connected when its oldest
 // members are killed. Both binaries must be built to allow small views, which ".ci/run mixed_views" does.
 func TestMixedVersionsBeyondTheView(t *testing.T) {
 	const members, viewSize, killed = 48, 20, 21
@@ -36,7 +36,7 @@ func TestMixedVersionsBeyondTheView(t *testing.T) {
 	expectDeaths(t, sites[killed:], sites[:killed])
 }
 
-// No member of a network larger than the view reports a leave as a death, whichever of them run the latest release.
+// No member of a network larger than the view reports a leave as a death, whichever of them run the previous release.
 func TestMixedVersionsBeyondTheViewReportLeaves(t *testing.T) {
 	const members, viewSize = 44, 20
 	for _, c := range []struct {
@@ -77,25 +77,25 @@ func TestMixedVersionsBeyondTheViewReportLeaves(t *testing.T) {
 	}
 }
 
-// expectInspectionBeyondTheView has the second site check the whole network, and inspect a member that it does not list. The
-// sites with odd indexes must run this version.
+// expectInspectionBeyondTheView has the second site check the whole network, and inspect a member that it does not list.
+// That member runs the other release.
 func expectInspectionBeyondTheView(t *testing.T, sites []*site) {
 	t.Helper()
 	ops := sites[1]
 	out, messages, code := ops.tryLine("doctor --all")
-	want := fmt.Sprintf("%d of %d servers checked", len(sites)/2, len(sites))
-	if code != cli.ExitUnreachable || !strings.Contains(messages, want) || !strings.Contains(messages, "larger than this node's view") {
+	want := fmt.Sprintf("%d of %d servers checked", len(sites), len(sites))
+	if code != cli.ExitDone || !strings.Contains(messages, want) || !strings.Contains(messages, "larger than this node's view") {
 		t.Errorf("doctor --all: exit %d, want %q:\n%s%s", code, want, out, messages)
 	}
 
 	sites[0].run("roles", "set", "--token", ops.snapshot().Self.Status.StandingToken, api.InspectRole, "-q")
 	listed := strings.Fields(ops.run("peers", "-o", "name"))
-	target := sites[slices.IndexFunc(sites, func(s *site) bool { return s != ops && s.binary == ops.binary && !slices.Contains(listed, s.name) })]
+	target := sites[slices.IndexFunc(sites, func(s *site) bool { return s.binary != ops.binary && !slices.Contains(listed, s.name) })]
 	ops.awaitInspection(target)
 	ops.expectEveryCommand(target, target.snapshot().Order[0].Name)
 }
 
-// startMixed starts servers with small views. isOld selects those that run the latest release.
+// startMixed starts servers with small views. isOld selects those that run the previous release.
 func startMixed(t *testing.T, members, viewSize int, isOld func(index int) bool) []*site {
 	t.Helper()
 	sites := make([]*site, members)
@@ -112,7 +112,7 @@ func startMixed(t *testing.T, members, viewSize int, isOld func(index int) bool)
 	return sites
 }
 
-// newMixedSite returns a site with a small view, which runs the latest release or this version.
+// newMixedSite returns a site with a small view, which runs the previous release or this version.
 func newMixedSite(t *testing.T, index, viewSize int, old bool) *site {
 	t.Helper()
 	oldBinary, newBinary := os.Getenv("SMALL_VIEW_BASELINE_BINARY"), os.Getenv("SMALL_VIEW_BINARY")
