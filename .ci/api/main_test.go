@@ -133,9 +133,9 @@ var module = map[string]string{
 	"internal/engine/engine.go": beforeEngine,
 	"node/node.go":              beforeNode,
 	"README.md":                 readme,
-	"docs/guide.md":             guide,
+	"docs/programs.md":          guide,
 	"docs/internals/design.md":  "`node.Secret` is not for users.\n",
-	"docs/changelog.md":         "# Changelog\n\n## 2\n\nSoon\n\n## 1\n\nEarlier\n",
+	"docs/changelog.md":         "# Changelog\n\n## 2\n\n| Soon | Step |\n\n## 1\n\n| Earlier | |\n",
 	"node/example/a/main.go":    "package main\n\n// node.Sample\nfunc main() {}\n",
 	"tests/only_test.go":        "package tests\n",
 }
@@ -187,6 +187,7 @@ func TestChanges(t *testing.T) {
 		{"member of an undocumented type", []string{"Pearl", "Sand"}, []string{"node.Shell.Pearl is gone"}},
 		{"named in the changelog", []string{"Bare", "Plain", "Pearl", "Sand", "Soon", "`node.Bare` and `Shell.Pearl` are gone"}, nil},
 		{"named vaguely", []string{"Bare", "Plain", "Soon", "node.Bare, `Bare` and `node.Barely` are gone"}, []string{"node.Bare is gone"}},
+		{"named only in a step", []string{"Bare", "Plain", "Step", "Use `node.Bare`"}, []string{"node.Bare is gone"}},
 		{"named for an earlier release", []string{"Bare", "Plain", "Earlier", "`node.Bare` is gone"}, []string{"node.Bare is gone"}},
 		{"hidden types move", []string{
 			"internal/engine", "internal/sub/engine", "Motor", "Drive", "handle", "Handle", "base", "chassis", "box", "crate", "Private", "private",

@@ -17,6 +17,7 @@ const mainPackage = "node"
 var (
 	// markdownCode matches a fenced block, with its language, or a code span.
 	markdownCode = regexp.MustCompile("(?s)```(\\w*)\n.*?```|`[^`]+`")
+	firstCell    = regexp.MustCompile(`(?m)^\|[^|]*`)
 	selector     = regexp.MustCompile(`\w+(\.\w+)*`)
 )
 
@@ -76,14 +77,17 @@ func readManual(dir string) (manual, error) {
 	return m, err
 }
 
-// readChangelog reads the changelog's section on the newest release.
+// readChangelog reads the changes in the changelog's section on the newest release. It skips their upgrade steps, which
+// name what stays.
 func readChangelog(dir string) (manual, error) {
 	text, err := fs.ReadFile(os.DirFS(dir), changelogFile)
 	_, sections, _ := strings.Cut(string(text), "\n## ")
 	newest, _, _ := strings.Cut(sections, "\n## ")
 
 	m := manual{}
-	m.addMarkdown(newest)
+	for _, row := range firstCell.FindAllString(newest, -1) {
+		m.addMarkdown(row)
+	}
 	return m, err
 }
 
