@@ -41,7 +41,7 @@ func CheckSupported(ctx context.Context, dir string) error {
 
 	c, err := Dial(ctx, dir)
 	if err != nil {
-		return nil //nolint:nilerr // the command's own call reports it
+		return nil // the command's own call reports it
 	}
 	defer c.Close()
 	return (&supportedConn{conn: c.Conn, dir: dir}).check(ctx)
