@@ -44,7 +44,7 @@ func TestDoctorAllGroupsTheMembersByFinding(t *testing.T) {
 		{Name: "w1", Findings: backend}, {Name: "w2", Findings: backend}, {Name: "w4", Findings: backend}, {Name: "w5", Findings: backend},
 		{Name: "w3", Unchecked: "timeout"},
 		{Name: "w7", CertificateOverdue: true},
-		{Name: "w8", Unchecked: "no answer"},
+		{Name: "w8", Unchecked: "old"},
 		{Name: "w9", Dead: "silent"},
 	}})
 
@@ -55,7 +55,7 @@ problem  w9           dead (silent)
 warning  w7           its certificate is overdue for rotation
 warning  edge-4       its clock is at least 2m ahead of this node's
 warning  edge-5       its clock is at least 30s behind this node's
-warning  w8           not checked: no answer
+warning  w8           not checked: release before 0.8
 warning  w3           not checked: timeout
 ok       edge-6,ops   no findings
 `
@@ -78,6 +78,7 @@ func TestDoctorAllExitStatus(t *testing.T) {
 		"healthy":                    {&adminpb.Diagnosis{}, true, cli.ExitDone},
 		"a warning":                  {&adminpb.Diagnosis{Findings: []string{"disk_slow"}}, true, cli.ExitDone},
 		"an incomplete list":         {&adminpb.Diagnosis{}, false, cli.ExitUnreachable},
+		"an older release":           {&adminpb.Diagnosis{Unchecked: "old"}, true, cli.ExitUnreachable},
 		"an absent member":           {&adminpb.Diagnosis{Unchecked: "absent"}, true, cli.ExitUnreachable},
 		"a reason of later releases": {&adminpb.Diagnosis{Unchecked: "asleep"}, true, cli.ExitUnreachable},
 		"a clone":                    {&adminpb.Diagnosis{SawClone: true}, true, cli.ExitUnhealthy},

@@ -9553,8 +9553,8 @@ type Diagnosis struct {
 	Mode  string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
 	Self  bool                   `protobuf:"varint,4,opt,name=self,proto3" json:"self,omitempty"`
 	Dead  string                 `protobuf:"bytes,5,opt,name=dead,proto3" json:"dead,omitempty"` // "stalled" or "silent" if the member is dead.
-	// Why any other member was not checked: "absent" if only its admission is known, "no answer",
-	// or a reason of QueryMember.
+	// Why any other member was not checked: "old" if it runs a release before 0.8, "absent" if only its
+	// admission is known, "no answer", or a reason of QueryMember.
 	Unchecked          string   `protobuf:"bytes,6,opt,name=unchecked,proto3" json:"unchecked,omitempty"`
 	Findings           []string `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`                                                // Their kinds, as in Finding.
 	CertificateOverdue bool     `protobuf:"varint,8,opt,name=certificate_overdue,json=certificateOverdue,proto3" json:"certificate_overdue,omitempty"` // Less than a quarter of its certificate's lifetime remains.

@@ -176,7 +176,11 @@ func findingOfKind(kind health.Kind, hint string) Finding {
 func (r *networkReport) notChecked(m *adminpb.Diagnosis, label string) Finding {
 	reason := m.GetUnchecked()
 	f := Finding{Level: LevelWarning, Check: "unchecked", What: "not checked: " + reason, Hint: "try again, or run g2g why " + label + r.atDir}
-	if reason == "absent" {
+	switch reason {
+	case "old":
+		f.What = "not checked: release before 0.8"
+		f.Hint = "upgrade " + label + " to 0.8 first, or evict it"
+	case "absent":
 		f.What = "not checked: absent, and known only from its admission"
 		f.Hint = r.absenceHint(m, label)
 	}

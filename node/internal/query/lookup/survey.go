@@ -16,6 +16,7 @@ import (
 
 // Reasons why a member was not checked, besides those of [fanout.Reason]. The admin API reports them as they are.
 const (
+	uncheckedOld      = "old"
 	uncheckedAbsent   = "absent"
 	uncheckedNoAnswer = "no answer"
 )
@@ -129,6 +130,8 @@ func surveyed(r wire.Record, missed string) Surveyed {
 	case r.State == view.Dead:
 		m.Dead = true
 		m.Stalled = r.Stalled
+	case r.Own && r.Release == "": // this node refuses it, but peers of 0.8 pass on its answer
+		m.Unchecked = uncheckedOld
 	default:
 		m.Unchecked = cmp.Or(missed, uncheckedNoAnswer)
 	}

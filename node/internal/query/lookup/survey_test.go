@@ -34,6 +34,7 @@ const (
 	healthy    condition = iota
 	diskFull             // it has a finding
 	clockAhead           // by skew
+	oldRelease           // it answers, but without a diagnosis
 	failing              // its examination fails
 	garbled              // its own record is invalid
 	hung                 // its peers consider it alive, but it does not respond
@@ -67,6 +68,9 @@ func newFleet(size int, random *rand.Rand, conditionOf func() condition) *fleet 
 		m := &fleetMember{fleet: f, contact: c, snapshot: &overlay.Snapshot{Self: overlay.Entry{Contact: c, State: view.Alive}}}
 		if i > 0 {
 			m.condition = conditionOf()
+		}
+		if m.condition == oldRelease {
+			c.Release = ""
 		}
 
 		m.directory = NewDirectory(m, nil, nil)
@@ -122,7 +126,7 @@ func (m *fleetMember) examine(context.Context) (Examination, error) {
 	switch m.condition {
 	case diskFull:
 		return Examination{Findings: []string{"disk_failing"}}, nil
-	case failing:
+	case failing, oldRelease:
 		return Examination{}, errors.New("no examination")
 	case garbled:
 		return Examination{Findings: []string{"\x1b"}}, nil
@@ -188,6 +192,8 @@ func (m *fleetMember) finder() *Finder { return NewFinder(m.directory, m.engine,
 // expectedOf returns what a survey must say about a member, apart from its identity and the details of its diagnosis.
 func expectedOf(c condition) (m Surveyed, diagnosed bool) {
 	switch c {
+	case oldRelease:
+		return Surveyed{Unchecked: uncheckedOld}, false
 	case failing, garbled:
 		return Surveyed{Unchecked: uncheckedNoAnswer}, false
 	case hung:
