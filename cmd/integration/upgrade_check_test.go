@@ -36,6 +36,7 @@ func TestUpgradeChecksPreventALockOut(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		release        string
+		evicted        string // why the node itself is no member
 		inView, beyond []*adminpb.Peer
 		want           string // in the refusal; empty if the upgrade may proceed
 	}{
@@ -48,10 +49,11 @@ func TestUpgradeChecksPreventALockOut(t *testing.T) {
 		"old peer that has left":       {release: previous, inView: peer("web", "", left), want: "before 0.8: web;"},
 		"old member beyond the view":   {release: previous, inView: peer("web", previous, alive), beyond: peer("db", "", alive), want: "before 0.8: db;"},
 		"old member evicted":           {release: previous, inView: peer("web", previous, alive), beyond: peer("db", "", evicted)},
+		"evicted node":                 {release: previous, evicted: "by db", inView: peer("web", "", alive)},
 		"node that already refuses it": {release: current, inView: peer("web", previous, alive), beyond: peer("db", "", alive)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			self := &adminpb.Self{Release: c.release}
+			self := &adminpb.Self{Release: c.release, Evicted: c.evicted}
 			node := surveyedNode{&clitest.FakeNode{Shows: []*adminpb.Snapshot{{Self: self, Peers: c.inView}}}, c.beyond}
 			clitest.ServeAdmin(t, node.FakeNode, node)
 			if err := clitest.WriteFile(node.Dir, config.FileName, "name = \"old\"\n"); err != nil {

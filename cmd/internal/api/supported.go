@@ -109,13 +109,15 @@ func answered(err error) bool {
 }
 
 // unsupported returns the refusal of the node in dir. Its release is empty if it reports none.
-func unsupported(dir, release string) *cli.Failure {
+func unsupported(dir, release string) error {
 	runs := "a release of g2g before 0.8"
 	if release != "" {
 		runs = "g2g " + health.WithoutCommit(release)
 	}
 	return &cli.Failure{
-		Why:  fmt.Errorf("the node in %s runs %s; %w", dir, runs, ErrUnsupported),
-		Hint: "until then, use the g2g binary of the node's own release", Code: cli.ExitFailed, Outdated: true,
+		Why: fmt.Errorf("the node in %s runs %s; %w", dir, runs, ErrUnsupported),
+		Hint: "until then, use the g2g binary of the node's own release; if no other member runs a release before 0.8, " +
+			"you can instead stop the node with g2g leave, and start it with this release",
+		Code: cli.ExitFailed, Outdated: true,
 	}
 }

@@ -34,13 +34,10 @@ func CheckUpgrade(ctx context.Context, dir string) error {
 	peers := slices.DeleteFunc(p.Peers, isEvicted)
 
 	switch {
-	case len(peers) == 0:
+	case len(peers) == 0 || p.Self.Status.Evicted != "": // it has no one to lose
 		return nil
 	case isUnsupported(release):
-		return &cli.Failure{
-			Why:  unsupported(dir, release).Why,
-			Hint: "this release would refuse the node's peers until every one of them runs 0.8", Code: cli.ExitFailed,
-		}
+		return unsupported(dir, release)
 	case health.Before(release, firstToRefuse):
 		return checkMembersSupported(ctx, node, peers)
 	}
