@@ -157,13 +157,13 @@ func echoConnections(l net.Listener) {
 	}
 }
 
-// trySession returns an error unless a new connection to the address echoes.
-func (n *upgradeNetwork) trySession(address string) (net.Conn, error) {
-	session, err := net.Dial("tcp", address)
+// trySession opens a session, and returns an error unless a byte comes back.
+func trySession(t *testing.T, network, address string) (net.Conn, error) {
+	session, err := net.Dial(network, address)
 	if err != nil {
 		return nil, err
 	}
-	n.t.Cleanup(func() { _ = session.Close() })
+	t.Cleanup(func() { _ = session.Close() })
 	return session, echoRandom(session, 1)
 }
 
@@ -171,7 +171,7 @@ func (n *upgradeNetwork) trySession(address string) (net.Conn, error) {
 func (n *upgradeNetwork) openSession(address string) (session net.Conn) {
 	n.t.Helper()
 	pollUntil(n.t, clitest.Timeout, func() (err error) {
-		session, err = n.trySession(address)
+		session, err = trySession(n.t, "tcp", address)
 		return err
 	})
 	return session
@@ -250,7 +250,7 @@ func (n *upgradeNetwork) checkRemovals() {
 		relay.run(removal[0], removal[1:]...)
 		for i, provider := range n.servers {
 			awaitClosed(n.t, sessions[i])
-			if _, err := n.trySession(forwards[i]); err == nil {
+			if _, err := trySession(n.t, "tcp", forwards[i]); err == nil {
 				n.t.Errorf("%s accepts a session after %q", provider.name, removal)
 			}
 		}

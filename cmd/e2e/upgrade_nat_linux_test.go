@@ -250,21 +250,11 @@ func (n *natSites) install(binary string, root *site) {
 	n.awaitReplicas()
 }
 
-// dial opens a session through a tunnel, and returns an error unless a byte comes back.
-func (n *natSites) dial(tunnel string) (net.Conn, error) {
-	conn, err := net.Dial("unix", n.socket(tunnel))
-	if err != nil {
-		return nil, err
-	}
-	n.t.Cleanup(func() { _ = conn.Close() })
-	return conn, echoRandom(conn, 1)
-}
-
 // open opens a session through a tunnel, and retries until that works.
 func (n *natSites) open(tunnel string) (conn net.Conn) {
 	n.t.Helper()
 	pollUntil(n.t, 2*clitest.Timeout, func() (err error) {
-		conn, err = n.dial(tunnel)
+		conn, err = trySession(n.t, "unix", n.socket(tunnel))
 		return err
 	})
 	return conn
@@ -281,7 +271,7 @@ func (n *natSites) checkRemoval(around func(remove func())) {
 	for tunnel, session := range sessions {
 		awaitClosed(n.t, session)
 		for range 2 { // at once, and when the device is certainly reachable
-			if _, err := n.dial(tunnel); err == nil {
+			if _, err := trySession(n.t, "unix", n.socket(tunnel)); err == nil {
 				n.t.Fatalf("%s is reachable without the role", tunnel)
 			}
 			pingAll(n.caller, n.device, n.near)

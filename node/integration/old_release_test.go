@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
@@ -90,17 +91,24 @@ func TestOldMemberGetsNoRelay(t *testing.T) {
 	})
 }
 
-func TestEvictionWarnsOfOldMembers(t *testing.T) {
+func TestRemovalsWarnOfOldMembers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		root := nodes[0]
 		old := nw.admittedAttacker("10.9.0.1", root, pki.Server)
 		expectErrorContains(t, old.joinWith(root, old.contact(asOldRelease)), upgradeAdvice)
 
+		namesOld := func(ruled report.Ruled) bool {
+			return strings.Contains(strings.Join(ruled.Warnings, "\n"), "may not enforce the change: old;")
+		}
+		change := access.RoleRequest{Peer: nodes[1].ID(), Roles: testutil.Must(pki.NewRoles("web"))}
+		if !namesOld(testutil.Must(root.parts.Admin.ChangeRoles(context.Background(), report.RolesRequest{RoleRequest: change}))) {
+			t.Error("a change of roles does not warn of the old member")
+		}
+
 		warns := func(target pki.ID) bool {
 			req := report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: target}}
-			ruled := testutil.Must(root.parts.Evictor.Rule(context.Background(), req))
-			return strings.Contains(strings.Join(ruled.Warnings, "\n"), "may not enforce the change: old;")
+			return namesOld(testutil.Must(root.parts.Evictor.Rule(context.Background(), req)))
 		}
 		if !warns(nodes[1].ID()) {
 			t.Error("the eviction of another member does not warn of the old one")
