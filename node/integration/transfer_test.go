@@ -245,9 +245,10 @@ func TestHostileDataSender(t *testing.T) {
 		"garbage":           {func([]byte, int) ([][]byte, error) { return [][]byte{[]byte("garbage")}, nil }, 0, true},
 		"NaN":               {func([]byte, int) ([][]byte, error) { return [][]byte{item(1, nan...)}, nil }, 0, true},
 		"another dimension": {func([]byte, int) ([][]byte, error) { return [][]byte{item(1, 1, 2, 3)}, nil }, 0, true},
-		// Each response holds only an end marker (item type 3) with a new cursor, and no sample.
+		// Each response holds only an end marker (item type 7) with a new cursor and two hashes, and no sample.
 		"no end": {func([]byte, int) ([][]byte, error) {
-			return [][]byte{binary.BigEndian.AppendUint64([]byte{3}, ends.Add(1))}, nil
+			cursor := binary.BigEndian.AppendUint64([]byte{7}, ends.Add(1))
+			return [][]byte{append(cursor, make([]byte, 2*8)...)}, nil
 		}, 8 * 200, false},
 		"no answer": {nil, 8, false}, // without an offer function, Offer hangs
 		"a panic":   {func([]byte, int) ([][]byte, error) { panic("in the program") }, 8, false},
