@@ -93,7 +93,7 @@ func expiryOf(name string, cert *adminpb.Leaf, nowMs int64) certExpiry {
 // lifeOf returns a certificate's lifetime, or 0 if it is unknown.
 func lifeOf(l *adminpb.Leaf) time.Duration {
 	// The epoch is the time of issue, and not_before is an hour earlier.
-	begin := max(l.GetNotBefore(), int64(min(l.GetEpoch(), math.MaxInt64))) //nolint:gosec // min keeps it in range
+	begin := max(l.GetNotBefore(), int64(min(l.GetEpoch(), math.MaxInt64)))
 	if begin <= 0 || begin >= l.GetNotAfter() {
 		return 0
 	}

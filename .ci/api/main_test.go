@@ -125,7 +125,7 @@ Name Depth Valid Get Keys Has X Y Far Wheels Honk ID Calls Log Next Speed Parts 
 ` + "```\n"
 
 var module = map[string]string{
-	"go.mod":                    "module example.com/m\n\ngo 1.26\n",
+	"go.mod":                    "module example.com/m\n\ngo 1.27\n",
 	"main.go":                   "package main\n\nfunc Private() {}\n\nfunc main() {}\n",
 	"p/p.go":                    before,
 	"inner/inner.go":            beforeInner,

@@ -10,7 +10,7 @@ import (
 func TestCheckFindsCallsThatATargetLacks(t *testing.T) {
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
-		"go.mod":  {Data: []byte("module example.com/kill\n\ngo 1.26\n")},
+		"go.mod":  {Data: []byte("module example.com/kill\n\ngo 1.27\n")},
 		"kill.go": {Data: []byte("package kill\n\nimport \"syscall\"\n\nfunc probe() error { return syscall.Kill(1, 0) }\n")},
 	})
 	if err != nil {

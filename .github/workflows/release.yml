@@ -20,7 +20,7 @@ jobs:
       # go.mod names the oldest Go that works, but a release needs the latest security fixes.
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
 

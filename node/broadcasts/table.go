@@ -62,7 +62,7 @@ func (s Sealed) Hash() uint64 {
 }
 
 // at returns the time at which the broadcast was sent, by its sender's clock.
-func (i ID) at() time.Time { return time.UnixMilli(int64(min(i.Number, 1<<62))) } //nolint:gosec // min keeps it in range
+func (i ID) at() time.Time { return time.UnixMilli(int64(min(i.Number, 1<<62))) }
 
 // A Table holds the unexpired broadcasts and the IDs of all recent ones. It is not safe for
 // concurrent use. A full table drops nothing early, because peers would send it again.

@@ -28,7 +28,7 @@ func (s *Samples) SavedCapacity() (samples int, err error) {
 	err = s.use("read capacity", func(d *Dir) error {
 		return d.view(func(tx *bbolt.Tx) error {
 			saved, err := number(tx, keyCapacity)
-			samples = int(min(saved, MaxCapacity)) //nolint:gosec // just limited
+			samples = int(min(saved, MaxCapacity))
 			return err
 		})
 	})

@@ -114,7 +114,7 @@ func ageUnits(age time.Duration) uint16 {
 	if age%ageUnit > 0 {
 		units++
 	}
-	return uint16(min(units, math.MaxUint16)) //nolint:gosec // min keeps it in range
+	return uint16(min(units, math.MaxUint16))
 }
 
 // parseOwnHeartbeat parses the optional heartbeat of a message's sender. Sequence is 0 for none.

@@ -190,7 +190,7 @@ func ParseRecord(id pki.ID, name string, body []byte, verify func(pki.Envelope) 
 	}
 	r = Record{
 		State: view.State(pb.GetState()), Stalled: pb.GetStalled(), Own: pb.GetOwn(), //nolint:gosec // checked above
-		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond, //nolint:gosec // min keeps it in range
+		Age:   time.Duration(min(pb.GetAgeMs(), uint64(maxRecordAge/time.Millisecond))) * time.Millisecond,
 		Depth: int(min(pb.GetDepth(), pki.MaxDepth)),
 	}
 	if r.Own {

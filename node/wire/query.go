@@ -36,7 +36,7 @@ func Query(pb *gossippb.QueryRequest) (r fanout.Request, err error) {
 // microseconds converts n to a duration, saturating on overflow.
 func microseconds(n uint64) time.Duration {
 	const maxMicroseconds = math.MaxInt64 / int64(time.Microsecond)
-	return time.Duration(min(n, uint64(maxMicroseconds))) * time.Microsecond //nolint:gosec // min keeps it in range
+	return time.Duration(min(n, uint64(maxMicroseconds))) * time.Microsecond
 }
 
 // EncodeQuery is the inverse of Query.
@@ -60,7 +60,7 @@ func QueryAnswers(pb *gossippb.QueryAnswers, into *fanout.Gathering) error {
 		if len(entry.GetNode()) != len(pki.ID{}) {
 			return fmt.Errorf("read answers: node ID is %d bytes long, expected %d", len(entry.GetNode()), len(pki.ID{}))
 		}
-		reason := fanout.Reason(min(entry.GetMissed(), math.MaxUint8)) //nolint:gosec // min keeps it in range
+		reason := fanout.Reason(min(entry.GetMissed(), math.MaxUint8))
 		if err := into.AddMember(fanout.Member{ID: pki.ID(entry.GetNode()), Name: entry.GetName(), Reason: reason}); err != nil {
 			return fmt.Errorf("read answers: %w", err)
 		}
@@ -162,7 +162,7 @@ func encodeAnswer(a fanout.Answer) *gossippb.QueryAnswer {
 	}
 	for _, l := range a.Links {
 		pb.Links = append(pb.Links, l.Peer[:]...)
-		pb.Links = binary.BigEndian.AppendUint32(pb.Links, uint32(min(max(0, l.Latency.Microseconds()), math.MaxUint32))) //nolint:gosec // min keeps it in range
+		pb.Links = binary.BigEndian.AppendUint32(pb.Links, uint32(min(max(0, l.Latency.Microseconds()), math.MaxUint32)))
 	}
 	return pb
 }

@@ -86,7 +86,7 @@ func (t *trial) watch(ctx context.Context, i int) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) //nolint:gosec // t.cancel keeps it for later
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	t.cancel[i] = cancel
 	t.follow.Go(func() {
 		defer node.Close()

@@ -189,7 +189,7 @@ func (r *route) checkTCP(ctx context.Context) error {
 	}
 	_ = conn.Close()
 	select {
-	case <-r.dialFailed: // discard a failure from before this check
+	case <-r.dialFailed: //nolint:errcheck // discard a failure from before this check
 	default:
 	}
 	return nil

@@ -20,7 +20,7 @@ func containerMemory() int64 {
 	if err != nil {
 		return math.MaxInt64
 	}
-	return int64(min(limit, math.MaxInt64)) //nolint:gosec // min keeps it in range
+	return int64(min(limit, math.MaxInt64))
 }
 
 // memoryFor returns the memory for calls, in bytes. If proxy.memory has its default value, the result is at most

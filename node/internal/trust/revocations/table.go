@@ -62,7 +62,7 @@ func New() *Table { return &Table{records: map[pki.ID]record{}, byIssuer: map[pk
 // than the Unix time at which it began, so those certificates were issued before MinEpoch. NotAfter
 // limits the effect of an epoch that is far in the future.
 func expired(c *view.Contact, now time.Time) bool {
-	return now.Add(-Life).Unix() > min(int64(min(c.MinEpoch, 1<<62)), c.NotAfter) //nolint:gosec // min keeps it in range
+	return now.Add(-Life).Unix() > min(int64(min(c.MinEpoch, 1<<62)), c.NotAfter)
 }
 
 // Covers reports whether c revokes nothing beyond what the table already holds.
