@@ -51,3 +51,17 @@ func TestWindowsWord(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckPortableAcceptsOnlyUnicode15(t *testing.T) {
+	for s, want := range map[string]bool{
+		"":                  true,
+		"volé à 東京":         true,
+		"shaken \U0001FAE8": true,  // new in Unicode 15
+		"tired \U0001FAE9":  false, // new in Unicode 16
+		"\u20C1":            false, // new in Unicode 17
+	} {
+		if err := CheckPortable(s); (err == nil) != want {
+			t.Errorf("CheckPortable(%q) = %v, want acceptance: %t", s, err, want)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/api"
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/node/admin"
+	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/pki"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -45,6 +46,10 @@ func checkStandingFlags(n *api.Nomination, given func(flag string) bool, founder
 // nominateAs signs a standing token with the founder key, and has the node publish its record and its grant.
 func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *pki.Identity) (api.IssuedTokenView, error) {
 	fail := func(err error) (api.IssuedTokenView, error) { return api.IssuedTokenView{}, err }
+
+	if err := text.CheckPortable(n.Label); err != nil {
+		return fail(cli.WrongUsage("label "+err.Error(), ""))
+	}
 
 	p, err := c.Picture(ctx)
 	if err != nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/store"
+	"github.com/g2g-net/g2g/node/text"
 	"github.com/g2g-net/g2g/node/transport"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -106,6 +107,9 @@ func (e *Enroller) Nominate(ctx context.Context, req gossip.NominateRequest) (to
 	if req.Standing && (req.Uses > 1 || !req.For.IsZero()) {
 		return token, nomination, fmt.Errorf(
 			"nominate: %w: a standing token cannot be limited to one node or to a number of uses", nodeerr.ErrInvalid)
+	}
+	if err := text.CheckPortable(req.Label); err != nil {
+		return token, nomination, nodeerr.Also(fmt.Errorf("nominate: label %w", err), nodeerr.ErrInvalid)
 	}
 	if _, err := e.Self.Require(); err != nil {
 		return token, nomination, fmt.Errorf("nominate: %w", err)
