@@ -56,16 +56,15 @@ func CleanAddress(s string) string {
 // splitAddress splits a canonical address into its host, without brackets, and its port. It returns
 // an error if s is not canonical or cannot be dialed.
 func splitAddress(s string) (host string, port uint16, err error) {
-	colon := strings.LastIndexByte(s, ':')
-	if colon < 0 {
+	host, digits, found := strings.CutLast(s, ":")
+	if !found {
 		return "", 0, fmt.Errorf("missing port")
 	}
-	number, err := strconv.ParseUint(s[colon+1:], 10, 16)
-	if err != nil || number == 0 || strconv.FormatUint(number, 10) != s[colon+1:] {
-		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", s[colon+1:])
+	number, err := strconv.ParseUint(digits, 10, 16)
+	if err != nil || number == 0 || strconv.FormatUint(number, 10) != digits {
+		return "", 0, fmt.Errorf("port %q must be a number from 1 to 65535 without leading zeros", digits)
 	}
 
-	host = s[:colon]
 	if inner, ok := strings.CutPrefix(host, "["); ok {
 		ip, err := netip.ParseAddr(strings.TrimSuffix(inner, "]"))
 		isIPv6 := err == nil && strings.HasSuffix(inner, "]") && ip.Is6() && !ip.Is4In6()

@@ -134,7 +134,7 @@ var kinds = map[string]func(fields) (fields, error){
 			return nil, err
 		}
 		var list []Ruling
-		for _, envelope := range strings.Fields(in["rulings"]) {
+		for envelope := range strings.FieldsSeq(in["rulings"]) {
 			e, err := ParseEnvelope(fields{"envelope": envelope}.bytes("envelope"))
 			if err != nil {
 				return nil, err

@@ -57,7 +57,7 @@ func (m *model) handleBackgroundReply(k tea.KeyMsg) bool {
 		return false
 	}
 	var channels []uint64
-	for _, part := range strings.Split(text, "/") {
+	for part := range strings.SplitSeq(text, "/") {
 		// The first two hexadecimal digits of a channel are precise enough.
 		n, err := strconv.ParseUint(part[:min(2, len(part))], 16, 8)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 // press sends key presses, given as names separated by spaces. A word that names no key is typed as text. The keys 1 to 5
 // open the overview and the peer, events, services and tokens pages.
 func press(m *model, keys string) {
-	for _, k := range strings.Fields(keys) {
+	for k := range strings.FieldsSeq(keys) {
 		m.Update(keyOf(k))
 	}
 }

@@ -34,7 +34,7 @@ func TestRelayedPeer(t *testing.T) {
 	s := proto.Clone(m.snap.Snapshot).(*adminpb.Snapshot)
 	s.TimeMs += 1000
 	for _, p := range s.Peers {
-		p.LatencyMs, p.Via = proto.Float64(0.25), &adminpb.Relay{Name: "vm", Throttled: true}
+		p.LatencyMs, p.Via = new(0.25), &adminpb.Relay{Name: "vm", Throttled: true}
 	}
 	s.Self.Findings = health.Diagnose(s, health.Local{})
 	s.Self.Diagnosed = true

@@ -45,7 +45,7 @@ func TestViewpointReplacesEverything(t *testing.T) {
 	if m.ui.rewound > 0 {
 		t.Error("the screen rewinds to a snapshot of the local node")
 	}
-	for _, key := range strings.Fields("p e V F D o T R N") {
+	for key := range strings.FieldsSeq("p e V F D o T R N") {
 		typeAndFinish(m, key)
 		if m.ui.dialog != nil || m.ui.prompt != nil {
 			t.Errorf("the key %s acts on the local node", key)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -67,9 +68,7 @@ func TestLargeHeadersWithinAMemoryLimit(t *testing.T) {
 		"paused metadata of an app":   blockLoad("grpc-app", 1000<<10),
 		"paused in connection mode":   blockLoad("grpc", 1000<<10, "--balance", "connection"),
 	}
-	for name, load := range testenv.ByTier(nil, nil, more) {
-		loads[name] = load
-	}
+	maps.Copy(loads, testenv.ByTier(nil, nil, more))
 
 	for name, load := range loads {
 		t.Run(name, func(t *testing.T) { runHeaderLoad(t, load) })

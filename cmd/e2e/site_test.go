@@ -130,7 +130,7 @@ func (s *site) start(extraFlags ...string) {
 		s.t.Fatalf("%s is not ready: %q, %v", s.name, line, err)
 	}
 	s.ready = map[string]string{}
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		key, value, _ := strings.Cut(word, "=")
 		s.ready[key] = value
 	}

@@ -118,14 +118,14 @@ func TestJSONFieldsAreTheContract(t *testing.T) {
 		{"error", cli.ErrorView{}, "error hint code"},
 	} {
 		var fields []string
-		for i := range reflect.TypeOf(c.value).NumField() {
-			name, options, _ := strings.Cut(reflect.TypeOf(c.value).Field(i).Tag.Get("json"), ",")
+		for field := range reflect.TypeOf(c.value).Fields() {
+			name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if options != "" {
 				t.Errorf("%s: field %s has tag options, but scripts need it to be always present", c.name, name)
 			}
 			fields = append(fields, name)
 		}
-		for _, name := range strings.Fields(c.want) {
+		for name := range strings.FieldsSeq(c.want) {
 			if !slices.Contains(fields, name) {
 				t.Errorf("%s has no field %q", c.name, name)
 			}

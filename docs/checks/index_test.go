@@ -19,9 +19,9 @@ var index = strings.Fields(`
 func unmapped(page string, names []string) (complaints []string) {
 	rows := map[string]int{}
 	_, table, _ := strings.Cut(page, "## Mapping from gossip-to-gossip")
-	for _, line := range strings.Split(table, "\n") {
+	for line := range strings.SplitSeq(table, "\n") {
 		cells := strings.Split(strings.Trim(line, "| "), " | ")
-		for _, name := range strings.Split(cells[0], ", ") {
+		for name := range strings.SplitSeq(cells[0], ", ") {
 			name = strings.Trim(name, "`")
 			if !slices.Contains(names, name) {
 				continue

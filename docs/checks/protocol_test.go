@@ -50,7 +50,7 @@ func quoted(page string) []string {
 	var texts []string
 	for _, section := range strings.Split(page, "<!-- refusals -->")[1:] {
 		section, _, _ = strings.Cut(section, "<!-- /refusals -->")
-		for _, line := range strings.Split(section, "\n") {
+		for line := range strings.SplitSeq(section, "\n") {
 			cells := strings.Split(line, " | ")
 			for _, cell := range cells[:max(0, len(cells)-1)] {
 				cell = strings.TrimPrefix(cell, "| ")
@@ -66,7 +66,7 @@ func quoted(page string) []string {
 // inCode reports whether the code can produce a message: each piece between its placeholders must
 // occur in some literal. It trims spaces and colons, at which the code joins strings.
 func inCode(message string, codeLiterals []string) bool {
-	for _, piece := range strings.Split(message, "…") {
+	for piece := range strings.SplitSeq(message, "…") {
 		piece = strings.Trim(piece, " :")
 		if !slices.ContainsFunc(codeLiterals, func(s string) bool { return strings.Contains(s, piece) }) {
 			return false

@@ -51,7 +51,7 @@ func tests(t *testing.T) map[string]bool {
 // nor say that there is none.
 func uncovered(page string, numbers []string) (complaints []string) {
 	rows := map[string]int{}
-	for _, line := range strings.Split(page, "\n") {
+	for line := range strings.SplitSeq(page, "\n") {
 		cells := strings.Split(line, " | ")
 		number := strings.TrimPrefix(cells[0], "| ")
 		if !slices.Contains(numbers, number) {

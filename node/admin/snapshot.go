@@ -249,9 +249,9 @@ func peerOf(p Picture, peer gossip.Peer, relays relayIndex) *adminpb.Peer {
 	out.DataSync = string(peer.DataSync)
 
 	if path := peer.Path; path.N > 0 { // the RTT has been measured
-		out.LatencyMs = proto.Float64(floatMillis(path.Distance))
-		out.MedianMs = proto.Float64(floatMillis(path.Median))
-		out.P99Ms = proto.Float64(floatMillis(path.P99))
+		out.LatencyMs = new(floatMillis(path.Distance))
+		out.MedianMs = new(floatMillis(path.Median))
+		out.P99Ms = new(floatMillis(path.P99))
 	}
 	if peer.Comparable {
 		out.Distance = &peer.Distance

@@ -43,8 +43,7 @@ func TestWatchSkipsForASlowReader(t *testing.T) {
 
 		first := (<-stream.out).GetTimeMs()
 		changeState()
-		time.Sleep(2 * watchInterval) // the second snapshot is taken, and waits for the reader
-		synctest.Wait()
+		synctest.Sleep(2 * watchInterval) // the second snapshot is taken, and waits for the reader
 		for range 100 {
 			changeState()
 			time.Sleep(watchInterval)
@@ -91,11 +90,9 @@ func TestWatchRate(t *testing.T) {
 		}
 		// The changes stop.
 		before := seen
-		time.Sleep(watchInterval)
-		synctest.Wait()
+		synctest.Sleep(watchInterval)
 		last := seen // includes a snapshot for the last change
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if last > before+1 || seen != last {
 			t.Errorf("snapshots continued although nothing changed: counted %d, then %d, then %d", before, last, seen)
 		}

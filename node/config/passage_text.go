@@ -36,14 +36,14 @@ func parsePassage(text string) (Passage, error) {
 		return Passage{}, errors.New("not in service=host:port format")
 	}
 	var p Passage
-	if i := strings.LastIndex(address, "?"); i >= 0 && startsWithOption(address[i+1:]) {
-		if err := p.parseOptions(address[i+1:]); err != nil {
+	if bare, options, found := strings.CutLast(address, "?"); found && startsWithOption(options) {
+		if err := p.parseOptions(options); err != nil {
 			return Passage{}, err
 		}
-		address = address[:i]
+		address = bare
 	}
-	if i := strings.LastIndex(address, "="); i >= 0 && strings.Contains(service, "?") { // tags contain = too
-		service, address = service+"="+address[:i], address[i+1:]
+	if tags, bare, found := strings.CutLast(address, "="); found && strings.Contains(service, "?") { // tags contain = too
+		service, address = service+"="+tags, bare
 	}
 	p.Service, p.Address = service, address
 	return p, nil

@@ -167,7 +167,7 @@ func tomlString(text string) string {
 func wrap(prefix, text string, width int) string {
 	var b strings.Builder
 	line := prefix
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if len(line) > len(prefix) && len(line)+len(word) > width {
 			b.WriteString(strings.TrimRight(line, " ") + "\n")
 			line = prefix

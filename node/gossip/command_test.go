@@ -194,8 +194,7 @@ func admitCommand(s *script, a *testNode, args []string) {
 	}
 	a.step(func() {
 		chain, err := a.Admit(s.nw.now, s.claim(a, token, args[1], args[2:]))
-		var refusal *pki.Refusal
-		if errors.As(err, &refusal) {
+		if refusal, ok := errors.AsType[*pki.Refusal](err); ok {
 			s.printf("refused (proven %t): %s", refusal.Proven, refusal.Reason)
 			return
 		}

@@ -58,10 +58,10 @@ const dashes = "----\n"
 func play(t *testing.T, text string) string {
 	s := &script{nw: newNetwork(t, 1), tokens: map[string]pki.Token{}, records: map[string]*view.Contact{}}
 	var out []string
-	for _, part := range strings.Split(strings.TrimSpace(text), "\n\n") {
+	for part := range strings.SplitSeq(strings.TrimSpace(text), "\n\n") {
 		commands, _, _ := strings.Cut(part+"\n", dashes)
 		s.out = nil
-		for _, line := range strings.Split(strings.TrimSpace(commands), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(commands), "\n") {
 			if fields := strings.Fields(line); !strings.HasPrefix(line, "#") {
 				s.command(fields[0], fields[1:])
 			}

@@ -47,8 +47,7 @@ func TestSlowReadersOfAnEmbeddedNodeGetEverything(t *testing.T) {
 			readers = append(readers, reader)
 			writers.Go(func() { _, _ = writer.Write(body); _ = writer.Close() })
 		}
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		for i, reader := range readers { // one at a time, so none may depend on memory that a later one holds
 			if got, err := io.ReadAll(reader); err != nil || !bytes.Equal(got, body) {
 				t.Errorf("reader %d got %d bytes: %v", i, len(got), err)

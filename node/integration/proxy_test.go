@@ -106,7 +106,7 @@ func (b *backend) count(_ any, s grpc.ServerStream) error {
 		return err
 	}
 	b.record(s, in.GetValue())
-	for _, word := range strings.Fields(in.GetValue()) {
+	for word := range strings.FieldsSeq(in.GetValue()) {
 		if err := s.SendMsg(text(word)); err != nil {
 			return err
 		}

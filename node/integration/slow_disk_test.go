@@ -159,7 +159,7 @@ func TestSlowDiskDelaysOnlyDeliveries(t *testing.T) {
 		const delay = 8 * time.Second
 		disk := b.slowDisk(delay)
 		var sent []string
-		for _, name := range strings.Fields("a b c d e f g h i j") {
+		for name := range strings.FieldsSeq("a b c d e f g h i j") {
 			testutil.NoError(t, f.Broadcast(context.Background(), name, nil))
 			sent = append(sent, name)
 			nw.advance(time.Second)

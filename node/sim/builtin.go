@@ -34,7 +34,7 @@ func Builtin() []Scenario {
 // about returns the leading comment of a scenario as one line.
 func about(text string) string {
 	var words []string
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		comment, ok := strings.CutPrefix(line, "#")
 		if !ok {
 			break

@@ -172,13 +172,13 @@ func temporaryName(name string) string { return name + "." + rand.Text() + tempo
 // isTemporary reports whether name has the form of this package's temporary files.
 func isTemporary(name string) bool {
 	withoutSuffix, hasSuffix := strings.CutSuffix(name, temporarySuffix)
-	dot := strings.LastIndexByte(withoutSuffix, '.')
+	final, random, _ := strings.CutLast(withoutSuffix, ".")
 	// The part after the last dot must look like a result of rand.Text, which uses the base32 alphabet.
-	return hasSuffix && dot > 0 && len(withoutSuffix)-dot-1 == len(rand.Text()) && strings.Trim(withoutSuffix[dot+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
+	return hasSuffix && final != "" && len(random) == len(rand.Text()) && strings.Trim(random, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
 }
 
 // stem returns the final name of a temporary file.
 func stem(temporary string) string {
-	whole := strings.TrimSuffix(temporary, temporarySuffix)
-	return whole[:strings.LastIndexByte(whole, '.')]
+	final, _, _ := strings.CutLast(strings.TrimSuffix(temporary, temporarySuffix), ".")
+	return final
 }

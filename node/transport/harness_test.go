@@ -241,8 +241,7 @@ func advance(d time.Duration) { time.Sleep(d) }
 
 // settle advances virtual time by a second and waits until all other goroutines are blocked.
 func settle() {
-	time.Sleep(time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Second)
 }
 
 // connPair returns both ends of a connection without TLS.

@@ -75,12 +75,10 @@ func Match(format, message string) (args []string, ok bool) {
 
 	args = make([]string, last)
 	for i := last - 1; i > 0; i-- {
-		at := strings.LastIndex(rest, literals[i])
-		if at < 0 {
+		var found bool
+		if rest, args[i], found = strings.CutLast(rest, literals[i]); !found {
 			return nil, false
 		}
-		args[i] = rest[at+len(literals[i]):]
-		rest = rest[:at]
 	}
 	args[0] = rest
 	return args, true

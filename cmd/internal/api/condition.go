@@ -122,13 +122,11 @@ func unknownCondition(text string) error {
 
 // parsePeerCondition parses peer:NAME=STATE.
 func parsePeerCondition(text string) (Condition, error) {
-	rest := strings.TrimPrefix(text, SubjectPeer+":")
-	equals := strings.LastIndex(rest, "=")
-	if equals <= 0 || equals == len(rest)-1 {
+	name, state, _ := strings.CutLast(strings.TrimPrefix(text, SubjectPeer+":"), "=")
+	if name == "" || state == "" {
 		return Condition{}, cli.WrongUsage(fmt.Sprintf("invalid condition %q: expected peer:NAME=STATE", text),
 			"for example, peer:node-b=alive")
 	}
-	name, state := rest[:equals], rest[equals+1:]
 	if allowed := append(slices.Clone(States), Unreachable); !slices.Contains(allowed, state) {
 		return Condition{}, cli.WrongChoice("state", state, allowed)
 	}

@@ -95,12 +95,12 @@ func processorTime(pid int) (time.Duration, error) {
 
 // parseProcessorTime returns the sum of the user and system time in the text of /proc/PID/stat.
 func parseProcessorTime(text string) (time.Duration, error) {
-	end := strings.LastIndexByte(text, ')') // the program's name can contain any character
-	if end < 0 {
+	_, fields, found := strings.CutLast(text, ")") // the program's name can contain any character
+	if !found {
 		return 0, errors.New("unexpected format: no program name")
 	}
-	sum, err := sumFields(text[end+1:], 11, 12) // utime and stime, counted from the field after the name
-	return time.Duration(sum) * ticks, err      //nolint:gosec // far from the bound
+	sum, err := sumFields(fields, 11, 12)  // utime and stime, counted from the field after the name
+	return time.Duration(sum) * ticks, err //nolint:gosec // far from the bound
 }
 
 // wakeupsOf returns the voluntary context switches of the current threads of a process.

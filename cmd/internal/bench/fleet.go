@@ -155,7 +155,7 @@ func (b *fleet) launch(ctx context.Context, i int, settings ...string) (*nodePro
 
 // idIn returns the ID in a ready line.
 func idIn(line string) string {
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		if id, ok := strings.CutPrefix(word, "id="); ok {
 			return id
 		}

@@ -56,7 +56,7 @@ func cleanPasted(given string) string {
 		return given
 	}
 	var words []string
-	for _, line := range strings.Split(given, "\n") {
+	for line := range strings.SplitSeq(given, "\n") {
 		line = strings.ToLower(strings.Trim(line, " \t\u00a0\"'`“”„‘’«»<>.,;"))
 		if n := len(words); n == 0 || strings.HasPrefix(line, tokenPrefix) || !strings.HasPrefix(words[n-1], tokenPrefix) {
 			words = append(words, line)

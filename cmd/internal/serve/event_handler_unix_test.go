@@ -78,7 +78,7 @@ func TestHandlerTimeoutKillsItsChildren(t *testing.T) {
 	h.waitFor("both children to start", func() bool { return strings.Count(h.read("pids"), "\n") == 2 })
 	h.setState("dead", 2)
 	h.waitFor("the next run", func() bool { return h.read("again") != "" })
-	for _, line := range strings.Fields(h.read("pids")) {
+	for line := range strings.FieldsSeq(h.read("pids")) {
 		pid := 0
 		_, _ = fmt.Sscan(line, &pid)
 		// A zombie (state Z) has ended too.

@@ -258,8 +258,7 @@ func TestSerfMode(t *testing.T) {
 				return nil
 			}
 			lb.join(pki.Server)
-			time.Sleep(15 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(15 * time.Second)
 			if serf {
 				lb.handlers.serf.lookup = func(context.Context, string, string) ([]netip.Addr, error) {
 					return []netip.Addr{netip.MustParseAddr("::ffff:10.0.0.4")}, nil

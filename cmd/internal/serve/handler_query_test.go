@@ -24,8 +24,7 @@ func TestCatchAllQueryHandlerHonorsFrom(t *testing.T) {
 			return err
 		}
 		h.join(pki.Server)
-		time.Sleep(15 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(15 * time.Second)
 		// The handler answers with the name of the query, and only the founder is in its from list.
 		for sender, want := range map[*host]string{w.founder: "disk_free", other: "refused:"} {
 			r, err := sender.Query(context.Background(), fanout.Query{Name: "disk_free"})

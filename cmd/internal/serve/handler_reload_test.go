@@ -38,8 +38,7 @@ func only(entry config.Handler, hosts ...*host) config.Handler {
 
 // settle lets messages arrive and handlers start.
 func settle(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // A queueModel predicts which broadcasts each program runs for. A run lasts until the test ends it.

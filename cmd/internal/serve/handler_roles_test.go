@@ -46,8 +46,7 @@ func TestMemberEventsFollowRoles(t *testing.T) {
 		expect := func(want string) {
 			t.Helper()
 			w.eventually(got.equals(want))
-			time.Sleep(3 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(3 * time.Second)
 			w.must(got.equals(want)())
 			got.lines = nil
 		}

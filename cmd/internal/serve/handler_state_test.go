@@ -161,8 +161,7 @@ func queueBehindSlowRun(w *world, ran *recorder) (h *host, finish func()) {
 	h.start()
 	time.Sleep(2 * pollInterval)
 	w.must(h.Broadcast(context.Background(), "deploy", []byte("v1")))
-	time.Sleep(time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Second)
 	return h, func() { close(finished) }
 }
 

@@ -145,14 +145,14 @@ func (d dialed) String() string { return fmt.Sprintf("%.200s", string(d)) }
 // target parses an address, and finds its peer or waits briefly for a provider.
 func (s *Services) target(ctx context.Context, network, address string) (to proxy.Target, err error) {
 	head, tags, tagged := strings.Cut(address, "?")
-	colon := strings.LastIndexByte(head, ':')
-	if colon <= 0 {
+	peer, service, found := strings.CutLast(head, ":")
+	if !found || peer == "" {
 		return to, fmt.Errorf("%w: the address must be PEER:SERVICE, where PEER is a name, an ID, role:NAME or *", nodeerr.ErrInvalid)
 	}
 
-	peer := strings.Trim(head[:colon], "[]") // as net.JoinHostPort adds them
+	peer = strings.Trim(peer, "[]") // as net.JoinHostPort adds them
 	anyPeer := peer == "*" || strings.HasPrefix(peer, "role:")
-	to = proxy.Target{From: s.Self.ID(), Service: proxy.ServiceName(head[colon+1:]), Allow: config.Allow("*")}
+	to = proxy.Target{From: s.Self.ID(), Service: proxy.ServiceName(service), Allow: config.Allow("*")}
 	if tagged {
 		to.Service += "?" + tags
 	}

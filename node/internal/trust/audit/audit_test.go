@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/pki"
@@ -34,8 +33,7 @@ func TestRateLimitSuppressesOnlyRepeats(t *testing.T) {
 
 		// The end of the window reports the suppressed entries. Of its 200 entries, an early member loses the 100
 		// beyond MaxPerKey, and a member that came after MaxRepeats was reached loses all but the first.
-		time.Sleep(Window + batchDelay)
-		synctest.Wait()
+		synctest.Sleep(Window + batchDelay)
 		if got := out.String(); strings.Count(got, "\n") != members || !strings.Contains(got, "count=100 ") || !strings.Contains(got, "count=199 ") {
 			t.Errorf("want one line per member, with counts of 100 and 199, got:\n%s", got)
 		}
