@@ -75,10 +75,11 @@ func Match(format, message string) (args []string, ok bool) {
 
 	args = make([]string, last)
 	for i := last - 1; i > 0; i-- {
-		var found bool
-		if rest, args[i], found = strings.CutLast(rest, literals[i]); !found {
+		before, arg, found := strings.CutLast(rest, literals[i])
+		if !found {
 			return nil, false
 		}
+		rest, args[i] = before, arg
 	}
 	args[0] = rest
 	return args, true
