@@ -152,7 +152,7 @@ type Query = fanout.Query
 //
 // Register a handler with [Node.HandleQuery]:
 //
-//	err := n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) {
+//	err := n.HandleQuery("echo", node.Allow("role:ops"), func(_ context.Context, payload []byte) ([]byte, error) {
 //		return payload, nil
 //	})
 type QueryHandler = fanout.Handler

@@ -9,7 +9,7 @@
 //   - [Node.Listen] returns a net.Listener that accepts connections from members.
 //   - [Node.DialContext] returns a net.Conn to such a listener.
 //   - [CallerFrom] tells an HTTP or gRPC handler which member is calling.
-//   - [Node.NewClient] calls the gRPC services that members register in Options.Services.
+//   - [Node.NewClientAllowing] calls the gRPC services that members register in Options.Services.
 //   - [Node.Members] lists the members that are running.
 //   - [Node.Events] reports membership changes and broadcasts.
 //   - [Node.SetTags] labels the node for other members.
@@ -83,7 +83,7 @@
 //
 //   - Change settings: [Config], [Node.Reload]. A name such as stop.timeout in these comments is a
 //     key of g2g.toml, and stands for the corresponding field of Config.
-//   - Control access: [Allow], [Node.SetAllow], [Node.SetRoles], [Node.HandleSignedQuery].
+//   - Control access: [Allow], [Node.SetAllow], [Node.SetRoles].
 //   - Remove members and tokens: [Node.Evict], [Node.Revoke].
 //   - Choose a peer yourself: [Node.Peers], [Node.AllPeers], [Node.Near], [Node.Dial].
 //   - Replicate data: [Items] and [Node.PublishSummary], or [Node.LoadData] for vectors.

@@ -140,13 +140,14 @@ func ExampleCallerFrom() {
 }
 
 // Each call goes to a nearby peer that provides the gRPC service.
-func ExampleNode_NewClient() {
+func ExampleNode_NewClientAllowing() {
 	_, birch, stop := pair(node.Options{
 		Services: func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health.NewServer()) },
+		Allow:    map[string]node.AllowList{"grpc.health.v1.Health": node.Allow("*")},
 	})
 	defer stop()
 
-	conn, err := birch.NewClient("g2g:///grpc.health.v1.Health")
+	conn, err := birch.NewClientAllowing("g2g:///grpc.health.v1.Health", node.Allow("*"))
 	check(err)
 	defer conn.Close()
 	reply, err := healthpb.NewHealthClient(conn).Check(context.Background(), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true))
@@ -208,7 +209,7 @@ func ExampleNode_Query() {
 	alder, birch, stop := pair(node.Options{})
 	defer stop()
 	for n, count := range map[*node.Node]int{alder: 3, birch: 12} {
-		check(n.HandleQuery("stock", func(_ context.Context, question []byte) ([]byte, error) {
+		check(n.HandleQuery("stock", node.Allow("*"), func(_ context.Context, question []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "%d %s", count, question), nil
 		}))
 	}
@@ -229,7 +230,7 @@ func ExampleNode_HandleQuery() {
 	alder, birch, stop := pair(node.Options{})
 	defer stop()
 
-	check(birch.HandleQuery("greet", func(_ context.Context, name []byte) ([]byte, error) {
+	check(birch.HandleQuery("greet", node.Allow("*"), func(_ context.Context, name []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "hello, %s", name), nil
 	}))
 	query := node.Query{Name: "greet", Question: []byte("alder"), Budget: 20 * time.Second}

@@ -47,7 +47,7 @@ type Options struct {
 	Setup func(*Node) error
 
 	// Services registers the program's gRPC services. It is called before the gossip port opens.
-	// Unless Allow restricts them, any member can call these services; use [CallerFrom] to identify the caller.
+	// Each service needs a list in Allow. [CallerFrom] identifies the caller.
 	// The protobuf packages g2g and g2g.* are reserved. A client-mode node opens no ports and
 	// therefore serves no calls.
 	//
@@ -62,8 +62,9 @@ type Options struct {
 	// applies to Services applies to it too. The server only collects services and cannot be started.
 	GRPCServer func(*grpc.Server)
 
-	// Allow restricts who can call the services that Services registers. Its keys are full service
-	// names. Other members get PermissionDenied. See also [Node.SetAllow].
+	// Allow names the members that may call the services that Services registers. Others get
+	// PermissionDenied. Its keys are full service names, or "*" for the services without an entry.
+	// [Start] fails with [ErrInvalid] if a service has no list. See also [Node.SetAllow].
 	Allow map[string]AllowList
 
 	// UnaryInterceptors and StreamInterceptors wrap the methods registered by Services. The first
@@ -81,7 +82,7 @@ type Options struct {
 	// Patient makes the program's calls and connections outlast an outage or a change of networks. If a peer
 	// falls silent and no other provider could take its calls, they wait 70 seconds for any path to it, even if it
 	// is declared dead, and new calls wait up to 10 seconds. Otherwise, calls fail when their socket does, or their
-	// peer is declared dead. It applies to [Node.NewClient], [Node.Dial], [Node.DialContext] and their variants.
+	// peer is declared dead. It applies to [Node.NewClientAllowing], [Node.Dial], [Node.DialContext] and their variants.
 	// Forwards follow the setting proxy.patient instead.
 	Patient bool
 

@@ -42,7 +42,7 @@ func (n *Node) Order() []Place { return n.self.Order() }
 func (n *Node) Serving(service string) []Place { return n.self.Serving(service) }
 
 // Near returns the same peers as [Node.Serving], sorted by latency group with the nearest first.
-// Peers whose RTT has not been measured come last. A connection from [Node.NewClient] prefers peers
+// Peers whose RTT has not been measured come last. A connection from [Node.NewClientAllowing] prefers peers
 // in this order, and spreads its calls over a few peers in the first available group.
 func (n *Node) Near(service string) []Place {
 	return order.Nearest(n.Serving(service), func(p Place) int { return p.Rank })

@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/subsystem/queries"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -13,24 +15,26 @@ import (
 // RequireAnswers.
 var ErrIncomplete = fanout.ErrIncomplete
 
-// HandleQuery registers h as the handler for queries with the given name. Any member can send such
-// a query. The name is [fanout.AnyName] or one that [pki.EncodeMessageName] accepts, and can be
-// registered only once. See [QueryHandler] for an example and package [fanout] for the limits.
+// HandleQuery registers h as the handler for queries with the given name, from the members that the
+// list allows. The list also applies to this node. The name is [fanout.AnyName] or one that
+// [pki.EncodeMessageName] accepts, and can be registered only once. See [QueryHandler] for an example
+// and package [fanout] for the limits.
 //
-// [SenderFrom] identifies the sender if it can. To act on who sent a query, use
-// [Node.HandleSignedQuery], which also rejects replays.
+// Unless the list is Allow("*"), the node also refuses a query that is unsigned, altered or expired, or
+// that it has received before, even before a restart. To detect replays, it writes to disk before it
+// runs h, up to ten times a second for each sender. [SenderFrom] returns the sender.
 //
 // A node forwards queries to its peers even if it has no handler for them.
-func (n *Node) HandleQuery(name string, h QueryHandler) error { return n.queries.Handle(name, h) }
+func (n *Node) HandleQuery(name string, allow AllowList, h QueryHandler) error {
+	return n.queries.Handle(name, allow, h)
+}
 
-// HandleSignedQuery is like [Node.HandleQuery], but runs h only for queries whose sender is proven.
-// If any IDs are given, the sender must be one of them. [SenderFrom] returns the sender.
-//
-// The node refuses a query that is unsigned, altered or expired, that it has received before, even
-// before a restart, or whose sender fails [Node.CheckQuerySender]. To detect replays, it writes to
-// disk before it runs h, up to ten times a second for each sender.
+// HandleSignedQuery is [Node.HandleQuery] with a list of IDs. It returns [ErrInvalid] if there are none.
 func (n *Node) HandleSignedQuery(name string, h fanout.Handler, from ...pki.ID) error {
-	return n.queries.HandleSigned(name, h, from)
+	if len(from) == 0 {
+		return fmt.Errorf("%w: the handler for query %q names no sender; pass IDs, or call HandleQuery with an allow list", ErrInvalid, name)
+	}
+	return n.HandleQuery(name, Allow(lists.Map(from, pki.ID.String)...), h)
 }
 
 // SetQueryHandlers serves the g2g command, which reloads its handlers with it. It atomically replaces
@@ -42,7 +46,7 @@ func (n *Node) SetQueryHandlers(allow map[string]config.AllowList, h fanout.Hand
 
 // AuthorizeQuery is like [Node.AuthorizeBroadcast] for a query, given the context of its handler.
 // Unless the list allows everyone, the query must also be signed and not repeated, as for
-// [Node.HandleSignedQuery]. A handler can call it more than once, for example after it has waited.
+// [Node.HandleQuery]. A handler can call it more than once, for example after it has waited.
 func (n *Node) AuthorizeQuery(ctx context.Context, allow config.AllowList) error {
 	return n.queries.Authorize(ctx, allow)
 }
@@ -65,7 +69,7 @@ func (n *Node) Query(ctx context.Context, q Query) (r Answers, err error) {
 
 // SenderFrom returns the member that started a query, given the context of its handler. It reports
 // false for a relayed query that is unsigned or has expired. A relay can repeat a query within
-// minutes, unless the handler was registered with [Node.HandleSignedQuery].
+// minutes if the handler's list is Allow("*").
 func SenderFrom(ctx context.Context) (Caller, bool) {
 	chain := queries.SenderFrom(ctx)
 	if chain == nil {

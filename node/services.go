@@ -3,17 +3,18 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 
 	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
-	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/pki"
 )
 
-// An AllowList names the members that may use a service. Create one with [Allow]; the zero value
-// allows every member. It is an alias for [config.AllowList].
+// An AllowList names the members that may use a service. Create one with [Allow]. The zero value
+// is not a list, and every method that takes one returns [ErrInvalid] for it. It is an alias for [config.AllowList].
 type AllowList = config.AllowList
 
 // Allow returns a list of node IDs, of roles in the form role:NAME, or of "*" for every member. With
@@ -27,8 +28,9 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 	return n.services.SetAllow(service, allow)
 }
 
-// NewClient returns a load-balanced connection to the peers that serve a gRPC service. The target
-// has the form "g2g:///pkg.Service". The caller must close the connection.
+// NewClientAllowing returns a load-balanced connection to the peers that serve a gRPC service and that
+// the list allows, for example Allow("role:db"). Other members that claim the service receive nothing.
+// The target has the form "g2g:///pkg.Service". The caller must close the connection.
 //
 // The target "g2g:///grpc-app/NAME" reaches every service of the application whose routes have that
 // name. A service config then names its services in the form "NAME/pkg.Service".
@@ -38,9 +40,10 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // instead. Calls never go to this node itself. See package [client] for details.
 //
 // Connections to peers are opened on demand and belong to the node's connection pool. A connection
-// that is no longer needed is closed after a minute without calls. If no reachable peer serves the
-// service, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
-// With Options.Patient, they first wait for a provider that has just fallen silent.
+// that is no longer needed is closed after a minute without calls. If no allowed provider is
+// reachable, calls fail immediately with code Unavailable unless they use [grpc.WaitForReady].
+// With Options.Patient, they first wait for a provider that has just fallen silent. A call also fails
+// with that code if its provider loses the role that allowed it.
 //
 // In a network larger than the view, the connection also looks up providers that this node does not
 // list. Its first calls wait for that search.
@@ -48,14 +51,6 @@ func (n *Node) SetAllow(service string, allow AllowList) error {
 // The node applies its own dial options after the caller's, so the node's take precedence. A custom
 // service config, for example one with a retry policy, should select [client.Policy] as its load
 // balancer.
-func (n *Node) NewClient(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
-	return n.NewClientAllowing(target, AllowList{}, options...)
-}
-
-// NewClientAllowing is like [Node.NewClient], but calls only the providers that the list allows, for
-// example Allow("role:db"). Any member can claim to serve a service, so use it for calls that carry
-// secrets. The others receive nothing. If no provider is allowed, or one loses its role during a call,
-// the call fails with code Unavailable.
 func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return n.newClient(target, pki.ID{}, allow, options)
 }
@@ -64,6 +59,10 @@ func (n *Node) NewClientAllowing(target string, allow AllowList, options ...grpc
 // allows it, as with [Node.NewClientAllowing]. Any member can claim a name, but not a role. The caller
 // must close the connection.
 func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (*grpc.ClientConn, error) {
+	if err := membership.CheckList(allow); err != nil {
+		return nil, fmt.Errorf("dial %q: %w", peer, err)
+	}
+
 	id, err := n.resolveServer(ctx, peer)
 	if err == nil && len(allow.Roles()) > 0 {
 		err = n.self.AwaitRoles(ctx)
@@ -76,26 +75,32 @@ func (n *Node) DialAllowing(ctx context.Context, peer string, allow AllowList) (
 
 // newClient returns a balanced connection to the providers of target that the allow list accepts. If peer is not zero, the
 // connection calls only that member.
-func (n *Node) newClient(target string, peer pki.ID, allow AllowList, options []grpc.DialOption) (*grpc.ClientConn, error) {
+func (n *Node) newClient(target string, peer pki.ID, allow AllowList, own []grpc.DialOption) (*grpc.ClientConn, error) {
 	if _, err := client.ServiceOf(target); err != nil {
 		return nil, fmt.Errorf("new client: %w", err)
 	}
-	if err := allow.Validate(); err != nil {
-		return nil, fmt.Errorf("new client: %w", nodeerr.Also(err, ErrInvalid))
-	}
 
-	nodeOptions, err := n.services.DialOptions(peer, allow)
+	options, err := n.dialOptions(peer, allow, own)
 	if err != nil {
 		return nil, fmt.Errorf("new client %q: %w", target, err)
 	}
-	// Later options win, so the caller can replace the default service config, but not the node's own options.
-	defaultConfig := grpc.WithDefaultServiceConfig(client.ServiceConfig)
-	return grpc.NewClient(target, append(append([]grpc.DialOption{defaultConfig}, options...), nodeOptions...)...)
+	return grpc.NewClient(target, options...)
 }
 
-// DialOptions returns the options that a program needs in order to call [grpc.NewClient] directly
-// instead of using [Node.NewClient]. Use them with a target of the form "g2g:///pkg.Service" and a
-// service config that selects [client.Policy], such as [client.ServiceConfig].
-func (n *Node) DialOptions() ([]grpc.DialOption, error) {
-	return n.services.DialOptions(pki.ID{}, AllowList{})
+// DialOptions returns the options with which [grpc.NewClient] behaves like [Node.NewClientAllowing], for a
+// library that creates its own connection. Pass your other options as own, and add none to the result,
+// because their order matters.
+func (n *Node) DialOptions(allow AllowList, own ...grpc.DialOption) ([]grpc.DialOption, error) {
+	return n.dialOptions(pki.ID{}, allow, own)
+}
+
+func (n *Node) dialOptions(peer pki.ID, allow AllowList, own []grpc.DialOption) ([]grpc.DialOption, error) {
+	nodeOptions, err := n.services.DialOptions(peer, allow)
+	if err != nil {
+		return nil, err
+	}
+
+	// Later options win, so the caller can replace the default service config, but not the node's own options.
+	defaults := []grpc.DialOption{grpc.WithDefaultServiceConfig(client.ServiceConfig)}
+	return slices.Concat(defaults, own, nodeOptions), nil
 }

@@ -55,7 +55,8 @@ func echoRun(dir string) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	l := &echoLoad{certificates: map[string]bool{}, connections: map[string]bool{}}
 	setup := func(n *node.Node) error { l.node = n; return nil }
-	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Setup: setup, Unjoined: true})
+	lists := map[string]node.AllowList{"*": node.Allow("*")}
+	n, err := node.Start(ctx, dir, cfg, node.Options{Log: log, Services: l.register, Allow: lists, Setup: setup, Unjoined: true})
 	if err != nil {
 		return err
 	}

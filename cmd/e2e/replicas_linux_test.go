@@ -182,7 +182,7 @@ type endedCall struct {
 // callers starts eight callers that use the given gRPC service config.
 func (r *replicas) callers(serviceConfig string) *callers {
 	r.t.Helper()
-	conn, err := r.own.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(serviceConfig))
+	conn, err := r.own.NewClientAllowing("g2g:///test.Echo", node.Allow("*"), grpc.WithDefaultServiceConfig(serviceConfig))
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -34,9 +34,11 @@ func run(dir string) error {
 	cfg.Name = filepath.Base(dir) // defaults to the hostname
 	// Use free loopback ports. The defaults are 7401 and 7402 on all interfaces.
 	cfg.Gossip.Listen, cfg.Register.Listen = "127.0.0.1:0", "127.0.0.1:0"
+	members := node.Allow("*") // every member; or name them, as in "role:web"
 	n, err := node.Start(ctx, dir, cfg, node.Options{
 		Token: os.Getenv("TOKEN"), Found: os.Getenv("FOUND"), // used only on the first start
 		Services: func(r grpc.ServiceRegistrar) { pb.RegisterHealthServer(r, health.NewServer()) },
+		Allow:    map[string]node.AllowList{"*": members}, // who may call them
 		Log:      slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {
@@ -44,8 +46,8 @@ func run(dir string) error {
 	}
 	defer n.Close()
 
-	// Each call goes to the nearest peer that can take it.
-	peers, err := n.NewClient("g2g:///" + pb.Health_ServiceDesc.ServiceName)
+	// Each call goes to the nearest allowed peer that can take it.
+	peers, err := n.NewClientAllowing("g2g:///"+pb.Health_ServiceDesc.ServiceName, members)
 	if err != nil {
 		return err
 	}

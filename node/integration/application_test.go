@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/g2g-net/g2g/node"
-	"github.com/g2g-net/g2g/node/client"
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/proto/gossippb"
@@ -201,8 +200,8 @@ func TestApplicationNamesakes(t *testing.T) {
 		}
 		nw.waitFor(10*time.Second, "all are providers", func() bool { return len(caller.Serving(backendName)) == len(protocols) })
 
-		options, err := caller.DialOptions()
-		own, ownErr := grpc.NewClient("g2g:///grpc-app/"+backendName+"?pick=order", append(options, grpc.WithDefaultServiceConfig(client.ServiceConfig))...)
+		options, err := caller.DialOptions(node.Allow("*"))
+		own, ownErr := grpc.NewClient("g2g:///grpc-app/"+backendName+"?pick=order", options...)
 		if err := errors.Join(err, ownErr); err != nil {
 			t.Fatal(err)
 		}

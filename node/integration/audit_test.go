@@ -102,7 +102,7 @@ func TestAuditOfUse(t *testing.T) {
 		web := nw.joinClient(1, db, forwarding)
 		listener := testutil.Must(db.Listen("pg", node.Allow("role:web")))
 		go acknowledge(listener)
-		testutil.NoError(t, errors.Join(db.HandleQuery("open", emptyAnswer), db.HandleSignedQuery("own", emptyAnswer, db.ID())))
+		testutil.NoError(t, errors.Join(db.HandleQuery("open", node.Allow("*"), emptyAnswer), db.HandleSignedQuery("own", emptyAnswer, db.ID())))
 		nw.settle()
 		db.assignRoles(web.ID(), "web")
 		who := "peer=" + web.ID().String() + " name=n1"
@@ -161,7 +161,6 @@ func TestOpeningARuleWarns(t *testing.T) {
 		var log logCapture
 		t, n := nw.t, nw.startFounder(log.attach, withEcho, forwarding)
 		ops := node.Allow("role:ops")
-		l := testutil.Must(n.Listen("pg", ops))
 		handler := func(event string, list node.AllowList) config.Handler {
 			return config.Handler{Event: []string{event}, Run: []string{n.dir}, Timeout: time.Second, Allow: list}
 		}
@@ -188,13 +187,10 @@ func TestOpeningARuleWarns(t *testing.T) {
 				cfg.On = append(cfg.On, handler("query:z", ops))
 			}
 			n.reload(cfg)
-			testutil.NoError(t, n.SetAllow("test.Echo", step.list))
-			for _, rule := range []string{"route a.B", "forward a.C", "handler broadcast:x", "handler query:y", "service test.Echo"} {
+			for _, rule := range []string{"route a.B", "forward a.C", "handler broadcast:x", "handler query:y"} {
 				log.want(t, step.warned, "WARN", "allows every member", rule)
 			}
 		}
 		log.want(t, 2, "WARN", "handler query:z")
-		testutil.NoError(t, errors.Join(n.SetAllow("pg", node.Allow("*")), n.SetAllow("pg", ops), l.Close()))
-		log.want(t, 1, "WARN", "service pg")
 	})
 }

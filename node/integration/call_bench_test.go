@@ -142,7 +142,7 @@ func benchWays(b *testing.B) []benchWay {
 	mutualTLS := credentials.NewTLS(staticTLS(b))
 	plaintext := insecure.NewCredentials()
 	backend := benchServer(b, plaintext)
-	withOwnService := node.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }}
+	withOwnService := node.Options{Services: func(r grpc.ServiceRegistrar) { benchService(r, benchOwn) }, Allow: openServices}
 	far := benchNode(b, "far", withOwnService, func(c *config.Config) {
 		c.Routes = []config.Passage{{Service: benchRouted, Address: backend}}
 	})

@@ -78,7 +78,7 @@ func TestOneSlowHandler(t *testing.T) {
 	runNetwork(t, 40*time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(8)
 		for i, tn := range nodes {
-			if err := tn.HandleQuery("load", func(context.Context, []byte) ([]byte, error) {
+			if err := tn.HandleQuery("load", node.Allow("*"), func(context.Context, []byte) ([]byte, error) {
 				if i == 7 {
 					nw.advance(3 * time.Second) // longer than the default budget of a query
 				}
@@ -114,7 +114,7 @@ func TestQueriesUnderLoad(t *testing.T) {
 		}
 
 		// Three times as many queries as may run at once take a second each, so the last ones wait for two seconds.
-		if err := nodes[1].HandleQuery("slow", func(context.Context, []byte) ([]byte, error) { nw.advance(time.Second); return nil, nil }); err != nil {
+		if err := nodes[1].HandleQuery("slow", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { nw.advance(time.Second); return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 		for budget, wantBusy := range map[time.Duration]bool{10 * time.Second: false, 1500 * time.Millisecond: true} {

@@ -265,10 +265,13 @@ func (tn *testNode) tryStart() error {
 	return nil
 }
 
+// openServices is the Options.Allow of a node whose services every member may call.
+var openServices = map[string]node.AllowList{"*": node.Allow("*")}
+
 // startUnsupervised starts the node from its data directory. The caller must then call supervise or launch.
 func (tn *testNode) startUnsupervised() error {
 	opt := openOptions{
-		Options:   node.Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, NoAdmin: true, Services: tn.services},
+		Options:   node.Options{Listen: tn.listen, Dial: tn.dial, Resolve: tn.resolve, NoAdmin: true, Services: tn.services, Allow: openServices},
 		Overrides: testaccess.Overrides{Hosts: tn.hosts},
 	}
 	opt.Log = slog.New(slog.DiscardHandler) // without one, Start sends warnings to the default logger
@@ -740,7 +743,7 @@ func (tn *testNode) dialPeer(peer string) grpc.ClientConnInterface {
 // newClient returns a client that balances calls across the providers of service.
 func (tn *testNode) newClient(service string) *grpc.ClientConn {
 	tn.nw.t.Helper()
-	conn, err := tn.NewClient("g2g:///" + service)
+	conn, err := tn.NewClientAllowing("g2g:///"+service, node.Allow("*"))
 	if err != nil {
 		tn.nw.t.Fatal(err)
 	}

@@ -99,7 +99,7 @@ func TestNodeSurvivesPanickingCallbacks(t *testing.T) {
 		nw.waitForAlivePeers(10*time.Second, []*testNode{founder, n1}, 1)
 
 		// The handler panics, because it slices an empty question.
-		if err := n1.HandleQuery("break", func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }); err != nil {
+		if err := n1.HandleQuery("break", node.Allow("*"), func(_ context.Context, q []byte) ([]byte, error) { return q[:1], nil }); err != nil {
 			t.Fatal(err)
 		}
 		if r, err := founder.Query(context.Background(), fanout.Query{Name: "break"}); err != nil || len(r.Answers) != 1 ||

@@ -33,9 +33,12 @@ var stoppableMethods = map[string]func(context.Context, *node.Node) error{
 		_, err := n.LoadData(ctx, func() ([][]float32, bool, error) { return [][]float32{{1}}, false, nil })
 		return err
 	},
-	"Dial":        func(ctx context.Context, n *node.Node) error { _, err := n.Dial(ctx, "n0"); return err },
-	"NewClient":   func(_ context.Context, n *node.Node) error { _, err := n.NewClient("g2g:///a.B"); return err },
-	"DialOptions": func(_ context.Context, n *node.Node) error { _, err := n.DialOptions(); return err },
+	"Dial": func(ctx context.Context, n *node.Node) error { _, err := n.Dial(ctx, "n0"); return err },
+	"NewClient": func(_ context.Context, n *node.Node) error {
+		_, err := n.NewClientAllowing("g2g:///a.B", node.Allow("*"))
+		return err
+	},
+	"DialOptions": func(_ context.Context, n *node.Node) error { _, err := n.DialOptions(node.Allow("*")); return err },
 	"Join": func(ctx context.Context, n *node.Node) error {
 		_, err := n.Join(ctx, pki.Token{}, "10.0.0.1:1")
 		return err
@@ -54,7 +57,7 @@ var stoppableMethods = map[string]func(context.Context, *node.Node) error{
 	},
 	"Query": func(ctx context.Context, n *node.Node) error { _, err := n.Query(ctx, fanout.Query{}); return err },
 	"HandleQuery": func(_ context.Context, n *node.Node) error {
-		return n.HandleQuery("late", func(context.Context, []byte) ([]byte, error) { return nil, nil })
+		return n.HandleQuery("late", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { return nil, nil })
 	},
 	"Rotate":        func(ctx context.Context, n *node.Node) error { _, err := n.Rotate(ctx, false); return err },
 	"ShowSignature": func(ctx context.Context, n *node.Node) error { _, err := n.ShowSignature(ctx, node.ID{}); return err },

@@ -57,7 +57,7 @@ func twoProviders(t *testing.T, change func(i int, b *backend, a *testNode), f f
 func TestBackendsRestartWithoutAPause(t *testing.T) {
 	testenv.Medium(t)
 	twoProviders(t, func(int, *backend, *testNode) {}, func(nw *testNetwork, backends []*backend, own *testNode, forward *grpc.ClientConn) {
-		program := testutil.Must(own.NewClient("g2g:///" + backendName))
+		program := testutil.Must(own.NewClientAllowing("g2g:///"+backendName, node.Allow("*")))
 		defer program.Close()
 		for i, downtime := range []time.Duration{4 * time.Second, 4 * time.Second, time.Second, 90 * time.Second, 12 * time.Second, time.Second} {
 			b := backends[i%2]
@@ -84,7 +84,7 @@ func (c chat) finish() {
 // Once it has recovered, it serves as a last resort even before its route is advertised again.
 func TestCallsToAWithdrawnBackend(t *testing.T) {
 	runProxyTo(t, &backend{health: health.NewServer()}, func(p *proxyFixture) {
-		program := testutil.Must(p.own.NewClient("g2g:///" + backendName))
+		program := testutil.Must(p.own.NewClientAllowing("g2g:///"+backendName, node.Allow("*")))
 		defer program.Close()
 		p.backend.health.SetServingStatus("", notServing)
 		p.waitFor(15*time.Second, "the route is withdrawn", func() bool { return len(p.own.Serving(backendName)) == 0 })

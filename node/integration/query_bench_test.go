@@ -95,7 +95,7 @@ func queryNodes(b *testing.B, size int) []*node.Node {
 		_, err = nodes[i].Join(ctx, token, "")
 	}
 	for _, n := range nodes {
-		err = cmp.Or(err, n.HandleQuery("echo", func(_ context.Context, payload []byte) ([]byte, error) { return payload, nil }))
+		err = cmp.Or(err, n.HandleQuery("echo", node.Allow("*"), func(_ context.Context, payload []byte) ([]byte, error) { return payload, nil }))
 	}
 	if err != nil {
 		b.Fatal(err)

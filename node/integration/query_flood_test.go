@@ -99,7 +99,7 @@ func TestHeavyFloodsLeaveTheGossipConnection(t *testing.T) {
 				peer := nw.startFounder()
 				link := rate.NewLimiter(rate.Inf, packetSize)
 				origin := nw.joinServer(1, peer, func(tn *testNode) { tn.behind(link) })
-				testutil.NoError(t, peer.HandleQuery("ask", func(context.Context, []byte) ([]byte, error) { return make([]byte, c.answer), nil }))
+				testutil.NoError(t, peer.HandleQuery("ask", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { return make([]byte, c.answer), nil }))
 				nw.advance(30 * time.Second)
 				link.SetLimit(16_000) // bytes per second
 				var all sync.WaitGroup

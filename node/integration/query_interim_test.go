@@ -20,7 +20,7 @@ func TestAnswerOfAWaitingRelay(t *testing.T) {
 		nw.settle()
 		var calls atomic.Int32
 		for _, tn := range nodes {
-			testutil.NoError(nw.t, tn.HandleQuery("load", func(ctx context.Context, _ []byte) ([]byte, error) {
+			testutil.NoError(nw.t, tn.HandleQuery("load", node.Allow("*"), func(ctx context.Context, _ []byte) ([]byte, error) {
 				if calls.Add(1) == 3 { // with a fan-out of 1, this is the second hop
 					<-ctx.Done()
 					nw.advance(time.Second)
@@ -53,7 +53,7 @@ func TestExpiredHandlerIsNoAnswer(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(1)
 		nw.settle()
-		testutil.NoError(nw.t, nodes[0].HandleQuery("slow", func(ctx context.Context, _ []byte) ([]byte, error) {
+		testutil.NoError(nw.t, nodes[0].HandleQuery("slow", node.Allow("*"), func(ctx context.Context, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
@@ -73,7 +73,7 @@ func TestQueryOfAStoppingNodeFails(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(2)
 		nw.settle()
-		testutil.NoError(nw.t, nodes[1].HandleQuery("slow", func(ctx context.Context, _ []byte) ([]byte, error) {
+		testutil.NoError(nw.t, nodes[1].HandleQuery("slow", node.Allow("*"), func(ctx context.Context, _ []byte) ([]byte, error) {
 			go stopAll(nodes[:1])
 			<-ctx.Done()
 			return nil, ctx.Err()

@@ -55,7 +55,7 @@ func TestQuery(t *testing.T) {
 
 		// Only n2 and n4 have this handler. The others pass the query on without an answer.
 		for _, i := range []int{2, 4} {
-			if err := nodes[i].HandleQuery("double", func(_ context.Context, q []byte) ([]byte, error) { return append(q, q...), nil }); err != nil {
+			if err := nodes[i].HandleQuery("double", node.Allow("*"), func(_ context.Context, q []byte) ([]byte, error) { return append(q, q...), nil }); err != nil {
 				t.Error(err)
 			}
 		}
@@ -105,7 +105,7 @@ func TestLongQueries(t *testing.T) {
 		nw.waitForAlivePeers(30*time.Second, nodes, 6)
 		const size = 200 << 10
 		for _, a := range nodes {
-			if err := a.HandleQuery("nearest", func(_ context.Context, q []byte) ([]byte, error) {
+			if err := a.HandleQuery("nearest", node.Allow("*"), func(_ context.Context, q []byte) ([]byte, error) {
 				return bytes.Repeat(q[:1024], size/1024), nil
 			}); err != nil {
 				t.Fatal(err)
@@ -138,7 +138,7 @@ func TestUnreadAnswers(t *testing.T) {
 		}
 		nw.waitForAlivePeers(30*time.Second, nodes, 3)
 		for _, a := range nodes {
-			if err := a.HandleQuery("all", func(context.Context, []byte) ([]byte, error) { return make([]byte, fanout.MaxAnswer-100), nil }); err != nil {
+			if err := a.HandleQuery("all", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { return make([]byte, fanout.MaxAnswer-100), nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -210,7 +210,7 @@ func TestFloodOfQueries(t *testing.T) {
 		f := nw.startFounder(withEcho)
 		n1 := nw.joinServer(1, f)
 		nw.waitForAlivePeers(10*time.Second, []*testNode{f, n1}, 1)
-		if err := f.HandleQuery("hang", func(ctx context.Context, _ []byte) ([]byte, error) {
+		if err := f.HandleQuery("hang", node.Allow("*"), func(ctx context.Context, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}); err != nil {

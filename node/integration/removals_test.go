@@ -184,7 +184,7 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 			return dial(ctx, to)
 		}
 		web.start()
-		testutil.NoError(t, web.HandleQuery("restart", func(context.Context, []byte) ([]byte, error) {
+		testutil.NoError(t, web.HandleQuery("restart", node.Allow("*"), func(context.Context, []byte) ([]byte, error) {
 			t.Error("the handler ran")
 			return nil, nil
 		}))

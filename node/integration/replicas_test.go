@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/g2g-net/g2g/node"
 	"github.com/g2g-net/g2g/node/internal/testutil"
 	"github.com/g2g-net/g2g/node/testenv"
 	"github.com/g2g-net/g2g/node/transport/memnet"
@@ -109,7 +110,7 @@ func withBackends(t *testing.T, f func(nw *testNetwork, backends []*backend, ser
 		}
 		own := nw.joinServer(3, servers[0], forwarding)
 		nw.waitFor(10*time.Second, "all are in the order", func() bool { return len(own.Serving(backendName)) == 3 })
-		retrying, err := own.NewClient("g2g:///"+backendName, grpc.WithDefaultServiceConfig(strings.ReplaceAll(repeatable, "test.Echo", backendName)))
+		retrying, err := own.NewClientAllowing("g2g:///"+backendName, node.Allow("*"), grpc.WithDefaultServiceConfig(strings.ReplaceAll(repeatable, "test.Echo", backendName)))
 		if err != nil {
 			t.Fatal(err)
 		}

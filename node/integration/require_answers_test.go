@@ -55,7 +55,7 @@ func TestRequireAnswersFromLostMembers(t *testing.T) {
 		client.start()
 		testutil.Must(client.Join(context.Background(), a.newToken(node.NominateRequest{Mode: pki.Client}), ""))
 		serve := func(n *testNode) {
-			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", emptyAnswer)))
+			testutil.NoError(t, errors.Join(n.SetTags(context.Background(), web), n.HandleQuery("disk", node.Allow("*"), emptyAnswer)))
 		}
 		// restart restarts the nodes in turn. A restart loses tags and handlers, so it then sets up n1 again.
 		restart := func(running ...*testNode) {
@@ -123,19 +123,19 @@ func TestRequireAnswers(t *testing.T) {
 		}
 
 		// n1 and n2 match the tags, but only n1 has the handler.
-		testutil.NoError(t, errors.Join(nodes[1].SetTags(ctx, web), nodes[2].SetTags(ctx, web), nodes[1].HandleQuery("disk", emptyAnswer)))
+		testutil.NoError(t, errors.Join(nodes[1].SetTags(ctx, web), nodes[2].SetTags(ctx, web), nodes[1].HandleQuery("disk", node.Allow("*"), emptyAnswer)))
 		a.wantUnanswered(disk, "n2 (no handler)", "") // before gossip has spread the tags
 		a.wantUnanswered(node.Query{Name: "disk", Tags: web, Links: true}, "n2 (no handler)", "")
 		nodes[2].wantUnanswered(disk, "n2 (no handler)", "")
 		a.wantUnanswered(node.Query{Name: "disk"}, "n0 (no handler), n2 (no handler), n3 (no handler), n4 (no handler)", "")
 		testutil.NoError(t, errors.Join(
-			nodes[2].HandleQuery("disk", emptyAnswer),
-			nodes[1].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { return nil, errors.New("full") }),
-			nodes[2].HandleQuery("bad", func(context.Context, []byte) ([]byte, error) { nw.advance(3 * time.Second); return nil, nil }),
+			nodes[2].HandleQuery("disk", node.Allow("*"), emptyAnswer),
+			nodes[1].HandleQuery("bad", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { return nil, errors.New("full") }),
+			nodes[2].HandleQuery("bad", node.Allow("*"), func(context.Context, []byte) ([]byte, error) { nw.advance(3 * time.Second); return nil, nil }),
 		))
 		a.wantUnanswered(node.Query{Name: "bad", Tags: web}, "n1 (handler failed), n2 (timeout)",
 			"no answer from n2 (timeout); an error from n1 (handler failed)")
-		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", emptyAnswer)))
+		testutil.NoError(t, errors.Join(nodes[1].HandleSignedQuery("own", emptyAnswer, nodes[1].ID()), nodes[2].HandleQuery("own", node.Allow("*"), emptyAnswer)))
 		a.wantUnanswered(node.Query{Name: "own", Tags: web}, "n1 (refused)", "")
 		nw.advance(5 * time.Second)
 

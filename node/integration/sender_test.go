@@ -75,7 +75,7 @@ func TestSignedQueries(t *testing.T) {
 		root, ops, relay, web := nodes[0], nodes[1], nodes[2], nodes[3]
 		handle := func() {
 			testutil.NoError(t, web.HandleSignedQuery("restart", whoAsks, ops.ID()))
-			testutil.NoError(t, web.HandleQuery("open", whoAsks))
+			testutil.NoError(t, web.HandleQuery("open", node.Allow("*"), whoAsks))
 		}
 		handle()
 		genuine := ops.signed("restart", time.Now())
@@ -153,7 +153,7 @@ func TestReplacedQueryHandlers(t *testing.T) {
 		strip := func(r fanout.Request) fanout.Request { r.Proof = nil; return r }
 		testutil.NoError(t, setHandler("restart", config.AllowList{}))
 		testutil.NoError(t, setHandler("restart", config.Allow(ops.ID().String())))
-		testutil.NoError(t, web.HandleQuery("taken", whoAsks))
+		testutil.NoError(t, web.HandleQuery("taken", node.Allow("*"), whoAsks))
 		if setHandler("taken", config.AllowList{}) == nil {
 			t.Error("a handler of HandleQuery was replaced")
 		}
@@ -174,7 +174,7 @@ func TestQueryNamesItsSender(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(5)
 		for _, a := range nodes {
-			testutil.NoError(t, a.HandleSignedQuery("whoami", whoAsks))
+			testutil.NoError(t, a.HandleSignedQuery("whoami", whoAsks, nodes[1].ID()))
 			testutil.NoError(t, a.SetTags(context.Background(), map[string]string{"zone": "eu"}))
 		}
 		nw.advance(5 * time.Second)

@@ -167,7 +167,7 @@ func callsWhileNodesDie(nw *testNetwork, random *rand.Rand, retry bool) {
 	if retry {
 		_ = conn.Close()
 		var err error
-		if conn, err = caller.NewClient("g2g:///test.Echo", grpc.WithDefaultServiceConfig(repeatable)); err != nil {
+		if conn, err = caller.NewClientAllowing("g2g:///test.Echo", node.Allow("*"), grpc.WithDefaultServiceConfig(repeatable)); err != nil {
 			nw.t.Fatal(err)
 		}
 	}
@@ -278,7 +278,7 @@ func TestNewClientErrors(t *testing.T) {
 			"g2g:///pkg.A?pick=near&pick=order":   `new client: target "g2g:///pkg.A?pick=near&pick=order": invalid pick value "near and order" (valid values: near, order)`,
 			"g2g:///pkg.A?pick=order&Colour=blue": `new client: target "g2g:///pkg.A?pick=order&Colour=blue": service "pkg.A?Colour=blue": tag "Colour=blue": key must be 1 to 63 characters (a-z, 0-9, '-', '_', '.') and start and end with a letter or digit`,
 		} {
-			if _, err := f.NewClient(target); err == nil || err.Error() != want {
+			if _, err := f.NewClientAllowing(target, node.Allow("*")); err == nil || err.Error() != want {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
@@ -315,7 +315,7 @@ func TestNewClientErrors(t *testing.T) {
 		_ = echoes.Close()
 		lone := nw.newNode(4)
 		lone.start()
-		if _, err := lone.NewClient("g2g:///test.Echo"); err == nil || err.Error() != `new client "g2g:///test.Echo": `+node.ErrNoNetwork.Error() {
+		if _, err := lone.NewClientAllowing("g2g:///test.Echo", node.Allow("*")); err == nil || err.Error() != `new client "g2g:///test.Echo": `+node.ErrNoNetwork.Error() {
 			t.Errorf("NewClient before joining: got %v, want ErrNoNetwork", err)
 		}
 		stopAll([]*testNode{f, lone})

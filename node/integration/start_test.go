@@ -127,7 +127,7 @@ func TestFirstCallAfterAStart(t *testing.T) {
 				t.Fatal(err)
 			}
 			for target, want := range map[string]codes.Code{"g2g:///test.Echo": codes.OK, "g2g:///test.Other": codes.Unavailable} {
-				conn, err := n.NewClient(target)
+				conn, err := n.NewClientAllowing(target, node.Allow("*"))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -109,12 +109,13 @@ func TestOwnCodecsEncodeAsOnAPlainServer(t *testing.T) {
 	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, opt *node.Options) {
 		if i == 0 {
 			opt.Services = func(r grpc.ServiceRegistrar) { r.RegisterService(feed, nil) }
+			opt.Allow = openServices
 		} else {
 			cfg.Forwards = []config.Passage{{Service: feed.ServiceName, Address: anyLoopback, Wait: true}}
 		}
 	})
 	reference := dialPlain(t, l.Addr().String(), grpc.WithStatsHandler(size))
-	direct := testutil.Must(nodes[1].NewClient("g2g:///test.Feed", grpc.WithStatsHandler(size)))
+	direct := testutil.Must(nodes[1].NewClientAllowing("g2g:///test.Feed", node.Allow("*"), grpc.WithStatsHandler(size)))
 	defer direct.Close()
 	forward := dialPlain(t, nodes[1].Info().Forwards[0], grpc.WithStatsHandler(size))
 

@@ -117,10 +117,11 @@ func TestProgramWithItsOwnCodecs(t *testing.T) {
 	defer backend.Stop()
 	nodes := nodetest.Start(t, 2, func(i int, cfg *node.Config, opt *node.Options) {
 		opt.Services = func(r grpc.ServiceRegistrar) { r.RegisterService(echoText, nil) }
+		opt.Allow = openServices
 		if i == 0 {
 			cfg.Routes = []config.Passage{{Service: "test.Backend", Address: l.Addr().String()}}
 			opt.Setup = func(n *node.Node) error {
-				return n.HandleQuery("echo", func(_ context.Context, question []byte) ([]byte, error) { return question, nil })
+				return n.HandleQuery("echo", node.Allow("*"), func(_ context.Context, question []byte) ([]byte, error) { return question, nil })
 			}
 		} else {
 			cfg.Forwards = []config.Passage{{Service: "test.Echo", Address: anyLoopback}}
@@ -209,11 +210,11 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 		if i == 0 {
 			opt.GRPCServer = func(s *grpc.Server) { registrations++; healthpb.RegisterHealthServer(s, health.NewServer()) }
 			opt.Services = func(r grpc.ServiceRegistrar) { reflection.Register(r.(reflection.GRPCServer)) }
-			opt.Allow = map[string]node.AllowList{"grpc.health.v1.Health": node.Allow()}
+			opt.Allow = map[string]node.AllowList{"grpc.health.v1.Health": node.Allow(), "*": node.Allow("*")}
 			opt.StatsHandler, opt.UnaryInterceptors = handler, []grpc.UnaryServerInterceptor{intercept}
 		}
 	})
-	conn := testutil.Must(nodes[1].NewClient("g2g:///grpc.health.v1.Health"))
+	conn := testutil.Must(nodes[1].NewClientAllowing("g2g:///grpc.health.v1.Health", node.Allow("*")))
 	defer conn.Close()
 	// callHealth makes a call with the given trace header, checks its status code, and returns the header "seen".
 	callHealth := func(trace string, code codes.Code) (seen string) {
@@ -263,3 +264,6 @@ func TestServerOptionWithReflectionAndStats(t *testing.T) {
 		}
 	}
 }
+
+// openServices is the Options.Allow of a node whose services every member may call.
+var openServices = map[string]node.AllowList{"*": node.Allow("*")}

@@ -58,7 +58,7 @@ func (f *fleet) proxy(provider *node.Node) {
 		}
 		_ = conn.Close()
 	}
-	conn, err := f.nodesNotListing(1, provider)[0].NewClient("g2g:///grpc-app/stock-app")
+	conn, err := f.nodesNotListing(1, provider)[0].NewClientAllowing("g2g:///grpc-app/stock-app", node.Allow("*"))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func TestNetworkLargerThanTheView(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		var stock []*node.Node
 		for i := range 3 {
-			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: mainToken.Reveal(), Services: serveStock}))
+			stock = append(stock, f.add(fmt.Sprint("stock-", i), node.Options{Token: mainToken.Reveal(), Services: serveStock, Allow: openServices}))
 		}
 		time.Sleep(4 * time.Second)
 		f.reachesAll(founder)
@@ -201,7 +201,7 @@ func (f *fleet) calls(stock []*node.Node) {
 	}
 	ways := map[string]func(*node.Node) error{
 		"call the service": func(n *node.Node) error {
-			conn, err := n.NewClient("g2g:///" + stockService)
+			conn, err := n.NewClientAllowing("g2g:///"+stockService, node.Allow("*"))
 			if err != nil {
 				return err
 			}
@@ -275,7 +275,7 @@ func (f *fleet) roles() {
 	if err != nil {
 		f.Fatal(err)
 	}
-	provider := f.add("ledger", node.Options{Token: token.Reveal(), Services: func(r grpc.ServiceRegistrar) {
+	provider := f.add("ledger", node.Options{Token: token.Reveal(), Allow: openServices, Services: func(r grpc.ServiceRegistrar) {
 		desc := grpc_health_v1.Health_ServiceDesc
 		desc.ServiceName = service
 		r.RegisterService(&desc, health.NewServer())

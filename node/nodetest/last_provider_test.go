@@ -71,7 +71,7 @@ func TestLastProviderIsLost(t *testing.T) {
 
 // callsOfEveryKind returns one call for each way to reach a service. Each starts at another node.
 func (c *crowd) callsOfEveryKind() map[string]func(context.Context) error {
-	client := testutil.Must(c.nodes[1].NewClient("g2g:///grpc-app/app"))
+	client := testutil.Must(c.nodes[1].NewClientAllowing("g2g:///grpc-app/app", node.Allow("*")))
 	forwarded := testutil.Must(grpc.NewClient("passthrough:///"+c.openPort(c.nodes[2], "app", config.ProtocolGRPCApp),
 		grpc.WithContextDialer(c.net.Host("127.0.0.1").Dial), grpc.WithTransportCredentials(insecure.NewCredentials())))
 	c.Cleanup(func() {

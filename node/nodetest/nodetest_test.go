@@ -17,8 +17,9 @@ import (
 func TestFiveNodes(t *testing.T) {
 	nodes := nodetest.Start(t, 5, func(_ int, _ *node.Config, opt *node.Options) {
 		opt.Services = func(r grpc.ServiceRegistrar) { healthpb.RegisterHealthServer(r, health.NewServer()) }
+		opt.Allow = map[string]node.AllowList{"*": node.Allow("*")}
 	})
-	conn, err := nodes[4].NewClient("g2g:///grpc.health.v1.Health")
+	conn, err := nodes[4].NewClientAllowing("g2g:///grpc.health.v1.Health", node.Allow("*"))
 	if err != nil {
 		t.Fatal(err)
 	}

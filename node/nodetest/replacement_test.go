@@ -77,7 +77,7 @@ type rollingUpdate struct {
 // join starts member i of a generation through the oldest running member. The providers of stockService are among the
 // first members, and that of soleService joins when the views are full.
 func (r *rollingUpdate) join(generation string, i int) *node.Node {
-	opt := node.Options{Token: r.token, At: r.nodes[0].Info().Register}
+	opt := node.Options{Token: r.token, At: r.nodes[0].Info().Register, Allow: openServices}
 	switch i {
 	case 1, 2:
 		opt.Services = serveStock
@@ -117,7 +117,7 @@ func (r *rollingUpdate) startCalls(n *node.Node) {
 	}
 
 	for _, service := range []string{stockService, soleService} {
-		conn := testutil.Must(n.NewClient("g2g:///" + service))
+		conn := testutil.Must(n.NewClientAllowing("g2g:///"+service, node.Allow("*")))
 		caller.Go(func() {
 			defer conn.Close()
 			for ; !ended.Load(); time.Sleep(time.Second / 2) {

@@ -32,7 +32,7 @@ func TestBackendOnAUnixSocket(t *testing.T) {
 		}
 	})
 
-	conn := testutil.Must(nodes[1].NewClient("g2g:///" + service))
+	conn := testutil.Must(nodes[1].NewClientAllowing("g2g:///"+service, node.Allow("*")))
 	defer conn.Close()
 	resp, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), new(grpc_health_v1.HealthCheckRequest), grpc.WaitForReady(true))
 	if resp.GetStatus() != grpc_health_v1.HealthCheckResponse_SERVING {

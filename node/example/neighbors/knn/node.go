@@ -20,7 +20,8 @@ func (s *Store) Configure(cfg *node.Config, opt *node.Options) {
 	cfg.Tags = append(cfg.Tags, tagKey+"="+tagValue)
 	opt.Items = s
 	opt.Setup = func(n *node.Node) error {
-		return n.HandleQuery(queryName, func(ctx context.Context, payload []byte) ([]byte, error) {
+		// Any member may search. A search changes nothing, and every server-mode member can replicate the records anyway.
+		return n.HandleQuery(queryName, node.Allow("*"), func(ctx context.Context, payload []byte) ([]byte, error) {
 			return s.handleScan(ctx, n.ID(), payload)
 		})
 	}

@@ -6,9 +6,22 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/pki"
 )
+
+// CheckList returns [nodeerr.ErrInvalid] unless a list that the program has passed is set and valid.
+func CheckList(list config.AllowList) error {
+	err := list.Validate()
+	if !list.IsSet() {
+		err = errors.New(`an allow list is required, such as node.Allow("role:web"), or node.Allow("*") for every member`)
+	}
+	if err != nil {
+		return nodeerr.Also(err, nodeerr.ErrInvalid)
+	}
+	return nil
+}
 
 // Authorize returns nil if the owner of chain is a member that the list allows. Otherwise, the error
 // says that it has lost its membership, or is one of those of [allow.List.Check].

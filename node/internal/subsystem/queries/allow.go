@@ -13,9 +13,9 @@ import (
 	"github.com/g2g-net/g2g/node/config"
 	"github.com/g2g-net/g2g/node/fanout"
 	"github.com/g2g-net/g2g/node/gossip"
-	"github.com/g2g-net/g2g/node/internal/base/lists"
 	"github.com/g2g-net/g2g/node/internal/core/eventlog"
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/node/internal/trust/audit"
@@ -24,14 +24,23 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// HandleSigned is like Handle, but runs h only for proven senders, and only once per query. If from
-// is not empty, the sender must be in it.
-func (q *Queries) HandleSigned(name string, h fanout.Handler, from []pki.ID) error {
-	list := config.Handler{From: lists.Map(from, pki.ID.String)}.AllowList()
-	err := q.register(name, q.guarded(name, h, func(ctx context.Context) error {
-		return cmp.Or(q.authorizeSigned(ctx, list), q.CheckSender(ctx))
+// Handle registers the handler for queries with the given name, from the members that list allows.
+func (q *Queries) Handle(name string, list config.AllowList, h fanout.Handler) error {
+	if err := membership.CheckList(list); err != nil {
+		return fmt.Errorf("handler for query %q: %w", name, err)
+	}
+	if q.Life.Stopped.Reached() {
+		return nodeerr.ErrStopped
+	}
+
+	_, everyone := list.IDs()
+	err := q.Engine.Handle(name, q.guarded(name, h, func(ctx context.Context) error {
+		if everyone && !q.Self.CatchingUp() {
+			return nil // Admit has checked the sender against current records
+		}
+		return q.Authorize(ctx, list)
 	}))
-	if err == nil {
+	if err == nil && !everyone {
 		q.restricted.Store(name, true)
 	}
 	return err

@@ -98,23 +98,6 @@ func New(cfg Config) (*Queries, error) {
 // Hooks discards the cached peers as soon as they are outdated.
 func (q *Queries) Hooks() driver.Hooks { return driver.Hooks{Observe: q.Cache.Observe} }
 
-// Handle registers the handler for queries with the given name.
-func (q *Queries) Handle(name string, h fanout.Handler) error {
-	return q.register(name, q.guarded(name, h, func(ctx context.Context) error {
-		if !q.Self.CatchingUp() {
-			return nil // Admit has checked the sender against current records
-		}
-		return q.Authorize(ctx, config.AllowList{})
-	}))
-}
-
-func (q *Queries) register(name string, h fanout.Handler) error {
-	if q.Life.Stopped.Reached() {
-		return nodeerr.ErrStopped
-	}
-	return q.Engine.Handle(name, h)
-}
-
 // Query runs a query. On a node that has just started, it first waits for a peer, for at most three quarters of
 // the query's budget. The wait is deducted from the budget.
 func (q *Queries) Query(ctx context.Context, query fanout.Query) (r fanout.Result, err error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/call/balancer"
 	"github.com/g2g-net/g2g/node/internal/call/upstream"
 	"github.com/g2g-net/g2g/node/internal/conn/patience"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/trust/allow"
 	"github.com/g2g-net/g2g/pki"
@@ -21,13 +22,12 @@ import (
 // DialOptions returns the options for a program's connections to the providers that list allows. If peer is set,
 // the connections are to that peer alone.
 func (s *Services) DialOptions(peer pki.ID, list config.AllowList) ([]grpc.DialOption, error) {
-	var handshake func(allow.Member) error
-	if list.IsSet() {
-		handshake = allow.Of(list).Check
+	if err := membership.CheckList(list); err != nil {
+		return nil, err
 	}
 
 	caller := s.programCaller()
-	options, err := s.dialOptions(upstream.ProgramResolver(network{s}, caller, peer, list), caller, handshake)
+	options, err := s.dialOptions(upstream.ProgramResolver(network{s}, caller, peer, list), caller, allow.Of(list).Check)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/call/proxy"
 	"github.com/g2g-net/g2g/node/internal/core/driver"
+	"github.com/g2g-net/g2g/node/internal/core/membership"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -29,7 +30,7 @@ func (s *Services) ListenFor(service string, list config.AllowList) (net.Listene
 		err = errors.New("a service name cannot have tags; set them on the node")
 	}
 	var l *proxy.Listener
-	if err = cmp.Or(err, checkListenerList(list)); err != nil {
+	if err = cmp.Or(err, membership.CheckList(list)); err != nil {
 		err = nodeerr.Also(err, nodeerr.ErrInvalid)
 	} else {
 		err = s.change(func(now time.Time, machine *gossip.Machine) (err error) {
@@ -41,14 +42,6 @@ func (s *Services) ListenFor(service string, list config.AllowList) (net.Listene
 		return nil, fmt.Errorf("listen on %.80q: %w", service, err)
 	}
 	return l, nil
-}
-
-// checkListenerList returns an error unless list is set and valid.
-func checkListenerList(list config.AllowList) error {
-	if !list.IsSet() {
-		return errors.New(`a listener needs an allow list; node.Allow("*") accepts every member`)
-	}
-	return list.Validate()
 }
 
 // change runs op in the event loop, or at once if the node is not running yet.
@@ -112,12 +105,9 @@ func (s *Services) removeListener(service string) {
 func (s *Services) setListenerAllow(service string, list config.AllowList) error {
 	return s.change(func(time.Time, *gossip.Machine) error {
 		l := s.listeners[service]
-		err := checkListenerList(list)
 		if l == nil {
-			err = errors.New("the service is not registered in Options.Services, and has no open listener")
-		}
-		if err != nil {
-			return fmt.Errorf("allow list of %q: %w", service, nodeerr.Also(err, nodeerr.ErrInvalid))
+			err := fmt.Errorf("allow list of %q: the service is not registered in Options.Services, and has no open listener", service)
+			return nodeerr.Also(err, nodeerr.ErrInvalid)
 		}
 		s.Routes.Listen(l, list)
 		s.setList(service, list)

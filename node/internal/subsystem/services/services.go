@@ -7,6 +7,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ type Config struct {
 
 	// These come from the node's Options.
 	Registered transport.Services
-	Allow      map[string]config.AllowList
+	Allow      map[string]config.AllowList // from ListsOf
 	Standalone bool
 	Patient    bool
 	Listen     func(network, address string) (net.Listener, error)
@@ -175,29 +176,42 @@ func (s *Services) Own() []string {
 	return slices.AppendSeq(s.Registered.Names(), maps.Keys(s.listeners))
 }
 
-// CheckAllow rejects a list for a service that does not exist, since a typo would leave the intended
-// service open.
-func CheckAllow(lists map[string]config.AllowList, registered transport.Services) error {
-	for _, name := range slices.Sorted(maps.Keys(lists)) {
-		err := lists[name].Validate()
-		if !slices.Contains(registered.Names(), name) {
-			err = errors.New("the service is not registered in Options.Services")
+// otherServices is the key of Options.Allow whose list covers the services without an entry.
+const otherServices = "*"
+
+// ListsOf returns the allow list of each registered service, given Options.Allow. It fails if a service has none.
+// It also rejects a list for an unknown service, because a typo would give the intended one the list of "*".
+func ListsOf(registered []string, given map[string]config.AllowList) (map[string]config.AllowList, error) {
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if name != otherServices && !slices.Contains(registered, name) {
+			err := fmt.Errorf("allow list of %q: the service is not registered in Options.Services", name)
+			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
 		}
-		if err != nil {
-			return fmt.Errorf("allow list of %q: %w", name, nodeerr.Also(err, nodeerr.ErrInvalid))
+		if err := membership.CheckList(given[name]); err != nil {
+			return nil, fmt.Errorf("allow list of %q: %w", name, err)
 		}
 	}
-	return nil
+
+	lists := map[string]config.AllowList{}
+	for _, name := range registered {
+		lists[name] = cmp.Or(given[name], given[otherServices])
+		if !lists[name].IsSet() {
+			err := fmt.Errorf(`service %q has no allow list; add one to Options.Allow, under that name or "*"`, name)
+			return nil, nodeerr.Also(err, nodeerr.ErrInvalid)
+		}
+	}
+	return lists, nil
 }
 
 // SetAllow replaces the allow list of a registered service or a listener.
 func (s *Services) SetAllow(service string, list config.AllowList) error {
+	if err := membership.CheckList(list); err != nil {
+		return fmt.Errorf("allow list of %q: %w", service, err)
+	}
 	if s.Rules[service] == nil {
 		return s.setListenerAllow(proxy.ServiceName(service), list)
 	}
-	if err := CheckAllow(map[string]config.AllowList{service: list}, s.Registered); err != nil {
-		return err
-	}
+
 	s.Rules[service].SetAllow(allow.Of(list))
 	s.setList(service, list)
 	return nil
@@ -206,10 +220,6 @@ func (s *Services) SetAllow(service string, list config.AllowList) error {
 // setList records the allow list of one of the program's services. The zero list removes the record.
 func (s *Services) setList(service string, list config.AllowList) {
 	s.mu.Lock()
-	removed := s.Rules[service] == nil && !list.IsSet()
-	if !removed && isOpen(list) && !isOpen(s.lists[service]) {
-		s.warnOpen("service " + service)
-	}
 	s.lists[service] = list
 	if !list.IsSet() {
 		delete(s.lists, service)
