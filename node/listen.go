@@ -37,7 +37,7 @@ func (n *Node) Listen(service string, allow AllowList) (net.Listener, error) {
 //	role:db:postgres  the nearest other provider that holds the role db
 //	*:cache?zone=eu   the nearest other provider, here with the tag zone=eu
 //
-// Any member can claim a name or a service, so dial an ID or a role if the connection carries secrets.
+// Names resolve as in [Node.Dial]. With *, any member can be the provider.
 //
 // The context applies only to the dial. The connection supports deadlines and CloseWrite, and outlives
 // certificate rotations. Its Close method does not block, and the node goes on sending what was written;

@@ -27,7 +27,7 @@ var (
 	// ErrNoPeer means that no peer matches the name or ID.
 	ErrNoPeer = nodeerr.ErrNoPeer
 
-	// ErrAmbiguous means that the name or ID prefix matches more than one peer.
+	// ErrAmbiguous means that the name or ID prefix matches more than one member; see [Node.Dial].
 	ErrAmbiguous = nodeerr.ErrAmbiguous
 
 	// ErrNoPort means that the target cannot be called because it is a client-mode member or, for
@@ -203,10 +203,13 @@ func (n *Node) Clients() []Client {
 }
 
 // Dial returns an mTLS connection to one peer, for use with a generated gRPC client. The peer
-// argument is a name in any case, an ID or a unique ID prefix. If several peers have the same name, a
-// live peer takes precedence over dead ones. The name is resolved to an ID once, and that ID is verified
-// in every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
+// argument is a name in any case, an ID or a unique ID prefix. The name is resolved to an ID once, and that
+// ID is verified in every handshake. The context applies only to this lookup, which can fail with [ErrNoPeer],
 // [ErrAmbiguous] or [ErrNoPort].
+//
+// A name is ambiguous if this node has seen two members with it, unless one is evicted or has expired. A member therefore
+// cannot take over the calls of one that has stopped. An absent member of a standing token, such as a replaced pod,
+// yields its name to another one with the same token issuer and the same roles.
 //
 // A node cannot dial itself, and gets ErrNoPort. To call all of [Node.Members], skip the one whose ID
 // is [Node.ID], and call your implementation of the service directly instead.
@@ -231,11 +234,11 @@ func (n *Node) Dial(ctx context.Context, peer string) (grpc.ClientConnInterface,
 
 // resolveServer returns the other member with the given name, ID or ID prefix, if it can be called.
 func (n *Node) resolveServer(ctx context.Context, peer string) (pki.ID, error) {
-	p, err := n.queries.ResolveServer(ctx, peer)
-	if err == nil && p.ID == n.ID() {
+	id, err := n.queries.ResolveServer(ctx, peer)
+	if err == nil && id == n.ID() {
 		err = fmt.Errorf("%w: a node cannot dial itself; skip the member whose ID is Node.ID(), and call your implementation directly", ErrNoPort)
 	}
-	return p.ID, err
+	return id, err
 }
 
 // Ping measures the round-trip time (RTT) to a peer, making count attempts. After each attempt, it
@@ -249,7 +252,7 @@ func (n *Node) Ping(ctx context.Context, id pki.ID, count int, report func(time.
 		return fmt.Errorf("ping: %w", err)
 	}
 	// Look the peer up in case it is beyond the view. Any other failure of the lookup is left to the first ping.
-	if _, err := n.queries.Resolve(ctx, id.String()); errors.Is(err, ErrUnreachable) {
+	if err := n.queries.Find(ctx, id.String(), pki.Selector{}); errors.Is(err, ErrUnreachable) {
 		return fmt.Errorf("ping: %w", err)
 	}
 	if _, err := n.self.Ping(ctx, id); err != nil {

@@ -72,7 +72,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 		Registered: registered, Allow: opt.Allow, Standalone: opt.Standalone, Patient: opt.Patient, Listen: opt.Listen, Dial: opt.Dial,
 		Advertise: n.advertise, ListsChanged: func() { n.evictor.ListsChanged() },
 		Maintain: n.queries.Maintain, Widen: n.queries.Widen, Replace: n.queries.Replace, Partial: n.queries.Partial,
-		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveOrSelf, ResolveAmong: n.queries.ResolveAmong,
+		EnableRoutes: n.ports.EnableRoutes, Resolve: n.queries.ResolveServer, ResolveAmong: n.queries.ResolveAmong,
 		AddressesOf: n.queries.AddressesOf, Handover: opt.inherited.Sockets,
 	})
 	n.restarter = n.newRestarter()
@@ -115,7 +115,7 @@ func (n *Node) newInspection() *inspection.Inspection {
 	cfg := inspection.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Panics: n.panics,
 		LocalPicture: n.Picture, FindingKinds: findingKinds,
-		Resolve: n.queries.ResolveOrSelf, AddressesOf: n.queries.AddressesOf, NameOf: n.services.NameOf, RolesCommand: n.services.RolesCommand,
+		Resolve: n.queries.ResolveServer, AddressesOf: n.queries.AddressesOf, NameOf: n.services.NameOf, RolesCommand: n.services.RolesCommand,
 	}
 	if !n.opt.NoAdmin {
 		cfg.Answer = admin.ReadOnly(inspectedBackend{adminBackend{n}}, n.events.Ring, n.history)

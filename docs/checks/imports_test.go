@@ -60,6 +60,7 @@ var layers = map[string]int{
 	"node/internal/trust/allow":       0,
 	"node/internal/trust/audit":       0,
 	"node/internal/trust/records":     0,
+	"node/naming":                     0,
 	"node/spelling":                   0,
 	"node/testenv":                    0,
 	"node/text":                       0,

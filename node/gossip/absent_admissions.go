@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -174,4 +175,45 @@ func (am *absentMembers) known(now time.Time) admissions.Log {
 		}
 	}
 	return all
+}
+
+// namesakes returns the current record of each member that text can refer to. See [Machine.Namesakes].
+func (am *absentMembers) namesakes(now time.Time, text string) []admissions.Record {
+	if text == "" {
+		return nil
+	}
+	selected := am.selector(text)
+	records := am.table.ByMember(selected)
+
+	// The table lacks this node, and a full one can lack members of the view.
+	add := func(c *view.Contact, seen time.Time, running bool) {
+		if !selected(c.ID) && c.Name != text {
+			return
+		}
+		r := admissionOf(c, seen)
+		r.Running = running
+		records[c.ID] = append(records[c.ID], r)
+	}
+	add(am.host.Contact(), now, true)
+	for _, e := range am.view.Entries() {
+		add(e.Contact, e.Born(), running(e))
+	}
+
+	var current []admissions.Record
+	for _, id := range slices.SortedFunc(maps.Keys(records), pki.ID.Compare) {
+		current = append(current, admissions.Current(records[id]))
+	}
+	return current
+}
+
+// selector returns a test for the members that have or had the name text, or whose ID begins with it.
+func (am *absentMembers) selector(text string) func(pki.ID) bool {
+	if wanted, err := pki.ParseID(text); err == nil {
+		return func(id pki.ID) bool { return id == wanted }
+	}
+	if pki.CheckName(text) != nil { // formatting every ID is slow, so only a prefix does it
+		return func(id pki.ID) bool { return id.HasPrefix(text) }
+	}
+	named := am.table.Named(text)
+	return func(id pki.ID) bool { return named[id] }
 }

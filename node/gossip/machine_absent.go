@@ -44,6 +44,12 @@ func (m *Machine) SetListed(ids []pki.ID) { m.absent.setListed(ids) }
 // the node's own.
 func (m *Machine) Admissions(now time.Time) admissions.Log { return m.absent.known(now) }
 
+// Namesakes returns one record for each known member, present or absent, that has or had the name text, or whose ID
+// begins with it. That can include this node.
+func (m *Machine) Namesakes(now time.Time, text string) []admissions.Record {
+	return m.absent.namesakes(now, text)
+}
+
 // Forget stops listing and dialing a peer that is dead, missing or has left, and reports whether the
 // peer was listed or missing. It fails if the peer is alive or late. The peer is listed again if it
 // returns.

@@ -269,7 +269,7 @@ func TestHTTPProxyRefuses(t *testing.T) {
 }
 
 // A name counts only among the members that the rule allows, and a rule with a name never falls back to the one for every
-// service. A member can take another's name, so a name that several live, allowed members have is refused.
+// service. A member can take another's name, so a name that several allowed members have is refused.
 func TestHTTPProxyNamesakesAndNamedRules(t *testing.T) {
 	testenv.Medium(t)
 	runHTTPProxy(t, func(p *httpFixture) {
@@ -278,6 +278,10 @@ func TestHTTPProxyNamesakesAndNamedRules(t *testing.T) {
 		p.expect("site.web2.g2g", http.StatusOK, "web2")
 		p.own.assignRoles(namesake.ID(), "web")
 		p.expect("site.web2.g2g", http.StatusBadGateway, namesake.ID().String())
+		stoppedID := p.web2.ID()
+		p.web2.stop()
+		p.settle()
+		p.expect("site.web2.g2g", http.StatusBadGateway, stoppedID.String()+" (web2, absent)")
 
 		p.setForwards([2]string{"*", "*"}, [2]string{"site", p.web1.ID().String()})
 		p.expect("site.g2g", http.StatusOK, "web1.example")

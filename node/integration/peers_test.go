@@ -101,35 +101,6 @@ func TestDialFindsOnePeerOrNone(t *testing.T) {
 	})
 }
 
-// A machine is replaced by one with the same name and a new identity, while peers still list the old one as dead.
-// Dialing the name reaches the live node, even from a node that has the same name.
-func TestDialByNamePrefersTheLivePeer(t *testing.T) {
-	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {
-		web := func(tn *testNode) { tn.cfg.Name = "web"; withEcho(tn) }
-		f := nw.startFounder()
-		twin := nw.joinServer(1, f, web)
-		old := nw.joinServer(2, f, func(tn *testNode) { tn.cfg.Name = "web" })
-		oldID := old.ID()
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, old}, 2)
-		old.kill()
-		nw.waitFor(30*time.Second, "both see that it is gone", func() bool {
-			return f.peer(oldID).State.Fallen() && twin.peer(oldID).State.Fallen()
-		})
-		if err := callEcho(f.dialPeer("web"), 0); err != nil {
-			t.Errorf("call to a name that a dead peer also has: %v", err)
-		}
-		replacement := nw.joinServer(3, f, web)
-		nw.waitForAlivePeers(10*time.Second, []*testNode{f, twin, replacement}, 2)
-		if err := callEcho(twin.dialPeer("web"), 0); err != nil {
-			t.Errorf("call from a node with the same name: %v", err)
-		}
-		if _, err := f.Dial(context.Background(), "web"); !errors.Is(err, node.ErrAmbiguous) || strings.Contains(err.Error(), oldID.String()) {
-			t.Errorf("Dial of a name that two live peers have: got %v, want ErrAmbiguous without the dead peer", err)
-		}
-		stopAll([]*testNode{f, twin, replacement})
-	})
-}
-
 // A program cannot register a service in g2g's own protobuf packages.
 func TestReservedServiceNamesAreRejected(t *testing.T) {
 	runNetwork(t, 5*time.Millisecond, func(nw *testNetwork) {

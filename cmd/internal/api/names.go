@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/proto/adminpb"
 )
@@ -24,11 +25,21 @@ const (
 	ToConnect                  // the node's own records will do, unless they lack the name
 )
 
+// rule returns which namesakes yield for the purpose.
+func (p Purpose) rule() naming.Rule {
+	switch p {
+	case ToReinstate:
+		return naming.Strict
+	case ToConnect:
+		return naming.Connect
+	default:
+		return naming.Access
+	}
+}
+
 // Member returns the member that text refers to: a full ID, a name or an ID prefix. Every command that
-// grants or removes access resolves names here. It searches the records of admissions in the whole
-// network, and refuses a name that two identities have or had, even if one is absent, because members
-// choose their own names. An evicted or expired identity yields its names to a member, except for
-// ToReinstate. Member accepts any full ID, known or not. The result always has a name.
+// connects, or grants or removes access, resolves names here. It searches the records of admissions, so
+// that absent namesakes count. Member accepts any full ID, known or not. The result always has a name.
 func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (AdmissionView, error) {
 	if text == "" {
 		return AdmissionView{}, cli.WrongUsage("the peer name must not be empty", "")
@@ -47,25 +58,13 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 		return AdmissionView{ID: text, Name: text}, nil
 	}
 
-	matchesNow := func(m AdmissionView) bool { return m.Name == text || beginsWith(m.ID, text) }
-	found := Matching(known, func(m AdmissionView) bool { return matchesNow(m) || slices.Contains(m.FormerNames, text) })
-
-	// Prefer current members. An evicted or expired identity still counts if text is a prefix of its ID.
-	members := Matching(found, func(m AdmissionView) bool {
-		former := m.State == StateEvicted || m.State == "expired"
-		return !former || beginsWith(m.ID, text)
-	})
-	if purpose != ToReinstate && len(members) > 0 {
-		members[0].NameReused = len(members) < len(found)
-		found = members
-	}
-
+	found := naming.Match(known, AdmissionView.forNaming, text, purpose.rule())
 	switch {
 	case len(found) > 1:
 		return AdmissionView{}, ambiguousMember(found, text)
 	case len(found) == 0:
 		return AdmissionView{}, noSuchMember(known, text, list)
-	case !matchesNow(found[0]):
+	case !found[0].forNaming().Is(text):
 		return AdmissionView{}, &cli.Failure{
 			Why:  fmt.Errorf("no peer is named %q now; %s had that name and is now named %s", text, found[0].ID, found[0].Name),
 			Hint: "if you mean that one, pass its node ID", Code: cli.ExitNobody,
@@ -77,7 +76,28 @@ func (c *Client) Member(ctx context.Context, text string, purpose Purpose) (Admi
 			Code: cli.ExitUnreachable,
 		}
 	}
-	return found[0], nil
+
+	member := found[0]
+	member.NameReused = len(naming.Match(known, AdmissionView.forNaming, text, naming.Strict)) > 1
+	return member, nil
+}
+
+// forNaming returns what package naming needs to know of the member.
+func (v AdmissionView) forNaming() naming.Member {
+	m := naming.Member{ID: v.ID, Name: v.Name, Former: v.FormerNames, Roles: v.Roles}
+	switch v.State {
+	case StateRunning, StateAlive, StateLate:
+		m.State = naming.Running
+	case StateEvicted, "expired":
+		m.State = naming.Removed
+	}
+	if v.LastSeen != nil {
+		m.Seen = v.LastSeen.UnixMilli()
+	}
+	if v.Ends != nil { // only the membership of a standing token expires
+		m.Issuer = v.Nominator
+	}
+	return m
 }
 
 // ambiguousMember returns the error for text that matches several members, and describes each of them.

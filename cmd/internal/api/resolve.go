@@ -1,11 +1,11 @@
 package api
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/g2g-net/g2g/cmd/internal/cli"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/pki"
 )
@@ -29,20 +29,13 @@ const (
 	ModeClient = "client"
 )
 
-// Resolve returns the one peer that text refers to. It tries a full ID, a name, then an ID prefix.
-// A replaced node returns under its old name, so a name refers to the live peer that has it.
+// Resolve returns the one peer that text refers to, for a command that only shows that peer's state. A running peer
+// hides its namesakes, so a command that connects or changes access needs [Client.Member].
 func Resolve(peers []PeerView, text string) (PeerView, error) {
 	if text == "" {
 		return PeerView{}, cli.WrongUsage("the peer name must not be empty", "")
 	}
-	found := Matching(peers, func(p PeerView) bool { return p.ID == text })
-	if len(found) == 0 {
-		name := spelling.FoldName(text)
-		found = currentNameHolders(Matching(peers, func(p PeerView) bool { return p.Name == name }))
-	}
-	if len(found) == 0 {
-		found = Matching(peers, func(p PeerView) bool { return beginsWith(p.ID, text) })
-	}
+	found := naming.Match(peers, PeerView.forNaming, spelling.FoldName(text), naming.Describe)
 	switch len(found) {
 	case 0:
 		return PeerView{}, NoSuchPeer(peers, text)
@@ -57,13 +50,13 @@ func (p Picture) IsSelf(text string) bool {
 	return spelling.FoldName(text) == p.Self.Name || text == p.Self.ID
 }
 
-// currentNameHolders narrows peers with the same name to the live ones or, if there are none, to the one that was heard
-// from last.
-func currentNameHolders(named []PeerView) []PeerView {
-	if living := Matching(named, func(p PeerView) bool { return !p.gone() }); len(living) > 0 || len(named) == 0 {
-		return living
+// forNaming returns what [naming.Describe] needs to know of the peer.
+func (p PeerView) forNaming() naming.Member {
+	m := naming.Member{ID: p.ID, Name: p.Name, Seen: -p.AgeMS}
+	if !p.gone() {
+		m.State = naming.Running
 	}
-	return []PeerView{slices.MinFunc(named, func(a, b PeerView) int { return cmp.Compare(a.AgeMS, b.AgeMS) })}
+	return m
 }
 
 // gone reports whether the peer has died, left or been evicted.

@@ -13,14 +13,11 @@ func TestResolve(t *testing.T) {
 	a := PeerView{ID: clitest.FakeID(1), Name: "a"}
 	b := PeerView{ID: clitest.FakeID(2), Name: "b"}
 	twin := PeerView{ID: clitest.FakeID(3), Name: "b"}
-	// If a name equals the prefix of another peer's ID, the name wins.
-	lookalike := PeerView{ID: clitest.FakeID(4), Name: clitest.FakeID(1)[:14]}
-	peers := []PeerView{a, b, twin, lookalike}
+	peers := []PeerView{a, b, twin}
 	for text, want := range map[string]string{
 		"a":                     a.ID,
 		b.ID:                    b.ID,
 		b.ID[:12]:               b.ID,
-		clitest.FakeID(1)[:14]:  lookalike.ID,
 		clitest.FakeID(1)[:15]:  a.ID,
 		clitest.FakeID(1) + "x": "",
 	} {

@@ -11,6 +11,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/spelling"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -95,7 +96,7 @@ func (q *Queries) Find(ctx context.Context, peer string, service pki.Selector) e
 		_, err := q.lookUp(ctx, l, len(q.Self.Serving(service.String())) > 0)
 		return err
 	}
-	_, err := q.Resolve(ctx, peer)
+	_, err := q.resolve(ctx, spelling.FoldName(peer))
 	ruledOut := errors.Is(err, nodeerr.ErrNoPeer) && !errors.Is(err, lookup.ErrInconclusive)
 	if errors.Is(err, nodeerr.ErrAmbiguous) || ruledOut {
 		return nil

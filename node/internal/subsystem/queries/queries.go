@@ -1,6 +1,6 @@
 // Package queries sends and answers a node's queries. It identifies and authorizes their senders,
-// resolves peer names for Node.Dial, looks up members beyond the view, and implements "g2g forget".
-// Commands resolve names themselves, in cmd/internal/api.
+// finds the members that package naming chooses among, looks up members beyond the view, and implements
+// "g2g forget".
 //
 // It must not route queries, which package fanout does, or run searches, which package lookup does.
 // It must not import another subsystem.

@@ -5,17 +5,18 @@ import (
 	"testing"
 
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // If 20 peers share a name, the error names maxNamed (8) of them and counts the other 12.
 func TestAmbiguousNameErrorListsLimitedPeers(t *testing.T) {
-	var peers []Peer
+	var peers []candidate
 	for i := range 20 {
-		peers = append(peers, Peer{ID: pki.ID{byte(i)}, Name: "n"})
+		peers = append(peers, candidate{Member: naming.Member{ID: pki.ID{byte(i)}.String(), Name: "n", State: naming.Running}})
 	}
 	_, err := pick(peers, "n")
-	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.HasSuffix(err.Error(), " and 12 more") {
+	if err == nil || strings.Count(err.Error(), "(n)") != maxNamed || !strings.Contains(err.Error(), " and 12 more;") {
 		t.Errorf("got %v, want an error that names %d peers and counts 12 more", err, maxNamed)
 	}
 }

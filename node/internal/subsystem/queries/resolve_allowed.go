@@ -2,11 +2,12 @@ package queries
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"time"
 
-	"github.com/g2g-net/g2g/node/gossip"
 	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/node/naming"
 	"github.com/g2g-net/g2g/node/view"
 	"github.com/g2g-net/g2g/node/wire"
 	"github.com/g2g-net/g2g/pki"
@@ -15,17 +16,14 @@ import (
 // maxSearches limits the searches for one name, each of which can find another namesake that is not allowed.
 const maxSearches = 3
 
-// A candidate is a member that has the wanted name or ID prefix.
-type candidate struct {
-	Peer
-	record     *view.Contact
-	responsive bool
-}
+// ResolveAmong is like [Queries.ResolveServer] among the members that are allowed. A namesake that is not allowed neither
+// hides such a member nor makes the name ambiguous. It is returned only if no allowed member matches, so that the caller
+// can report a denial.
+func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(pki.ID, pki.Chain) bool) (*view.Contact, error) {
+	callable := func(c candidate) bool {
+		return c.record != nil && c.record.Mode == pki.Server && c.State != naming.Removed && c.Is(text)
+	}
 
-// ResolveAmong returns the server-mode member, possibly this node, that has a name or ID prefix and is allowed. A namesake
-// that is not allowed neither hides that member nor makes the name ambiguous. It is returned only if no allowed member
-// matches, so that the caller can report a denial.
-func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*view.Contact) bool) (*view.Contact, error) {
 	var matches, others []candidate
 	exhausted := false // the last search has found nothing
 	for searches := 0; ; searches++ {
@@ -34,52 +32,34 @@ func (q *Queries) ResolveAmong(ctx context.Context, text string, allowed func(*v
 			return nil, err
 		}
 
-		matches = lists.Filter(all, func(c candidate) bool { return allowed(c.record) })
-		others = lists.Filter(all, func(c candidate) bool { return !allowed(c.record) })
-		if exhausted || searches == maxSearches || slices.ContainsFunc(matches, func(c candidate) bool { return c.responsive }) {
+		matches = lists.Filter(all, func(c candidate) bool { return allowed(c.id, c.chain) })
+		others = lists.Filter(all, func(c candidate) bool { return callable(c) && !allowed(c.id, c.chain) })
+		responds := slices.ContainsFunc(matches, func(c candidate) bool { return callable(c) && c.responsive })
+		if exhausted || searches == maxSearches || responds {
 			break
 		}
 
 		l := wire.Lookup{Peer: text}
 		for _, c := range others[:min(len(others), maxNamed)] {
-			l.Known = append(l.Known, wire.Version{Node: c.ID.Prefix(), Sequence: c.record.Sequence})
+			l.Known = append(l.Known, wire.Version{Node: c.id.Prefix(), Sequence: c.record.Sequence})
 		}
-		found, err := q.lookUp(ctx, l, len(all) > 0)
-		if err != nil && len(all) == 0 {
+		inView := slices.ContainsFunc(all, callable)
+		found, err := q.lookUp(ctx, l, inView)
+		if err != nil && !inView {
 			return nil, err
 		}
 		// The view is read again in any case, because a starting node may have met its first peers while lookUp waited.
 		exhausted = len(found) == 0
 	}
 
-	if len(matches) == 0 && len(others) > 0 {
+	chosen, err := pick(matches, text)
+	switch {
+	case errors.Is(err, nodeerr.ErrAmbiguous):
+		return nil, err
+	case callable(chosen):
+		return chosen.record, nil
+	case len(others) > 0:
 		return others[0].record, nil
 	}
-	chosen, err := pick(lists.Map(matches, func(c candidate) Peer { return c.Peer }), text)
-	return lists.Find(matches, func(c candidate) bool { return c.ID == chosen.ID }).record, err
-}
-
-// candidates returns the server-mode members in the view that have a name or ID prefix, including this node.
-func (q *Queries) candidates(ctx context.Context, text string) (found []candidate, err error) {
-	if _, err := q.Self.Require(); err != nil {
-		return nil, err
-	}
-	isName := pki.CheckName(text) == nil // formatting every ID would be slow
-	matches := func(c *view.Contact) bool {
-		return c.Mode == pki.Server && (c.Name == text || (!isName && c.ID.HasPrefix(text)))
-	}
-	err = q.Loop.Do(ctx, func(now time.Time, m *gossip.Machine) {
-		if own := m.Contact(); matches(own) {
-			found = append(found, candidate{Peer: Peer{ID: own.ID, Name: own.Name, State: view.Alive}, record: own, responsive: true})
-		}
-		for _, e := range m.Entries() {
-			// A record that a lookup has tried in vain must not make the name of its successor ambiguous.
-			onlyTried := e.State == view.Unheard && e.Instead
-			if e.State != view.Evicted && !onlyTried && matches(e.Contact) {
-				peer := Peer{ID: e.ID, Name: e.Name, State: e.State, Age: now.Sub(e.Seen)}
-				found = append(found, candidate{Peer: peer, record: e.Contact, responsive: e.State == view.Alive && !e.Unreachable})
-			}
-		}
-	})
-	return found, err
+	return nil, nodeerr.ErrNoPeer
 }

@@ -102,9 +102,9 @@ func (n network) FindMember(ctx context.Context, text string, list config.AllowL
 	s := n.services
 	s.awaitStart()
 	check := allow.Of(list).Check
-	allowed := func(m *view.Contact) bool { return check(s.Self.Identify(m.ID, m.Chain)) == nil }
+	allowed := func(id pki.ID, chain pki.Chain) bool { return check(s.Self.Identify(id, chain)) == nil }
 	member, err := s.ResolveAmong(ctx, text, allowed)
-	if err != nil || !allowed(member) {
+	if err != nil || !allowed(member.ID, member.Chain) {
 		return member, nil, err
 	}
 	if member.ID == s.Self.ID() {

@@ -81,7 +81,7 @@ type Config struct {
 	AddressesOf func(context.Context, pki.ID) []string
 
 	// ResolveAmong is like Resolve, but considers the members that are not allowed only if no other matches.
-	ResolveAmong func(ctx context.Context, peer string, allowed func(*view.Contact) bool) (*view.Contact, error)
+	ResolveAmong func(ctx context.Context, peer string, allowed func(pki.ID, pki.Chain) bool) (*view.Contact, error)
 
 	// Maintain keeps members that match l in the view until ctx is done. It calls ready once it has
 	// found one or given up for now.
