@@ -183,10 +183,10 @@ func (n adminBackend) ExportData(
 	return n.replicator.Export(ctx, begin, send)
 }
 
-// ChangeTags removes and sets tags in one change, and returns the resulting tags.
+// ChangeTags removes and stores tags in one change, and returns the resulting tags.
 func (n adminBackend) ChangeTags(ctx context.Context, set map[string]string, remove []string) ([]report.Tag, error) {
 	if len(set)+len(remove) > 0 {
-		if err := n.tags.Change(ctx, set, remove); err != nil {
+		if err := n.tags.Store(ctx, set, remove); err != nil {
 			return nil, err
 		}
 	}

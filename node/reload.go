@@ -26,6 +26,8 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 	if err := cmp.Or(cfg.Validate(), outbound.CheckEnvironment(cfg.Outbound.Proxy)); err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
+
+	previousTags := n.cfg.Load().Tags
 	var err error
 	if !n.life.BeforeRun(func() { err = n.configure(time.Now(), nil, cfg, false) }) {
 		err = driver.Try(ctx, n.loop.Do, func(now time.Time, m *gossip.Machine) error { return n.configure(now, m, cfg, true) })
@@ -33,6 +35,7 @@ func (n *Node) Reload(ctx context.Context, cfg config.Config) error {
 	if err != nil {
 		return fmt.Errorf("reload: %w", err)
 	}
+	n.tags.Reconfigured(previousTags)
 	return nil
 }
 

@@ -8,8 +8,8 @@ import (
 
 // Errors returned by [Node.RemoveTags]. In both cases, no tags are removed.
 var (
-	// ErrConfigured means that the tag is set in the node's configuration, so it can be removed
-	// only by changing the configuration.
+	// ErrConfigured means that the tag is set in the node's configuration or by "g2g tags set",
+	// so it can be removed only there.
 	ErrConfigured = nodeerr.ErrConfigured
 
 	// ErrNoTag means that the node has no tag with the given key.
@@ -19,15 +19,15 @@ var (
 // Tags returns a copy of this node's tags, including those set with [Node.SetTags].
 func (n *Node) Tags() map[string]string { return n.tags.Tags() }
 
-// SetTags atomically adds or replaces tags. These tags override those in the configuration and are
-// lost on restart. Peers see the change within a second or two. SetTags can be called before the
-// node runs, for example in Options.Setup.
+// SetTags atomically adds or replaces tags. These tags override those from the configuration and from
+// "g2g tags set", and are lost on restart. Peers see the change within a second or two. SetTags can be
+// called before the node runs, for example in Options.Setup.
 func (n *Node) SetTags(ctx context.Context, tags map[string]string) error {
 	return n.tags.Change(ctx, tags, nil)
 }
 
 // RemoveTags atomically removes tags that were set with [Node.SetTags]. It returns [ErrConfigured]
-// for a tag that is set only in the configuration, and [ErrNoTag] for a tag that does not exist.
+// for a tag that was set in another way, and [ErrNoTag] for a tag that does not exist.
 func (n *Node) RemoveTags(ctx context.Context, keys ...string) error {
 	return n.tags.Change(ctx, nil, keys)
 }

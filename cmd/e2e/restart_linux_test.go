@@ -303,9 +303,11 @@ func TestRestartLeavesNoGap(t *testing.T) {
 	p, _ := startRestartPair(t)
 	s := p.near
 	s.run("config", "set", "monitor.listen", "127.0.0.1:0")
-	s.run("tags", "set", "unsaved=1")
+	s.run("tags", "set", "stored=1")
 	_, messages := s.restart()
-	clitest.WantContains(t, messages, "dropped the tags that were set without --save: unsaved")
+	if tags := s.run("tags", "-o", "name"); !strings.Contains(tags, "stored") || strings.Contains(messages, "tags") {
+		t.Errorf("after a restart that printed %q, got the tags %q, want the stored one", messages, tags)
+	}
 	log, _ := os.ReadFile(s.log)
 	monitor := string(monitorAddress.FindSubmatch(log)[1])
 

@@ -33,7 +33,7 @@ type BackupOptions struct {
 // Each file is copied as of one moment. state.db is copied first because Save writes it after the
 // revocations and admissions, so those are at least as recent, just as they are after a crash.
 func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt BackupOptions) error {
-	m := BackupManifest{Format: backupFormat, Created: now.UTC().Truncate(time.Second)}
+	m := BackupManifest{Format: untaggedFormat, Created: now.UTC().Truncate(time.Second)}
 	genesis, chain, member, err := d.Membership()
 	if err != nil {
 		return err
@@ -55,6 +55,13 @@ func (d *Dir) Backup(ctx context.Context, w io.Writer, now time.Time, opt Backup
 	files, err := d.readSmallFiles(genesis)
 	if err != nil {
 		return err
+	}
+
+	// Earlier releases can restore a backup without stored tags, and refuse one with them by its format.
+	if tags, _ := d.Tags(); len(tags) > 0 && files[TagsFile] != nil {
+		m.Format = backupFormat
+	} else {
+		delete(files, TagsFile)
 	}
 
 	sources := map[string]io.Reader{}

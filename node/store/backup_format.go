@@ -18,7 +18,8 @@ import (
 // A backup is a gzip-compressed tar archive of regular files in backupPrefix: the manifest, the
 // files that it lists, in that order, and the checksums of all of these in the format of sha256sum.
 const (
-	backupFormat    = 2 // format 1 is the same, but never holds GrantsFile
+	backupFormat    = 3 // the latest
+	untaggedFormat  = 2 // never holds TagsFile; format 1 never holds GrantsFile either
 	backupPrefix    = "g2g-backup/"
 	backupManifest  = "manifest.json"
 	backupChecksums = "SHA256SUMS"
@@ -36,6 +37,7 @@ var backupLimits = withTableLimits(map[string]int64{
 	StateFile:      1 << 30,
 	SamplesFile:    8 * MaxSampleBytes * (MaxCapacity / MaxSamples),
 	SeedsFile:      maxSeedsFile,
+	TagsFile:       tagsFormat.maxBytes,
 	HeardFile:      32 << 20,
 	QueriesFile:    queriesFormat.maxBytes,
 	AdmissionsFile: admissionsFormat.maxBytes,

@@ -278,7 +278,7 @@ func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 		"identity.key belongs to node":         rebuilt(IdentityFile, otherKey, nil),
 		"state.db is damaged":                  rebuilt(StateFile, make([]byte, 32<<10), nil),
 		"sample does not match its hash":       rebuilt(SamplesFile, damagedSamples, nil),
-		"unsupported backup format 3":          rebuilt("", nil, func(m *BackupManifest) { m.Format = 3 }),
+		"unsupported backup format 4":          rebuilt("", nil, func(m *BackupManifest) { m.Format = 4 }),
 		"describes a different node":           rebuilt("", nil, func(m *BackupManifest) { m.ID = "other" }),
 	}
 }

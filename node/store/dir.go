@@ -35,6 +35,7 @@ const (
 	StateFile       = "state.db"
 	SamplesFile     = "samples.db"     // the node's data; created by the first load
 	SeedsFile       = "seeds"          // addresses for rejoining the network; optional
+	TagsFile        = "tags"           // the tags from g2g tags set; created with the first one
 	HeardFile       = "heard"          // IDs of recently delivered broadcasts
 	BroadcastsFile  = "broadcasts.db"  // unexpired broadcasts; created with the first one
 	RevocationsFile = "revocations.db" // revoked certificates; created by the first revocation
@@ -49,7 +50,7 @@ const ConfigLockFile = "g2g.toml.lock"
 
 // networkFiles are the files other than the state that belong to one network.
 var networkFiles = slices.Concat([]string{SeedsFile}, tableFileNames(), []string{
-	AdmissionsFile, BroadcastsFile, ColumnsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, restoredFile,
+	AdmissionsFile, BroadcastsFile, ColumnsFile, HeardFile, QueriesFile, HandlerMembersFile, HandlerQueueFile, TagsFile, restoredFile,
 })
 
 // recreatedFiles are the files that g2g serve recreates at every start.

@@ -35,8 +35,8 @@ func TestGrantsInBackups(t *testing.T) {
 	saveGrants(t, d, 2)
 	testutil.NoError(t, d.Close())
 	for i, archive := range [][]byte{withoutGrants, withGrants} {
-		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != backupFormat {
-			t.Errorf("backup %d has format %d, want %d", i, format, backupFormat)
+		if format := testutil.Must(VerifyBackup(bytes.NewReader(archive))).Format; format != untaggedFormat {
+			t.Errorf("backup %d has format %d, want %d", i, format, untaggedFormat)
 		}
 	}
 	for _, c := range []struct {

@@ -86,6 +86,9 @@ func (r *restore) plan() (added, removed []string) {
 		switch name {
 		case FounderFile:
 			return hasFounder
+		case TagsFile:
+			_, damage := r.target.Tags()
+			return r.sameNode && r.target.has(name) && damage == nil
 		case HeardFile:
 			return r.sameNode && r.target.has(name)
 		}

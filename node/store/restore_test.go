@@ -274,3 +274,29 @@ func TestRestoreReplacesBrokenPages(t *testing.T) {
 		t.Errorf("%s lacks the damaged database", r.Previous)
 	}
 }
+
+// Only a backup with stored tags has format 3. The same node keeps its later tags and removals, unless it has lost them.
+func TestTagsInBackups(t *testing.T) {
+	d := foundedDir(t)
+	earlier := map[string]Tag{"state": {Value: "maintenance", Overrides: "state=ready"}}
+	testutil.NoError(t, d.SaveTags(earlier))
+	tagged := backupOf(t, d, BackupOptions{})
+	testutil.NoError(t, d.SaveTags(nil))
+	for want, archive := range map[int][]byte{3: tagged, 2: backupOf(t, d, BackupOptions{})} {
+		if m := testutil.Must(VerifyBackup(bytes.NewReader(archive))); m.Format != want || m.LeftOutCount > 0 {
+			t.Errorf("got format %d without %q, want format %d with everything", m.Format, m.LeftOut, want)
+		}
+	}
+	testutil.NoError(t, d.Close())
+
+	damaged := copyTree(t, d.Path())
+	testutil.NoError(t, os.WriteFile(filepath.Join(damaged, TagsFile), []byte("damaged"), 0o600))
+	for path, want := range map[string]map[string]Tag{t.TempDir(): earlier, damaged: earlier, d.Path(): nil} {
+		testutil.Must(restoreTo(path, tagged, replaceExisting))
+		restored := openDir(t, path)
+		if got, err := restored.Tags(); err != nil || !maps.Equal(got, want) {
+			t.Errorf("restored the tags %v, %v; want %v", got, err, want)
+		}
+		testutil.NoError(t, restored.Close())
+	}
+}

@@ -171,7 +171,7 @@ type AdminClient interface {
 	ExportData(ctx context.Context, in *ExportDataRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportDataResponse], error)
 	// Broadcast sends a small named message to all members.
 	Broadcast(ctx context.Context, in *BroadcastRequest, opts ...grpc.CallOption) (*BroadcastResponse, error)
-	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
+	// SetTags atomically sets and removes tags on this node. The node stores them in its data directory.
 	SetTags(ctx context.Context, in *SetTagsRequest, opts ...grpc.CallOption) (*SetTagsResponse, error)
 	// Items replicates an application's data and requires signature.source = "application". The
 	// client sends an empty ItemsAnswer to start, then responds to the tasks that the node sends.
@@ -952,7 +952,7 @@ type AdminServer interface {
 	ExportData(*ExportDataRequest, grpc.ServerStreamingServer[ExportDataResponse]) error
 	// Broadcast sends a small named message to all members.
 	Broadcast(context.Context, *BroadcastRequest) (*BroadcastResponse, error)
-	// SetTags atomically sets and removes tags on this node. The changes are lost on restart.
+	// SetTags atomically sets and removes tags on this node. The node stores them in its data directory.
 	SetTags(context.Context, *SetTagsRequest) (*SetTagsResponse, error)
 	// Items replicates an application's data and requires signature.source = "application". The
 	// client sends an empty ItemsAnswer to start, then responds to the tasks that the node sends.

@@ -33,9 +33,9 @@ Each node chooses its own tags, so never use them for authorization.
 The ORIGIN column shows where each tag came from:
 
   config  g2g.toml, the environment or a "g2g serve" flag
-  set     "g2g tags set" without --save; the tag is lost when the node restarts`,
+  set     "g2g tags set" without --save, or the program that embeds the node`,
 		Example: `  g2g tags
-  g2g tags set --save shard=7 zone=us
+  g2g tags set shard=7 zone=us
   g2g peers --filter tag:zone=us`,
 	}, tagsListCommand(a), tagsSetCommand(a), tagsRemoveCommand(a))
 }
@@ -63,13 +63,14 @@ func tagsSetCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set KEY=VALUE...",
 		Short: "Add or replace tags",
-		Long: `Adds or replaces tags on the running node in a single atomic update. Without --save, they override
-g2g.toml and are lost on restart. A node can have up to 64 tags, with a total size of up to 1,024 bytes.` + tagsSaveHelp,
-		Example:           "  g2g tags set --save shard=7 zone=us\n  g2g tags set zone=eu",
+		Long: `Adds or replaces tags on the running node in a single atomic update. The node stores them in its
+data directory, so they outlast restarts. Each overrides the configured tag with the same key, until
+that one changes. A node can have up to 64 tags, with a total size of up to 1,024 bytes.` + tagsSaveHelp,
+		Example:           "  g2g tags set shard=7 zone=us\n  g2g tags set --save zone=eu",
 		Args:              oneOrMore("KEY=VALUE"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	save := c.Flags().Bool("save", false, "keep the tags across restarts, by saving them in g2g.toml")
+	save := c.Flags().Bool("save", false, "write the tags to g2g.toml instead of storing them separately")
 	f := cli.Output(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		set, err := parseTags(args)
@@ -152,9 +153,6 @@ func editTags(ctx context.Context, a *cli.App, format string, set map[string]str
 	}
 	for _, key := range remove {
 		a.Note("removed %s%s", key, revertedText(tags, key))
-	}
-	if !save && len(set) > 0 {
-		a.Note("not saved: the change is lost when the node restarts; to keep it, use g2g tags set --save")
 	}
 	if cli.IsTable(format) {
 		return nil
@@ -263,7 +261,7 @@ func (c TagEditor) EditTags(_ context.Context, edits string) (tui.Plan, error) {
 
 	return tui.Plan{
 		Command: strings.Join(commands, " && "), Question: "Change the tags?",
-		Preview: strings.Join(preview, "\n") + "\n\nThese changes are lost when the node restarts.",
+		Preview: strings.Join(preview, "\n"),
 		Apply: func(ctx context.Context) (string, error) {
 			return c.Capture(ctx, func(a *cli.App, _ *api.Client) error { return editTags(ctx, a, cli.AsTable, set, remove, false) })
 		},

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/g2g-net/g2g/cmd/internal/cli"
 	"github.com/g2g-net/g2g/cmd/internal/local"
 	"github.com/g2g-net/g2g/node/config"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
@@ -19,10 +22,10 @@ const tagsKey = "tags" // of the setting
 
 const tagsSaveHelp = `
 
-With --save, the command changes these tags in g2g.toml, keeps the others, and reloads the node if it
-is running. It changes nothing and exits with status 1 if the file cannot be replaced, as on a
-read-only mount, or if the node takes its tags from a flag, an environment variable or the program
-that embeds it.`
+With --save, the command changes these tags in g2g.toml, deletes their stored values, and reloads the
+node if it is running. It changes nothing and exits with status 1 if the file cannot be replaced, as
+on a read-only mount, or if the node takes its tags from a flag, an environment variable or the
+program that embeds it.`
 
 // saveTags is changeTags for g2g.toml. It also works if the node is not running.
 func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []string) (tags []api.TagView, err error) {
@@ -33,29 +36,17 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 	defer file.Close()
 
 	current, err := changeTags(ctx, a, nil, nil) // only lists the tags
-	running := !errors.Is(err, api.ErrNoNode)
-	if err != nil && running {
-		return nil, err
+	if errors.Is(err, api.ErrNoNode) {
+		return saveTagsStopped(ctx, a, file, set, remove)
 	}
-
-	var replaced []string // the temporary tags that would hide the change
-	for _, t := range current {
-		if _, changed := set[t.Key]; t.Origin == originSet && (changed || slices.Contains(remove, t.Key)) {
-			replaced = append(replaced, t.Key)
-		}
-	}
-
-	data, saved, err := withTags(ctx, a, file, set, remove, replaced)
 	if err != nil {
 		return nil, err
 	}
 
-	if !running {
-		if err := file.Write(data); err != nil {
-			return nil, err
-		}
-		a.Warn("the node is not running; the change takes effect when it starts")
-		return cli.Map(cli.KeysOf(saved), func(key string) api.TagView { return api.TagView{Key: key, Value: saved[key], Origin: "config"} }), nil
+	changed := slices.Concat(cli.KeysOf(set), remove)
+	data, _, err := withTags(ctx, a, file, set, remove, overridden(current, changed))
+	if err != nil {
+		return nil, err
 	}
 
 	err = api.Call(ctx, a, func(node *api.Client) error {
@@ -66,7 +57,12 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 
 		// The user asked for no change of access, so any that the reload applied is a warning.
 		node.ReportReload(ctx, a, changes, func(api.AccessChange) bool { return false })
-		if tags, err = node.ChangeTags(ctx, nil, replaced); err != nil {
+
+		// The reload has already deleted the stored tags whose configured values it changed.
+		if tags, err = node.ChangeTags(ctx, nil, nil); err == nil {
+			tags, err = node.ChangeTags(ctx, nil, overridden(tags, changed))
+		}
+		if err != nil {
 			return file.NotInEffect(err)
 		}
 		return nil
@@ -74,11 +70,56 @@ func saveTags(ctx context.Context, a *cli.App, set map[string]string, remove []s
 	return tags, err
 }
 
+// overridden returns those of the keys whose tags were set on the running node, and so hide a change of the file.
+func overridden(tags []api.TagView, keys []string) []string {
+	return api.Matching(keys, func(key string) bool {
+		return slices.ContainsFunc(tags, func(t api.TagView) bool { return t.Key == key && t.Origin == originSet })
+	})
+}
+
+// saveTagsStopped is saveTags for a node that is not running. It returns the tags in the file.
+func saveTagsStopped(ctx context.Context, a *cli.App, file *local.ConfigFile, set map[string]string, remove []string) ([]api.TagView, error) {
+	var dir *store.Dir
+	var stored map[string]store.Tag
+	path, err := a.Dir()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Lstat(filepath.Join(path, store.TagsFile)); err == nil {
+		if dir, err = store.Open(path); err != nil {
+			return nil, local.Unchanged(err)
+		}
+		defer dir.Close()
+		stored, _ = dir.Tags() // the node too would use only the intact ones
+	}
+
+	data, saved, err := withTags(ctx, a, file, set, remove, cli.KeysOf(stored))
+	if err != nil {
+		return nil, err
+	}
+	if err := file.Write(data); err != nil {
+		return nil, err
+	}
+
+	before := len(stored)
+	for _, key := range slices.Concat(cli.KeysOf(set), remove) {
+		delete(stored, key)
+	}
+	if len(stored) < before {
+		if err := dir.SaveTags(stored); err != nil {
+			return nil, file.NotInEffect(err)
+		}
+	}
+
+	a.Warn("the node is not running; the change takes effect when it starts")
+	return cli.Map(cli.KeysOf(saved), func(key string) api.TagView { return api.TagView{Key: key, Value: saved[key], Origin: "config"} }), nil
+}
+
 // withTags returns the contents that the file would have after setting and removing tags, and the tags in those
-// contents. Each key in remove must be in the file or in temporary, which holds keys from g2g tags set without
+// contents. Each key in remove must be in the file or in stored, which holds keys from g2g tags set without
 // --save.
 func withTags(
-	ctx context.Context, a *cli.App, file *local.ConfigFile, set map[string]string, remove, temporary []string,
+	ctx context.Context, a *cli.App, file *local.ConfigFile, set map[string]string, remove, stored []string,
 ) (data []byte, tags map[string]string, err error) {
 	before, err := file.Settings()
 	if err != nil {
@@ -88,7 +129,7 @@ func withTags(
 	tags = map[string]string{}
 	maps.Copy(tags, pki.TagMap(before.Tags))
 	for _, key := range remove {
-		if _, saved := tags[key]; !saved && !slices.Contains(temporary, key) {
+		if _, saved := tags[key]; !saved && !slices.Contains(stored, key) {
 			return nil, nil, &cli.Failure{
 				Why: fmt.Errorf("%s has no tag %q", config.FileName, key), Code: cli.ExitNobody,
 				Hint: "g2g config view --origin shows where the tags come from",

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,7 +89,7 @@ On Windows, and for a node that is embedded in a program, stop the node and star
 // restart restarts the node, waits until it is ready, and warns of what it has lost.
 func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, error) {
 	previous := node.Release(ctx)
-	unsaved := unsavedTags(ctx, node)
+	tags := runtimeTags(ctx, node)
 
 	// Ask for the report first, because the node may have stopped a moment after Restart.
 	watching, cancel := context.WithCancel(ctx)
@@ -115,13 +115,14 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 	if err != nil {
 		return restartView{}, unfinished(ctx, "the node exited or hung before it had stopped for the restart", err)
 	}
-	warnOfRestartLosses(a, report, unsaved)
+	warnOfRestartLosses(a, report)
 
 	outcome, err := awaitRestart(ctx, node.Dir, plan.GetId())
 	if err != nil {
 		return restartView{}, err
 	}
 	outcome.warn(a)
+	warnOfLostTags(a, tags, outcome.tags)
 	return restartView{
 		Program: plan.GetProgram(), PreviousRelease: previous, Release: outcome.release, Paused: outcome.paused,
 		Kept: int(report.GetPaused()) - outcome.dropped - outcome.paused, Cut: int(report.GetCalls()+report.GetAbsent()) + outcome.dropped,
@@ -131,8 +132,9 @@ func restart(ctx context.Context, a *cli.App, node *api.Client) (restartView, er
 // A restartOutcome is what the new program reports.
 type restartOutcome struct {
 	release         string
-	dropped, paused int    // connections that have not continued
-	evicted         string // why the node is no longer a member, or ""
+	dropped, paused int      // connections that have not continued
+	tags            []string // see runtimeTags
+	evicted         string   // why the node is no longer a member, or ""
 }
 
 func (o restartOutcome) warn(a *cli.App) {
@@ -147,7 +149,7 @@ func (o restartOutcome) warn(a *cli.App) {
 	}
 }
 
-func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
+func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport) {
 	if n := r.GetCalls(); n > 0 {
 		a.Warn("the node cut the calls and connections that were still open and could not pause: %d", n)
 		a.Hint("gRPC calls and this node's g2g connect must end within stop.timeout; " +
@@ -157,20 +159,26 @@ func warnOfRestartLosses(a *cli.App, r *adminpb.StopReport, unsaved []string) {
 		a.Warn("callers had not confirmed the responses on %s, so their calls may have failed", cli.Count(n, "connection"))
 	}
 	warnOfLostPaths(a, r)
-	if len(unsaved) > 0 {
-		a.Warn("the node has dropped the tags that were set without --save: %s", strings.Join(unsaved, ", "))
+}
+
+// warnOfLostTags names the tags that a restart has dropped. Release 0.8 did not store them, and a stored tag yields to a
+// change of the configuration.
+func warnOfLostTags(a *cli.App, before, after []string) {
+	lost := api.Matching(before, func(tag string) bool { return !slices.Contains(after, tag) })
+	if len(lost) > 0 {
+		a.Warn("the node no longer has some tags from g2g tags set; to restore them, run g2g tags set %s%s", api.CommandLine(lost), a.AtDir(a.DirFlag))
 	}
 }
 
-// unsavedTags returns the keys of the tags that a restart drops. A node that cannot list its tags has none.
-func unsavedTags(ctx context.Context, node *api.Client) (keys []string) {
+// runtimeTags returns the tags that are not from the configuration, as key=value. A node that cannot list its tags has none.
+func runtimeTags(ctx context.Context, node *api.Client) (set []string) {
 	tags, _ := node.ChangeTags(ctx, nil, nil)
 	for _, tag := range tags {
 		if tag.Origin == "set" {
-			keys = append(keys, tag.Key)
+			set = append(set, tag.Key+"="+tag.Value)
 		}
 	}
-	return keys
+	return set
 }
 
 // refusal explains why a node has not accepted the restart.
@@ -221,6 +229,7 @@ func askOutcome(ctx context.Context, node *api.Client, id string) (restartOutcom
 		return restartOutcome{}, err
 	}
 	outcome := restartOutcome{release: node.Release(ctx), dropped: int(reply.GetDropped()), paused: int(reply.GetPaused())}
+	outcome.tags = runtimeTags(ctx, node)
 	if p, err := node.Picture(ctx); err == nil {
 		outcome.evicted = p.Self.Status.Evicted
 	}

@@ -1,14 +1,18 @@
 // Package tags holds the tags that are set on a running node, and merges them with the configured
-// ones. It must not select peers by their tags or write the configuration, and must not import
-// another subsystem.
+// ones. An operator's tags are stored in the data directory. A program's are temporary, because the
+// program sets them again when it starts.
+//
+// It must not select peers by their tags or write the configuration, and must not import another subsystem.
 package tags
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,13 +22,16 @@ import (
 	"github.com/g2g-net/g2g/node/internal/core/lifecycle"
 	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
 	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/store"
 	"github.com/g2g-net/g2g/pki"
 )
 
 // Config lists what Tags needs.
 type Config struct {
+	Dir      *store.Dir
 	Loop     *driver.Loop
 	Life     *lifecycle.Life
+	Log      *slog.Logger
 	Settings func() *config.Config
 
 	// Advertise updates the node's member record, if it has one.
@@ -34,33 +41,33 @@ type Config struct {
 // Tags is a node's own tags. It is safe for concurrent use.
 type Tags struct {
 	Config
-	set atomic.Pointer[map[string]string] // overrides the configuration; replaced, never modified
+	set atomic.Pointer[overrides] // replaced, never modified
+
+	// fileMu serializes the changes of the stored tags. It is held during writes, so the event loop must not take it.
+	fileMu sync.Mutex
 }
 
 // New returns the tags of a node that has only configured ones.
 func New(cfg Config) *Tags {
 	t := &Tags{Config: cfg}
-	t.set.Store(&map[string]string{})
+	t.set.Store(&overrides{stored: map[string]store.Tag{}, temporary: map[string]string{}})
 	return t
 }
 
 // With returns all tags of a node that has the given configured tags.
-func (t *Tags) With(configured []string) map[string]string {
-	tags := map[string]string{}
-	maps.Copy(tags, pki.TagMap(configured))
-	maps.Copy(tags, *t.set.Load())
-	return tags
-}
+func (t *Tags) With(configured []string) map[string]string { return t.set.Load().over(configured) }
 
 // Tags returns a copy of the node's tags.
 func (t *Tags) Tags() map[string]string { return t.With(t.Settings().Tags) }
 
 // List returns the node's tags with their origins, sorted by key.
 func (t *Tags) List() (list []report.Tag) {
-	set, tags := *t.set.Load(), t.Tags()
+	configured := t.Settings().Tags
+	set := t.set.Load().inForce(configured)
+	tags := set.over(configured)
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
 		tag := report.Tag{Key: key, Value: tags[key], Origin: "config"}
-		if _, ok := set[key]; ok {
+		if set.has(key) {
 			tag.Origin = "set"
 		}
 		list = append(list, tag)
@@ -68,10 +75,49 @@ func (t *Tags) List() (list []report.Tag) {
 	return list
 }
 
-// Change removes some tags and then sets others, or changes nothing. It also works before the node
-// runs.
-func (t *Tags) Change(ctx context.Context, set map[string]string, remove []string) (err error) {
-	apply := func(now time.Time, m *gossip.Machine) { err = t.apply(now, m, set, remove) }
+// Change removes some of the program's tags and then sets others, or changes nothing. It also works before the node runs.
+func (t *Tags) Change(ctx context.Context, set map[string]string, remove []string) error {
+	return t.apply(ctx, func(o *overrides) error {
+		for _, key := range remove {
+			if _, ok := o.temporary[key]; !ok {
+				return cannotRemove(key, o.over(t.Settings().Tags))
+			}
+			delete(o.temporary, key)
+		}
+		maps.Copy(o.temporary, set)
+		return nil
+	})
+}
+
+// An edit changes a private copy of the overrides.
+type edit func(*overrides) error
+
+// edited returns the overrides after an edit, if the node's tags are then valid.
+func (t *Tags) edited(change edit) (*overrides, error) {
+	configured := t.Settings().Tags
+	next := t.set.Load().inForce(configured)
+	if err := change(next); err != nil {
+		return nil, err
+	}
+	if err := validate(next.over(configured)); err != nil {
+		return nil, invalid(err)
+	}
+	return next, nil
+}
+
+// apply makes an edit and advertises the result. It restores the previous tags if that fails.
+func (t *Tags) apply(ctx context.Context, change edit) (err error) {
+	apply := func(now time.Time, m *gossip.Machine) {
+		var next *overrides
+		if next, err = t.edited(change); err != nil {
+			return
+		}
+		before := t.set.Swap(next)
+		if advertiseErr := t.Advertise(now, m); advertiseErr != nil {
+			t.set.Store(before)
+			err = invalid(advertiseErr)
+		}
+	}
 	if t.Life.BeforeRun(func() { apply(time.Now(), nil) }) {
 		return err
 	}
@@ -81,40 +127,14 @@ func (t *Tags) Change(ctx context.Context, set map[string]string, remove []strin
 	return err
 }
 
-// apply removes and sets tags, then advertises the result. It restores the previous tags if that fails.
-func (t *Tags) apply(now time.Time, m *gossip.Machine, set map[string]string, remove []string) error {
-	before := t.set.Load()
-	next := maps.Clone(*before)
-	if err := t.remove(next, remove); err != nil {
-		return err
-	}
-	maps.Copy(next, set)
-	t.set.Store(&next)
-	err := validate(t.Tags())
-	if err == nil {
-		err = t.Advertise(now, m)
-	}
-	if err != nil {
-		t.set.Store(before)
-		return fmt.Errorf("change tags: %w: %w", nodeerr.ErrInvalid, err)
-	}
-	return nil
-}
+func invalid(err error) error { return fmt.Errorf("change tags: %w: %w", nodeerr.ErrInvalid, err) }
 
-// remove deletes keys from set, the tags that were set at run time. It fails for a key that is not in set.
-func (t *Tags) remove(set map[string]string, keys []string) error {
-	configured := pki.TagMap(t.Settings().Tags)
-	for _, key := range keys {
-		if _, ok := set[key]; ok {
-			delete(set, key)
-			continue
-		}
-		if _, ok := configured[key]; ok {
-			return fmt.Errorf("tag %q: %w", key, nodeerr.ErrConfigured)
-		}
-		return fmt.Errorf("tag %q: %w on this node", key, nodeerr.ErrNoTag)
+// cannotRemove returns the error for a key that the caller has not set, on a node with the given tags.
+func cannotRemove(key string, tags map[string]string) error {
+	if _, ok := tags[key]; ok {
+		return fmt.Errorf("tag %q: %w", key, nodeerr.ErrConfigured)
 	}
-	return nil
+	return fmt.Errorf("tag %q: %w on this node", key, nodeerr.ErrNoTag)
 }
 
 // validate checks tags. It rejects '=' in a key first, because the key=value form would hide that error.
