@@ -15,6 +15,7 @@ tests:
       - {series: 'g2g_converged{job="g2g",instance="a"}', values: 1x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="alive"}', values: 4x30}
       - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="dead"}', values: 0x30}
+      - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="absent"}', values: 0x30}
       - {series: 'g2g_certificate_expiry_timestamp_seconds{job="g2g",instance="a"}', values: 86400x30}
       - {series: 'g2g_events_total{job="g2g",instance="a",kind="clone"}', values: 0x30}
       - {series: 'g2g_events_total{job="g2g",instance="a",kind="handler"}', values: 0x30}
@@ -67,6 +68,21 @@ tests:
       - {series: 'g2g_peers{job="g2g",instance="c",mode="server",state="alive"}', values: 256x30}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+  - name: a dead server stays absent after dead.keep, until it is forgotten
+    interval: 1m
+    input_series:
+      - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="dead"}', values: 1x9 0x20}
+      - {series: 'g2g_peers{job="g2g",instance="a",mode="server",state="absent"}', values: 0x9 1x14 0x5}
+      # A node of 0.8 has no series for absent servers.
+      - {series: 'g2g_peers{job="g2g",instance="b",mode="server",state="dead"}', values: 1x9 0x20}
+    alert_rule_test:
+      - alertname: G2GPeerDead
+        eval_time: 10m
+        exp_alerts: &one_server
+          - exp_labels: {job: g2g, severity: warning}
+            exp_annotations: {summary: "Dead or absent servers: 1; list them with g2g doctor --all, and start or forget them"}
+      - {alertname: G2GPeerDead, eval_time: 24m, exp_alerts: *one_server}
+      - {alertname: G2GPeerDead, eval_time: 26m, exp_alerts: []}
   - name: a token that expires long before the memberships
     interval: 1m
     input_series:

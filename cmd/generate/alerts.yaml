@@ -61,14 +61,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses its membership within a week; give it a newer standing token"
       - alert: G2GPeerDead
-        # The reports of all nodes are aggregated into a single alert.
-        expr: max by (job) (g2g_peers{mode="server",state="dead"}) > 0
+        # The reports of all nodes are aggregated into a single alert. After dead.keep, a server counts as absent.
+        expr: max by (job) (sum without (state) (g2g_peers{mode="server",state=~"dead|absent"})) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Dead members: {{ $value }}; list them with g2g peers -f state:dead and inspect them with g2g why PEER"
+          summary: "Dead or absent servers: {{ $value }}; list them with g2g doctor --all, and start or forget them"
       - alert: G2GOutage
-        # The larger side of a partition reports this. Unlike G2GPeerDead, it outlasts dead.keep.
+        # The larger side of a partition reports this.
         expr: max by (job) (g2g_finding{kind="outage"}) == 1
         for: 2m
         labels: {severity: warning}

@@ -32,6 +32,7 @@ type Snapshot struct {
 	Published   bool                // whether this node has published a data signature
 	Peers       []Peer              // sorted by ID; omits peers with no heartbeat yet
 	Missing     []Missing           // members that went silent together and have not returned, listed or not
+	Absent      int                 // servers that are not in Peers, and have neither returned nor been forgotten
 	OldPeers    []*view.Contact     // members that are refused because they run a release before 0.8
 	Active      []pki.ID            // the peers with which this node gossips directly
 	Observed    []string            // this node's IP addresses as seen by peers
@@ -104,6 +105,7 @@ func (m *Machine) Snapshot(now time.Time) Snapshot {
 	s.RolesSynchronized = m.RolesSynchronized()
 	s.Evicted = m.Evicted(now)
 	s.Missing = m.absent.missing(now)
+	s.Absent = m.absent.unlisted(now)
 	s.OldPeers = m.OldPeers(now)
 
 	if own := m.ownSummary.Full(); own != nil {

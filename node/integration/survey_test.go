@@ -43,6 +43,14 @@ func (tn *testNode) expectSurvey(want string) {
 	}
 }
 
+// expectAbsent checks the number of absent servers that the node's metrics report.
+func (tn *testNode) expectAbsent(want int) {
+	tn.nw.t.Helper()
+	if got := tn.gossipSnapshot().Absent; got != want {
+		tn.nw.t.Errorf("%s counts %d absent servers, want %d", tn.name, got, want)
+	}
+}
+
 // Every way of listing peers has their release.
 func TestPeersHaveARelease(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
@@ -61,7 +69,8 @@ func TestPeersHaveARelease(t *testing.T) {
 }
 
 // A survey finds a full disk before the node has tried to save anything. A member that has stopped does not count while it
-// is listed as having left. Once the views have dropped it or a dead one, it is not checked until it is forgotten.
+// is listed as having left. Once the views have dropped it or a dead one, it is not checked, and counts as absent,
+// until it is forgotten.
 func TestSurveyFollowsTheMembers(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
 		nodes := nw.startServers(5)
@@ -89,13 +98,21 @@ func TestSurveyFollowsTheMembers(t *testing.T) {
 		nodes[4].kill()
 		nw.advance(30 * time.Second)
 		nodes[0].expectSurvey("n0[], n1[], n2[], n4 dead; 1 clients, 1 left, exhaustive true")
+		nodes[0].expectAbsent(0)
 
 		client.stop()
 		nw.advance(view.Forget + time.Minute)
 		nodes[0].expectSurvey("n0[], n1[], n2[], n3 absent, n4 absent; 0 clients, 0 left, exhaustive true")
+		nodes[0].expectAbsent(2)
+		nodes[1].stop()
+		nodes[1].start()
+		nw.settle()
+		nodes[1].expectAbsent(2)
 
 		testutil.Must(nodes[0].parts.Queries.Forget(context.Background(), []pki.ID{stopped, killed}))
 		nodes[0].expectSurvey("n0[], n1[], n2[]; 0 clients, 0 left, exhaustive true")
+		nodes[0].expectAbsent(0)
+		nodes[1].expectAbsent(0)
 	})
 }
 

@@ -12,9 +12,10 @@ import (
 )
 
 var (
-	buildInfo    = describe("g2g_build_info", "Always 1. The version label is the g2g version.", "version")
-	member       = describe("g2g_member", "1 if the node is a member of a network, otherwise 0.")
-	peers        = describe("g2g_peers", "Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).", "mode", "state")
+	buildInfo = describe("g2g_build_info", "Always 1. The version label is the g2g version.", "version")
+	member    = describe("g2g_member", "1 if the node is a member of a network, otherwise 0.")
+	peers     = describe("g2g_peers",
+		"Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted, absent).", "mode", "state")
 	isolated     = describe("g2g_isolated", "1 if the node has lost contact with all of its peers, otherwise 0.")
 	converged    = describe("g2g_converged", "1 if the node is not isolated and its active peers agree on which members are alive, otherwise 0.")
 	certExpiry   = describe("g2g_certificate_expiry_timestamp_seconds", "Unix time at which the node's current certificate expires.")
@@ -159,6 +160,7 @@ func (m metrics) addReport(p report) {
 			m.gauge(peers, float64(sizes[group{mode, state}]), mode.String(), state.String())
 		}
 	}
+	m.gauge(peers, float64(p.Gossip.Absent), pki.Server.String(), "absent")
 }
 
 func (m metrics) addRelays(p report) {

@@ -69,6 +69,7 @@ func memberPicture() admin.Picture {
 	p.DiskDelay = time.Minute // causes the finding disk_slow
 	p.DataOverCapacity = true // causes no finding
 	p.Gossip.MemberUntil = 1_900_000_000
+	p.Gossip.Absent = 3
 	p.Gossip.TokenExpiry = 1_850_000_000
 	p.Gossip.Relay.Relays = make([]gossip.Relay, 2)
 	p.Relaying = admin.Relaying{Edges: make([]pki.ID, 3), Connections: 12, Bytes: 4096, Waited: 1500 * time.Millisecond}
@@ -133,13 +134,14 @@ g2g_membership_expiry_timestamp_seconds 1.9e+09
 # TYPE g2g_nat_connections gauge
 g2g_nat_connections{state="direct"} 2
 g2g_nat_connections{state="failed"} 0
-# HELP g2g_peers Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted).
+# HELP g2g_peers Number of peers known to this node, by mode (server, client) and state (alive, late, dead, left, evicted, absent).
 # TYPE g2g_peers gauge
 g2g_peers{mode="client",state="alive"} 0
 g2g_peers{mode="client",state="dead"} 0
 g2g_peers{mode="client",state="evicted"} 0
 g2g_peers{mode="client",state="late"} 1
 g2g_peers{mode="client",state="left"} 0
+g2g_peers{mode="server",state="absent"} 3
 g2g_peers{mode="server",state="alive"} 2
 g2g_peers{mode="server",state="dead"} 1
 g2g_peers{mode="server",state="evicted"} 0
