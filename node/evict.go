@@ -14,8 +14,12 @@ import (
 // it or by another of its descendants. For any other ID, and for one that no member has a record
 // of, Evict returns an error that wraps both [ErrRefused] and [gossip.ErrNotAbove].
 //
-// Evict, Vouch and [Node.Revoke] log the warnings that the commands print, for example if this node
-// is isolated or its record of absent members may be incomplete.
+// Evict returns nil once another server has saved the eviction, or if no other server remains. If none
+// confirms it within 5 s, the eviction still applies and spreads, but would be lost with this node.
+// Evict then returns [ErrUnreachable]; call it again until it succeeds.
+//
+// Evict, Vouch and [Node.Revoke] log the warnings that the commands print, for example if this node's
+// record of absent members may be incomplete.
 func (n *Node) Evict(ctx context.Context, id pki.ID, reason string) error {
 	_, err := n.evictor.RuleAndLog(ctx, gossip.RuleRequest{Peer: id, Reason: reason})
 	return err
@@ -33,8 +37,8 @@ func (n *Node) Vouch(ctx context.Context, id pki.ID) error {
 // argument is the token ID or a unique prefix of it. Revoke returns the token's updated record, or
 // [ErrNoToken] unless exactly one token matches. For a standing token, the record's TokenKey is
 // zero. Revoke keeps the members that joined with a standing token until their memberships expire,
-// whether they are running or not. It returns [ErrUnreachable] if it cannot list them all, and
-// fails if there are more than 254.
+// whether they are running or not. It fails if there are more than 254. It returns [ErrUnreachable]
+// if it cannot list them all, or if no other server confirms the revocation, as for [Node.Evict].
 func (n *Node) Revoke(ctx context.Context, id string) (pki.Nomination, error) {
 	return n.evictor.Revoke(ctx, id)
 }

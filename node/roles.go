@@ -18,7 +18,8 @@ type Grant struct {
 
 // SetRoles replaces the roles of this node or of one of its descendants, whether it is running or not.
 // The change is on disk when SetRoles returns, and reaches the other members as an eviction does. They
-// end the calls that needed a removed role.
+// end the calls that needed a removed role. Unless the change only adds roles, SetRoles returns
+// [ErrUnreachable] if no other server confirms it, as [Node.Evict] does.
 //
 // It returns [ErrRefused] if this node may not grant the roles, or if the grant would not have the
 // requested effect, for example because a higher ancestor has decided. To give roles to members as they

@@ -83,7 +83,7 @@ func (n *Node) wire(identity *pki.Identity, registered transport.Services) (err 
 
 	n.evictor = eviction.New(eviction.Config{
 		Loop: n.loop, Life: n.life, Self: n.self, Log: n.log, Listed: n.services.Listed,
-		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions,
+		AskAdmissions: n.queries.Admissions, AwaitEvictions: n.queries.AwaitEvictions, ListMembers: n.queries.List,
 	})
 	n.replicator = replication.New(replication.Config{
 		Dir: n.dir, Loop: n.loop, Life: n.life, Self: n.self, Events: n.events, Log: n.log, Panics: n.panics,

@@ -42,7 +42,11 @@ func (m *Machine) SetListed(ids []pki.ID) { m.absent.setListed(ids) }
 
 // Admissions returns the members that this node knows of, present or absent. The first record is
 // the node's own.
-func (m *Machine) Admissions(now time.Time) admissions.Log { return m.absent.known(now) }
+func (m *Machine) Admissions(now time.Time) admissions.Log {
+	known := m.absent.known(now)
+	known.RemovalsHash = m.RemovalsHash()
+	return known
+}
 
 // Namesakes returns one record for each known member, present or absent, that has or had the name text, or whose ID
 // begins with it. That can include this node.

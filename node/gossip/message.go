@@ -146,6 +146,7 @@ type PullRequest struct {
 	Versions []tokens.Version // replaces Held for Nominations
 	Offered  Records          // records that the responder cannot pull
 	Hashes   Hashes           // as in a push
+	Saved    bool             // the response must wait until the responder's access records are on disk
 
 	// In an offer of access records, which asks for none in return.
 	Offset int // records in its earlier requests

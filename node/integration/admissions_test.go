@@ -125,8 +125,8 @@ func TestAdmissionsAfterAnUpgrade(t *testing.T) {
 				t.Errorf("revoking on an isolated node: got %v, want ErrUnreachable", err)
 			}
 			revoke.Force = true
-			if ruled := testutil.Must(root.parts.Admin.Rule(ctx, revoke)); len(ruled.Warnings) != 3 {
-				t.Errorf("forced revocation: got warnings %q, want 3", ruled.Warnings)
+			if ruled := testutil.Must(root.parts.Admin.Rule(ctx, revoke)); len(ruled.Warnings) != 2 {
+				t.Errorf("forced revocation: got warnings %q, want 2", ruled.Warnings)
 			}
 			if testutil.Must(root.parts.Admin.Audit(ctx, true)).Gap == "" {
 				t.Error("an isolated node claims to have verified its records")

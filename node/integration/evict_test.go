@@ -218,9 +218,9 @@ func TestFounderKeyEvictsTheFirstMember(t *testing.T) {
 
 		// Whether or not the stolen node accepts these requests, the others must stay members.
 		for _, descendant := range honest {
-			if err := stolen.Evict(context.Background(), descendant.ID(), "revenge"); err != nil &&
-				!errors.Is(err, gossip.ErrNotAbove) {
-				t.Error(err)
+			err := stolen.Evict(context.Background(), descendant.ID(), "revenge")
+			if err != nil && !errors.Is(err, gossip.ErrNotAbove) {
+				expectUnconfirmed(t, err)
 			}
 		}
 		honest = append(honest, nw.joinServer(4, n3))

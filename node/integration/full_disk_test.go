@@ -61,9 +61,7 @@ func TestMemberSurvivesAFullDisk(t *testing.T) {
 				defer undo()
 				full.Store(true)
 				learned := founder.newToken(gossip.NominateRequest{})
-				if err := founder.forceEvict(pki.ID{2}); err != nil {
-					t.Fatal(err)
-				}
+				expectUnconfirmed(t, founder.forceEvict(pki.ID{2}))
 				nw.waitFor(20*time.Second, "the node learns of a nomination and a revocation record", func() bool {
 					return member.hasNomination(learned) && member.hasRevocation(pki.ID{2})
 				})

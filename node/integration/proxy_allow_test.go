@@ -145,7 +145,7 @@ func TestAllowListsRefuseAnEvictedID(t *testing.T) {
 		// The eviction reaches the other nodes only after the thief has opened streams.
 		issuer.offline.Store(true)
 		nw.advance(time.Minute)
-		testutil.NoError(t, issuer.Evict(ctx, stolenID, "stolen"))
+		expectUnconfirmed(t, issuer.Evict(ctx, stolenID, "stolen"))
 		thief := nw.newNode(5)
 		routing(fake)(thief)
 		key := testutil.Must(os.ReadFile(filepath.Join(laptop.dir, store.IdentityFile)))

@@ -156,7 +156,7 @@ func TestVouchDiscardsRecordsSignedWhileEvicted(t *testing.T) {
 		nw.advance(time.Second)
 
 		// The parent signs the two records.
-		testutil.NoError(t, parent.Evict(ctx, child.ID(), ""))
+		expectUnconfirmed(t, parent.Evict(ctx, child.ID(), ""))
 		testutil.NoError(t, parent.Vouch(ctx, evictedEarlier.ID()))
 		nw.advance(time.Second)
 

@@ -38,13 +38,18 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 				nodes := nw.startServers(3)
 				root, observer, evictedID := nodes[0], nodes[1], nodes[2].ID()
 				observer.slowDisk(40 * time.Millisecond)
-				testutil.NoError(t, root.Evict(nw.t.Context(), evictedID, "stolen"))
+				// Evict returns only after the observer's write, so it must not be awaited.
+				ctx, cancel := context.WithCancel(nw.t.Context())
+				var evicting sync.WaitGroup
+				evicting.Go(func() { _ = root.Evict(ctx, evictedID, "stolen") })
 
 				// Crash in the millisecond of the report. The root stops, so the eviction can come only from the disk.
 				for i := 0; i < 1000 && !reported(observer, evictedID); i++ {
 					nw.advance(time.Millisecond)
 				}
 				observer.crash()
+				cancel()
+				evicting.Wait()
 				root.stop()
 				observer.start()
 				if !observer.hasRevocation(evictedID) {
@@ -59,7 +64,7 @@ func TestRemovalIsSavedBeforeItIsReported(t *testing.T) {
 // the write, the event appears and the warning is gone.
 func TestListingSaysThatARemovalIsNotSaved(t *testing.T) {
 	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
-		nodes := nw.startServers(3)
+		nodes := nw.startServers(4) // the last one confirms the eviction
 		observer := nodes[1]
 		observer.slowDisk(hung)
 		nodes[0].evictAndWait(nodes[2], observer)
@@ -172,7 +177,7 @@ func TestEvictedMemberGetsNothingFromARestartedNode(t *testing.T) {
 		web, evicted := nw.joinServer(1, root, withEcho), nw.joinServer(2, root)
 		nw.advance(10 * time.Second)
 		web.stop()
-		root.evictAndWait(evicted, root)
+		expectUnconfirmed(t, root.Evict(nw.t.Context(), evicted.ID(), "laptop stolen"))
 
 		// Delay the connection to the root, which has the eviction.
 		dial := web.dial

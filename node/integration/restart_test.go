@@ -12,6 +12,7 @@ import (
 	"github.com/g2g-net/g2g/node/internal/conn/handover"
 	"github.com/g2g-net/g2g/node/internal/core/report"
 	"github.com/g2g-net/g2g/node/internal/subsystem/restart"
+	"github.com/g2g-net/g2g/node/view"
 )
 
 // A readyProgram stands for g2g serve with a binary that passes every check.
@@ -46,7 +47,8 @@ func TestRestartRefusesToLoseUnsavedState(t *testing.T) {
 		full, undo := n.injectFullDisk(syscall.ENOSPC)
 		defer undo()
 		full.Store(true)
-		founder.evictAndWait(removed, n)
+		expectUnconfirmed(t, founder.Evict(nw.t.Context(), removed.ID(), ""))
+		nw.untilListedAs(view.Evicted, removed.ID(), n)
 		if err := n.restartInPlace(); !errors.Is(err, node.ErrNoRoom) {
 			t.Errorf("got %v, want a refusal because of the disk", err)
 		}

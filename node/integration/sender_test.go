@@ -268,7 +268,7 @@ func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 		testutil.NoError(t, root.Broadcast(ctx, "honest", nil))
 		nw.waitFor(time.Minute, "ops has it", func() bool { return len(ops.broadcasts()) == 2 })
 		testutil.NoError(t, ops.Broadcast(ctx, "forbidden", nil))
-		root.evictAndWait(ops, root)
+		expectUnconfirmed(t, root.Evict(ctx, ops.ID(), "laptop stolen"))
 
 		// web starts twice while only the evicted member can reach it.
 		var ran atomic.Int32
@@ -278,7 +278,7 @@ func TestReturningNodeFetchesEvictionsFirst(t *testing.T) {
 			testutil.NoError(t, web.HandleSignedQuery("restart", func(context.Context, []byte) ([]byte, error) {
 				ran.Add(1)
 				return nil, nil
-			}))
+			}, ops.ID()))
 			nw.waitFor(5*time.Second, "ops reaches web", func() bool { return peerStates([]*testNode{ops}, web)[0] == view.Alive })
 			expectContains(t, "its query", ops.relayQuery(ops.signed("restart", time.Now()), web), "still fetching evictions")
 			if got := web.broadcasts(); len(got) > 0 || ran.Load() > 0 {

@@ -15,15 +15,16 @@ import (
 type Admission struct {
 	admissions.Record
 
-	// Since is set in a node's record of itself. See [admissions.Log].
-	Since int64
+	// These are set in a node's record of itself. See [admissions.Log].
+	Since        int64
+	RemovalsHash uint64
 }
 
 // EncodeAdmission returns the body of an answer to a lookup, or a record for a file.
 func EncodeAdmission(a Admission) []byte {
 	pb := &gossippb.AdmissionRecord{
 		SeenMs: a.Seen, Running: a.Running, Witnessed: a.Witnessed, CompleteSinceMs: a.Since, Expected: a.Expected,
-		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former,
+		Silent: a.Absence.Silent, AbsentSinceMs: a.Absence.Since, Watched: a.Watched, FormerNames: a.Former, RemovalsHash: a.RemovalsHash,
 	}
 	if a.Name != "" { // the name comes from a signed member record, which contains the chain
 		pb.Contact = Envelope(a.Signed)
@@ -95,6 +96,7 @@ func parseAdmission(
 	a.Running = pb.GetRunning()
 	a.Witnessed = pb.GetWitnessed()
 	a.Since = pb.GetCompleteSinceMs()
+	a.RemovalsHash = pb.GetRemovalsHash()
 	a.Former = pb.GetFormerNames()
 	a.Expected = pb.GetExpected()
 	a.Absence = admissions.Absence{Silent: pb.GetSilent(), Since: pb.GetAbsentSinceMs()}

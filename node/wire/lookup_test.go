@@ -143,10 +143,11 @@ func TestAdmissionRecordsAreVerified(t *testing.T) {
 	signed := admissions.Record{Chain: oak.Chain, Name: oak.Name, Signed: oak.Sealed, Seen: 7, Witnessed: true}
 	// A record with a signed name and one with only a chain both survive a round trip.
 	for _, want := range []admissions.Record{signed, {Chain: oak.Chain, Running: true}} {
-		body := EncodeAdmission(Admission{Record: want, Since: 3})
+		sent := Admission{Record: want, Since: 3, RemovalsHash: 5}
+		body := EncodeAdmission(sent)
 		got, err := NewGate(nw.genesis).Admission(body, admissions.Record{})
-		if err != nil || !reflect.DeepEqual(got, Admission{want, 3}) {
-			t.Errorf("Admission returned error %v and %+v, want %+v", err, got, Admission{want, 3})
+		if err != nil || !reflect.DeepEqual(got, sent) {
+			t.Errorf("Admission returned error %v and %+v, want %+v", err, got, sent)
 		}
 		// Change the name, or the chain if the record has no name.
 		forged := bytes.Replace(body, []byte("oak"), []byte("elm"), 1)

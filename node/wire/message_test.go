@@ -52,10 +52,10 @@ func (nw *testNetwork) requests() []gossip.Message {
 		gossip.ProbeRequest{Contact: 1<<16 - 1, Beat: beat(0, 3)},
 		gossip.HintRequest{Hints: hints(2)},
 		gossip.SignatureRequest{},
-		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Rulings: nw.rulings()}, Offset: 1, Total: 9},
+		gossip.PullRequest{Kind: gossip.Rulings, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Rulings: nw.rulings()}, Offset: 1, Total: 9, Saved: true},
 		gossip.PullRequest{Kind: gossip.Broadcasts, Held: []uint64{1, 1<<64 - 1}, Hashes: gossip.Hashes{gossip.Rulings: 1, gossip.Grants: 2}, Offered: gossip.Records{Broadcasts: nw.broadcasts()}},
 		gossip.PullRequest{Kind: gossip.Revocations, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Revocations: []*view.Contact{oak}}, Offset: 1, Total: 9},
-		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Grants: nw.grants()}, Offset: 1, Total: 9},
+		gossip.PullRequest{Kind: gossip.Grants, Held: []uint64{1, 1<<64 - 1}, Offered: gossip.Records{Grants: nw.grants()}, Offset: 1, Total: 9, Saved: true},
 	}
 }
 

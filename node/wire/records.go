@@ -85,11 +85,11 @@ func encodePullRequest(m gossip.PullRequest) proto.Message {
 	case gossip.Nominations:
 		return &gossippb.NominationsRequest{Versions: lists.Map(m.Versions, versionMessage)}
 	case gossip.Rulings:
-		return &gossippb.RulingsRequest{Held: held, Offered: lists.Map(m.Offered.Rulings, rulingMessage), Offset: offset, Total: total}
+		return &gossippb.RulingsRequest{Held: held, Offered: lists.Map(m.Offered.Rulings, rulingMessage), Offset: offset, Total: total, Saved: m.Saved}
 	case gossip.Revocations:
 		return &gossippb.RevocationsRequest{Held: held, Offered: envelopes(m.Offered.Revocations), Offset: offset, Total: total}
 	case gossip.Grants:
-		return &gossippb.GrantsRequest{Held: held, Offered: lists.Map(m.Offered.Grants, grantMessage), Offset: offset, Total: total}
+		return &gossippb.GrantsRequest{Held: held, Offered: lists.Map(m.Offered.Grants, grantMessage), Offset: offset, Total: total, Saved: m.Saved}
 	case gossip.Broadcasts:
 		return &gossippb.BroadcastsRequest{
 			Held: held, Told: lists.Map(m.Offered.Broadcasts, broadcastMessage), RulingsHash: m.Hashes[gossip.Rulings], GrantsHash: m.Hashes[gossip.Grants],
@@ -134,6 +134,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		m.Versions, err = nominationVersions(pb.GetVersions())
 	case *gossippb.RulingsRequest:
 		m.Kind, name = gossip.Rulings, "rulings"
+		m.Saved = pb.GetSaved()
 		if m.Held, err = parseHashes(pb.GetHeld(), rulings.Max); err == nil {
 			m.Offered.Rulings, err = g.rulings(pb.GetOffered())
 		}
@@ -144,6 +145,7 @@ func (g *Gate) pullRequest(now time.Time, pb proto.Message) (m gossip.PullReques
 		}
 	case *gossippb.GrantsRequest:
 		m.Kind, name = gossip.Grants, "grants"
+		m.Saved = pb.GetSaved()
 		if m.Held, err = parseHashes(pb.GetHeld(), roles.MaxHashes); err == nil {
 			m.Offered.Grants, err = g.grants(pb.GetOffered())
 		}

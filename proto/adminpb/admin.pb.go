@@ -3903,7 +3903,8 @@ type EvictRequest struct {
 	// With keep_others and a standing token, drops the members that have been absent longest if there
 	// are too many to keep. Otherwise, the request fails.
 	DropAbsent bool `protobuf:"varint,10,opt,name=drop_absent,json=dropAbsent,proto3" json:"drop_absent,omitempty"`
-	// Proceeds even if no member knows the peer, or if the members to keep cannot all be listed.
+	// Proceeds even if no member knows the peer, if the members to keep cannot all be listed, or if absent servers
+	// may hold removals of the peer.
 	Force         bool     `protobuf:"varint,11,opt,name=force,proto3" json:"force,omitempty"`
 	SignedGrants  [][]byte `protobuf:"bytes,12,rep,name=signed_grants,json=signedGrants,proto3" json:"signed_grants,omitempty"` // With sealed, the signed grant_payloads of the response.
 	unknownFields protoimpl.UnknownFields

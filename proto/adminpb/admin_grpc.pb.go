@@ -94,16 +94,17 @@ type AdminClient interface {
 	Nominate(ctx context.Context, in *NominateRequest, opts ...grpc.CallOption) (*NominateResponse, error)
 	// Tokens lists the tokens known to this node, without their secrets.
 	Tokens(ctx context.Context, in *TokensRequest, opts ...grpc.CallOption) (*TokensResponse, error)
-	// RevokeToken prevents further joins with a token.
+	// RevokeToken prevents further joins with a token. That of a standing token needs a confirmation, as in Evict.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// Evict revokes a member or a token throughout the network, along with the members that joined
-	// through it.
+	// through it. If no other server confirms the eviction, it stays in force, but the call fails with UNAVAILABLE.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Vouch undoes the eviction of a member.
 	Vouch(ctx context.Context, in *VouchRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Preview reports what an Evict or Vouch request would do, without changing anything.
 	Preview(ctx context.Context, in *PreviewRequest, opts ...grpc.CallOption) (*EvictResponse, error)
-	// SetRoles replaces the roles of a member, or of the members that joined with a token.
+	// SetRoles replaces the roles of a member, or of the members that joined with a token. A removal needs a
+	// confirmation, as in Evict.
 	SetRoles(ctx context.Context, in *SetRolesRequest, opts ...grpc.CallOption) (*EvictResponse, error)
 	// Admissions lists every member that some node has a record of, including absent ones.
 	Admissions(ctx context.Context, in *AdmissionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AdmissionsResponse], error)
@@ -875,16 +876,17 @@ type AdminServer interface {
 	Nominate(context.Context, *NominateRequest) (*NominateResponse, error)
 	// Tokens lists the tokens known to this node, without their secrets.
 	Tokens(context.Context, *TokensRequest) (*TokensResponse, error)
-	// RevokeToken prevents further joins with a token.
+	// RevokeToken prevents further joins with a token. That of a standing token needs a confirmation, as in Evict.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// Evict revokes a member or a token throughout the network, along with the members that joined
-	// through it.
+	// through it. If no other server confirms the eviction, it stays in force, but the call fails with UNAVAILABLE.
 	Evict(context.Context, *EvictRequest) (*EvictResponse, error)
 	// Vouch undoes the eviction of a member.
 	Vouch(context.Context, *VouchRequest) (*EvictResponse, error)
 	// Preview reports what an Evict or Vouch request would do, without changing anything.
 	Preview(context.Context, *PreviewRequest) (*EvictResponse, error)
-	// SetRoles replaces the roles of a member, or of the members that joined with a token.
+	// SetRoles replaces the roles of a member, or of the members that joined with a token. A removal needs a
+	// confirmation, as in Evict.
 	SetRoles(context.Context, *SetRolesRequest) (*EvictResponse, error)
 	// Admissions lists every member that some node has a record of, including absent ones.
 	Admissions(*AdmissionsRequest, grpc.ServerStreamingServer[AdmissionsResponse]) error

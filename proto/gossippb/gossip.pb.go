@@ -2937,7 +2937,9 @@ type RulingsRequest struct {
 	// The number of records in the earlier batches of the offer.
 	Offset uint32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The number of records in the whole offer.
-	Total         uint32 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint32 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	// Asks the responder to answer only once its records are on disk. Release 0.8 ignores it.
+	Saved         bool `protobuf:"varint,5,opt,name=saved,proto3" json:"saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2998,6 +3000,13 @@ func (x *RulingsRequest) GetTotal() uint32 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *RulingsRequest) GetSaved() bool {
+	if x != nil {
+		return x.Saved
+	}
+	return false
 }
 
 type RulingsResponse struct {
@@ -3116,9 +3125,11 @@ type GrantsRequest struct {
 	// The hashes of the grants that the caller already has, truncated to 8 bytes each.
 	Held []byte `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
 	// One batch of an offer, as in RulingsRequest.
-	Offered       []*Grant `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
-	Offset        uint32   `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	Total         uint32   `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	Offered []*Grant `protobuf:"bytes,2,rep,name=offered,proto3" json:"offered,omitempty"`
+	Offset  uint32   `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Total   uint32   `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	// As in RulingsRequest.
+	Saved         bool `protobuf:"varint,5,opt,name=saved,proto3" json:"saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3179,6 +3190,13 @@ func (x *GrantsRequest) GetTotal() uint32 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *GrantsRequest) GetSaved() bool {
+	if x != nil {
+		return x.Saved
+	}
+	return false
 }
 
 type GrantsResponse struct {
@@ -4408,8 +4426,10 @@ type AdmissionRecord struct {
 	// any travels as an additional answer, whose `node` has the lowest bit of its first byte inverted.
 	FormerNames []string `protobuf:"bytes,10,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`
 	// The node has seen this server-mode member run without a standing token, and was not asked to forget
-	// it since. `contact` then has its latest tags. Read only from the node's own file.
-	Expected      bool `protobuf:"varint,11,opt,name=expected,proto3" json:"expected,omitempty"`
+	// it since. `contact` then has its latest tags.
+	Expected bool `protobuf:"varint,11,opt,name=expected,proto3" json:"expected,omitempty"`
+	// In a node's record of itself, the hash of its hashes of grants and of revocation records. Release 0.8 omits it.
+	RemovalsHash  uint64 `protobuf:"fixed64,12,opt,name=removals_hash,json=removalsHash,proto3" json:"removals_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4519,6 +4539,13 @@ func (x *AdmissionRecord) GetExpected() bool {
 		return x.Expected
 	}
 	return false
+}
+
+func (x *AdmissionRecord) GetRemovalsHash() uint64 {
+	if x != nil {
+		return x.RemovalsHash
+	}
+	return 0
 }
 
 // RecordVersion identifies a member record.
@@ -5089,23 +5116,25 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\vnominations\x18\x01 \x03(\v2\x17.g2g.gossip.v1.EnvelopeR\vnominations\"U\n" +
 	"\x06Ruling\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
-	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x83\x01\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x99\x01\n" +
 	"\x0eRulingsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\x12/\n" +
 	"\aoffered\x18\x02 \x03(\v2\x15.g2g.gossip.v1.RulingR\aoffered\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x14\n" +
-	"\x05total\x18\x04 \x01(\rR\x05total\"Z\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\x12\x14\n" +
+	"\x05saved\x18\x05 \x01(\bR\x05saved\"Z\n" +
 	"\x0fRulingsResponse\x12/\n" +
 	"\arulings\x18\x01 \x03(\v2\x15.g2g.gossip.v1.RulingR\arulings\x12\x16\n" +
 	"\x06wanted\x18\x02 \x01(\fR\x06wanted\"T\n" +
 	"\x05Grant\x125\n" +
 	"\tstatement\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\tstatement\x12\x14\n" +
-	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x81\x01\n" +
+	"\x05chain\x18\x02 \x01(\fR\x05chain\"\x97\x01\n" +
 	"\rGrantsRequest\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\fR\x04held\x12.\n" +
 	"\aoffered\x18\x02 \x03(\v2\x14.g2g.gossip.v1.GrantR\aoffered\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\rR\x06offset\x12\x14\n" +
-	"\x05total\x18\x04 \x01(\rR\x05total\"j\n" +
+	"\x05total\x18\x04 \x01(\rR\x05total\x12\x14\n" +
+	"\x05saved\x18\x05 \x01(\bR\x05saved\"j\n" +
 	"\x0eGrantsResponse\x12,\n" +
 	"\x06grants\x18\x01 \x03(\v2\x14.g2g.gossip.v1.GrantR\x06grants\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x16\n" +
@@ -5195,7 +5224,7 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\x04role\x18\n" +
 	" \x01(\tR\x04role\x12\x12\n" +
 	"\x04lost\x18\v \x01(\bR\x04lost\x12\x1a\n" +
-	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\xf0\x02\n" +
+	"\bdiagnose\x18\f \x01(\bR\bdiagnose\"\x95\x03\n" +
 	"\x0fAdmissionRecord\x121\n" +
 	"\acontact\x18\x01 \x01(\v2\x17.g2g.gossip.v1.EnvelopeR\acontact\x12\x14\n" +
 	"\x05chain\x18\x02 \x01(\fR\x05chain\x12\x17\n" +
@@ -5208,7 +5237,8 @@ const file_gossippb_gossip_proto_rawDesc = "" +
 	"\awatched\x18\t \x01(\bR\awatched\x12!\n" +
 	"\fformer_names\x18\n" +
 	" \x03(\tR\vformerNames\x12\x1a\n" +
-	"\bexpected\x18\v \x01(\bR\bexpected\"?\n" +
+	"\bexpected\x18\v \x01(\bR\bexpected\x12#\n" +
+	"\rremovals_hash\x18\f \x01(\x06R\fremovalsHash\"?\n" +
 	"\rRecordVersion\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\"\x9a\x02\n" +

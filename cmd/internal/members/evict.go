@@ -31,10 +31,10 @@ they reach another member; the command names them.
 
 With --keep-others, the known descendants remain members and keep their roles, even if they are
 absent. Review the list, because an attacker may have admitted some of them or granted their roles,
-and narrow it with --seen-within. PEER's evictions and removals of roles stay in force only if they
-have reached this node, so retire a machine that you trust while it is still running. Add
---reinstate to undo its evictions. That flag also restores the descendants after an eviction
-without --keep-others.
+and narrow it with --seen-within. PEER's evictions and removals of roles stay in force. The command
+fetches them from the other servers, so if PEER does not answer, every permanent server must answer
+or be forgotten (see "g2g forget"). Add --reinstate to undo its evictions. That flag also restores
+the descendants after an eviction without --keep-others.
 
 A node can evict only its own descendants, and the command fails unless it can prove that PEER is
 one. To evict any other peer, pass the network's founder key with --founder-key.
@@ -42,7 +42,9 @@ one. To evict any other peer, pass the network's founder key with --founder-key.
 To undo the eviction of a peer, use "g2g vouch". To stop a node without revoking its credentials,
 use "g2g leave".
 
-Exits with status 3 if the search is incomplete, 4 if the eviction is not permitted or this node
+Exits with status 3 if other servers remain and none confirms the eviction. It then applies, but
+would be lost with this node, so repeat the command. Also exits with status 3 if the search is
+incomplete or --keep-others needs an absent server, 4 if the eviction is not permitted or this node
 cannot prove its authority, or 5 if the peer or token is not found.`
 
 // An eviction holds the arguments and flags of g2g evict.
@@ -77,7 +79,7 @@ func NewEvictCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&e.reinstate, "reinstate", false,
 		"with --keep-others, restore the members that the peer evicted or that were evicted with it")
 	finishKeepFlags := e.addKeepFlags(c,
-		"proceed even if no member knows the peer, the members to keep cannot all be listed, or the table is nearly full")
+		"proceed even if no member knows the peer, the members to keep or its removals cannot all be listed, or the table is nearly full")
 	keyFile := founderFlag(c)
 	e.addFlags(c, cli.AsTable, cli.AsJSON, cli.AsLines)
 	cli.MustComplete(c, "token", completeTokens(a))

@@ -30,8 +30,9 @@ the nodes that joined through it. For any other change, pass --founder-key.
 The command first lists every known member whose roles change. On a terminal, it asks for
 confirmation if that is more than one member; in a script, it proceeds.
 
-Exits with status 3 if the search for a name is incomplete, 4 if the grant is not permitted or would
-not have the requested effect, or 5 if the peer or token is not found.`
+Unless the change only adds roles, the command exits with status 3 if no other server confirms it,
+as "g2g evict" does. Also exits with status 3 if the search for a name is incomplete, 4 if the grant
+is not permitted or would not have the requested effect, or 5 if the peer or token is not found.`
 
 // A roleChange holds the arguments and flags of g2g roles set.
 type roleChange struct {

@@ -25,9 +25,10 @@ that it keeps expire at the same time as before. At most 254 members can be kept
 that did not issue the token; if there are more, those that have been absent longest lose access,
 and the command says so. A member that another node has evicted stays evicted.
 
-Exits with status 3 if the members to keep cannot all be listed, or 4 if this node has no authority
-over a standing token. Exits with status 5 if the token is not found, or if it is not a standing
-token and another node issued it.`
+Exits with status 3 if the members to keep cannot all be listed, or if no other server confirms the
+revocation, as for "g2g evict". On its issuer, a token that is not a standing token needs no
+confirmation. Exits with status 4 if this node has no authority over a standing token, or 5 if the
+token is not found, or if it is not a standing token and another node issued it.`
 
 // revokedView is the result of g2g token revoke.
 type revokedView struct {

@@ -111,9 +111,12 @@ func (l *Loop) Offer(f Func) { chans.TrySend(l.inbox, newJob(f)) }
 
 // Receive passes a member's request to the machine, and returns the response.
 func (l *Loop) Receive(ctx context.Context, from pki.ID, req gossip.Message) (resp gossip.Message, err error) {
-	err = l.DoFor(ctx, from, func(now time.Time, m *gossip.Machine) {
-		resp = l.disk.withoutUnsaved(m.Receive(now, from, req))
-	})
+	receive := func(now time.Time, m *gossip.Machine) { resp = l.disk.withoutUnsaved(m.Receive(now, from, req)) }
+	if pull, ok := req.(gossip.PullRequest); ok && pull.Saved {
+		err = l.doSavedFor(ctx, from, receive)
+	} else {
+		err = l.DoFor(ctx, from, receive)
+	}
 	return resp, err
 }
 

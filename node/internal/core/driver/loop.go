@@ -88,6 +88,7 @@ type Loop struct {
 func New(cfg Config) *Loop {
 	l := &Loop{Config: cfg, inbox: make(chan *job, InboxSize), workers: newWorkers()}
 	l.disk.recordWrites = rate.NewLimiter(rate.Every(recordWriteSpacing), recordWriteBurst)
+	l.disk.peerWrites = rate.NewLimiter(rate.Every(peerWriteSpacing), peerWriteBurst)
 	return l
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/nodeerr"
+	"github.com/g2g-net/g2g/pki"
 )
 
 // A node enforces a removal at once, but reports it only when a crash can no longer undo it. Events do not
@@ -17,6 +19,10 @@ const (
 	// out after a burst, so that a member that signs thousands cannot keep the disk busy.
 	recordWriteBurst   = 8
 	recordWriteSpacing = 5 * time.Second
+
+	// A peer that waits for the confirmation of a removal has a write begin at once, within these wider limits.
+	peerWriteBurst   = 256
+	peerWriteSpacing = time.Second
 
 	// maxHeldEvents limits the events that wait for one write.
 	maxHeldEvents = 4096
@@ -96,4 +102,32 @@ func (l *Loop) Saved(submit Submit, patience time.Duration, unsaved *error) Subm
 		}
 		return err
 	}
+}
+
+// doSavedFor is like DoFor, but also waits until the access records that f has seen are on disk. It returns ErrFull if
+// they are not within gossip.CallTimeout, so that the peer asks again.
+func (l *Loop) doSavedFor(ctx context.Context, peer pki.ID, f Func) error {
+	var b *batch
+	var lost bool
+	err := l.DoFor(ctx, peer, func(now time.Time, m *gossip.Machine) {
+		f(now, m)
+		b = l.disk.lastRecords()
+		lost = l.disk.recordsLost
+		if b != nil && b.hastenedAt.IsZero() && l.disk.peerWrites.AllowN(now, 1) {
+			b.hasten()
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	if b != nil {
+		limited, cancel := context.WithTimeout(ctx, gossip.CallTimeout)
+		defer cancel()
+		lost = b.wait(limited) != nil
+	}
+	if lost {
+		return nodeerr.Also(errUnsaved, nodeerr.ErrFull)
+	}
+	return nil
 }

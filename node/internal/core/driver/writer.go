@@ -65,7 +65,8 @@ type writer struct {
 	stopping    bool // whether the final flush has begun
 
 	recordWrites *rate.Limiter
-	recordsLost  bool // access records are only in memory, because their write failed
+	peerWrites   *rate.Limiter // those that a peer waits for
+	recordsLost  bool          // access records are only in memory, because their write failed
 }
 
 // err returns why the disk is not writable, or nil if it is.

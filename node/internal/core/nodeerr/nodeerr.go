@@ -14,7 +14,7 @@ import (
 )
 
 // Errors that have a status code in the admin API. An operation that fails with one of these errors has
-// changed nothing.
+// changed nothing, except for a removal that no other server has confirmed.
 var (
 	ErrNoNetwork   = errors.New("this node has not joined a network")
 	ErrHasNetwork  = errors.New("this node already belongs to a network")

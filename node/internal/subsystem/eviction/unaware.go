@@ -72,27 +72,6 @@ func warnOfOldPeers(oldPeers []*view.Contact, plan access.Plan) []string {
 		lists.JoinFirst(names, maxUnaware) + "; upgrade each to 0.8 first, or evict it too"}
 }
 
-// warnOfMissedRemovals returns a warning for the retirement of a member that is absent or did not answer, because this
-// node may lack removals that the member has signed. The warning also names the other members that may hold them. The
-// result is nil if the plan keeps nothing, or if the target is running and so passes its records on itself.
-func warnOfMissedRemovals(network *access.Network, req access.Request, plan access.Plan, missed []fanout.Member) []string {
-	// The record may keep a standing token or an unknown member, which the plan does not list.
-	if !req.KeepOthers || len(plan.Rulings) == 0 || len(plan.Rulings[len(plan.Rulings)-1].Kept) == 0 {
-		return nil
-	}
-	signer := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID == req.Peer, false })
-	if signer == "" {
-		return nil
-	}
-	warning := signer + " is absent or did not answer, and may hold removals that have not reached this node; " +
-		"evicting it undoes those, so check the kept members and their roles"
-	others := unaware(network, missed, func(m access.Member) (relevant, cutOff bool) { return m.ID != req.Peer, false })
-	if others != "" {
-		warning += ", and run g2g doctor when these members return, which may hold them too: " + others
-	}
-	return []string{warning}
-}
-
 // unaware returns a comma-separated, shortened list of the members that classify finds relevant, and that are
 // absent, cut off or in missed. Absent members whose membership expires, typically pods, come last.
 func unaware(network *access.Network, missed []fanout.Member, classify func(access.Member) (relevant, cutOff bool)) string {

@@ -117,6 +117,9 @@ type Log struct {
 
 	// Rewrite is true if the file is to be replaced, instead of appended to.
 	Rewrite bool
+
+	// RemovalsHash identifies the node's revocation records and grants, for the answer to a lookup. It is not stored.
+	RemovalsHash uint64
 }
 
 // IsZero reports whether there is nothing to write.

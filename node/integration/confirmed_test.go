@@ -1,0 +1,244 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/g2g-net/g2g/node"
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/core/report"
+	"github.com/g2g-net/g2g/node/internal/testutil"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// admit joins a node with a new token of this one.
+func (tn *testNode) admit(i int, req gossip.NominateRequest, configure ...func(*testNode)) *testNode {
+	return testutil.Must(tn.nw.joinWithToken(i, tn.newToken(req).Reveal(), tn, configure...))
+}
+
+// admitLaptop admits a client with the role "web", stops it and returns its chain.
+func (tn *testNode) admitLaptop(i int) pki.Chain {
+	laptop := tn.admit(i, gossip.NominateRequest{Mode: pki.Client, Roles: roleSet("web")})
+	tn.nw.advance(time.Second)
+	defer laptop.stop()
+	return laptop.parts.Self.Member().Chain()
+}
+
+// grantsWeb reports whether this node treats the owner of a chain as a member with the role "web".
+func (tn *testNode) grantsWeb(c pki.Chain) (granted bool) {
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(_ time.Time, m *gossip.Machine) {
+		_, evicted := m.Trust().Rulings.Judge(c)
+		granted = evicted == nil && m.Roles().Of(c).Roles == roleSet("web")
+	}))
+	return granted
+}
+
+// retire evicts a member and keeps its descendants.
+func (o operatorAt) retire(id pki.ID) error {
+	_, err := o.rule(o.nw.t.Context(), report.RuleRequest{RuleRequest: gossip.RuleRequest{Peer: id, KeepOthers: true}})
+	return err
+}
+
+// expectUnconfirmed checks that err reports a removal that applies, but that no other server has confirmed.
+func expectUnconfirmed(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, node.ErrUnreachable) {
+		t.Fatalf("got %v, want ErrUnreachable", err)
+	}
+	expectErrorContains(t, err, "no other server has confirmed it")
+}
+
+// Every kind of removal fails while the only other server is stopped, also if it is repeated, and succeeds once that
+// server is back. The server then has it on disk.
+func TestRemovalNeedsAnotherServer(t *testing.T) {
+	for _, withKey := range []bool{false, true} {
+		t.Run(fmt.Sprint("founder key ", withKey), func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				root := nw.startFounder()
+				db := nw.joinServer(1, root)
+				evicted, demoted := root.admitLaptop(2), root.admitLaptop(3)
+				standing := root.newToken(gossip.NominateRequest{Standing: true, Life: time.Hour, Roles: roleSet("web")})
+				ordinary := root.newToken(gossip.NominateRequest{})
+				operator := operatorAt{testNode: root}
+				if withKey {
+					operator.founder = root.founderKey()
+				}
+				rule := func(req gossip.RuleRequest) error {
+					_, err := operator.rule(nw.t.Context(), report.RuleRequest{RuleRequest: req})
+					return err
+				}
+				setRoles := func(req access.RoleRequest) error {
+					_, err := operator.changeRoles(req)
+					return err
+				}
+				remove := func() []error {
+					return []error{
+						rule(gossip.RuleRequest{Peer: evicted.Subject().ID()}),
+						rule(gossip.RuleRequest{Token: standing.ID().String(), KeepOthers: true}),
+						setRoles(access.RoleRequest{Peer: demoted.Subject().ID()}),
+					}
+				}
+				dbID := db.ID()
+				db.stop()
+
+				// These take nothing away that another server would have to know.
+				testutil.NoError(t, setRoles(access.RoleRequest{Peer: dbID, Roles: roleSet("db"), KeepMayGrant: true}))
+				testutil.NoError(t, rule(gossip.RuleRequest{Token: ordinary.ID().String(), KeepOthers: true}))
+
+				for range 2 {
+					for _, err := range remove() {
+						expectUnconfirmed(t, err)
+						expectErrorContains(t, err, db.name)
+					}
+				}
+				if root.grantsWeb(evicted) || root.grantsWeb(demoted) {
+					t.Error("an unconfirmed removal does not apply on its signer")
+				}
+
+				db.start()
+				db.slowDisk(200 * time.Millisecond)
+				testutil.NoError(t, errors.Join(remove()...))
+				db.crash()
+				root.stop()
+				db.start()
+				if db.grantsWeb(evicted) || db.grantsWeb(demoted) {
+					t.Error("the server that confirmed the removals lost one in a crash")
+				}
+			})
+		})
+	}
+}
+
+// A server that cannot save a removal does not confirm it.
+func TestUnsavedRemovalIsNotConfirmed(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		laptop := nodes[0].admitLaptop(2).Subject().ID()
+		nodes[1].slowDisk(hung)
+		expectUnconfirmed(t, nodes[0].Evict(nw.t.Context(), laptop, ""))
+		nodes[1].slowDisk(0)
+		testutil.NoError(t, nodes[0].Evict(nw.t.Context(), laptop, ""))
+	})
+}
+
+// No confirmation is due from a client, from the evicted members, from a forgotten server or from a pod that is gone.
+func TestRemovalWithoutAnotherServerSucceeds(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		root := nw.startFounder()
+		stolen, gone := nw.joinServer(1, root), nw.joinServer(2, root)
+		pod := root.admit(3, gossip.NominateRequest{Standing: true, Life: time.Hour})
+		nw.joinClient(4, root)
+		nw.joinServer(5, stolen)
+		nw.settle()
+		goneID := gone.ID()
+		gone.stop()
+		nw.untilListedAs(view.Left, goneID, root)
+		root.forget(goneID)
+
+		pod.kill() // it is not yet declared dead
+		testutil.NoError(t, root.Evict(nw.t.Context(), stolen.ID(), ""))
+	})
+}
+
+// A node that evicts itself with the founder key takes the refusal of a server as its confirmation.
+func TestOwnEvictionIsConfirmedByARefusal(t *testing.T) {
+	runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+		nodes := nw.startServers(2)
+		testutil.NoError(t, operatorAt{nodes[0], nodes[0].founderKey()}.retire(nodes[0].ID()))
+		if !nodes[1].hasRevocation(nodes[0].ID()) {
+			t.Error("the other server lacks the eviction")
+		}
+	})
+}
+
+// A signer is lost, and only a stopped server holds its eviction. The retirement changes nothing until that server has
+// returned or is forgotten. That also holds on a new root, which has never seen the server run.
+func TestRetirementWaitsForAbsentServers(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		t.Run(fmt.Sprint("returns ", returns), func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				first := nw.startFounder(forgetsSoon)
+				db, web := nw.joinServer(1, first, forgetsSoon), nw.joinServer(2, first, forgetsSoon)
+				laptop := first.admitLaptop(3)
+				key, firstID, dbID := first.founderKey(), first.ID(), db.ID()
+				nw.settle()
+				web.stop()
+				testutil.NoError(t, first.Evict(nw.t.Context(), laptop.Subject().ID(), "stolen"))
+				stopAll([]*testNode{first, db})
+				web.start()
+				root := operatorAt{nw.joinRoot(4, key, web, forgetsSoon), key}
+				nw.advance(2 * time.Minute)
+
+				err := root.retire(firstID)
+				if !errors.Is(err, node.ErrUnreachable) || root.hasRevocation(firstID) {
+					t.Fatalf("got %v, want ErrUnreachable and no change", err)
+				}
+				expectErrorContains(t, err, "hold: "+db.name+"; nothing was changed; start them, or run g2g forget")
+
+				if returns {
+					db.start()
+					nw.waitFor(time.Minute, "the server is back", func() bool { return seesAlive(root.testNode, db) })
+				} else {
+					root.forget(dbID)
+					nw.advance(2 * time.Second)
+				}
+				testutil.NoError(t, root.retire(firstID))
+				if returns && root.grantsWeb(laptop) {
+					t.Error("the retirement has undone the eviction")
+				}
+			})
+		})
+	}
+}
+
+// quietly runs f on the node's machine and discards the effects, so that no peer hears of its changes at once.
+func (tn *testNode) quietly(f func(now time.Time, m *gossip.Machine)) {
+	testutil.NoError(tn.nw.t, tn.parts.Loop.Do(tn.nw.t.Context(), func(now time.Time, m *gossip.Machine) {
+		f(now, m)
+		m.Effects()
+	}))
+}
+
+// A retirement keeps the removals that gossip has not brought yet, whether their signer holds them or another server.
+func TestRetirementFetchesRemovals(t *testing.T) {
+	for _, signerRuns := range []bool{true, false} {
+		t.Run(fmt.Sprint("signer runs ", signerRuns), func(t *testing.T) {
+			runNetwork(t, time.Millisecond, func(nw *testNetwork) {
+				root := nw.startFounder()
+				db := nw.joinServer(1, root)
+				signer := root.admit(2, gossip.NominateRequest{MayGrant: roleSet("web")})
+				nw.settle()
+				evicted, demoted, signerID := signer.admitLaptop(3), signer.admitLaptop(4), signer.ID()
+				nw.settle()
+
+				var removals gossip.Records
+				signer.quietly(func(now time.Time, m *gossip.Machine) {
+					key := signer.parts.Self.Identity
+					eviction := pki.Ruling{Sealer: key.Key(), Node: evicted.Subject().ID(), Out: true, Version: pki.Ruling{}.Next(now)}
+					grant := pki.Grant{Signer: key.Key(), Chain: demoted.Hash(), Version: eviction.Version}
+					testutil.NoError(t, m.Rule(now, testutil.Must(eviction.Seal(key, signer.parts.Self.Member().Genesis.Network()))))
+					testutil.NoError(t, m.SignGrants(now, grant))
+					removals = m.Stored([]pki.Ruling{eviction}, []pki.Grant{grant})
+				})
+				if !signerRuns {
+					signer.crash()
+					db.quietly(func(now time.Time, m *gossip.Machine) {
+						m.Receive(now, signerID, gossip.PushRequest{Records: removals})
+					})
+				}
+
+				plan := testutil.Must(root.parts.Admin.Rule(nw.t.Context(), report.RuleRequest{
+					RuleRequest: gossip.RuleRequest{Peer: signerID, KeepOthers: true},
+				}))
+				nw.settle()
+				if root.grantsWeb(evicted) || root.grantsWeb(demoted) {
+					t.Errorf("the retirement has undone a removal; its plan: %+v", plan.Members)
+				}
+			})
+		})
+	}
+}

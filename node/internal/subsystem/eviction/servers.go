@@ -1,0 +1,121 @@
+package eviction
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/g2g-net/g2g/node/gossip"
+	"github.com/g2g-net/g2g/node/internal/base/lists"
+	"github.com/g2g-net/g2g/node/internal/query/lookup"
+	"github.com/g2g-net/g2g/node/internal/trust/access"
+	"github.com/g2g-net/g2g/node/internal/trust/admissions"
+	"github.com/g2g-net/g2g/node/view"
+	"github.com/g2g-net/g2g/node/wire"
+	"github.com/g2g-net/g2g/pki"
+)
+
+// A server is another member in server mode that is neither evicted nor expired. It can hold removals.
+type server struct {
+	access.Member
+	answers  bool         // it is running, and the lookup of admissions did not miss it
+	active   bool         // this node gossips with it, so there is a connection
+	expected bool         // a node has seen it run, and was not asked to forget it
+	paths    []string     // empty if the machine knows none
+	record   pki.Envelope // its member record, if one is known
+}
+
+func (s server) permanent() bool { return s.Ends == 0 }
+
+// otherServers returns the servers that answer, and the permanent ones that do not. An absent member of a standing
+// token is left out, because it has probably been replaced.
+func (e *Evictor) otherServers(ctx context.Context, found lookup.Admissions) ([]server, error) {
+	var servers []server
+	err := e.Loop.Do(ctx, func(now time.Time, machine *gossip.Machine) {
+		facts := machine.Facts(now, found.Records)
+		missed := map[pki.ID]bool{}
+		for _, m := range found.Missed {
+			missed[m.ID] = true
+		}
+		expected, latest := summarize(facts.Admissions)
+
+		for _, m := range access.New(facts).List() {
+			isMember := m.State == access.Running || m.State == access.Absent
+			if !isMember || m.Mode != pki.Server || m.ID == e.Self.ID() {
+				continue
+			}
+			s := server{
+				Member: m, answers: m.State == access.Running && !missed[m.ID], active: machine.Active(m.ID),
+				expected: expected[m.ID], paths: machine.Addresses(m.ID), record: latest[m.ID].Signed,
+			}
+			if s.answers || s.permanent() {
+				servers = append(servers, s)
+			}
+		}
+	})
+	return servers, err
+}
+
+// summarize returns the members that any of the records expects, and the most recent record of each that is signed.
+func summarize(list []admissions.Record) (expected map[pki.ID]bool, latest map[pki.ID]admissions.Record) {
+	expected = map[pki.ID]bool{}
+	latest = map[pki.ID]admissions.Record{}
+	for _, r := range list {
+		id := r.Chain.Subject().ID()
+		expected[id] = expected[id] || r.Expected
+		if r.Name != "" && r.Seen >= latest[id].Seen {
+			latest[id] = r
+		}
+	}
+	return expected, latest
+}
+
+// withoutForgotten returns the servers that are running, or that some node still counts as absent. Those are the ones
+// that g2g forget has yet to remove. If the network cannot be asked, it returns all of them.
+func (e *Evictor) withoutForgotten(ctx context.Context, servers []server) []server {
+	certain := func(s server) bool { return s.State == access.Running || s.expected }
+	if lists.Count(servers, certain) == len(servers) {
+		return servers
+	}
+
+	// A lookup of admissions brings only one node's record of each member, and that node may never have seen it run.
+	listing, err := e.ListMembers(ctx, wire.Lookup{Lost: true, Diagnose: true})
+	if err != nil {
+		return servers
+	}
+	return lists.Filter(servers, func(s server) bool {
+		return certain(s) || slices.ContainsFunc(listing.Records, func(r wire.Record) bool { return r.ID == s.ID })
+	})
+}
+
+// ask sends a gossip request to a server, which need not be in the view.
+func (e *Evictor) ask(ctx context.Context, s server, req gossip.Message) (gossip.Message, error) {
+	paths := s.paths
+	if len(paths) == 0 {
+		contact, err := e.contactOf(s)
+		if err != nil {
+			return nil, err
+		}
+		paths = contact.Paths()
+	}
+	return e.Self.Call(ctx, gossip.Send{To: s.ID, Addresses: paths, Request: req})
+}
+
+// pull returns one batch of the records that a server holds and req does not list.
+func (e *Evictor) pull(ctx context.Context, s server, req gossip.PullRequest) (gossip.Records, error) {
+	resp, err := e.ask(ctx, s, req)
+	if err != nil {
+		return gossip.Records{}, err
+	}
+	return resp.(gossip.PullResponse).Records, nil // package wire has matched the response to the request
+}
+
+// contactOf validates and returns a server's member record.
+func (e *Evictor) contactOf(s server) (*view.Contact, error) {
+	return e.Self.Member().Gate.Contact(time.Now(), wire.Envelope(s.record))
+}
+
+// nameServers returns a comma-separated, shortened list of the servers' names.
+func nameServers(servers []server) string {
+	return lists.JoinFirst(lists.Map(servers, server.Label), maxUnaware)
+}
