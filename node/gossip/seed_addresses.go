@@ -21,7 +21,7 @@ const (
 
 // A Visit asks the driver to dial a seed address and introduce this node to the member that
 // answers. The driver must call Machine.Visited or Machine.VisitFailed for it once. For a
-// registration port, it asks which member is there, and calls Machine.Introduce instead of Machine.Visited.
+// registration port, it asks which member is there, and may call Machine.Introduce instead of Machine.Visited.
 type Visit struct {
 	Address  string
 	Register bool

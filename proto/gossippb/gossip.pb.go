@@ -768,7 +768,7 @@ func (x *RegisterHello) GetProtocolMax() uint32 {
 // RegisterWelcome identifies the acceptor and its network to the joining node.
 type RegisterWelcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The selected version, the genesis record and the acceptor's member record.
+	// The selected version, the genesis record and the acceptor's provisional member record.
 	Protocol uint32    `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	Genesis  []byte    `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"`
 	Contact  *Envelope `protobuf:"bytes,3,opt,name=contact,proto3" json:"contact,omitempty"`

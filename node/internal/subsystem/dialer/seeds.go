@@ -85,9 +85,33 @@ func (d *Dialer) findAcceptor(m *membership.Member, v gossip.Visit) driver.Func 
 		d.Log.Debug("failed to reach a registration address from the join token", "address", v.Address, "error", err)
 		return func(now time.Time, machine *gossip.Machine) { machine.VisitFailed(now, v.Address, err.Error()) }
 	}
+
+	// A provisional record does not replace an outdated one in the view, so ask the member for its full record. If that
+	// fails, the machine makes its own attempts, which also tell it why.
+	if contact.IsProvisional() && contact.ID != d.Self.ID() {
+		if resp, err := d.greetAcceptor(m, contact, v); err == nil {
+			return func(now time.Time, machine *gossip.Machine) { machine.Visited(now, v.Address, contact.ID, resp) }
+		}
+	}
 	return func(now time.Time, machine *gossip.Machine) {
 		machine.Introduce(now, contact.ID, []*view.Contact{contact})
 	}
+}
+
+// greetAcceptor introduces this node to a member at the addresses in its record. It bypasses the pool, whose connection may
+// still lead to the member's previous address.
+func (d *Dialer) greetAcceptor(m *membership.Member, contact *view.Contact, v gossip.Visit) (gossip.JoinResponse, error) {
+	if err := d.Self.CheckMembership(contact.Chain); err != nil {
+		return gossip.JoinResponse{}, err
+	}
+	greet := func(_ context.Context, address string) (gossip.JoinResponse, error) {
+		peer, resp, err := d.greetSeed(m, gossip.Visit{Address: address, Request: v.Request, Timeout: v.Timeout})
+		if err == nil && peer != contact.ID {
+			err = nodeerr.ErrUnreachable
+		}
+		return resp, err
+	}
+	return transport.First(context.Background(), contact.Addresses, greet, func(gossip.JoinResponse) {})
 }
 
 // acceptorAt returns the member record of the node whose registration port is at address.

@@ -25,9 +25,12 @@ const (
 	peekDialTimeout  = time.Second     // for each of its addresses
 )
 
-// Network returns the genesis record and the member record that this node shows to a joining node.
-func (e *Enroller) Network() (pki.Genesis, *view.Contact) {
-	return e.Self.Member().Genesis, e.Self.Contact()
+// Network returns the genesis record and this node's provisional member record, which anyone may read. A joining node
+// gets the full record once it has been admitted.
+func (e *Enroller) Network() (pki.Genesis, *view.Contact, error) {
+	genesis := e.Self.Member().Genesis
+	record, err := wire.SealContact(e.Self.Identity, genesis.Network(), e.Self.Contact().Provisional())
+	return genesis, record, err
 }
 
 // Accept gets the nominator's decision on a joining node. The nominator is this node, or another one
