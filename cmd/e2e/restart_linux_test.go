@@ -303,11 +303,11 @@ func TestRestartLeavesNoGap(t *testing.T) {
 	p, _ := startRestartPair(t)
 	s := p.near
 	s.run("config", "set", "monitor.listen", "127.0.0.1:0")
-	s.run("tags", "set", "stored=1")
+	s.run("tags", "set", "stored=1", "yielding=1")
+	s.run("config", "set", "tags", "yielding=2", "--no-reload")
 	_, messages := s.restart()
-	if tags := s.run("tags", "-o", "name"); !strings.Contains(tags, "stored") || strings.Contains(messages, "tags") {
-		t.Errorf("after a restart that printed %q, got the tags %q, want the stored one", messages, tags)
-	}
+	clitest.WantContains(t, messages, "to restore them, run g2g tags set yielding=1")
+	clitest.WantContains(t, s.run("tags", "-o", "name"), "stored")
 	log, _ := os.ReadFile(s.log)
 	monitor := string(monitorAddress.FindSubmatch(log)[1])
 

@@ -69,10 +69,20 @@ func TestMountedConfigurationIsExplained(t *testing.T) {
 	}
 	defer func() { _ = syscall.Unmount(file, syscall.MNT_DETACH) }()
 	for _, args := range [][]string{
-		{"config", "set", "name", "b"}, {"route", "add", "a.B", "--backend", "127.0.0.1:1"}, {"init", "--force", "--yes"}, {"restore", backup, "--force"},
+		{"config", "set", "name", "b"}, {"route", "add", "a.B", "--backend", "127.0.0.1:1"}, {"init", "--force", "--yes"},
 	} {
 		wantFailure(t, g2g(args...), "mounted as a single file")
 	}
+	// A restore keeps the file, unless it is invalid.
+	clitest.WantContains(t, g2g("restore", backup, "--force").err, "kept the current")
+	rewrite := func(contents string) {
+		if err := os.WriteFile(mounted, []byte(contents), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rewrite("[[")
+	wantFailure(t, g2g("restore", backup, "--force"), "mounted as a single file")
+	rewrite("name = 'a'\n")
 	// The refused init --force has not discarded the membership.
 	clitest.WantContains(t, g2g("doctor").out, "the node is a member")
 

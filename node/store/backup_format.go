@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// A backup is a gzip-compressed tar archive of regular files in backupPrefix: the manifest, the
+// A backup is a gzip-compressed tar archive of regular files in BackupPrefix: the manifest, the
 // files that it lists, in that order, and the checksums of all of these in the format of sha256sum.
 const (
 	backupFormat    = 3 // the latest
 	untaggedFormat  = 2 // never holds TagsFile; format 1 never holds GrantsFile either
-	backupPrefix    = "g2g-backup/"
+	BackupPrefix    = "g2g-backup/"
 	backupManifest  = "manifest.json"
 	backupChecksums = "SHA256SUMS"
 
@@ -110,7 +110,7 @@ func writeBackup(w io.Writer, m BackupManifest, sources map[string]io.Reader) er
 
 	var sums []byte
 	add := func(name string, size int64, r io.Reader) error {
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: backupPrefix + name, Size: size, Mode: 0o600, ModTime: m.Created}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: BackupPrefix + name, Size: size, Mode: 0o600, ModTime: m.Created}
 		if err := archive.WriteHeader(header); err != nil {
 			return err
 		}
@@ -255,7 +255,7 @@ func (b *backupReader) manifest() (m BackupManifest, err error) {
 	switch {
 	case err != nil:
 		return m, err
-	case header.Name != backupPrefix+backupManifest:
+	case header.Name != BackupPrefix+backupManifest:
 		b.notCorrupt = true
 		return m, ErrForeignArchive
 	case header.Typeflag != tar.TypeReg || header.Size > maxManifestFile:
@@ -290,7 +290,7 @@ func (b *backupReader) next(name string, size int64) error {
 	switch {
 	case err != nil:
 		return err
-	case header.Name != backupPrefix+name:
+	case header.Name != BackupPrefix+name:
 		return fmt.Errorf("found the entry %.80q instead of %s", header.Name, name)
 	case header.Typeflag != tar.TypeReg:
 		return fmt.Errorf("%s is not a regular file", name)

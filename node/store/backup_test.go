@@ -232,7 +232,7 @@ func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 	// edited returns the backup with one tar entry changed, and the manifest and checksums as they were.
 	edited := func(name string, change func(*tarEntry)) []byte {
 		entries := entriesOf(t, good)
-		change(&entries[slices.IndexFunc(entries, func(e tarEntry) bool { return e.Name == backupPrefix+name })])
+		change(&entries[slices.IndexFunc(entries, func(e tarEntry) bool { return e.Name == BackupPrefix+name })])
 		return archiveOf(t, entries)
 	}
 	// rebuilt returns a backup with valid checksums in which the named file holds data, or is left out if data
@@ -240,7 +240,7 @@ func invalidBackups(t *testing.T, d *Dir) map[string][]byte {
 	rebuilt := func(name string, data []byte, change func(*BackupManifest)) []byte {
 		m, sources := testutil.Must(VerifyBackup(bytes.NewReader(good))), map[string]io.Reader{}
 		for _, e := range entriesOf(t, good) {
-			sources[strings.TrimPrefix(e.Name, backupPrefix)] = bytes.NewReader(e.data)
+			sources[strings.TrimPrefix(e.Name, BackupPrefix)] = bytes.NewReader(e.data)
 		}
 		m.Files = slices.DeleteFunc(m.Files, func(f BackupFile) bool { return f.Name == name })
 		if data != nil {

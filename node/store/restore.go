@@ -30,6 +30,9 @@ var (
 // RestoreOptions control [Restore].
 type RestoreOptions struct {
 	Replace bool // restore even if the directory holds keys or samples
+
+	// ConfigIntact says that the directory has a valid configuration that has lost no settings. The same node keeps it.
+	ConfigIntact bool
 }
 
 // Restored describes a completed restore.
@@ -39,12 +42,18 @@ type Restored struct {
 	StandingTokens []string // IDs of this node's standing tokens that are still valid
 	Previous       string   // path of the directory with the replaced files; empty if there were none
 	Warnings       []string
+
+	// These say where a restore over the same node has departed from the backup, so as not to undo a later change.
+	KeptConfig     bool // the configuration is the node's own, which may equal the backup's
+	ConfigDiffers  bool // the backup has another one
+	FounderOmitted bool // the backup has the founder key, which had been removed from the node
 }
 
 // A restore is the state of one call of Restore.
 type restore struct {
 	Restored
 	now time.Time
+	opt RestoreOptions
 
 	target      *Dir        // its database is open, and thus locked, if it exists and is intact
 	state       fs.FileInfo // of the target's state.db; nil if it has none
@@ -115,7 +124,7 @@ func restoreInto(ctx context.Context, path string, archive io.Reader, now time.T
 	if err != nil {
 		return Restored{}, err
 	}
-	r := &restore{now: now, target: newDir(path, root)}
+	r := &restore{now: now, opt: opt, target: newDir(path, root)}
 	defer r.target.Close()
 	if err := r.lockTarget(); err != nil {
 		return Restored{}, err
@@ -232,17 +241,7 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 		return fmt.Errorf("cannot use the backup: %w", err)
 	}
 
-	// Errors mean that the target is empty or damaged, which is what a restore is for.
-	var newer gossip.Saved
-	if identity, err := r.target.Identity(); err == nil && identity.Key() == r.identity.Key() {
-		r.sameNode = true
-		if r.target.db != nil && !r.interrupted {
-			genesis, _, member, _ := r.target.Membership()
-			r.sameNode = !member || genesis.Network() == r.genesis.Network()
-			newer, _ = r.target.Load()
-		}
-	}
-
+	newer, intact := r.compareNode()
 	if err := r.revokeTokens(saved.Nominations, newer.Nominations); err != nil {
 		return err
 	}
@@ -250,8 +249,30 @@ func (r *restore) stage(ctx context.Context, archive io.Reader) (err error) {
 		return err
 	}
 
+	if intact { // the seed addresses that were added or removed since the backup
+		if err := r.staging.Save(gossip.Save{Services: newer.Services, ServicesChanged: true}); err != nil {
+			return err
+		}
+	}
+
 	r.compareConfig()
+	r.compareFounderKey()
 	return errors.Join(r.staging.samples.close(), r.staging.closeState())
+}
+
+// compareNode sets sameNode. For the same node, it returns the target's saved state, and whether that is the intact state
+// of a member. Errors mean that the target is empty or damaged, which is what a restore is for.
+func (r *restore) compareNode() (newer gossip.Saved, intact bool) {
+	identity, err := r.target.Identity()
+	r.sameNode = err == nil && identity.Key() == r.identity.Key()
+	if !r.sameNode || r.target.db == nil || r.interrupted {
+		return newer, false
+	}
+
+	genesis, _, member, _ := r.target.Membership()
+	r.sameNode = !member || genesis.Network() == r.genesis.Network()
+	newer, err = r.target.Load()
+	return newer, r.sameNode && member && err == nil
 }
 
 // validate opens the staged files as a node would, and returns the saved state.
@@ -334,7 +355,12 @@ func (r *restore) addStaged(name string) {
 	}
 }
 
-// compareConfig leaves an identical configuration alone, since it may be a link or a mount.
+func (r *restore) unstage(name string) {
+	r.staged = slices.DeleteFunc(r.staged, func(staged string) bool { return staged == name })
+}
+
+// compareConfig keeps the configuration of the same node, because the backup's may allow members that were removed since.
+// It also leaves an identical one alone, since that may be a link or a mount.
 func (r *restore) compareConfig() {
 	current, err := r.target.readSmallFile(ConfigFile)
 	if errors.Is(err, errUntrustedLink) || errors.Is(err, errDanglingLink) {
@@ -343,11 +369,42 @@ func (r *restore) compareConfig() {
 	if err != nil {
 		return
 	}
+
+	r.KeptConfig = r.sameNode && r.opt.ConfigIntact
 	switch backup, err := r.staging.readSmallFile(ConfigFile); {
 	case err != nil:
 	case bytes.Equal(current, backup):
-		r.staged = slices.DeleteFunc(r.staged, func(name string) bool { return name == ConfigFile })
+		r.unstage(ConfigFile)
+	case r.KeptConfig:
+		r.unstage(ConfigFile)
+		r.ConfigDiffers = true
 	default:
 		r.Warnings = append(r.Warnings, "replaced "+ConfigFile+" with the different one from the backup")
 	}
+}
+
+// compareFounderKey leaves out a founder key that has been removed from the same node.
+func (r *restore) compareFounderKey() {
+	removed := r.sameNode && !r.target.has(FounderFile) && !r.hasArchivedFounder()
+	if removed && r.Has(FounderFile) {
+		r.unstage(FounderFile)
+		r.FounderOmitted = true
+	}
+}
+
+// hasArchivedFounder reports whether the target has the backup's founder key under the name that [Dir.Archive] gave it.
+// The node has then left its network, but nobody has removed the key.
+func (r *restore) hasArchivedFounder() bool {
+	key, err := r.staging.readSmallFile(FounderFile)
+	if err != nil {
+		return false
+	}
+	defer clear(key)
+
+	names, _ := fs.Glob(r.target.root.FS(), "founder-*.key") // the pattern is valid
+	return slices.ContainsFunc(names, func(name string) bool {
+		archived, _ := r.target.readUpTo(name, maxKeyFile)
+		defer clear(archived)
+		return bytes.Equal(archived, key)
+	})
 }

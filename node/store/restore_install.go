@@ -79,7 +79,7 @@ func (r *restore) install(staging string) error {
 }
 
 // plan returns the files to install and those to remove, not counting state.db. If the target holds
-// the same node, its record of delivered broadcasts and the files that the backup lacks stay.
+// the same node, its tags, its record of delivered broadcasts and the files that the backup lacks stay.
 func (r *restore) plan() (added, removed []string) {
 	hasFounder := r.isFounder(r.target)
 	added = slices.DeleteFunc(slices.Clone(r.staged), func(name string) bool {
@@ -217,7 +217,14 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 		return err
 	}
 
-	for _, name := range removed { // first, while identity.key still shows whose they are
+	// Another node's identity.key goes first, and the backup's comes last. If the restore is interrupted, a repetition then
+	// never takes a mix of files for the same node's, with changes that it must keep.
+	if !r.sameNode && d.has(IdentityFile) {
+		removed = slices.Concat([]string{IdentityFile}, removed)
+	}
+	added = slices.DeleteFunc(slices.Clone(added), func(name string) bool { return name == IdentityFile })
+
+	for _, name := range removed {
 		if err := d.step("remove %s", name); err != nil {
 			return err
 		}
@@ -227,7 +234,7 @@ func (r *restore) replaceFiles(staging string, added, removed []string) error {
 	}
 
 	// state.db comes last, after a sync, because it makes the directory usable again.
-	for _, names := range [][]string{added, {StateFile}} {
+	for _, names := range [][]string{added, {IdentityFile}, {StateFile}} {
 		for _, name := range names {
 			if err := d.moveIntoPlace(filepath.Join(staging, name), name, true); err != nil {
 				return err

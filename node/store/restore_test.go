@@ -300,3 +300,43 @@ func TestTagsInBackups(t *testing.T) {
 		testutil.NoError(t, restored.Close())
 	}
 }
+
+// Only the same node keeps its configuration and seed addresses, and goes without a founder key that was removed.
+func TestRestoreUndoesNoLocalChange(t *testing.T) {
+	d := foundedDir(t)
+	testutil.NoError(t, d.Save(gossip.Save{Services: []string{"old:1"}, ServicesChanged: true}))
+	archive := backupOf(t, d, BackupOptions{})
+	testutil.NoError(t, d.Save(gossip.Save{Services: []string{"new:1"}, ServicesChanged: true}))
+	testutil.NoError(t, errors.Join(d.root.Remove(FounderFile), d.root.WriteFile(ConfigFile, []byte("# later\n"), 0o600), d.Close()))
+	withoutIdentity := copyTree(t, d.Path())
+	testutil.NoError(t, os.Remove(filepath.Join(withoutIdentity, IdentityFile)))
+
+	for path, same := range map[string]bool{d.Path(): true, withoutIdentity: false, t.TempDir(): false} {
+		r := testutil.Must(Restore(t.Context(), path, bytes.NewReader(archive), now, RestoreOptions{Replace: true, ConfigIntact: true}))
+		restored := openDir(t, path)
+		kept := map[string]bool{
+			"configuration":              string(testutil.Must(restored.readSmallFile(ConfigFile))) == "# later\n",
+			"seed addresses":             slices.Equal(testutil.Must(restored.Load()).Services, []string{"new:1"}),
+			"removal of the key":         !restored.has(FounderFile),
+			"report of the unused files": r.ConfigDiffers && r.FounderOmitted,
+		}
+		for what, got := range kept {
+			if got != same {
+				t.Errorf("same node: %t; kept the %s: %t", same, what, got)
+			}
+		}
+		testutil.NoError(t, restored.Close())
+	}
+}
+
+// Leaving a network sets the founder key aside, which is no removal.
+func TestRestoreReturnsAnArchivedFounderKey(t *testing.T) {
+	d := foundedDir(t)
+	archive := backupOf(t, d, BackupOptions{})
+	testutil.Must(d.Archive(now))
+	testutil.NoError(t, d.Close())
+	testutil.Must(restoreTo(d.Path(), archive, replaceExisting))
+	if !slices.Contains(listFiles(t, d.Path()), FounderFile) {
+		t.Error("the restored node lacks its founder key")
+	}
+}

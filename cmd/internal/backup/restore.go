@@ -36,12 +36,13 @@ The node must be stopped. The whole archive is validated before anything changes
 interrupted, run it again.
 
 If the directory already holds a node, pass --force. The files that are replaced are then kept in
-the subdirectory before-restore-TIME.
+the subdirectory before-restore-TIME. If it is the same node, it keeps its g2g.toml, tags and seed
+addresses unless they are damaged, and does not get back a founder key that you have removed.
 
 The restore revokes the node's outstanding tokens, except standing tokens, because the backup does
-not show which were used or revoked later. It also brings back the allow lists of the backup, and
-prints them. Before you start the node, remove any member that must not have access. The node fetches
-later evictions and changes of roles from its peers.
+not show which were used or revoked later. The node fetches later evictions and changes of roles
+from its peers. If the command installs the backup's g2g.toml, it prints the allow lists. Before you
+start the node, remove any member that must no longer have access.
 
 Never run two copies of a node. Make sure that the original is stopped permanently before you start
 the restored one.`,
@@ -59,14 +60,16 @@ the restored one.`,
 			return err
 		}
 
-		before, hadSettings := settingsIn(dir)
 		restored, err := restore(c.Context(), a, dir, args[0], *force)
 		if err != nil {
 			return explainRestore(a, err, dir)
 		}
 
 		reportRestore(a, restored, dir)
-		reportAccess(a, dir, before, hadSettings)
+		reportUnused(a, restored, args[0])
+		if !restored.KeptConfig {
+			reportAccess(a, dir)
+		}
 		a.Note("make sure that no other copy of this node runs, then start it with %s", cli.ServeCommand(dir, a.AtDir(dir)))
 
 		if format.Value != cli.AsJSON {
@@ -101,7 +104,18 @@ func restore(ctx context.Context, a *cli.App, dir, file string, force bool) (sto
 	}
 	progress := a.Progress("restoring the backup")
 	defer progress.End()
-	return store.Restore(ctx, dir, cli.Interruptible(ctx, source), time.Now(), store.RestoreOptions{Replace: force})
+	opt := store.RestoreOptions{Replace: force, ConfigIntact: configIntact(dir)}
+	return store.Restore(ctx, dir, cli.Interruptible(ctx, source), time.Now(), opt)
+}
+
+// configIntact reports whether dir has a valid g2g.toml that has not been emptied or cut off.
+func configIntact(dir string) bool {
+	file, valid := settingsIn(dir)
+	if !valid {
+		return false
+	}
+	_, lost := cli.FindConfigLoss(dir, file)
+	return !lost
 }
 
 // explainRestore adds a hint to an error from restore if it knows a remedy. It returns other errors unchanged.
@@ -134,7 +148,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if r.LeftOutCount > 0 {
 		a.Warn("not in the backup: %s", leftOutText(r.LeftOut, r.LeftOutCount))
 	}
-	if r.Has(store.FounderFile) {
+	if r.Has(store.FounderFile) && !r.FounderOmitted {
 		a.Warn("the data directory contains %s; move it to secure storage, because the node does not need it", store.FounderFile)
 	}
 
@@ -150,7 +164,7 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 	if m, err := local.MembershipIn(dir); err == nil && m.Evicted() {
 		a.Warn("%s; run g2g doctor%s to see how to recover", cli.Reason(m.CheckValid()), a.AtDir(dir))
 	}
-	if settings, _ := settingsIn(dir); len(settings.On) > 0 {
+	if settings, _ := settingsIn(dir); len(settings.Config.On) > 0 {
 		if _, err := os.Stat(filepath.Join(dir, store.HandlerMembersFile)); err != nil {
 			a.Warn("if handlers keep a list of peers, clear it before you start the node; the backup has no record of its entries")
 		}
@@ -158,31 +172,37 @@ func reportRestore(a *cli.App, r store.Restored, dir string) {
 }
 
 // settingsIn returns the settings in the g2g.toml of dir, and whether that is a valid file.
-func settingsIn(dir string) (config.Config, bool) {
+func settingsIn(dir string) (config.Loaded, bool) {
 	path := filepath.Join(dir, config.FileName)
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return config.Config{}, false
+		return config.Loaded{}, false
 	}
 	file, err := config.LoadFile(path)
-	return file.Config, err == nil
+	return file, err == nil
 }
 
-// reportAccess warns of the restored allow lists and draining routes. If dir had valid settings before the restore, it also
-// names the members that regain access compared with those settings.
-func reportAccess(a *cli.App, dir string, before config.Config, hadSettings bool) {
+// reportUnused says how to extract the files that a restore over the same node has left in the archive.
+func reportUnused(a *cli.App, r store.Restored, archive string) {
+	extract := "tar -xzOf " + cli.ShellWord(archive) + " " + store.BackupPrefix
+	if r.ConfigDiffers {
+		a.Warn("kept the current %s; to print the one in the backup, run %s%[1]s", config.FileName, extract)
+	}
+	if r.FounderOmitted {
+		a.Warn("did not restore %s, which has been removed from this node; to extract it, run (umask 077 && set -C && %s%[1]s > %[1]s)",
+			store.FounderFile, extract)
+	}
+}
+
+// reportAccess warns of the restored allow lists and draining routes.
+func reportAccess(a *cli.App, dir string) {
 	after, _ := settingsIn(dir)
-	if lists := api.DescribeAccess(after); len(lists) > 0 {
+	if lists := api.DescribeAccess(after.Config); len(lists) > 0 {
 		a.Warn("the allow lists are those of the backup; repeat any later removal with g2g route, forward or handler allow --remove:\n%s",
 			strings.Join(lists, "\n"))
 	}
-	for _, r := range after.Routes {
+	for _, r := range after.Config.Routes {
 		if r.Drain {
 			a.Warn("the route for %s is draining in this backup; to accept calls, run g2g route drain %[1]s --undo", r.Service)
-		}
-	}
-	for _, change := range api.DiffAccess(before, after) {
-		if hadSettings {
-			a.Warn("compared with the replaced %s, %s", config.FileName, change)
 		}
 	}
 }
