@@ -86,8 +86,8 @@ func (n adminBackend) JoinRoot(ctx context.Context, at string, chain []byte) (Jo
 	return joined, genesis, n.self.Identity.Key(), err
 }
 
-func (n adminBackend) Found(ctx context.Context, network string) (report.Founded, error) {
-	return n.enroller.Found(ctx, network)
+func (n adminBackend) Found(ctx context.Context, network string, tokenModes []pki.Mode) (report.Founded, error) {
+	return n.enroller.Found(ctx, network, tokenModes)
 }
 
 func (n adminBackend) Rule(ctx context.Context, req report.RuleRequest) (report.Ruled, error) {

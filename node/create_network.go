@@ -15,8 +15,8 @@ import (
 // minutes. It is also the default lifetime of a token issued by [Node.Nominate].
 const FirstTokenLife = enroll.TokenLife
 
-// Founded describes a network created by [Found]. ServerToken and ClientToken are empty if the
-// node's registration address will not be known until the node runs, for example because the
+// Founded describes a network created by [Found]. ServerToken and ClientToken are empty if they were not requested,
+// or if the node's registration address will not be known until the node runs, for example because the
 // configured port is 0.
 type Founded struct {
 	ID          string        // the first node's ID
@@ -29,11 +29,12 @@ type Founded struct {
 }
 
 // Found serves the g2g command ("g2g init"); programs set Options.Found. It creates a network and
-// writes the files of its first node to dir. An empty network name defaults to the node's name.
+// writes the files of its first node to dir. An empty network name defaults to the node's name. Found issues
+// a token for each of tokenModes.
 //
 // Found returns [ErrHasNetwork] if dir already belongs to a network. If an earlier attempt was
 // interrupted, Found completes it with the existing keys.
-func Found(dir string, cfg config.Config, network string) (Founded, error) {
+func Found(dir string, cfg config.Config, network string, tokenModes ...Mode) (Founded, error) {
 	if err := cfg.Validate(); err != nil {
 		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
@@ -44,7 +45,7 @@ func Found(dir string, cfg config.Config, network string) (Founded, error) {
 	if err != nil {
 		return Founded{}, fmt.Errorf("create network: %w", err)
 	}
-	out, err := enroll.Found(d, cfg, network, dialer.PlannedAddresses(cfg))
+	out, err := enroll.Found(d, cfg, network, dialer.PlannedAddresses(cfg), tokenModes)
 	if err := errors.Join(err, d.Close()); err != nil {
 		return Founded{}, fmt.Errorf("create network: %w", err)
 	}

@@ -15,10 +15,11 @@ func TestInitSaysThatItWroteTokens(t *testing.T) {
 		onStdout bool
 		stream   string // that the note names; empty if there is none
 	}{
-		{flags: "", onStdout: true, stream: "standard output"},
+		{flags: "-o wide", onStdout: true, stream: "standard output"},
 		{flags: "-o json", onStdout: true, stream: "standard output"},
-		{flags: "--founder-key-out -", stream: "standard error"},
-		{flags: "--quiet", onStdout: true}, // which prints tokens on a terminal too
+		{flags: "-o wide --founder-key-out -", stream: "standard error"},
+		{flags: ""},
+		{flags: "--quiet"},
 		{flags: "-o name"},
 	} {
 		args := append([]string{"init", "--advertise", "192.0.2.7:7401", "--dir", t.TempDir()}, strings.Fields(c.flags)...)

@@ -51,7 +51,7 @@ type Node interface {
 	// genesis record and this node's key, which the signer needs.
 	JoinRoot(ctx context.Context, at string, chain []byte) (Joined, pki.Genesis, pki.Key, error)
 	// Found creates a network. An empty network name defaults to the node's name.
-	Found(ctx context.Context, network string) (Founded, error)
+	Found(ctx context.Context, network string, tokenModes []pki.Mode) (Founded, error)
 	// Rotate renews the certificate. With revoke, all members reject the older ones.
 	Rotate(ctx context.Context, revoke bool) (Rotated, error)
 	// Ping measures count round trips in sequence and reports each one. It stops if report fails.

@@ -196,7 +196,7 @@ func (f *fakeNode) Join(_ context.Context, token pki.Token, at string) (Joined, 
 	return f.joined, f.answer()
 }
 
-func (f *fakeNode) Found(_ context.Context, network string) (Founded, error) {
+func (f *fakeNode) Found(_ context.Context, network string, _ []pki.Mode) (Founded, error) {
 	f.text = network
 	return Founded{Network: "a " + network, TokenLife: time.Minute}, f.answer()
 }

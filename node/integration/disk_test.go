@@ -188,7 +188,7 @@ func TestFoundingSurvivesDiskFaults(t *testing.T) {
 				keys[name] = string(data)
 			}
 		}
-		founded, err := node.Found(tn.dir, tn.cfg, "test")
+		founded, err := node.Found(tn.dir, tn.cfg, "test", node.ServerMode, node.ClientMode)
 		if err != nil && !errors.Is(err, node.ErrHasNetwork) {
 			t.Fatalf("%s: founding again: %v", fault, err)
 		}

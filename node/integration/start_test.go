@@ -170,7 +170,7 @@ func TestCloseInterruptsAWaitingStart(t *testing.T) {
 		synctest.Wait() // until its first attempt to join has begun
 		canceled, cancel := context.WithCancel(context.Background())
 		cancel()
-		if _, err := b.parts.Admin.Found(canceled, "late"); !errors.Is(err, context.Canceled) || n.Info().Member {
+		if _, err := b.parts.Admin.Found(canceled, "late", nil); !errors.Is(err, context.Canceled) || n.Info().Member {
 			t.Errorf("Found with a canceled context: got %v, want context.Canceled and no membership", err)
 		}
 		if _, err := n.Join(canceled, node.Token{}, ""); !errors.Is(err, context.Canceled) {

@@ -1794,7 +1794,7 @@ type ConnectRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Service string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"` // May include tags.
 	// The providers to choose from, as in a forward's allow list. If it is empty, the lists of the
-	// node's forwards for the service apply, if there are any.
+	// node's forwards for the service apply. Without such a forward, the call fails with INVALID_ARGUMENT.
 	Allow         []string `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
 	Data          []byte   `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5328,7 +5328,8 @@ func (x *JoinResponse) GetKey() []byte {
 
 type FoundRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"` // Name of the new network; defaults to the node's name.
+	Network       string                 `protobuf:"bytes,1,opt,name=network,proto3" json:"network,omitempty"`                                   // Name of the new network; defaults to the node's name.
+	WithoutTokens bool                   `protobuf:"varint,2,opt,name=without_tokens,json=withoutTokens,proto3" json:"without_tokens,omitempty"` // Do not issue the two tokens of the response.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5368,6 +5369,13 @@ func (x *FoundRequest) GetNetwork() string {
 		return x.Network
 	}
 	return ""
+}
+
+func (x *FoundRequest) GetWithoutTokens() bool {
+	if x != nil {
+		return x.WithoutTokens
+	}
+	return false
 }
 
 type FoundResponse struct {
@@ -10626,9 +10634,10 @@ const file_adminpb_admin_proto_rawDesc = "" +
 	"\x06advice\x18\b \x01(\tR\x06advice\x12\x18\n" +
 	"\agenesis\x18\t \x01(\fR\agenesis\x12\x10\n" +
 	"\x03key\x18\n" +
-	" \x01(\fR\x03key\"(\n" +
+	" \x01(\fR\x03key\"O\n" +
 	"\fFoundRequest\x12\x18\n" +
-	"\anetwork\x18\x01 \x01(\tR\anetwork\"\xc9\x01\n" +
+	"\anetwork\x18\x01 \x01(\tR\anetwork\x12%\n" +
+	"\x0ewithout_tokens\x18\x02 \x01(\bR\rwithoutTokens\"\xc9\x01\n" +
 	"\rFoundResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +

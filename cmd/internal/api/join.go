@@ -30,9 +30,9 @@ type FoundedView struct {
 	KeyOut  string `json:"-"` // where the founder key is, if not in the data directory
 }
 
-// Found has the node create a network.
-func (c *Client) Found(ctx context.Context, network string) (FoundedView, error) {
-	f, err := within(ctx, CallTimeout, c.RPC.Found, &adminpb.FoundRequest{Network: network})
+// Found has the node create a network, and issue a token for each mode if withTokens is set.
+func (c *Client) Found(ctx context.Context, network string, withTokens bool) (FoundedView, error) {
+	f, err := within(ctx, CallTimeout, c.RPC.Found, &adminpb.FoundRequest{Network: network, WithoutTokens: !withTokens})
 	if err != nil {
 		return FoundedView{}, err
 	}

@@ -19,6 +19,7 @@ import (
 type FoundOptions struct {
 	Network       string
 	KeyOut        string // destination of the founder key; empty for the data directory
+	WithTokens    bool   // issue a token for each mode
 	Force, DryRun bool
 }
 
@@ -38,7 +39,12 @@ func Found(dir string, c config.Config, o FoundOptions) (api.FoundedView, error)
 			return api.FoundedView{}, err
 		}
 	}
-	f, err := node.Found(dir, c, o.Network)
+
+	var tokenModes []node.Mode
+	if o.WithTokens {
+		tokenModes = []node.Mode{node.ServerMode, node.ClientMode}
+	}
+	f, err := node.Found(dir, c, o.Network, tokenModes...)
 	if err != nil {
 		return api.FoundedView{}, BusyHint(err)
 	}

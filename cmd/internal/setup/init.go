@@ -24,9 +24,9 @@ const initHelp = `Creates a network with this node as its first member, and sets
 identity key, the network's founder key and a commented g2g.toml. Run "g2g serve" afterward to start
 the node.
 
-If the node's addresses are already known, the command also issues two join tokens, one for server
-mode and one for client mode. On a terminal, it prints them only with -o wide, -o json or --quiet.
-Tokens are not stored and cannot be shown again; "g2g nominate" issues more.
+With -o wide, -o json or -o jsonl, and if the node's addresses are already known, the command also
+issues and prints two join tokens, one for server mode and one for client mode. Tokens are not stored
+and cannot be shown again; "g2g nominate" issues more.
 
 Anyone who has the founder key can evict any member. The node runs without this key, so move
 founder.key to a safe place, or use --founder-key-out to save it outside the data directory. With
@@ -68,6 +68,9 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				"to confirm, add --yes")
 		}
 
+		// Tokens are secrets, and the default output often ends up in a log.
+		o.WithTokens = f.Value != cli.AsTable && f.Value != cli.AsName
+
 		dir, err := a.Dir()
 		if err != nil {
 			return err
@@ -104,7 +107,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 		if !writesConfig {
 			warnOfUnappliedFlags(c.Context(), a, dir, flags.Values())
 		}
-		return reportFounded(a, founded, f.Value, loaded.Config)
+		return reportFounded(a, founded, o.WithTokens, f.Value, loaded.Config)
 	}
 	return c
 }
@@ -138,7 +141,7 @@ func foundAt(
 		warnOfUnappliedFlags(ctx, a, dir, flags)
 		return api.FoundedView{}, flagsWhileRunning(dir)
 	}
-	return node.Found(ctx, o.Network)
+	return node.Found(ctx, o.Network, o.WithTokens)
 }
 
 // foundFailure adds the existing files and a hint to the error for a node that has a network.
@@ -169,7 +172,7 @@ func existingFiles(dir string) string {
 }
 
 // reportFounded prints the network that g2g init has created, or would create in a dry run, and what to do next.
-func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg config.Config) error {
+func reportFounded(a *cli.App, founded api.FoundedView, withTokens bool, format string, cfg config.Config) error {
 	fields := []cli.Field{
 		{Label: "name", Value: founded.Name}, {Label: "id", Value: founded.ID},
 		{Label: "network", Value: founded.Network}, {Label: "network name", Value: founded.NetworkName},
@@ -183,10 +186,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 		out, stream = a.Err, "standard error"
 	}
 
-	// Keep secrets off a screen, but not from a script.
-	onScreen := cli.IsTerminal(a.Out) || cli.IsTerminal(out)
-	withTokens := format != cli.AsName && (format != cli.AsTable || a.Quiet || !onScreen)
-	if founded.ServerToken != "" && withTokens {
+	if withTokens && founded.ServerToken != "" {
 		fields = append(fields,
 			cli.Field{Label: "server token", Value: founded.ServerToken}, cli.Field{Label: "client token", Value: founded.ClientToken})
 	}
@@ -206,7 +206,7 @@ func reportFounded(a *cli.App, founded api.FoundedView, format string, cfg confi
 		return nil
 	}
 
-	if founded.ServerToken == "" {
+	if withTokens && founded.ServerToken == "" {
 		a.Note("no tokens were issued because the node's address is not known until it starts listening on %s; "+
 			"start the node, then run g2g nominate%s",
 			cfg.Register.Listen, a.AtDir(founded.Dir))

@@ -20,7 +20,7 @@ import (
 func TestMergedBatchEqualsSeparateWrites(t *testing.T) {
 	// Create two identical data directories.
 	separateDir := t.TempDir()
-	testutil.Must(node.Found(separateDir, node.DefaultConfig(), "test"))
+	testutil.Must(node.Found(separateDir, node.DefaultConfig(), "test", node.ServerMode, node.ClientMode))
 	mergedDir := t.TempDir()
 	for _, e := range testutil.Must(os.ReadDir(separateDir)) {
 		content := testutil.Must(os.ReadFile(filepath.Join(separateDir, e.Name())))

@@ -19,11 +19,11 @@ import (
 	"github.com/g2g-net/g2g/pki"
 )
 
-// Found creates a network in an open data directory. Its first tokens carry the given addresses.
-func Found(d *store.Dir, cfg config.Config, network string, addresses []string) (report.Founded, error) {
+// Found creates a network in an open data directory. Unless addresses is empty, it issues a token for each of tokenModes.
+func Found(d *store.Dir, cfg config.Config, network string, addresses []string, tokenModes []pki.Mode) (report.Founded, error) {
 	out := report.Founded{Name: cfg.Name, TokenLife: TokenLife}
 	err := d.Init(crand.Reader, config.Template(cfg), func(identity, founder *pki.Identity) (store.Founding, error) {
-		return founding(&out, cmp.Or(network, cfg.Name), addresses, identity, founder)
+		return founding(&out, cmp.Or(network, cfg.Name), addresses, tokenModes, identity, founder)
 	})
 	if errors.Is(err, store.ErrHasNetwork) {
 		err = nodeerr.ErrHasNetwork
@@ -37,8 +37,8 @@ func Found(d *store.Dir, cfg config.Config, network string, addresses []string) 
 	return out, nil
 }
 
-// Found creates a network on a running node that has none.
-func (e *Enroller) Found(ctx context.Context, network string) (report.Founded, error) {
+// Found creates a network on a running node that has none, and issues a token for each of tokenModes.
+func (e *Enroller) Found(ctx context.Context, network string, tokenModes []pki.Mode) (report.Founded, error) {
 	if err := e.beginJoin(ctx); err != nil {
 		return report.Founded{}, fmt.Errorf("create network: %w", err)
 	}
@@ -50,7 +50,7 @@ func (e *Enroller) Found(ctx context.Context, network string) (report.Founded, e
 	if err != nil {
 		return report.Founded{}, fmt.Errorf("create network: %w", err)
 	}
-	out, err := Found(e.Dir, *e.Settings(), network, e.Dialer.RegisterAddresses(p))
+	out, err := Found(e.Dir, *e.Settings(), network, e.Dialer.RegisterAddresses(p), tokenModes)
 	if err == nil {
 		err = e.enterFounded(ctx, p)
 	}
@@ -71,7 +71,9 @@ func (e *Enroller) enterFounded(ctx context.Context, p membership.Listeners) err
 }
 
 // founding signs the genesis record, the first admission and the first tokens, and fills in out.
-func founding(out *report.Founded, network string, addresses []string, identity, founder *pki.Identity) (store.Founding, error) {
+func founding(
+	out *report.Founded, network string, addresses []string, tokenModes []pki.Mode, identity, founder *pki.Identity,
+) (store.Founding, error) {
 	now := time.Now()
 	genesis, err := pki.Found(crand.Reader, founder, network, now)
 	if err != nil {
@@ -88,8 +90,8 @@ func founding(out *report.Founded, network string, addresses []string, identity,
 		return f, nil
 	}
 
-	// Issue one token for each mode. Their order does not matter.
-	for mode, text := range map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken} {
+	texts := map[pki.Mode]*string{pki.Server: &out.ServerToken, pki.Client: &out.ClientToken}
+	for _, mode := range tokenModes {
 		token, nomination, err := tokens.NewNomination(crand.Reader, identity, genesis.Network(), now,
 			gossip.NominateRequest{Mode: mode, Life: TokenLife, Uses: 1, Label: "init", Addresses: addresses})
 		if err != nil {
@@ -100,7 +102,7 @@ func founding(out *report.Founded, network string, addresses []string, identity,
 			return store.Founding{}, err
 		}
 		f.Save.Nominations = append(f.Save.Nominations, tokens.Sealed{Nomination: nomination, Sealed: signed})
-		*text = token.Reveal()
+		*texts[mode] = token.Reveal()
 	}
 	return f, nil
 }
