@@ -26,7 +26,7 @@ token before it expires.
 
 With --role, the nodes that join hold those roles from the start (see "g2g roles"). They cannot
 issue tokens, unless you also pass --may-grant. When you replace a standing token, pass the same
---label and --role; the command warns if the previous token with that label had other roles.
+--label and --role. If the previous token with that label gives roles, --role is required.
 
 If this node is reached through relays, the token also contains their registration addresses, and the
 command warns if none of them accepts a connection. The node's relays can change, so give a standing
@@ -99,13 +99,25 @@ func NewNominateCommand(a *cli.App) *cobra.Command {
 
 // nominate issues a token, with the founder key if it is not nil.
 func nominate(ctx context.Context, a *cli.App, node *api.Client, n api.Nomination, founder *pki.Identity) (issued api.IssuedTokenView, err error) {
+	var previous api.NominationView
+	var replaces bool
+	if n.Standing {
+		previous, replaces = previousToken(ctx, a, node, n)
+	}
+	// Pods switch to a new token by themselves, so they would all lose their roles.
+	if replaces && n.Label != "" && len(n.Roles) == 0 && len(previous.Roles) > 0 {
+		return issued, cli.WrongUsage(
+			fmt.Sprintf("missing --role, because the previous token with this label, %s, gives %s", previous.TokenID, cli.List(previous.Roles)),
+			"to replace that token, pass --role "+cli.List(previous.Roles)+"; for a token without roles, choose another label")
+	}
+
 	if founder != nil {
 		issued, err = nominateAs(ctx, node, n, founder)
 	} else {
 		issued, err = node.Nominate(ctx, n)
 	}
-	if err == nil && n.Standing {
-		warnOfOtherRoles(ctx, a, node, issued.NominationView, founder != nil)
+	if err == nil && replaces {
+		warnOfOtherRoles(a, previous, issued.NominationView, founder != nil)
 	}
 	return issued, err
 }

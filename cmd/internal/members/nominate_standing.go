@@ -115,36 +115,40 @@ func nominateAs(ctx context.Context, c *api.Client, n api.Nomination, founder *p
 	}}, nil
 }
 
-// warnOfOtherRoles warns if a new standing token gives other roles than the token that it probably replaces: the
-// latest with the same label, preferably one that is not revoked. Tokens without a label may be unrelated, so an
-// unlabeled token causes a warning only if it gives no roles.
-func warnOfOtherRoles(ctx context.Context, a *cli.App, node *api.Client, issued api.NominationView, byFounder bool) {
+// previousToken returns the standing token that a new one probably replaces: the latest with the same label, preferably
+// one that is not revoked. Tokens without a label may be unrelated, so they count only if the new one gives no roles.
+func previousToken(ctx context.Context, a *cli.App, node *api.Client, next api.Nomination) (previous api.NominationView, found bool) {
 	all, err := node.Nominations(ctx)
 	if err != nil {
 		a.Warn("cannot compare the roles with those of earlier tokens: %s", cli.Reason(err))
 	}
 
-	earlier := api.Matching(all, func(n api.NominationView) bool {
-		return n.Standing && n.Label == issued.Label && n.TokenID != issued.TokenID
-	})
-	mayBeUnrelated := issued.Label == "" && len(issued.Roles) > 0
+	earlier := api.Matching(all, func(n api.NominationView) bool { return n.Standing && n.Label == next.Label })
+	mayBeUnrelated := next.Label == "" && len(next.Roles) > 0
 	if len(earlier) == 0 || mayBeUnrelated {
-		return
+		return previous, false
 	}
 
 	unrevoked := slices.IndexFunc(earlier, func(n api.NominationView) bool { return n.RevokedAt == nil })
-	previous := earlier[max(0, unrevoked)] // the first one if all are revoked
+	previous = earlier[max(0, unrevoked)] // the first one if all are revoked
 	// A token whose issuer is evicted is listed without roles, whatever it gave.
 	rolesUnknown := previous.RevokedAt != nil && len(previous.Roles) == 0
-	if !rolesUnknown && !slices.Equal(previous.Roles, issued.Roles) {
-		arguments := cmp.Or(cli.List(previous.Roles), "--none")
-		if byFounder {
-			arguments += " --founder-key FILE"
-		}
-		a.Warn("this token gives %s, but the previous one with the same label, %s, gives %s; if it replaces that one, "+
-			"run g2g roles set --token %s %s", cmp.Or(cli.List(issued.Roles), "no roles"), previous.TokenID,
-			cmp.Or(cli.List(previous.Roles), "no roles"), issued.TokenID, arguments)
+	return previous, !rolesUnknown
+}
+
+// warnOfOtherRoles warns if a new standing token gives other roles than the one that it probably replaces.
+func warnOfOtherRoles(a *cli.App, previous, issued api.NominationView, byFounder bool) {
+	if slices.Equal(previous.Roles, issued.Roles) {
+		return
 	}
+
+	arguments := cmp.Or(cli.List(previous.Roles), "--none")
+	if byFounder {
+		arguments += " --founder-key FILE"
+	}
+	a.Warn("this token gives %s, but the previous one with the same label, %s, gives %s; if it replaces that one, "+
+		"run g2g roles set --token %s %s", cmp.Or(cli.List(issued.Roles), "no roles"), previous.TokenID,
+		cmp.Or(cli.List(previous.Roles), "no roles"), issued.TokenID, arguments)
 }
 
 // registerAddresses returns the addresses for a token, in the order that the node uses for its own
