@@ -228,3 +228,20 @@ func (p Picture) names() map[string]string {
 	}
 	return names
 }
+
+// CheckNameFree returns an error if another member has or had the name that this node is about to take. The name would
+// then be ambiguous, even after this node has changed it again. Without an answer from the node, it returns nil.
+func (c *Client) CheckNameFree(ctx context.Context, name string) error {
+	p, _ := c.Picture(ctx)
+	if p.Self.Network == "" || p.Self.Name == name {
+		return nil
+	}
+
+	known, _, _ := c.candidates(ctx, name, ToConnect)
+	others := Matching(known, func(m AdmissionView) bool { return m.ID != p.Self.ID && m.forNaming().State != naming.Removed })
+	if found := naming.Match(others, AdmissionView.forNaming, name, naming.Connect); len(found) > 0 {
+		return cli.WrongUsage(fmt.Sprintf("the member %s has or had the name %s; nothing was changed", found[0].ID, name),
+			"choose another name, or first evict that member if this one replaces it")
+	}
+	return nil
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -23,7 +24,10 @@ in the file. If the node rejects the result, the file is restored. The status is
   applied      the new value is in effect
   restart      the new value takes effect when the node restarts; see "g2g restart"
   overridden   the node was started with a flag or environment variable that overrides the file
-  saved        only the file was changed, for example because the node is not running`
+  saved        only the file was changed, for example because the node is not running
+
+Without --no-reload, the exit status is 1 if the running node cannot reload, or if a flag or variable
+overrides the value that you set. The file keeps the change.`
 
 func configSetCommand(a *cli.App) *cobra.Command {
 	return configEditCommand(a, &cobra.Command{
@@ -55,6 +59,8 @@ type editView struct {
 	Value  string `json:"value"`
 	Status string `json:"status"`
 	File   string `json:"file"`
+
+	unused error // why the running node will not use the value, even after a restart
 }
 
 // configEditCommand adds the flags and the action to c, whose first argument is the key that it edits, and returns
@@ -72,9 +78,20 @@ func configEditCommand(a *cli.App, c *cobra.Command, parse func(args []string) (
 		if err != nil {
 			return err
 		}
-		return cli.WriteObject(a.Out, f.Value, v, v.Key, []cli.Field{
+		err = cli.WriteObject(a.Out, f.Value, v, v.Key, []cli.Field{
 			{Label: "key", Value: cli.SettingName(v.Key)}, {Label: "value", Value: v.Value}, {Label: "status", Value: v.Status},
 		})
+
+		// Removing a key that a flag overrides is how a setting moves out of the file.
+		movedOut := c.Name() == "unset" && v.Status == api.ChangeOverridden
+		switch {
+		case v.unused == nil:
+		case movedOut:
+			a.Warn("%s", v.unused)
+		default:
+			return &cli.Failure{Why: v.unused, Hint: "the file was changed; to do only that, pass --no-reload", Code: cli.ExitFailed}
+		}
+		return err
 	}
 	return c
 }
@@ -89,6 +106,9 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	defer file.Close()
 
 	data, loaded, err := file.Apply(ctx, a, edit)
+	if err == nil && reload && key == "name" {
+		err = checkNameFree(ctx, a, loaded.Config.Name)
+	}
 	if err == nil && !bytes.Equal(data, file.Original) {
 		err = file.Write(data)
 	}
@@ -129,6 +149,15 @@ func editConfig(ctx context.Context, a *cli.App, key string, edit config.Edit, r
 	return v, nil
 }
 
+// checkNameFree is [api.Client.CheckNameFree], and returns nil if the node is not running.
+func checkNameFree(ctx context.Context, a *cli.App, name string) error {
+	err := api.Call(ctx, a, func(node *api.Client) error { return node.CheckNameFree(ctx, name) })
+	if errors.Is(err, api.ErrNoNode) {
+		return nil
+	}
+	return err
+}
+
 // rejectsAsOutdated returns the advice to restart the node if it is outdated and rejects g2g.toml, and otherwise "".
 func rejectsAsOutdated(ctx context.Context, node *api.Client) string {
 	if advice := node.Outdated(ctx); advice != "" {
@@ -146,7 +175,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 		return err
 	}
 	if !running.Reloadable {
-		a.Warn("the running node is embedded in a program that does not support reloading and may not read the file")
+		v.unused = errors.New("the running node is embedded in a program that does not support reloading and may not read the file")
 		return nil
 	}
 
@@ -168,7 +197,7 @@ func applyEdit(ctx context.Context, a *cli.App, node *api.Client, file *local.Co
 		warnRestart(a, node.RestartHint(ctx, a.AtDir(node.Dir)), v.Key)
 	case s.Value != v.Value:
 		v.Status = api.ChangeOverridden
-		a.Warn("the node still uses %q from %s", s.Value, s.Origin)
+		v.unused = fmt.Errorf("the node still uses %q from %s", s.Value, s.Origin)
 	default:
 		v.Status = api.ChangeApplied
 	}
