@@ -175,3 +175,15 @@ func TestMissingTokenFile(t *testing.T) {
 		t.Errorf("token inspect: exit %d (want %d), stderr %q", got.code, cli.ExitFailed, got.err)
 	}
 }
+
+// A node does not give up its network for a token that cannot admit it to another.
+func TestExpiredTokenKeepsTheNetwork(t *testing.T) {
+	dir := t.TempDir()
+	runAt(t, dir, cli.ExitDone, "init")
+	token, _ := realToken(t, time.Now().Add(-time.Hour))
+
+	runAt(t, dir, cli.ExitRefused, "join", token.Reveal(), "--leave-network")
+	if m, err := local.MembershipIn(dir); err != nil || m.ID == "" {
+		t.Errorf("got the membership %+v and %v, want the node's earlier one", m, err)
+	}
+}

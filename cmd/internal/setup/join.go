@@ -166,6 +166,11 @@ func join(ctx context.Context, a *cli.App, o joinOptions) (api.JoinedView, error
 	}
 
 	if o.leaveNetwork {
+		// The issuer's clock decides whether a token has expired, but a membership is too much to risk on that.
+		if token, _ := local.ParseToken(o.token); token.Expired {
+			return api.JoinedView{}, cli.BadToken(errors.New("the token has expired, so the node stays in its current network"))
+		}
+
 		progress.Step("leaving the old network")
 		if err := local.GiveUpNetwork(o.dir); err != nil {
 			return api.JoinedView{}, err
